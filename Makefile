@@ -248,7 +248,7 @@ build/obj/cluster/%.o: $(here)/cluster/src/%.cpp $(pch_inputs) | $(pch).gch
 
 -include $(cluster_objs:.o=.d)
 
-$(cluster_library): $(cluster_objs) build/obj/server/call_site.o build/obj/server/client.o build/obj/server/errors.o $(version_object)
+$(cluster_library): $(cluster_objs) build/obj/server/calls/call_site.o build/obj/server/processes/client.o build/obj/server/calls/errors.o $(version_object)
 	$(LINK.shared) -o $@ $^ $(LDFLAGS) $(LDFLAGS_SL) $(libpq)
 
 $(cluster_script): $(cluster_sql)

@@ -126,7 +126,7 @@ foreach my $file (@ARGV)
 			next if ($language // 'sql') =~ /^(?:c|internal|plproxy)$/i || $s =~ /\bBEGIN\s+ATOMIC\b|\bRETURN\b/i;
 			found(0, "$file:$at", $name) unless $commits{$name} || $s =~ /\bSET\s+search_path\b/i;
 		}
-		# these two check the privileges on the released functions themselves (successors in src/server/rights.cpp)
+		# these two check the privileges on the released functions themselves (successors in src/server/rights/rights.cpp)
 		my $checks_itself = $s =~ /^\s*GRANT EXECUTE ON FUNCTION queen\.stat_queue_states\(\), queen\.stat_group_states\(text\) TO PUBLIC\s*;?\s*$/;
 		found(1, "$file:$at") if !$checks_itself && $s =~ /^\s*GRANT\b.*\bTO\b[^;]*\bPUBLIC\b/is;
 		found(1, "$file:$at") if $s =~ /^\s*ALTER\s+DEFAULT\s+PRIVILEGES\b.*\bGRANT\b.*\bPUBLIC\b/is;

@@ -4,7 +4,7 @@
 #include "filters.h"
 
 #include "routines.h"
-#include "server/call_site.h"
+#include "server/calls/call_site.h"
 
 namespace queen::cluster
 {

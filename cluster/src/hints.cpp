@@ -6,7 +6,7 @@
  */
 #include "hints.h"
 
-#include "server/client.h"
+#include "server/processes/client.h"
 
 namespace queen::cluster
 {

@@ -4,7 +4,7 @@
 #ifndef QUEEN_CLUSTER_NODE_LIST_H
 #define QUEEN_CLUSTER_NODE_LIST_H
 
-#include "server/errors.h"
+#include "server/calls/errors.h"
 
 namespace queen::cluster
 {

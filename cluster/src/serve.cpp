@@ -9,8 +9,8 @@
 #include "invoke.h"
 #include "kept_plan.h"
 #include "routines.h"
-#include "server/client.h"
-#include "server/subtransaction.h"
+#include "server/processes/client.h"
+#include "server/transactions/subtransaction.h"
 #include "session_memory.h"
 #include "wire.h"
 

@@ -7,7 +7,7 @@
 #include "session_memory.h"
 
 #include "core/bucket.h"
-#include "server/errors.h"
+#include "server/calls/errors.h"
 #include "shared_news.h"
 #include "version_check.h"
 

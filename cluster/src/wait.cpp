@@ -4,8 +4,8 @@
  * Raises. The procedures commit after each look, and sleep without a snapshot or a lock. Runs in backends.
  */
 #include "hints.h"
-#include "server/client.h"
-#include "server/errors.h"
+#include "server/calls/errors.h"
+#include "server/processes/client.h"
 #include "settings.h"
 #include "version_check.h"
 

@@ -7,7 +7,7 @@
 #ifndef QUEEN_CLUSTER_WATCHDOG_H
 #define QUEEN_CLUSTER_WATCHDOG_H
 
-#include "server/subtransaction.h"
+#include "server/transactions/subtransaction.h"
 
 namespace queen::cluster
 {

@@ -3,7 +3,7 @@
  */
 #include "wire.h"
 
-#include "server/kept_memory.h"
+#include "server/memory/kept_memory.h"
 
 namespace queen::cluster
 {

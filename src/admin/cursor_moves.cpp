@@ -8,8 +8,8 @@
 #include "hotlist/xact_notes.h"
 #include "limits/admission.h"
 #include "message/failed_deliveries.h"
-#include "server/errors.h"
-#include "server/rights.h"
+#include "server/calls/errors.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
 
 namespace queen

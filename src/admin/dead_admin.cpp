@@ -8,10 +8,10 @@
 #include "admin/dead_selection.h"
 #include "message/paging.h"
 #include "queue/priorities.h"
-#include "server/call_site.h"
-#include "server/guards.h"
-#include "server/result_rows.h"
-#include "workqueue/cleaner.h"
+#include "server/calls/call_site.h"
+#include "server/calls/result_rows.h"
+#include "server/rights/guards.h"
+#include "workqueue/end/cleaner.h"
 
 namespace queen
 {

@@ -9,8 +9,8 @@
 
 #include "log/catalog/groups.h"
 #include "queue/node.h"
-#include "server/call_site.h"
-#include "server/rights.h"
+#include "server/calls/call_site.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
 
 namespace queen

@@ -8,7 +8,7 @@
 #include <algorithm>
 
 #include "hotlist/xact_notes.h"
-#include "server/json.h"
+#include "server/calls/json.h"
 
 namespace queen
 {

@@ -9,11 +9,11 @@
 #include "log/segments/positions.h"
 #include "message/dead_letters.h"
 #include "queue/queues.h"
-#include "server/errors.h"
-#include "server/result_rows.h"
-#include "server/rights.h"
+#include "server/calls/errors.h"
+#include "server/calls/result_rows.h"
+#include "server/calls/uuids.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
-#include "server/uuids.h"
 #include "timer_store/timer_rows.h"
 
 namespace queen

@@ -9,9 +9,9 @@
 #include "message/failed_deliveries.h"
 #include "message/paging.h"
 #include "queue/queues.h"
-#include "server/errors.h"
-#include "server/result_rows.h"
-#include "server/rights.h"
+#include "server/calls/errors.h"
+#include "server/calls/result_rows.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
 
 namespace queen

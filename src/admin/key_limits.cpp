@@ -6,11 +6,11 @@
 #include "admin/key_limits.h"
 
 #include "limits/admission.h"
-#include "server/guards.h"
-#include "server/result_rows.h"
-#include "server/rights.h"
+#include "server/calls/result_rows.h"
+#include "server/rights/guards.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
-#include "workqueue/keys.h"
+#include "workqueue/rows/keys.h"
 
 namespace queen
 {

@@ -4,9 +4,9 @@
  *
  * Raises. Locks: RowExclusiveLock on the table that is written. Runs in backends.
  */
-#include "server/guards.h"
-#include "server/relations.h"
-#include "server/table_access.h"
+#include "server/rights/guards.h"
+#include "server/tables/relations.h"
+#include "server/tables/table_access.h"
 #include "timer_store/timer_wakeup.h"
 
 namespace queen

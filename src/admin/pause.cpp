@@ -5,9 +5,9 @@
  */
 #include "log/catalog/groups.h"
 #include "queue/queues.h"
-#include "server/errors.h"
-#include "server/guards.h"
-#include "server/rights.h"
+#include "server/calls/errors.h"
+#include "server/rights/guards.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
 
 namespace queen

@@ -6,10 +6,10 @@
 #include "admin/declarations.h"
 #include "log/catalog/partitions.h"
 #include "queue/queues.h"
-#include "server/errors.h"
-#include "server/guards.h"
-#include "server/result_rows.h"
-#include "server/rights.h"
+#include "server/calls/errors.h"
+#include "server/calls/result_rows.h"
+#include "server/rights/guards.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
 
 namespace queen

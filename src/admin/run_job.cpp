@@ -8,15 +8,15 @@
 #include "jobs/steering.h"
 #include "log/push/push_message.h"
 #include "message/headers.h"
-#include "server/guards.h"
-#include "server/json.h"
-#include "server/rights.h"
+#include "server/calls/json.h"
+#include "server/rights/guards.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
-#include "workqueue/ending.h"
-#include "workqueue/history.h"
-#include "workqueue/job_notes.h"
-#include "workqueue/message_content.h"
-#include "workqueue/put.h"
+#include "workqueue/end/ending.h"
+#include "workqueue/end/history.h"
+#include "workqueue/put/put.h"
+#include "workqueue/rows/job_notes.h"
+#include "workqueue/rows/message_content.h"
 
 namespace queen
 {

@@ -9,10 +9,10 @@
 #include "log/segments/ends_walk.h"
 #include "log/segments/partition_lock.h"
 #include "log/segments/starts.h"
-#include "server/call_site.h"
-#include "server/era_batch.h"
-#include "server/errors.h"
-#include "server/guards.h"
+#include "server/calls/call_site.h"
+#include "server/calls/errors.h"
+#include "server/rights/guards.h"
+#include "server/tables/era_batch.h"
 
 namespace queen
 {

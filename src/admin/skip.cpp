@@ -7,9 +7,9 @@
 #include "log/catalog/partitions.h"
 #include "log/pop/bury.h"
 #include "queue/event_counts.h"
-#include "server/call_site.h"
-#include "server/errors.h"
-#include "server/guards.h"
+#include "server/calls/call_site.h"
+#include "server/calls/errors.h"
+#include "server/rights/guards.h"
 
 namespace queen
 {

@@ -9,9 +9,9 @@
 #include "log/segments/log_reader.h"
 #include "log/segments/segment_rows.h"
 #include "queue/queues.h"
-#include "server/errors.h"
-#include "server/guards.h"
-#include "server/result_rows.h"
+#include "server/calls/errors.h"
+#include "server/calls/result_rows.h"
+#include "server/rights/guards.h"
 #include "upkeep/dropped.h"
 #include "upkeep/retired_groups.h"
 

@@ -9,11 +9,11 @@
 #include "erase/erasure.h"
 #include "limits/overrides.h"
 #include "message/dead_letters.h"
-#include "server/locks.h"
-#include "server/rights.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
+#include "server/transactions/locks.h"
 #include "upkeep/dropped.h"
-#include "workqueue/keys.h"
+#include "workqueue/rows/keys.h"
 
 namespace queen
 {

@@ -4,8 +4,8 @@
 #ifndef QUEEN_ERASE_ERASE_LOCK_H
 #define QUEEN_ERASE_ERASE_LOCK_H
 
-#include "server/errors.h"
-#include "server/locks.h"
+#include "server/calls/errors.h"
+#include "server/transactions/locks.h"
 
 namespace queen
 {

@@ -6,9 +6,9 @@
 
 #include "erase/leftovers.h"
 #include "message/filter.h"
-#include "server/errors.h"
-#include "server/guards.h"
-#include "server/table_access.h"
+#include "server/calls/errors.h"
+#include "server/rights/guards.h"
+#include "server/tables/table_access.h"
 
 namespace queen
 {

@@ -6,12 +6,12 @@
 #include "erase/erasure.h"
 #include "message/dead_letters.h"
 #include "message/redriven.h"
-#include "server/uuids.h"
+#include "server/calls/uuids.h"
 #include "timer_store/timer_rules.h"
 #include "timer_store/timer_wakeup.h"
 #include "upkeep/history_expiry.h"
-#include "workqueue/history.h"
-#include "workqueue/message_content.h"
+#include "workqueue/end/history.h"
+#include "workqueue/rows/message_content.h"
 
 namespace queen
 {

@@ -8,7 +8,7 @@
 #include "log/push/dedup_runs.h"
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
-#include "server/uuids.h"
+#include "server/calls/uuids.h"
 
 namespace queen
 {

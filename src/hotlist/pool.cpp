@@ -6,9 +6,9 @@
  */
 #include "hotlist/pool.h"
 
-#include "hotlist/gates.h"
+#include "server/memory/shared_memory.h"
 #include "server/settings.h"
-#include "server/shared_memory.h"
+#include "wakeup/gates.h"
 
 namespace queen
 {

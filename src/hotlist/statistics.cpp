@@ -3,10 +3,10 @@
  *
  * Raises. Locks: the pool's, in the core, for a ring's oldest candidate. Runs in backends, also on a standby.
  */
-#include "hotlist/gates.h"
+#include "server/calls/result_rows.h"
 #include "server/clock.h"
-#include "server/relations.h"
-#include "server/result_rows.h"
+#include "server/tables/relations.h"
+#include "wakeup/gates.h"
 
 namespace queen
 {

@@ -7,7 +7,7 @@
 #include "hotlist/sweep.h"
 
 #include "server/clock.h"
-#include "server/keeper_presence.h"
+#include "server/processes/keeper_presence.h"
 #include "server/settings.h"
 
 namespace queen

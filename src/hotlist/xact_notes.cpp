@@ -6,9 +6,9 @@
  */
 #include "hotlist/xact_notes.h"
 
-#include "hotlist/board.h"
 #include "server/clock.h"
-#include "server/kept_array.h"
+#include "server/memory/kept_array.h"
+#include "wakeup/board.h"
 
 namespace queen
 {

@@ -7,10 +7,10 @@
 #ifndef QUEEN_HOTLIST_XACT_NOTES_H
 #define QUEEN_HOTLIST_XACT_NOTES_H
 
-#include "hotlist/gates.h"
 #include "hotlist/pool.h"
 #include "server/pg.h"
-#include "server/xact.h"
+#include "server/transactions/xact.h"
+#include "wakeup/gates.h"
 
 namespace queen
 {

@@ -6,11 +6,11 @@
  */
 #include "jobs/choice.h"
 #include "jobs/steering.h"
-#include "server/guards.h"
-#include "server/rights.h"
-#include "workqueue/ending.h"
-#include "workqueue/history.h"
-#include "workqueue/survivor.h"
+#include "server/rights/guards.h"
+#include "server/rights/rights.h"
+#include "workqueue/end/ending.h"
+#include "workqueue/end/history.h"
+#include "workqueue/put/survivor.h"
 
 namespace queen
 {

@@ -5,8 +5,8 @@
  */
 #include "jobs/choice.h"
 
-#include "server/call_site.h"
-#include "workqueue/put.h"
+#include "server/calls/call_site.h"
+#include "workqueue/put/put.h"
 
 namespace queen
 {

@@ -8,12 +8,12 @@
 #include "core/uuid7.h"
 #include "message/dead_letters.h"
 #include "message/failed_deliveries.h"
+#include "server/calls/uuids.h"
 #include "server/settings.h"
-#include "server/uuids.h"
 #include "timers/occurrences.h"
 #include "timers/recurrence.h"
-#include "workqueue/ending.h"
-#include "workqueue/history.h"
+#include "workqueue/end/ending.h"
+#include "workqueue/end/history.h"
 
 namespace queen
 {

@@ -8,7 +8,7 @@
 
 #include "queue/queues.h"
 #include "timer_store/timer_rows.h"
-#include "workqueue/message_rows.h"
+#include "workqueue/rows/message_rows.h"
 
 namespace queen
 {

@@ -5,7 +5,7 @@
  */
 #include "jobs/sessions.h"
 
-#include "workqueue/receipts.h"
+#include "workqueue/rows/receipts.h"
 
 namespace queen
 {

@@ -5,7 +5,7 @@
 #define QUEEN_JOBS_SESSIONS_H
 
 #include "jobs/reader.h"
-#include "server/containers.h"
+#include "server/memory/containers.h"
 
 namespace queen
 {

@@ -11,13 +11,13 @@
 #include "message/arguments.h"
 #include "message/headers.h"
 #include "message/redriven.h"
-#include "server/result_rows.h"
-#include "server/rights.h"
-#include "server/uuids.h"
-#include "workqueue/ending.h"
-#include "workqueue/history.h"
-#include "workqueue/keys.h"
-#include "workqueue/message_content.h"
+#include "server/calls/result_rows.h"
+#include "server/calls/uuids.h"
+#include "server/rights/rights.h"
+#include "workqueue/end/ending.h"
+#include "workqueue/end/history.h"
+#include "workqueue/rows/keys.h"
+#include "workqueue/rows/message_content.h"
 
 namespace queen
 {

@@ -5,7 +5,7 @@
  */
 #include "jobs/steering.h"
 
-#include "server/uuids.h"
+#include "server/calls/uuids.h"
 
 namespace queen
 {

@@ -7,7 +7,7 @@
 #define QUEEN_JOBS_STEERING_H
 
 #include "jobs/reader.h"
-#include "server/timed_wait.h"
+#include "server/transactions/timed_wait.h"
 #include "timers/occurrences.h"
 
 namespace queen

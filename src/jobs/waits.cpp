@@ -7,10 +7,10 @@
 
 #include "jobs/walk.h"
 #include "queue/consumers.h"
-#include "server/keeper_presence.h"
+#include "server/processes/keeper_presence.h"
 #include "server/settings.h"
-#include "workqueue/job_notes.h"
-#include "workqueue/leases.h"
+#include "workqueue/rows/job_notes.h"
+#include "workqueue/rows/leases.h"
 
 namespace queen
 {

@@ -7,12 +7,12 @@
 
 #include "jobs/sessions.h"
 #include "message/dead_letters.h"
-#include "server/uuids.h"
+#include "server/calls/uuids.h"
 #include "workqueue/counts/in_flight_scan.h"
-#include "workqueue/expiry_scan.h"
-#include "workqueue/history.h"
-#include "workqueue/keys.h"
-#include "workqueue/message_content.h"
+#include "workqueue/end/history.h"
+#include "workqueue/rows/expiry_scan.h"
+#include "workqueue/rows/keys.h"
+#include "workqueue/rows/message_content.h"
 
 namespace queen
 {

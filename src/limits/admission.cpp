@@ -6,12 +6,12 @@
  */
 #include "limits/admission.h"
 
-#include "hotlist/gates.h"
 #include "limits/overrides.h"
 #include "server/clock.h"
-#include "server/kept_array.h"
-#include "server/locks.h"
-#include "server/relations.h"
+#include "server/memory/kept_array.h"
+#include "server/tables/relations.h"
+#include "server/transactions/locks.h"
+#include "wakeup/gates.h"
 
 namespace queen
 {

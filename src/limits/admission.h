@@ -9,7 +9,7 @@
 #include "limits/leases.h"
 #include "limits/rate_rows.h"
 #include "queue/queues.h"
-#include "server/xact.h"
+#include "server/transactions/xact.h"
 
 namespace queen
 {

@@ -5,7 +5,7 @@
  */
 #include "limits/leases.h"
 
-#include "server/table_access.h"
+#include "server/tables/table_access.h"
 
 namespace queen
 {

@@ -5,7 +5,7 @@
 #define QUEEN_LIMITS_LEASES_H
 
 #include "limits/shared_ledger.h"
-#include "server/containers.h"
+#include "server/memory/containers.h"
 
 namespace queen
 {

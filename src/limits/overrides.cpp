@@ -5,8 +5,8 @@
  */
 #include "limits/overrides.h"
 
-#include "server/json.h"
-#include "server/kept_array.h"
+#include "server/calls/json.h"
+#include "server/memory/kept_array.h"
 
 namespace queen
 {

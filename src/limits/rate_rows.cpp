@@ -10,11 +10,11 @@
 
 #include "limits/admission.h"
 #include "limits/overrides.h"
-#include "server/expired_rows.h"
-#include "server/keeper_presence.h"
-#include "server/kept_array.h"
-#include "server/locks.h"
-#include "server/one_shot_worker.h"
+#include "server/memory/kept_array.h"
+#include "server/processes/keeper_presence.h"
+#include "server/processes/one_shot_worker.h"
+#include "server/tables/expired_rows.h"
+#include "server/transactions/locks.h"
 
 /* The function that the postmaster starts the worker with. */
 extern "C"

@@ -5,8 +5,8 @@
 #define QUEEN_LIMITS_RATE_ROWS_H
 
 #include "limits/shared_ledger.h"
-#include "server/containers.h"
-#include "server/xact.h"
+#include "server/memory/containers.h"
+#include "server/transactions/xact.h"
 
 namespace queen
 {

@@ -6,8 +6,8 @@
 #include "limits/shared_ledger.h"
 
 #include "server/clock.h"
+#include "server/memory/shared_memory.h"
 #include "server/settings.h"
-#include "server/shared_memory.h"
 
 namespace queen
 {

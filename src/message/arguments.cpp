@@ -6,7 +6,7 @@
 #include "core/bytes.h"
 #include "core/segment.h"
 #include "core/uuid7.h"
-#include "server/uuids.h"
+#include "server/calls/uuids.h"
 
 namespace queen
 {

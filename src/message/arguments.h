@@ -7,7 +7,7 @@
 #define QUEEN_MESSAGE_ARGUMENTS_H
 
 #include "core/types.h"
-#include "server/errors.h"
+#include "server/calls/errors.h"
 
 namespace queen
 {

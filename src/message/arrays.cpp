@@ -8,7 +8,7 @@
 #include "message/arguments.h"
 #include "message/headers.h"
 #include "message/json_text.h"
-#include "server/kept_memory.h"
+#include "server/memory/kept_memory.h"
 #include "server/settings.h"
 
 namespace queen

@@ -18,8 +18,8 @@
 #define QUEEN_MESSAGE_ARRAYS_H
 
 #include "core/types.h"
-#include "server/errors.h"
-#include "server/json_fields.h"
+#include "server/calls/errors.h"
+#include "server/calls/json_fields.h"
 
 namespace queen
 {

@@ -5,9 +5,9 @@
 #define QUEEN_MESSAGE_DEAD_LETTERS_H
 
 #include "queue/queues.h"
-#include "server/errors.h"
+#include "server/calls/errors.h"
 #include "server/pg.h"
-#include "server/table_access.h"
+#include "server/tables/table_access.h"
 
 namespace queen
 {

@@ -7,10 +7,10 @@
 
 #include <atomic>
 
-#include "server/errors.h"
-#include "server/kept_array.h"
-#include "server/result_rows.h"
-#include "server/shared_cache.h"
+#include "server/calls/errors.h"
+#include "server/calls/result_rows.h"
+#include "server/memory/kept_array.h"
+#include "server/memory/shared_cache.h"
 
 namespace queen
 {

@@ -9,9 +9,9 @@
 #ifndef QUEEN_MESSAGE_FAILED_DELIVERIES_H
 #define QUEEN_MESSAGE_FAILED_DELIVERIES_H
 
+#include "server/memory/shared_cache.h"
 #include "server/pg.h"
-#include "server/shared_cache.h"
-#include "server/xact.h"
+#include "server/transactions/xact.h"
 
 namespace queen
 {

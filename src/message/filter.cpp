@@ -10,10 +10,10 @@
 #include "message/headers.h"
 #include "message/json_text.h"
 #include "message/redriven.h"
-#include "server/call_site.h"
-#include "server/errors.h"
-#include "server/json.h"
-#include "server/uuids.h"
+#include "server/calls/call_site.h"
+#include "server/calls/errors.h"
+#include "server/calls/json.h"
+#include "server/calls/uuids.h"
 
 namespace queen
 {

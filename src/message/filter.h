@@ -7,7 +7,7 @@
 #define QUEEN_MESSAGE_FILTER_H
 
 #include "core/segment.h"
-#include "server/containers.h"
+#include "server/memory/containers.h"
 
 namespace queen
 {

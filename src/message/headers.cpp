@@ -5,7 +5,7 @@
  */
 #include "message/headers.h"
 
-#include "server/json.h"
+#include "server/calls/json.h"
 #include "server/settings.h"
 
 namespace queen

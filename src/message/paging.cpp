@@ -5,8 +5,8 @@
  */
 #include "message/paging.h"
 
-#include "server/errors.h"
-#include "server/json.h"
+#include "server/calls/errors.h"
+#include "server/calls/json.h"
 
 namespace queen
 {

@@ -5,8 +5,8 @@
  */
 #include "message/redriven.h"
 
-#include "server/json.h"
-#include "server/uuids.h"
+#include "server/calls/json.h"
+#include "server/calls/uuids.h"
 
 namespace queen
 {

@@ -13,11 +13,11 @@
 #include "message/failed_deliveries.h"
 #include "monitor/few_cursors.h"
 #include "queue/queues.h"
-#include "server/containers.h"
-#include "server/result_rows.h"
-#include "server/rights.h"
+#include "server/calls/result_rows.h"
+#include "server/memory/containers.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
-#include "workqueue/message_rows.h"
+#include "workqueue/rows/message_rows.h"
 
 namespace queen
 {

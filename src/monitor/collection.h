@@ -10,7 +10,7 @@
 #include "core/ledger/ledger.h"
 #include "queue/priorities.h"
 #include "queue/queues.h"
-#include "server/containers.h"
+#include "server/memory/containers.h"
 
 namespace queen
 {

@@ -14,8 +14,8 @@
 #include "monitor/trends.h"
 #include "monitor/work_states.h"
 #include "server/clock.h"
-#include "server/relations.h"
 #include "server/settings.h"
+#include "server/tables/relations.h"
 
 namespace queen
 {

@@ -9,13 +9,13 @@
 #include "log/segments/cursors.h"
 #include "monitor/few_cursors.h"
 #include "queue/consumers.h"
-#include "server/call_site.h"
-#include "server/result_rows.h"
-#include "server/rights.h"
+#include "server/calls/call_site.h"
+#include "server/calls/result_rows.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
 #include "workqueue/counts/in_flight_scan.h"
 #include "workqueue/counts/shard_rows.h"
-#include "workqueue/receipts.h"
+#include "workqueue/rows/receipts.h"
 
 namespace queen
 {

@@ -5,7 +5,7 @@
 #define QUEEN_MONITOR_FEW_CURSORS_H
 
 #include "queue/queues.h"
-#include "server/containers.h"
+#include "server/memory/containers.h"
 
 namespace queen
 {

@@ -10,12 +10,12 @@
 #include "limits/overrides.h"
 #include "log/catalog/groups.h"
 #include "log/pop/leases.h"
-#include "server/result_rows.h"
-#include "server/rights.h"
+#include "server/calls/result_rows.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
-#include "workqueue/keys.h"
-#include "workqueue/leases.h"
-#include "workqueue/message_rows.h"
+#include "workqueue/rows/keys.h"
+#include "workqueue/rows/leases.h"
+#include "workqueue/rows/message_rows.h"
 
 namespace queen
 {

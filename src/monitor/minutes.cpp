@@ -6,8 +6,8 @@
  */
 #include "monitor/minutes.h"
 
+#include "server/memory/shared_memory.h"
 #include "server/settings.h"
-#include "server/shared_memory.h"
 
 namespace queen
 {

@@ -4,8 +4,8 @@
  * Raises. Locks: AccessShareLock on queen.queues; those of published.cpp. Runs in backends, also on a standby.
  */
 #include "monitor/published.h"
-#include "server/result_rows.h"
-#include "server/rights.h"
+#include "server/calls/result_rows.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
 
 namespace queen

@@ -13,7 +13,7 @@
 #include "limits/holds.h"
 #include "log/catalog/groups.h"
 #include "monitor/attendance.h"
-#include "server/rights.h"
+#include "server/rights/rights.h"
 
 namespace queen
 {

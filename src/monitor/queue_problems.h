@@ -4,7 +4,7 @@
 #ifndef QUEEN_MONITOR_QUEUE_PROBLEMS_H
 #define QUEEN_MONITOR_QUEUE_PROBLEMS_H
 
-#include "server/containers.h"
+#include "server/memory/containers.h"
 
 namespace queen
 {

@@ -10,9 +10,9 @@
 
 #include "message/paging.h"
 #include "monitor/attendance.h"
-#include "server/call_site.h"
-#include "server/result_rows.h"
-#include "server/rights.h"
+#include "server/calls/call_site.h"
+#include "server/calls/result_rows.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
 
 namespace queen

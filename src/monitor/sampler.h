@@ -6,8 +6,8 @@
 
 #include "core/event_counts.h"
 #include "monitor/minutes.h"
-#include "server/containers.h"
-#include "server/errors.h"
+#include "server/calls/errors.h"
+#include "server/memory/containers.h"
 
 namespace queen
 {

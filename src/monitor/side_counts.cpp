@@ -6,7 +6,7 @@
 #include "monitor/side_counts.h"
 
 #include "message/dead_letters.h"
-#include "server/relations.h"
+#include "server/tables/relations.h"
 #include "timer_store/timer_rows.h"
 
 namespace queen

@@ -4,7 +4,7 @@
  * Raises. Locks: AccessShareLock on the table, its indexes and its TOAST table while each is measured, and only if that
  * needs no wait: monitoring must not queue up behind a VACUUM FULL. Runs in backends, also on a standby.
  */
-#include "server/result_rows.h"
+#include "server/calls/result_rows.h"
 
 namespace queen
 {

@@ -6,9 +6,9 @@
 #include "log/catalog/groups.h"
 #include "monitor/sampler.h"
 #include "queue/queues.h"
-#include "server/call_site.h"
-#include "server/result_rows.h"
-#include "server/rights.h"
+#include "server/calls/call_site.h"
+#include "server/calls/result_rows.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
 
 namespace queen

@@ -10,12 +10,12 @@
 #include "monitor/attendance.h"
 #include "monitor/published.h"
 #include "queue/event_counts.h"
-#include "server/call_site.h"
+#include "server/calls/call_site.h"
+#include "server/calls/result_rows.h"
 #include "server/clock.h"
-#include "server/relations.h"
-#include "server/result_rows.h"
-#include "server/rights.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
+#include "server/tables/relations.h"
 
 namespace queen
 {

@@ -11,8 +11,8 @@
 
 #include "workqueue/counts/repair_requests.h"
 #include "workqueue/counts/shard_rows.h"
-#include "workqueue/ending.h"
-#include "workqueue/expiry_scan.h"
+#include "workqueue/end/ending.h"
+#include "workqueue/rows/expiry_scan.h"
 
 namespace queen
 {

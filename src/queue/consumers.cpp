@@ -9,10 +9,10 @@
 
 #include <atomic>
 
-#include "server/kept_array.h"
-#include "server/relations.h"
+#include "server/memory/kept_array.h"
+#include "server/memory/shared_memory.h"
 #include "server/settings.h"
-#include "server/shared_memory.h"
+#include "server/tables/relations.h"
 
 namespace queen
 {

@@ -8,9 +8,9 @@
 #ifndef QUEEN_QUEUE_CONSUMERS_H
 #define QUEEN_QUEUE_CONSUMERS_H
 
-#include "server/containers.h"
-#include "server/errors.h"
-#include "server/xact.h"
+#include "server/calls/errors.h"
+#include "server/memory/containers.h"
+#include "server/transactions/xact.h"
 
 namespace queen
 {

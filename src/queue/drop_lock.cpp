@@ -5,8 +5,8 @@
  */
 #include "queue/drop_lock.h"
 
-#include "server/errors.h"
-#include "server/locks.h"
+#include "server/calls/errors.h"
+#include "server/transactions/locks.h"
 
 namespace queen
 {

@@ -10,9 +10,9 @@
 #include <atomic>
 
 #include "queue/priorities.h"
-#include "server/kept_array.h"
+#include "server/memory/kept_array.h"
+#include "server/memory/shared_memory.h"
 #include "server/settings.h"
-#include "server/shared_memory.h"
 
 namespace queen
 {

@@ -10,7 +10,7 @@
 
 #include "core/event_counts.h"
 #include "server/pg.h"
-#include "server/xact.h"
+#include "server/transactions/xact.h"
 
 namespace queen
 {

@@ -6,7 +6,7 @@
  */
 #include "queue/find_or_create.h"
 
-#include "server/timed_wait.h"
+#include "server/transactions/timed_wait.h"
 
 namespace queen
 {

@@ -6,7 +6,7 @@
 #ifndef QUEEN_QUEUE_FIND_OR_CREATE_H
 #define QUEEN_QUEUE_FIND_OR_CREATE_H
 
-#include "server/table_access.h"
+#include "server/tables/table_access.h"
 
 namespace queen
 {

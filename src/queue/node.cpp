@@ -8,11 +8,11 @@
 #include "queue/node.h"
 
 #include "core/bucket.h"
-#include "hotlist/notify_queue.h"
-#include "server/rights.h"
+#include "server/calls/uuids.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
-#include "server/table_access.h"
-#include "server/uuids.h"
+#include "server/tables/table_access.h"
+#include "wakeup/notify_queue.h"
 
 namespace queen
 {

@@ -6,9 +6,9 @@
 #ifndef QUEEN_QUEUE_NODE_H
 #define QUEEN_QUEUE_NODE_H
 
-#include "server/errors.h"
+#include "server/calls/errors.h"
 #include "server/pg.h"
-#include "server/xact.h"
+#include "server/transactions/xact.h"
 
 namespace queen
 {

@@ -6,14 +6,14 @@
  */
 #include "queue/notify.h"
 
-#include "hotlist/gates.h"
-#include "hotlist/notify_queue.h"
 #include "queue/queues.h"
+#include "server/calls/uuids.h"
 #include "server/clock.h"
-#include "server/rights.h"
-#include "server/sequences.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
-#include "server/uuids.h"
+#include "server/tables/sequences.h"
+#include "wakeup/gates.h"
+#include "wakeup/notify_queue.h"
 
 namespace queen
 {

@@ -9,7 +9,7 @@
 #include <string_view>
 
 #include "queue/queues.h"
-#include "server/json.h"
+#include "server/calls/json.h"
 
 namespace queen
 {

@@ -10,7 +10,7 @@
 #include "queue/find_or_create.h"
 #include "queue/node.h"
 #include "queue/quotas.h"
-#include "server/json.h"
+#include "server/calls/json.h"
 
 namespace queen
 {

@@ -5,10 +5,10 @@
 #define QUEEN_QUEUE_QUEUES_H
 
 #include "queue/queue_options.h"
-#include "server/errors.h"
+#include "server/calls/errors.h"
 #include "server/pg.h"
-#include "server/relations.h"
-#include "server/table_access.h"
+#include "server/tables/relations.h"
+#include "server/tables/table_access.h"
 
 namespace queen
 {

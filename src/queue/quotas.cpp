@@ -5,9 +5,9 @@
  */
 #include "queue/quotas.h"
 
+#include "server/calls/uuids.h"
+#include "server/memory/shared_cache.h"
 #include "server/settings.h"
-#include "server/shared_cache.h"
-#include "server/uuids.h"
 
 namespace queen
 {

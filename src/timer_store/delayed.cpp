@@ -5,8 +5,8 @@
  */
 #include "timer_store/delayed.h"
 
+#include "server/calls/uuids.h"
 #include "server/settings.h"
-#include "server/uuids.h"
 
 namespace queen
 {

@@ -5,7 +5,7 @@
  */
 #include "timer_store/keyed_rows.h"
 
-#include "server/locks.h"
+#include "server/transactions/locks.h"
 
 namespace queen
 {

@@ -5,9 +5,9 @@
 #ifndef QUEEN_TIMER_STORE_KEYED_ROWS_H
 #define QUEEN_TIMER_STORE_KEYED_ROWS_H
 
-#include "server/errors.h"
+#include "server/calls/errors.h"
 #include "server/pg.h"
-#include "server/table_access.h"
+#include "server/tables/table_access.h"
 
 namespace queen
 {

@@ -9,9 +9,9 @@
 
 #include "queue/node.h"
 #include "queue/queues.h"
-#include "server/keeper_presence.h"
+#include "server/calls/uuids.h"
+#include "server/processes/keeper_presence.h"
 #include "server/settings.h"
-#include "server/uuids.h"
 #include "timer_store/timer_wakeup.h"
 
 namespace queen

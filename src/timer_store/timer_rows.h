@@ -6,7 +6,7 @@
 
 #include "core/types.h"
 #include "server/pg.h"
-#include "server/relations.h"
+#include "server/tables/relations.h"
 #include "timer_store/keyed_rows.h"
 
 namespace queen

@@ -8,7 +8,7 @@
 
 #include <atomic>
 
-#include "server/shared_memory.h"
+#include "server/memory/shared_memory.h"
 
 namespace queen
 {

@@ -8,7 +8,7 @@
 #define QUEEN_TIMER_STORE_TIMER_WAKEUP_H
 
 #include "server/pg.h"
-#include "server/xact.h"
+#include "server/transactions/xact.h"
 
 namespace queen
 {

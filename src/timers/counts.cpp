@@ -7,10 +7,10 @@
 #include "timers/counts.h"
 
 #include "core/timer_counts.h"
-#include "server/relations.h"
-#include "server/result_rows.h"
-#include "server/shared_memory.h"
-#include "server/uuids.h"
+#include "server/calls/result_rows.h"
+#include "server/calls/uuids.h"
+#include "server/memory/shared_memory.h"
+#include "server/tables/relations.h"
 
 namespace queen
 {

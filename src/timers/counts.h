@@ -6,7 +6,7 @@
 #define QUEEN_TIMERS_COUNTS_H
 
 #include "server/pg.h"
-#include "server/xact.h"
+#include "server/transactions/xact.h"
 #include "timers/due.h"
 
 namespace queen

@@ -8,16 +8,16 @@
 #include "message/headers.h"
 #include "queue/queues.h"
 #include "queue/quotas.h"
-#include "server/call_site.h"
-#include "server/guards.h"
-#include "server/result_rows.h"
+#include "server/calls/call_site.h"
+#include "server/calls/result_rows.h"
+#include "server/rights/guards.h"
 #include "server/settings.h"
 #include "timers/occurrences.h"
 #include "timers/recurrence.h"
 #include "timers/rule_options.h"
 #include "timers/timers.h"
-#include "workqueue/keys.h"
-#include "workqueue/put.h"
+#include "workqueue/put/put.h"
+#include "workqueue/rows/keys.h"
 
 namespace queen
 {

@@ -8,7 +8,7 @@
 #include <algorithm>
 
 #include "server/clock.h"
-#include "server/containers.h"
+#include "server/memory/containers.h"
 #include "timers/clock_steps.h"
 #include "timers/locked_queues.h"
 #include "timers/timers.h"

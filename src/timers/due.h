@@ -5,7 +5,7 @@
 #define QUEEN_TIMERS_DUE_H
 
 #include "server/pg.h"
-#include "server/xact.h"
+#include "server/transactions/xact.h"
 #include "timer_store/timer_rows.h"
 
 namespace queen

@@ -6,9 +6,9 @@
 #include "timers/failures.h"
 
 #include "message/dead_letters.h"
-#include "server/uuids.h"
+#include "server/calls/uuids.h"
 #include "timers/occurrences.h"
-#include "workqueue/ending.h"
+#include "workqueue/end/ending.h"
 
 namespace queen
 {

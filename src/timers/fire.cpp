@@ -8,25 +8,25 @@
 
 #include <algorithm>
 
-#include "hotlist/gates.h"
 #include "log/push/flush.h"
 #include "log/push/push_buffer.h"
 #include "queue/queues.h"
+#include "server/calls/uuids.h"
 #include "server/clock.h"
-#include "server/containers.h"
-#include "server/guards.h"
-#include "server/loading.h"
+#include "server/memory/containers.h"
+#include "server/processes/loading.h"
+#include "server/rights/guards.h"
 #include "server/settings.h"
-#include "server/subtransaction.h"
-#include "server/uuids.h"
+#include "server/transactions/subtransaction.h"
 #include "timer_store/timer_wakeup.h"
 #include "timers/counts.h"
 #include "timers/due.h"
 #include "timers/failures.h"
 #include "timers/locked_queues.h"
 #include "timers/occurrences.h"
-#include "workqueue/ending.h"
-#include "workqueue/put.h"
+#include "wakeup/gates.h"
+#include "workqueue/end/ending.h"
+#include "workqueue/put/put.h"
 
 namespace queen
 {

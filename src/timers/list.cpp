@@ -3,8 +3,8 @@
  *
  * Raises. No locks but the table's. Runs in backends, also on a standby.
  */
-#include "server/call_site.h"
-#include "server/result_rows.h"
+#include "server/calls/call_site.h"
+#include "server/calls/result_rows.h"
 #include "server/settings.h"
 #include "timers/timers.h"
 

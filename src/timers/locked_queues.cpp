@@ -5,7 +5,7 @@
  */
 #include "timers/locked_queues.h"
 
-#include "server/containers.h"
+#include "server/memory/containers.h"
 
 namespace queen
 {

@@ -8,7 +8,7 @@
 #define QUEEN_TIMERS_LOCKED_QUEUES_H
 
 #include "core/task_schedule.h"
-#include "server/errors.h"
+#include "server/calls/errors.h"
 #include "server/pg.h"
 
 namespace queen

@@ -7,14 +7,14 @@
 #include "timers/occurrences.h"
 
 #include "log/push/push_message.h"
-#include "server/json.h"
+#include "server/calls/json.h"
+#include "server/calls/uuids.h"
 #include "server/settings.h"
-#include "server/uuids.h"
 #include "timers/recurrence.h"
 #include "timers/rule_options.h"
 #include "timers/timers.h"
-#include "workqueue/ending.h"
-#include "workqueue/put.h"
+#include "workqueue/end/ending.h"
+#include "workqueue/put/put.h"
 
 namespace queen
 {

@@ -5,9 +5,9 @@
  */
 #include "timers/rule_options.h"
 
-#include "server/json.h"
-#include "server/json_fields.h"
-#include "workqueue/put.h"
+#include "server/calls/json.h"
+#include "server/calls/json_fields.h"
+#include "workqueue/put/put.h"
 
 namespace queen
 {

@@ -6,15 +6,15 @@
 #include "log/push/push_message.h"
 #include "message/headers.h"
 #include "queue/quotas.h"
-#include "server/guards.h"
-#include "server/result_rows.h"
+#include "server/calls/result_rows.h"
+#include "server/calls/uuids.h"
+#include "server/rights/guards.h"
 #include "server/settings.h"
-#include "server/uuids.h"
 #include "timer_store/delayed.h"
 #include "timers/timers.h"
-#include "workqueue/ending.h"
-#include "workqueue/keys.h"
-#include "workqueue/put.h"
+#include "workqueue/end/ending.h"
+#include "workqueue/put/put.h"
+#include "workqueue/rows/keys.h"
 
 namespace queen
 {

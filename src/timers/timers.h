@@ -4,7 +4,7 @@
 #ifndef QUEEN_TIMERS_TIMERS_H
 #define QUEEN_TIMERS_TIMERS_H
 
-#include "server/rights.h"
+#include "server/rights/rights.h"
 #include "timer_store/timer_rows.h"
 
 namespace queen

@@ -15,13 +15,13 @@
 #include "log/segments/starts.h"
 #include "message/arguments.h"
 #include "message/dead_letters.h"
-#include "server/rights.h"
-#include "server/uuids.h"
+#include "server/calls/uuids.h"
+#include "server/rights/rights.h"
 #include "timer_store/timer_rules.h"
 #include "transfer/fields.h"
 #include "workqueue/counts/in_flight_scan.h"
-#include "workqueue/history.h"
-#include "workqueue/message_content.h"
+#include "workqueue/end/history.h"
+#include "workqueue/rows/message_content.h"
 
 namespace queen
 {

@@ -7,7 +7,7 @@
 
 #include "message/dead_letters.h"
 #include "timer_store/timer_rules.h"
-#include "workqueue/history.h"
+#include "workqueue/end/history.h"
 
 namespace queen
 {

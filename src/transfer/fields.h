@@ -5,7 +5,7 @@
 #define QUEEN_TRANSFER_FIELDS_H
 
 #include "transfer/lines.h"
-#include "workqueue/job_notes.h"
+#include "workqueue/rows/job_notes.h"
 
 namespace queen
 {

@@ -14,15 +14,15 @@
 #include "log/segments/partition_lock.h"
 #include "message/dead_letters.h"
 #include "queue/node.h"
-#include "server/guards.h"
-#include "server/json.h"
-#include "server/json_fields.h"
-#include "server/rights.h"
-#include "server/uuids.h"
+#include "server/calls/json.h"
+#include "server/calls/json_fields.h"
+#include "server/calls/uuids.h"
+#include "server/rights/guards.h"
+#include "server/rights/rights.h"
 #include "transfer/fields.h"
 #include "upkeep/dropped.h"
-#include "workqueue/history.h"
-#include "workqueue/keys.h"
+#include "workqueue/end/history.h"
+#include "workqueue/rows/keys.h"
 
 namespace queen
 {

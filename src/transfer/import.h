@@ -6,10 +6,10 @@
 
 #include "core/segment.h"
 #include "log/catalog/partitions.h"
-#include "server/era_table.h"
-#include "server/xact.h"
+#include "server/tables/era_table.h"
+#include "server/transactions/xact.h"
 #include "transfer/lines.h"
-#include "workqueue/put.h"
+#include "workqueue/put/put.h"
 
 namespace queen
 {

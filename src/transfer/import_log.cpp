@@ -16,7 +16,7 @@
 #include "log/segments/starts.h"
 #include "queue/event_counts.h"
 #include "queue/notify.h"
-#include "server/uuids.h"
+#include "server/calls/uuids.h"
 #include "transfer/import.h"
 
 namespace queen

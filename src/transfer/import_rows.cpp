@@ -9,15 +9,15 @@
 #include "message/dead_letters.h"
 #include "message/json_text.h"
 #include "queue/event_counts.h"
-#include "server/uuids.h"
+#include "server/calls/uuids.h"
 #include "timers/occurrences.h"
 #include "timers/recurrence.h"
 #include "timers/rule_options.h"
 #include "transfer/fields.h"
 #include "transfer/import.h"
-#include "workqueue/history.h"
-#include "workqueue/keys.h"
-#include "workqueue/message_content.h"
+#include "workqueue/end/history.h"
+#include "workqueue/rows/keys.h"
+#include "workqueue/rows/message_content.h"
 
 namespace queen
 {

@@ -13,9 +13,9 @@
 #include "message/arguments.h"
 #include "message/json_text.h"
 #include "queue/priorities.h"
-#include "server/json.h"
-#include "server/json_fields.h"
-#include "server/uuids.h"
+#include "server/calls/json.h"
+#include "server/calls/json_fields.h"
+#include "server/calls/uuids.h"
 #include "transfer/fields.h"
 
 namespace queen

@@ -7,8 +7,8 @@
 #include <string_view>
 
 #include "queue/priorities.h"
-#include "server/json.h"
-#include "server/uuids.h"
+#include "server/calls/json.h"
+#include "server/calls/uuids.h"
 #include "transfer/fields.h"
 
 namespace queen

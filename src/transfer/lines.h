@@ -6,7 +6,7 @@
 #ifndef QUEEN_TRANSFER_LINES_H
 #define QUEEN_TRANSFER_LINES_H
 
-#include "server/errors.h"
+#include "server/calls/errors.h"
 #include "server/pg.h"
 
 namespace queen

@@ -9,7 +9,7 @@
 #include "log/push/append.h"
 #include "log/push/dedup_memory.h"
 #include "log/segments/partition_lock.h"
-#include "workqueue/cleaner.h"
+#include "workqueue/end/cleaner.h"
 
 namespace queen
 {

@@ -7,7 +7,7 @@
 #include "log/catalog/partitions.h"
 #include "log/segments/starts.h"
 #include "queue/queues.h"
-#include "server/containers.h"
+#include "server/memory/containers.h"
 #include "server/pg.h"
 
 namespace queen

@@ -6,9 +6,9 @@
 #include "upkeep/history_expiry.h"
 
 #include "message/dead_letters.h"
-#include "server/step_budget.h"
-#include "server/uuids.h"
-#include "workqueue/history.h"
+#include "server/calls/uuids.h"
+#include "server/tables/step_budget.h"
+#include "workqueue/end/history.h"
 
 namespace queen
 {

@@ -5,7 +5,7 @@
 #define QUEEN_UPKEEP_HISTORY_EXPIRY_H
 
 #include "core/types.h"
-#include "server/table_access.h"
+#include "server/tables/table_access.h"
 
 namespace queen
 {

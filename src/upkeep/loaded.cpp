@@ -12,10 +12,10 @@
 #include "log/catalog/push_feed.h"
 #include "log/push/dedup_memory.h"
 #include "log/segments/tail_cache.h"
-#include "server/loading.h"
-#include "server/relations.h"
+#include "server/processes/loading.h"
+#include "server/tables/relations.h"
 #include "timer_store/timer_wakeup.h"
-#include "workqueue/scan_marks.h"
+#include "workqueue/rows/scan_marks.h"
 
 namespace queen
 {

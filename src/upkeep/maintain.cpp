@@ -9,12 +9,12 @@
 #include "log/push/dedup.h"
 #include "message/dead_letters.h"
 #include "queue/queues.h"
-#include "server/guards.h"
-#include "server/loading.h"
+#include "server/processes/loading.h"
+#include "server/rights/guards.h"
 #include "upkeep/dropped.h"
 #include "upkeep/retention.h"
 #include "upkeep/retired_groups.h"
-#include "workqueue/dedup.h"
+#include "workqueue/put/dedup.h"
 
 namespace queen
 {

@@ -6,7 +6,7 @@
 
 #include "server/pg.h"
 #include "upkeep/history_expiry.h"
-#include "workqueue/cleaner.h"
+#include "workqueue/end/cleaner.h"
 
 namespace queen
 {

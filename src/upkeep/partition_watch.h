@@ -12,7 +12,7 @@
 #ifndef QUEEN_UPKEEP_PARTITION_WATCH_H
 #define QUEEN_UPKEEP_PARTITION_WATCH_H
 
-#include "server/containers.h"
+#include "server/memory/containers.h"
 
 namespace queen
 {

@@ -10,7 +10,7 @@
 #include "log/catalog/partition_walk.h"
 #include "log/segments/cursors.h"
 #include "queue/queues.h"
-#include "server/containers.h"
+#include "server/memory/containers.h"
 
 namespace queen
 {

@@ -8,8 +8,8 @@
 #include "log/browse/browse.h"
 #include "log/browse/moment.h"
 #include "log/segments/segment_rows.h"
-#include "server/result_rows.h"
-#include "server/rights.h"
+#include "server/calls/result_rows.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
 
 namespace queen

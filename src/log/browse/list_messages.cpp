@@ -9,8 +9,8 @@
 #include "log/browse/browse.h"
 #include "log/catalog/push_feed.h"
 #include "log/segments/segment_rows.h"
-#include "server/result_rows.h"
-#include "server/rights.h"
+#include "server/calls/result_rows.h"
+#include "server/rights/rights.h"
 
 namespace queen
 {

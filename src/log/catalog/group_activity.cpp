@@ -7,8 +7,8 @@
 
 #include <atomic>
 
+#include "server/memory/shared_cache.h"
 #include "server/settings.h"
-#include "server/shared_cache.h"
 
 /* Of access/xlogrecovery.h: the time of the last commit that recovery has replayed, or 0. */
 extern "C"

@@ -7,8 +7,8 @@
 #include "log/catalog/group_creator.h"
 
 #include "log/catalog/groups.h"
-#include "server/locks.h"
-#include "server/one_shot_worker.h"
+#include "server/processes/one_shot_worker.h"
+#include "server/transactions/locks.h"
 
 /* The function that the postmaster starts the worker with. */
 extern "C"

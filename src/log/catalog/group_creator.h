@@ -6,7 +6,7 @@
 #define QUEEN_LOG_CATALOG_GROUP_CREATOR_H
 
 #include "queue/queues.h"
-#include "server/errors.h"
+#include "server/calls/errors.h"
 
 namespace queen
 {

@@ -6,13 +6,13 @@
  */
 #include "log/catalog/groups.h"
 
-#include "log/catalog/group_activity.h"
 #include "limits/rate_rows.h"
+#include "log/catalog/group_activity.h"
 #include "queue/event_counts.h"
 #include "queue/find_or_create.h"
 #include "queue/queues.h"
 #include "queue/quotas.h"
-#include "server/containers.h"
+#include "server/memory/containers.h"
 #include "server/settings.h"
 
 namespace queen

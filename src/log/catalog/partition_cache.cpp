@@ -5,7 +5,7 @@
  */
 #include "log/catalog/partition_cache.h"
 
-#include "server/relations.h"
+#include "server/tables/relations.h"
 
 namespace queen
 {

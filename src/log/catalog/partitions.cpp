@@ -8,8 +8,8 @@
 #include "hotlist/xact_notes.h"
 #include "queue/find_or_create.h"
 #include "queue/quotas.h"
-#include "server/locks.h"
 #include "server/settings.h"
+#include "server/transactions/locks.h"
 
 namespace queen
 {

@@ -4,10 +4,10 @@
 #ifndef QUEEN_LOG_CATALOG_PARTITIONS_H
 #define QUEEN_LOG_CATALOG_PARTITIONS_H
 
-#include "server/errors.h"
+#include "server/calls/errors.h"
 #include "server/pg.h"
-#include "server/relations.h"
-#include "server/table_access.h"
+#include "server/tables/relations.h"
+#include "server/tables/table_access.h"
 
 namespace queen
 {

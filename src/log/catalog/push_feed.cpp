@@ -6,8 +6,8 @@
  */
 #include "log/catalog/push_feed.h"
 
-#include "server/relations.h"
-#include "server/shared_memory.h"
+#include "server/memory/shared_memory.h"
+#include "server/tables/relations.h"
 
 namespace queen
 {

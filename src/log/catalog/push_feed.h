@@ -10,9 +10,9 @@
 #define QUEEN_LOG_CATALOG_PUSH_FEED_H
 
 #include "core/feed.h"
-#include "server/containers.h"
+#include "server/memory/containers.h"
 #include "server/pg.h"
-#include "server/xact.h"
+#include "server/transactions/xact.h"
 
 namespace queen
 {

@@ -12,10 +12,10 @@
 #include "log/segments/log_reader.h"
 #include "queue/event_counts.h"
 #include "queue/queues.h"
-#include "server/call_site.h"
-#include "server/containers.h"
-#include "server/errors.h"
-#include "server/guards.h"
+#include "server/calls/call_site.h"
+#include "server/calls/errors.h"
+#include "server/memory/containers.h"
+#include "server/rights/guards.h"
 
 namespace queen
 {

@@ -5,7 +5,7 @@
 #define QUEEN_LOG_POP_ACK_H
 
 #include "core/lease_token.h"
-#include "server/containers.h"
+#include "server/memory/containers.h"
 
 namespace queen
 {

@@ -12,8 +12,8 @@
 #include "queue/consumers.h"
 #include "queue/event_counts.h"
 #include "queue/node.h"
+#include "server/calls/uuids.h"
 #include "server/settings.h"
-#include "server/uuids.h"
 
 namespace queen
 {

@@ -13,8 +13,8 @@
 #include "queue/node.h"
 #include "queue/quotas.h"
 #include "server/clock.h"
-#include "server/relations.h"
 #include "server/settings.h"
+#include "server/tables/relations.h"
 
 namespace queen
 {

@@ -6,11 +6,11 @@
 #ifndef QUEEN_LOG_POP_CONSUMER_H
 #define QUEEN_LOG_POP_CONSUMER_H
 
-#include "hotlist/waiting.h"
 #include "hotlist/xact_notes.h"
 #include "log/catalog/groups.h"
 #include "log/pop/claim.h"
 #include "queue/queues.h"
+#include "wakeup/waiting.h"
 
 namespace queen
 {

@@ -5,15 +5,15 @@
  */
 #include "log/pop/dispatch.h"
 
-#include "hotlist/notify_queue.h"
 #include "hotlist/sweep.h"
 #include "log/pop/candidates.h"
 #include "log/pop/recent_pushes.h"
 #include "log/pop/ring_walk.h"
 #include "queue/notify.h"
 #include "server/clock.h"
-#include "server/keeper_presence.h"
+#include "server/processes/keeper_presence.h"
 #include "server/settings.h"
+#include "wakeup/notify_queue.h"
 
 namespace queen
 {

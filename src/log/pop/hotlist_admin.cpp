@@ -5,11 +5,11 @@
  */
 #include "log/catalog/partitions.h"
 #include "log/pop/ring_walk.h"
+#include "server/calls/errors.h"
+#include "server/calls/result_rows.h"
 #include "server/clock.h"
-#include "server/errors.h"
-#include "server/guards.h"
-#include "server/result_rows.h"
-#include "server/rights.h"
+#include "server/rights/guards.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
 
 namespace queen

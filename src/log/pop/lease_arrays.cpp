@@ -9,9 +9,9 @@
 #include "log/pop/lease_arrays.h"
 
 #include "message/arrays.h"
-#include "server/kept_memory.h"
-#include "server/result_rows.h"
-#include "server/uuids.h"
+#include "server/calls/result_rows.h"
+#include "server/calls/uuids.h"
+#include "server/memory/kept_memory.h"
 
 namespace queen
 {

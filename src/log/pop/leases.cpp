@@ -7,10 +7,10 @@
 
 #include "hotlist/xact_notes.h"
 #include "log/pop/window.h"
-#include "server/errors.h"
+#include "server/calls/errors.h"
+#include "server/calls/uuids.h"
 #include "server/settings.h"
-#include "server/timed_wait.h"
-#include "server/uuids.h"
+#include "server/transactions/timed_wait.h"
 
 namespace queen
 {

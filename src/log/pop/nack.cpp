@@ -10,9 +10,9 @@
 #include "log/segments/starts.h"
 #include "queue/event_counts.h"
 #include "queue/queues.h"
-#include "server/call_site.h"
-#include "server/errors.h"
-#include "server/guards.h"
+#include "server/calls/call_site.h"
+#include "server/calls/errors.h"
+#include "server/rights/guards.h"
 
 namespace queen
 {

@@ -7,11 +7,11 @@
 #include "log/pop/consumer.h"
 #include "log/pop/dispatch.h"
 #include "queue/consumers.h"
-#include "server/call_site.h"
+#include "server/calls/call_site.h"
+#include "server/calls/errors.h"
 #include "server/clock.h"
-#include "server/errors.h"
-#include "server/guards.h"
-#include "server/rights.h"
+#include "server/rights/guards.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
 
 namespace queen

@@ -8,9 +8,9 @@
 #include "hotlist/sweep.h"
 #include "log/pop/ring_walk.h"
 #include "server/clock.h"
-#include "server/containers.h"
-#include "server/relations.h"
+#include "server/memory/containers.h"
 #include "server/settings.h"
+#include "server/tables/relations.h"
 
 namespace queen
 {

@@ -12,7 +12,7 @@
 #include "log/segments/starts.h"
 #include "log/segments/tail_cache.h"
 #include "log/segments/tail_lock.h"
-#include "server/relations.h"
+#include "server/tables/relations.h"
 
 namespace queen
 {

@@ -8,7 +8,7 @@
 #include "log/push/targets.h"
 #include "queue/queues.h"
 #include "server/pg.h"
-#include "server/table_access.h"
+#include "server/tables/table_access.h"
 
 namespace queen
 {

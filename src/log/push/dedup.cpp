@@ -8,10 +8,10 @@
 
 #include "core/key_hash.h"
 #include "log/push/dedup_memory.h"
-#include "server/locks.h"
-#include "server/relations.h"
+#include "server/calls/uuids.h"
 #include "server/settings.h"
-#include "server/uuids.h"
+#include "server/tables/relations.h"
+#include "server/transactions/locks.h"
 
 namespace queen
 {

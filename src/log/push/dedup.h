@@ -7,9 +7,9 @@
 
 #include "core/bytes.h"
 #include "core/key_run.h"
-#include "server/errors.h"
+#include "server/calls/errors.h"
 #include "server/pg.h"
-#include "server/table_access.h"
+#include "server/tables/table_access.h"
 
 namespace queen
 {

@@ -8,8 +8,8 @@
 
 #include "core/key_summary.h"
 #include "server/clock.h"
+#include "server/memory/shared_memory.h"
 #include "server/settings.h"
-#include "server/shared_memory.h"
 
 namespace queen
 {

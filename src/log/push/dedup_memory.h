@@ -8,7 +8,7 @@
 #define QUEEN_LOG_PUSH_DEDUP_MEMORY_H
 
 #include "log/push/dedup.h"
-#include "server/containers.h"
+#include "server/memory/containers.h"
 
 namespace queen
 {

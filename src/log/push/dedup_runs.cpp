@@ -8,8 +8,8 @@
 
 #include <algorithm>
 
-#include "server/locks.h"
-#include "server/uuids.h"
+#include "server/calls/uuids.h"
+#include "server/transactions/locks.h"
 
 namespace queen
 {

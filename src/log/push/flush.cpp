@@ -13,9 +13,9 @@
 #include "log/push/segment_builder.h"
 #include "log/push/targets.h"
 #include "log/segments/tail_lock.h"
-#include "server/relations.h"
 #include "server/settings.h"
-#include "server/timed_wait.h"
+#include "server/tables/relations.h"
+#include "server/transactions/timed_wait.h"
 
 namespace queen
 {

@@ -4,7 +4,7 @@
 #ifndef QUEEN_LOG_PUSH_FLUSH_H
 #define QUEEN_LOG_PUSH_FLUSH_H
 
-#include "server/xact.h"
+#include "server/transactions/xact.h"
 
 namespace queen
 {

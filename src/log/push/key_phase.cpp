@@ -8,7 +8,7 @@
 #include <algorithm>
 
 #include "log/push/dedup_runs.h"
-#include "server/uuids.h"
+#include "server/calls/uuids.h"
 
 namespace queen
 {

@@ -6,7 +6,7 @@
 #include "log/push/known_names.h"
 
 #include "log/segments/tail_cache.h"
-#include "server/relations.h"
+#include "server/tables/relations.h"
 
 namespace queen
 {

@@ -7,12 +7,12 @@
 #include "log/push/push_message.h"
 #include "message/headers.h"
 #include "queue/quotas.h"
-#include "server/errors.h"
-#include "server/guards.h"
-#include "server/result_rows.h"
-#include "server/rights.h"
+#include "server/calls/errors.h"
+#include "server/calls/result_rows.h"
+#include "server/calls/uuids.h"
+#include "server/rights/guards.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
-#include "server/uuids.h"
 #include "timer_store/delayed.h"
 
 namespace queen

@@ -8,7 +8,7 @@
 #include <algorithm>
 
 #include "queue/node.h"
-#include "server/containers.h"
+#include "server/memory/containers.h"
 #include "server/settings.h"
 
 namespace queen

@@ -10,7 +10,7 @@
 
 #include "core/segment.h"
 #include "log/push/frame_file.h"
-#include "server/errors.h"
+#include "server/calls/errors.h"
 #include "server/pg.h"
 
 namespace queen

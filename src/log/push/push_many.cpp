@@ -6,8 +6,8 @@
 #include "log/push/push_message.h"
 #include "message/arrays.h"
 #include "message/headers.h"
-#include "server/guards.h"
-#include "server/rights.h"
+#include "server/rights/guards.h"
+#include "server/rights/rights.h"
 
 namespace queen
 {

@@ -10,11 +10,11 @@
 #include "log/push/known_names.h"
 #include "queue/node.h"
 #include "queue/quotas.h"
-#include "server/altered_tables.h"
-#include "server/relations.h"
+#include "server/calls/uuids.h"
 #include "server/settings.h"
-#include "server/uuids.h"
-#include "server/xact.h"
+#include "server/tables/altered_tables.h"
+#include "server/tables/relations.h"
+#include "server/transactions/xact.h"
 
 namespace queen
 {

@@ -6,11 +6,11 @@
  */
 #include "log/push/pushed_partitions.h"
 
-#include "hotlist/gates.h"
-#include "hotlist/notify_queue.h"
 #include "log/catalog/push_feed.h"
 #include "server/clock.h"
-#include "server/kept_array.h"
+#include "server/memory/kept_array.h"
+#include "wakeup/gates.h"
+#include "wakeup/notify_queue.h"
 
 namespace queen
 {

@@ -7,7 +7,7 @@
 
 #include "queue/event_counts.h"
 #include "server/settings.h"
-#include "server/timed_wait.h"
+#include "server/transactions/timed_wait.h"
 
 namespace queen
 {

@@ -11,8 +11,8 @@
 #include "log/segments/tail_cache.h"
 #include "queue/notify.h"
 #include "queue/queues.h"
-#include "server/containers.h"
-#include "server/relations.h"
+#include "server/memory/containers.h"
+#include "server/tables/relations.h"
 
 namespace queen
 {

@@ -10,7 +10,7 @@
 #include "log/segments/partition_lock.h"
 #include "log/segments/starts.h"
 #include "message/failed_deliveries.h"
-#include "server/uuids.h"
+#include "server/calls/uuids.h"
 
 namespace queen
 {

@@ -7,7 +7,7 @@
 #define QUEEN_LOG_SEGMENTS_CURSORS_H
 
 #include "core/lease_token.h"
-#include "server/era_table.h"
+#include "server/tables/era_table.h"
 
 namespace queen
 {

@@ -9,7 +9,7 @@
 
 #include "log/catalog/partitions.h"
 #include "log/segments/positions.h"
-#include "server/key_merge.h"
+#include "server/tables/key_merge.h"
 
 namespace queen
 {

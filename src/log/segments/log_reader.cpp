@@ -6,7 +6,7 @@
 #include "log/segments/log_reader.h"
 
 #include "log/segments/segment_rows.h"
-#include "server/relations.h"
+#include "server/tables/relations.h"
 
 namespace queen
 {

@@ -12,7 +12,7 @@
 
 #include "core/segment.h"
 #include "server/pg.h"
-#include "server/table_access.h"
+#include "server/tables/table_access.h"
 
 namespace queen
 {

@@ -6,8 +6,8 @@
 #include "log/segments/messages.h"
 
 #include "message/json_text.h"
-#include "server/result_rows.h"
-#include "server/uuids.h"
+#include "server/calls/result_rows.h"
+#include "server/calls/uuids.h"
 
 namespace queen
 {

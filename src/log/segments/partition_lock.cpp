@@ -7,10 +7,10 @@
 
 #include "log/segments/tail_cache.h"
 #include "log/segments/tail_lock.h"
-#include "server/errors.h"
-#include "server/locks.h"
-#include "server/relations.h"
+#include "server/calls/errors.h"
 #include "server/settings.h"
+#include "server/tables/relations.h"
+#include "server/transactions/locks.h"
 
 namespace queen
 {

@@ -7,7 +7,7 @@
 
 #include "log/segments/segment_rows.h"
 #include "log/segments/starts.h"
-#include "server/relations.h"
+#include "server/tables/relations.h"
 
 namespace queen
 {

@@ -5,8 +5,8 @@
  */
 #include "log/segments/starts.h"
 
-#include "server/relations.h"
 #include "log/segments/partition_lock.h"
+#include "server/tables/relations.h"
 
 namespace queen
 {

@@ -5,7 +5,7 @@
 #define QUEEN_LOG_SEGMENTS_STARTS_H
 
 #include "server/pg.h"
-#include "server/table_access.h"
+#include "server/tables/table_access.h"
 
 namespace queen
 {

@@ -9,9 +9,9 @@
 #include "log/segments/tail_cache.h"
 
 #include "core/secret_hash.h"
-#include "server/locks.h"
+#include "server/memory/shared_memory.h"
 #include "server/settings.h"
-#include "server/shared_memory.h"
+#include "server/transactions/locks.h"
 
 namespace queen
 {

@@ -12,7 +12,7 @@
 
 #include "log/segments/partition_lock.h"
 #include "log/segments/tail_lock.h"
-#include "server/errors.h"
+#include "server/calls/errors.h"
 
 namespace queen
 {

@@ -11,7 +11,7 @@
 #include "log/segments/segment_rows.h"
 #include "log/segments/starts.h"
 #include "queue/queues.h"
-#include "server/locks.h"
+#include "server/transactions/locks.h"
 
 namespace queen
 {

@@ -9,9 +9,9 @@
 #include "log/segments/tail_lock.h"
 
 #include "server/clock.h"
+#include "server/memory/shared_memory.h"
 #include "server/settings.h"
-#include "server/shared_memory.h"
-#include "server/xact.h"
+#include "server/transactions/xact.h"
 
 namespace queen
 {

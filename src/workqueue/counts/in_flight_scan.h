@@ -6,7 +6,7 @@
 #ifndef QUEEN_WORKQUEUE_COUNTS_IN_FLIGHT_SCAN_H
 #define QUEEN_WORKQUEUE_COUNTS_IN_FLIGHT_SCAN_H
 
-#include "server/index_scan.h"
+#include "server/tables/index_scan.h"
 
 namespace queen
 {

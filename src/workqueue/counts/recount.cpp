@@ -13,13 +13,13 @@
 
 #include "queue/drop_lock.h"
 #include "queue/priorities.h"
-#include "server/containers.h"
-#include "server/guards.h"
-#include "server/locks.h"
-#include "server/result_rows.h"
+#include "server/calls/result_rows.h"
+#include "server/memory/containers.h"
+#include "server/rights/guards.h"
 #include "server/settings.h"
-#include "workqueue/counts/shard_rows.h"
+#include "server/transactions/locks.h"
 #include "workqueue/counts/in_flight_scan.h"
+#include "workqueue/counts/shard_rows.h"
 
 namespace queen
 {

@@ -6,9 +6,9 @@
  */
 #include "workqueue/counts/repair_requests.h"
 
-#include "server/keeper_presence.h"
-#include "server/result_rows.h"
-#include "server/shared_memory.h"
+#include "server/calls/result_rows.h"
+#include "server/memory/shared_memory.h"
+#include "server/processes/keeper_presence.h"
 #include "workqueue/counts/recount.h"
 #include "workqueue/counts/shard_rows.h"
 

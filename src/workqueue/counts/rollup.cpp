@@ -8,9 +8,9 @@
 
 #include <algorithm>
 
-#include "server/containers.h"
-#include "server/kept_array.h"
-#include "server/relations.h"
+#include "server/memory/containers.h"
+#include "server/memory/kept_array.h"
+#include "server/tables/relations.h"
 #include "workqueue/counts/shard_rows.h"
 
 namespace queen

@@ -9,7 +9,7 @@
 #include <tuple>
 
 #include "server/pg.h"
-#include "server/xact.h"
+#include "server/transactions/xact.h"
 
 namespace queen
 {

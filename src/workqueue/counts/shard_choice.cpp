@@ -6,7 +6,7 @@
 #include "workqueue/counts/shard_choice.h"
 
 #include "server/compat.h"
-#include "server/shared_memory.h"
+#include "server/memory/shared_memory.h"
 
 namespace queen
 {

@@ -7,9 +7,9 @@
 
 #include "message/failed_deliveries.h"
 #include "queue/priorities.h"
-#include "server/errors.h"
+#include "server/calls/errors.h"
 #include "server/settings.h"
-#include "server/timed_wait.h"
+#include "server/transactions/timed_wait.h"
 #include "workqueue/counts/repair_requests.h"
 
 namespace queen

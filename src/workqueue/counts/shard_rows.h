@@ -7,7 +7,7 @@
 #define QUEEN_WORKQUEUE_COUNTS_SHARD_ROWS_H
 
 #include "queue/queues.h"
-#include "server/era_table.h"
+#include "server/tables/era_table.h"
 #include "workqueue/counts/rollup.h"
 #include "workqueue/counts/shard_choice.h"
 

@@ -4,7 +4,7 @@
  *
  * Raises. Locks: none beyond the statement's. Runs in backends and in logical replication workers.
  */
-#include "server/index_scan.h"
+#include "server/tables/index_scan.h"
 #include "workqueue/counts/rollup.h"
 
 namespace queen

@@ -4,20 +4,20 @@
  * queen_test--1.0.sql describes each function. They call what queen.so does not export, so "make install-for-tests" links
  * this file with the objects of queen.so; no release contains it.
  */
-#include "hotlist/gates.h"
-#include "hotlist/notify_queue.h"
 #include "log/catalog/push_feed.h"
 #include "log/pop/ring_floor.h"
 #include "log/pop/ring_walk.h"
 #include "log/segments/partition_lock.h"
 #include "queue/notify.h"
+#include "server/calls/result_rows.h"
 #include "server/clock.h"
-#include "server/guards.h"
-#include "server/locks.h"
-#include "server/result_rows.h"
+#include "server/rights/guards.h"
+#include "server/transactions/locks.h"
 #include "upkeep/dropped.h"
 #include "upkeep/retention_watch.h"
 #include "upkeep/retired_groups.h"
+#include "wakeup/gates.h"
+#include "wakeup/notify_queue.h"
 
 namespace queen
 {

@@ -3,8 +3,8 @@
  *
  * The tests' library is linked with --wrap=LWLockAcquire, so all of queen's own calls come here, and none of the server's.
  */
-#include "server/errors.h"
-#include "server/result_rows.h"
+#include "server/calls/errors.h"
+#include "server/calls/result_rows.h"
 
 namespace queen
 {

@@ -119,7 +119,7 @@ queen_test_fail_at_commit(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* The tag is that of LockClass::seek in src/server/locks.h. */
+/* The tag is that of LockClass::seek in src/server/transactions/locks.h. */
 Datum
 queen_test_lock_seeks(PG_FUNCTION_ARGS)
 {

@@ -1,0 +1,245 @@
+/*
+ * problems.cpp: queen.list_problems, which adds the problems of the installation to those of the queues.
+ *
+ * Raises. Locks: those of status.cpp and monitor/queue_problems.cpp. Runs in backends, also on a standby.
+ */
+#include "bgworker/registry.h"
+#include "bgworker/status.h"
+#include "hotlist/pool.h"
+#include "log/catalog/groups.h"
+#include "monitor/published.h"
+#include "monitor/queue_problems.h"
+#include "server/calls/call_site.h"
+#include "server/calls/result_rows.h"
+#include "server/clock.h"
+#include "server/rights/rights.h"
+#include "server/settings.h"
+
+namespace queen
+{
+
+namespace
+{
+
+enum ProblemsArgument : int
+{
+	arg_queue,
+	arg_max_rows,
+	arg_tenant,
+};
+
+constexpr const char *severity_names[] = {"critical", "warning", "notice"};
+
+/* These two are those of monitoring/queen_alerts.yaml. */
+constexpr int64 stale_after = 2 * USECS_PER_MINUTE;
+constexpr int64 held_transactions = 1000000;
+
+/* A row of queen.status() that is a problem. */
+struct Diagnosis
+{
+	const char *item;
+	const char *state; /* null: any */
+	Severity severity;
+	const char *code;
+	const char *message;
+	bool is_for_all; /* it says that the list may be incomplete, so even an admin of some queues is told */
+};
+
+constexpr Diagnosis diagnoses[] = {
+	{"extension", nullptr, Severity::warning, "update_needed", "The extension is older than its library"},
+	{"workers", "not preloaded", Severity::warning, "not_preloaded", "queen is not preloaded", true},
+	{"state", "standby", Severity::notice, "standby", "This server is a standby", true},
+	{"workers", "waiting", Severity::warning, "worker_absent", "The background workers wait for a restore"},
+	{"timers", "off", Severity::notice, "timers_off", "Timers are switched off"},
+	{"timers", "slow", Severity::warning, "worker_absent", "The background worker for timers does not run"},
+	{"cleaning", "off", Severity::notice, "cleaning_off", "The clean-up is switched off"},
+	{"state", "off", Severity::warning, "stale_statistics", "The state of the queues is not collected", true},
+	{"state", "no room", Severity::warning, "stale_statistics", "The state of the queues is not collected", true},
+	{"state", "incomplete", Severity::warning, "incomplete_statistics", "Not all queues are watched", true},
+	{"limits", "overflowing", Severity::warning, "limits_overflow", "Limits do not fit into memory"},
+	{"dedup", "overflowing", Severity::warning, "dedup_overflow", "Dedup keys do not fit into memory"},
+	{"tables", "altered", Severity::notice, "altered_tables", "The tables of queen have been altered"},
+};
+
+/* A worker is also absent for a moment before its first start, and after the one before it has started. */
+bool
+is_about_to_start()
+{
+	RegistryEntry entry;
+
+	if (!registry_entry_of(MyDatabaseId, &entry))
+		return false;
+
+	const ProcessRecord &keeper = entry.processes[(int) WorkerKind::keeper];
+
+	return keeper.failures == 0 && !keeper.no_slot && monotonic_now() - keeper.changed < 5 * USECS_PER_SEC &&
+		   entry.processes[(int) WorkerKind::pulse].failures == 0;
+}
+
+void
+add_status(LocalArray<Problem> *problems, bool sees_all_queues)
+{
+	bool has_absent = false;
+	bool is_pulse_replaced = false;
+	const StatusItems items = status_of_installation();
+
+	for (const StatusItem &item : items)
+		for (const Diagnosis &known : diagnoses)
+			if (strcmp(item.item, known.item) == 0 && (known.state == nullptr || strcmp(item.state, known.state) == 0))
+			{
+				is_pulse_replaced |= strcmp(item.state, "slow") == 0;
+				if (sees_all_queues || known.is_for_all)
+					problems->append({known.severity, known.code, known.message, item.detail, item.hint});
+			}
+	for (const StatusItem &item : items)
+	{
+		const bool is_keeper = strcmp(item.item, worker_name(WorkerKind::keeper)) == 0;
+
+		if ((!is_keeper && (is_pulse_replaced || strcmp(item.item, worker_name(WorkerKind::pulse)) != 0)) ||
+			strcmp(item.state, "running") == 0 || has_absent || !sees_all_queues || is_about_to_start())
+			continue;
+		has_absent = true;
+		problems->append({Severity::critical, "worker_absent", psprintf("The %s of queen does not run", item.item),
+						  psprintf("The state of this background worker is \"%s\". %s", item.state,
+								   is_keeper ? "Nothing is cleaned up or collected, and timers may wait."
+											 : "Timers wait, and waiting consumers are woken late."),
+						  item.hint});
+	}
+}
+
+void
+add_collector(LocalArray<Problem> *problems, bool sees_errors)
+{
+	const int64 interval = (int64) setting_collect_interval * USECS_PER_SEC;
+	CollectorRecord record;
+
+	if (!published_record(own_install_id(), &record) || !setting_preloaded() || RecoveryInProgress() || interval == 0)
+		return;
+
+	const int64 age = monotonic_now() - record.collected;
+
+	if (!record.failing && age <= Max(stale_after, 2 * Max(interval, record.rest + record.last_took)))
+		return;
+	problems->append({Severity::warning, "stale_statistics",
+					  record.collected_at == 0 ? "The state of the queues is not collected"
+											   : psprintf("The state of the queues is %s old", duration_in_words(age)),
+					  !record.failing ? "The keeper does not run, or waits for a lock."
+					  /* it may name the queue of another tenant */
+					  : sees_errors ? psprintf("The last collection failed: %s.", record.last_message)
+									: "The last collection failed.",
+					  "pg_stat_queen_collector, pg_stat_queen_workers and the server's log say more.",
+					  record.collected_at});
+}
+
+/* Null unless the caller may read the view that knows it. */
+const char *
+describe_horizon_holder()
+{
+	const Oid view = get_relname_relid("pg_stat_queen_storage", get_namespace_oid("queen", false));
+	const MemoryContext caller = CurrentMemoryContext;
+	const char *holder = nullptr;
+
+	if (pg_class_aclcheck(view, GetUserId(), ACL_SELECT) != ACLCHECK_OK || SPI_connect() != SPI_OK_CONNECT)
+		return nullptr;
+	if (SPI_execute(
+			"SELECT pg_catalog.concat_ws(' ', horizon_kind, horizon_pid, pg_catalog.quote_literal(horizon_name)) "
+			"FROM queen.pg_stat_queen_storage WHERE horizon_kind IS NOT NULL LIMIT 1",
+			false, 1) == SPI_OK_SELECT &&
+		SPI_processed == 1)
+		holder = MemoryContextStrdup(caller, SPI_getvalue(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1));
+	(void) SPI_finish();
+	return holder;
+}
+
+void
+add_horizon(LocalArray<Problem> *problems, bool sees_holder)
+{
+	Relation table = open_table(Table::queues, AccessShareLock);
+	const TransactionId oldest = GetOldestNonRemovableTransactionId(table);
+	const int64 age = (int32) (ReadNextTransactionId() - oldest);
+
+	table_close(table, NoLock);
+	if (age <= held_transactions || RecoveryInProgress())
+		return;
+
+	const char *holder = sees_holder ? describe_horizon_holder() : nullptr;
+
+	problems->append({Severity::warning, "held_snapshot", "An old snapshot keeps deleted rows from being removed",
+					  psprintf("It is %lld transactions old, so the tables grow.%s", (long long) age,
+							   holder != nullptr ? psprintf(" It is held by %s.", holder) : ""),
+					  "End the transaction, or drop the replication slot. pg_stat_queen_storage names it."});
+}
+
+/* A full pool alone is no problem: it keeps the rings of dropped and idle groups until their room is needed. */
+bool
+lacks_hotlist_room()
+{
+	namespace hot = core::hotlist;
+	hot::PoolStatistics pool;
+
+	if (!hotlist_exists())
+		return false;
+	hot::pool_statistics(hotlist(), &pool);
+	if (pool.refused_slots == 0 || pool.slots_used * 5 < pool.slots * 4)
+		return false;
+	for (uint32 i = 0; i < hot::ring_places(hotlist()); i++)
+	{
+		hot::RingStatistics ring;
+		GroupRow group;
+
+		if (hot::ring_statistics(hotlist(), i, &ring) && ring.key.queue.database == MyDatabaseId &&
+			ring.key.queue.install_id == own_install_id() &&
+			(ring.owes == hot::Owes::incomplete || ring.owes == hot::Owes::full) &&
+			group_find_by_id(ring.key.group_id, &group))
+			return true;
+	}
+	return false;
+}
+
+void
+add_hotlist(LocalArray<Problem> *problems)
+{
+	if (lacks_hotlist_room())
+		problems->append({Severity::warning, "hotlist_full", "The hot-list is full",
+						  "Not all partitions with work fit into it, so pops take longer. Nothing is lost.",
+						  "Increase queen.hotlist_size, and restart the server."});
+}
+
+} // namespace
+
+QUEEN_FUNCTION(queen_list_problems)
+
+/* queen.list_problems(queue, max_rows, tenant) returns setof record */
+Datum
+queen_list_problems(PG_FUNCTION_ARGS)
+{
+	const pg_uuid_t *tenant = statistics_tenant_argument(fcinfo, arg_tenant);
+	const bool sees_all_queues = may_use_all_queues(fcinfo, Right::admin);
+	int64 left = count_argument(fcinfo, arg_max_rows, "max_rows", 1, PG_INT32_MAX);
+	LocalArray<Problem> problems = {};
+	QueueRow only = {};
+
+	if (has_filter(fcinfo, arg_queue, "queue"))
+		queue_get(tenant != nullptr ? tenant : setting_tenant(), queue_argument(fcinfo, Right::admin), &only);
+	add_status(&problems, sees_all_queues);
+	add_collector(&problems, sees_all_statistics(fcinfo));
+	if (sees_all_queues)
+	{
+		add_horizon(&problems, sees_all_statistics(fcinfo));
+		add_hotlist(&problems);
+	}
+
+	const int64 of_installation = problems.count;
+	const int64 total = of_installation + queue_problems_find(fcinfo, tenant, only.queue_id, left, &problems);
+
+	InitMaterializedSRF(fcinfo, 0);
+	for (Severity severity : {Severity::critical, Severity::warning, Severity::notice})
+		for (const Problem &problem : problems)
+			if (problem.severity == severity && left-- > 0)
+				put_row(fcinfo, {severity_names[(int) severity], problem.code, problem.tenant, problem.queue,
+								 problem.group, null_if(problem.since == 0, problem.since), problem.message,
+								 problem.detail, problem.hint, total});
+	return (Datum) 0;
+}
+
+} // namespace queen

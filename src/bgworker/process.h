@@ -1,0 +1,28 @@
+/*
+ * process.h: the life of a worker of one database.
+ */
+#ifndef QUEEN_BGWORKER_PROCESS_H
+#define QUEEN_BGWORKER_PROCESS_H
+
+#include "bgworker/loop.h"
+
+namespace queen
+{
+
+/*
+ * A worker's main function: claim its record, connect, check for the extension, run the tasks. begin, unless null, is
+ * called once before the first task; an error in it ends the process.
+ */
+[[noreturn]] void worker_main(WorkerKind kind, std::span<const Task> tasks, void (*begin)());
+
+} // namespace queen
+
+/* Entry points for the postmaster. */
+extern "C"
+{
+extern PGDLLEXPORT void queen_launcher_main(Datum arg);
+extern PGDLLEXPORT void queen_keeper_main(Datum arg);
+extern PGDLLEXPORT void queen_pulse_main(Datum arg);
+}
+
+#endif

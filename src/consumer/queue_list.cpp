@@ -1,0 +1,196 @@
+/*
+ * queue_list.cpp: the arguments of wait_any and dequeue_any that name queues. See queue_list.h.
+ *
+ * Raises. Locks: those of rights.cpp. Runs in backends.
+ */
+#include "consumer/queue_list.h"
+
+#include <algorithm>
+
+#include "server/rights/rights.h"
+#include "server/settings.h"
+
+namespace queen
+{
+
+namespace
+{
+
+constexpr int most_queues = 1000000;
+
+/* The last two lists are always remembered, and earlier ones while all have no more members than this (some 40 MB). */
+constexpr int most_remembered = 250000;
+
+/* The most recently used comes first. A list is taken out while it is in use, since calls may nest in triggers. */
+constinit QueueList *remembered[8] = {};
+
+bool
+is_same(const ArrayType *a, const ArrayType *b)
+{
+	return a == nullptr || b == nullptr ? a == b : VARSIZE(a) == VARSIZE(b) && memcmp(a, b, VARSIZE(a)) == 0;
+}
+
+QueueList *
+recall(const QueueList *wanted)
+{
+	QueueList **place = std::find_if(std::begin(remembered), std::end(remembered), [&](const QueueList *list) {
+		return list != nullptr && list->has_groups == wanted->has_groups &&
+			   memcmp(&list->tenant, &wanted->tenant, UUID_LEN) == 0 && is_same(list->queues, wanted->queues) &&
+			   is_same(list->groups, wanted->groups);
+	});
+
+	if (place == std::end(remembered))
+		return nullptr;
+
+	QueueList *list = *place;
+
+	*std::copy(place + 1, std::end(remembered), place) = nullptr;
+	MemoryContextSetParent(list->set->memory, CurrentMemoryContext);
+	return list;
+}
+
+struct Elements
+{
+	Datum *values;
+	bool *nulls;
+	int count;
+};
+
+/* Replace an array by a copy in the set's memory, and return the elements of that. */
+Elements
+keep_array(const QueueSet *set, ArrayType **array)
+{
+	Elements elements = {};
+
+	if (*array == nullptr)
+		return elements;
+	*array = (ArrayType *) memcpy(MemoryContextAlloc(set->memory, VARSIZE(*array)), *array, VARSIZE(*array));
+	deconstruct_array(*array, TEXTOID, -1, false, TYPALIGN_INT, &elements.values, &elements.nulls, &elements.count);
+	return elements;
+}
+
+/* Flags the elements that repeat an earlier one. */
+const bool *
+find_repeated(const Elements &queues)
+{
+	bool *repeated = (bool *) palloc0((Size) queues.count);
+	int *order = (int *) palloc(sizeof(int) * (Size) queues.count);
+	const auto name = [&](int i) {
+		return queues.nulls[i] ? std::string_view()
+							   : std::string_view(VARDATA_ANY(DatumGetPointer(queues.values[i])),
+												  VARSIZE_ANY_EXHDR(DatumGetPointer(queues.values[i])));
+	};
+
+	for (int i = 0; i < queues.count; i++)
+		order[i] = i;
+	std::sort(order, order + queues.count, [&](int a, int b) { return std::pair(name(a), a) < std::pair(name(b), b); });
+	for (int i = 1; i < queues.count; i++)
+		repeated[order[i]] = name(order[i]) == name(order[i - 1]);
+	return repeated;
+}
+
+QueueList *
+create(const QueueList *wanted)
+{
+	QueueSet *set = queue_set_create();
+	auto *list = (QueueList *) MemoryContextAlloc(set->memory, sizeof(QueueList));
+
+	*list = *wanted;
+	list->set = set;
+
+	const Elements queues = keep_array(set, &list->queues);
+	const Elements groups = keep_array(set, &list->groups);
+
+	if (queues.count > most_queues)
+		ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+						errmsg("queues has %d elements, but at most %d are allowed", queues.count, most_queues)));
+	if (list->groups != nullptr && groups.count != queues.count)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("queues and consumer_groups have different numbers of elements"),
+						errhint("Give the group of each queue, in the same order; null stands for \"default\".")));
+
+	/* a repeated queue would get several shares of a dequeue */
+	const bool *repeated = list->has_groups ? nullptr : find_repeated(queues);
+
+	set->members.reserve(queues.count);
+	for (int i = 0; i < queues.count; i++)
+	{
+		const bool has_group = list->groups != nullptr && !groups.nulls[i];
+
+		CHECK_FOR_INTERRUPTS();
+		if (queues.nulls[i])
+			raise_null_argument("an element of queues");
+		if (repeated != nullptr && repeated[i])
+			continue;
+		queue_set_add(set, &list->tenant, name_from_text(DatumGetTextPP(queues.values[i]), "queue"),
+					  has_group ? name_from_text(DatumGetTextPP(groups.values[i]), "consumer_group")
+								: name_from_cstring("default"));
+	}
+	return list;
+}
+
+/* Rights may have changed since the last call, and so may the role. */
+void
+check_rights(FunctionCallInfo fcinfo, QueueList *list)
+{
+	const bool all_queues = may_use_queue(fcinfo, Right::consumer, {"", 0});
+
+	if (all_queues && !list->is_limited)
+		return;
+	list->is_limited = !all_queues;
+	for (SetMember &member : list->set->members)
+	{
+		CHECK_FOR_INTERRUPTS();
+		member.logs_only = !may_use_queue(fcinfo, Right::consumer, member.queue);
+		if (!member.logs_only)
+			continue;
+		check_queue_right(fcinfo, Right::consumer, member.queue, list->has_groups ? &member.group : nullptr);
+		/* it may be a work queue no longer: the next update has it looked up, and the look raises */
+		if (member.work_log != 0)
+		{
+			member.known = Known::nothing;
+			list->set->until = 0;
+		}
+	}
+}
+
+} // namespace
+
+QueueList *
+queue_list_open(FunctionCallInfo fcinfo, bool has_groups)
+{
+	if (PG_ARGISNULL(0))
+		raise_null_argument("queues");
+
+	const QueueList wanted = {
+		nullptr, *setting_tenant(),		   has_groups,
+		false,	 PG_GETARG_ARRAYTYPE_P(0), has_groups && !PG_ARGISNULL(1) ? PG_GETARG_ARRAYTYPE_P(1) : nullptr};
+	QueueList *list = recall(&wanted);
+
+	if (list == nullptr)
+		list = create(&wanted);
+	check_rights(fcinfo, list);
+	return list;
+}
+
+void
+queue_list_close(QueueList *list)
+{
+	int members = 0;
+
+	MemoryContextSetParent(list->set->memory, TopMemoryContext);
+	for (QueueList *&place : remembered)
+	{
+		std::swap(place, list);
+		members += place != nullptr ? place->set->members.count : 0;
+		if (place != nullptr && &place >= remembered + 2 && members > most_remembered)
+		{
+			MemoryContextDelete(place->set->memory);
+			place = nullptr;
+		}
+	}
+	if (list != nullptr)
+		MemoryContextDelete(list->set->memory);
+}
+
+} // namespace queen

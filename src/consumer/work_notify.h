@@ -1,0 +1,26 @@
+/*
+ * work_notify.h: the option notify of work queues. The pulse follows those queues as a waiting consumer would.
+ */
+#ifndef QUEEN_CONSUMER_WORK_NOTIFY_H
+#define QUEEN_CONSUMER_WORK_NOTIFY_H
+
+#include "hotlist/pool.h"
+
+namespace queen
+{
+
+/* Is there news for work_notify_step? Never raises. */
+bool work_notify_has_news();
+
+/* The same, but reports it only once, because the step may have to wait for a long time. */
+bool work_notify_take_news();
+
+/*
+ * Look at some of the queues that have news, and have the channels of those with work notified. Needs a transaction
+ * with the extension locked. Returns when to call it again, if no news comes first. Raises.
+ */
+core::hotlist::Micros work_notify_step(core::hotlist::Micros now);
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,79 @@
+/*
+ * json.h: building small jsonb objects, with the server's own escaping and parser. Raises; takes no locks.
+ */
+#ifndef QUEEN_SERVER_CALLS_JSON_H
+#define QUEEN_SERVER_CALLS_JSON_H
+
+#include "server/pg.h"
+
+namespace queen
+{
+
+/* As a JSON string, with its quotes. */
+inline char *
+json_string(const char *value)
+{
+	StringInfoData out;
+
+	initStringInfo(&out);
+	escape_json(&out, value);
+	return out.data;
+}
+
+inline Datum
+jsonb_parse(const char *json)
+{
+	return DirectFunctionCall1(jsonb_in, CStringGetDatum(json));
+}
+
+/* The object, or an empty one if that is null, with a key set to a value in JSON. */
+inline Jsonb *
+jsonb_with(Jsonb *object, const char *key, const char *value)
+{
+	const Datum pair = jsonb_parse(psprintf("{%s: %s}", json_string(key), value));
+
+	return DatumGetJsonbP(object == nullptr ? pair : DirectFunctionCall2(jsonb_concat, JsonbPGetDatum(object), pair));
+}
+
+/* The value of a key; null if it is missing, or the object is null. */
+inline JsonbValue *
+jsonb_member(Jsonb *object, const char *key)
+{
+	if (object == nullptr || !JB_ROOT_IS_OBJECT(object))
+		return nullptr;
+	return getKeyJsonValueFromContainer(&object->root, key, (int) strlen(key), nullptr);
+}
+
+inline Jsonb *
+jsonb_without(Jsonb *object, const char *key)
+{
+	return DatumGetJsonbP(DirectFunctionCall2(jsonb_delete, JsonbPGetDatum(object), CStringGetTextDatum(key)));
+}
+
+/* A value, as JSON. */
+inline char *
+json_of(JsonbValue *value)
+{
+	return JsonbToCString(nullptr, &JsonbValueToJsonb(value)->root, 0);
+}
+
+/* Call visit(key, value) for each member of an object. */
+template <typename Visit>
+void
+jsonb_each_member(Jsonb *object, Visit visit)
+{
+	JsonbIterator *iterator = JsonbIteratorInit(&object->root);
+	JsonbIteratorToken token;
+	JsonbValue value;
+	const char *key = "";
+
+	while ((token = JsonbIteratorNext(&iterator, &value, true)) != WJB_DONE)
+		if (token == WJB_KEY)
+			key = pnstrdup(value.val.string.val, (Size) value.val.string.len);
+		else if (token == WJB_VALUE)
+			visit(key, &value);
+}
+
+} // namespace queen
+
+#endif

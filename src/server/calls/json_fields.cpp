@@ -1,0 +1,123 @@
+/*
+ * json_fields.cpp: the fields of a JSON object, as values of SQL types. See json_fields.h.
+ *
+ * Raises. No locks. Runs in backends.
+ */
+#include "server/calls/json_fields.h"
+
+#include <algorithm>
+#include <string_view>
+
+namespace queen
+{
+
+namespace
+{
+
+const char *
+hint_for(Oid type)
+{
+	switch (type)
+	{
+		case INT4OID:
+			return "Give an integer.";
+		case INTERVALOID:
+			return "Give a number of seconds, or an interval as a string, such as \"10 minutes\".";
+		case TIMESTAMPTZOID:
+			return "Give a string such as \"2030-01-31T12:00:00Z\".";
+		case BYTEAOID:
+			return "Give a string in base64, or in the hex format of bytea.";
+		default:
+			return "Give a string.";
+	}
+}
+
+Datum
+from_string(std::string_view string, Oid type)
+{
+	const auto as_text = [&] { return PointerGetDatum(cstring_to_text_with_len(string.data(), (int) string.size())); };
+
+	if (type == TEXTOID)
+		return as_text();
+	/* to_jsonb writes a bytea in hex format, and base64 has no backslash */
+	if (type == BYTEAOID && !string.starts_with("\\x"))
+		return DirectFunctionCall2(binary_decode, as_text(), CStringGetTextDatum("base64"));
+	return DirectFunctionCall3(type == BYTEAOID		 ? byteain
+							   : type == INTERVALOID ? interval_in
+													 : timestamptz_in,
+							   CStringGetDatum(pnstrdup(string.data(), string.size())), ObjectIdGetDatum(InvalidOid),
+							   Int32GetDatum(-1));
+}
+
+Datum
+convert(JsonbValue *value, Oid type)
+{
+	if (value->type == jbvString && type != INT4OID)
+		return from_string({value->val.string.val, (Size) value->val.string.len}, type);
+	if (value->type == jbvNumeric && (type == INTERVALOID || type == INT4OID))
+	{
+		const Datum number = DirectFunctionCall1(numeric_float8, NumericGetDatum(value->val.numeric));
+		Interval second = {USECS_PER_SEC};
+
+		if (type == INTERVALOID)
+			return DirectFunctionCall2(interval_mul, IntervalPGetDatum(&second), number);
+		if (DatumGetFloat8(number) == std::rint(DatumGetFloat8(number)))
+			return DirectFunctionCall1(dtoi4, number);
+	}
+
+	const char *shown = JsonbToCString(nullptr, &JsonbValueToJsonb(value)->root, 0);
+
+	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+					errmsg("value %.*s has the wrong type", pg_mbcliplen(shown, (int) strlen(shown), 64), shown)));
+	pg_unreachable();
+}
+
+[[noreturn]] void
+raise_unknown(std::string_view name, std::span<const JsonField> fields, const char *what)
+{
+	const char *valid = "";
+
+	for (const JsonField &field : fields.first(fields.size() - 1))
+		valid = psprintf("%s%s, ", valid, field.name);
+	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+					errmsg("unknown %s \"%.*s\"", what, pg_mbcliplen(name.data(), (int) name.size(), 64), name.data()),
+					errhint("Valid %ss are %sand %s.", what, valid, fields.back().name)));
+	pg_unreachable();
+}
+
+} // namespace
+
+void
+json_fields_read(JsonbContainer *object, std::span<const JsonField> fields, NullableDatum *values, const char *what)
+{
+	JsonbIterator *members = JsonbIteratorInit(object);
+	JsonbValue key;
+	JsonbValue value;
+
+	Assert(JsonContainerIsObject(object));
+	std::fill_n(values, fields.size(), NullableDatum{0, true});
+	(void) JsonbIteratorNext(&members, &key, true);
+	while (JsonbIteratorNext(&members, &key, true) == WJB_KEY)
+	{
+		const std::string_view name(key.val.string.val, (Size) key.val.string.len);
+		const auto field =
+			std::find_if(fields.begin(), fields.end(), [&](const JsonField &f) { return name == f.name; });
+
+		if (field == fields.end())
+			raise_unknown(name, fields, what);
+		(void) JsonbIteratorNext(&members, &value, true);
+
+		NullableDatum *result = &values[field - fields.begin()];
+		const auto name_field = [&](ErrorData *error) {
+			error->message = psprintf("invalid %s \"%s\": %s", what, field->name, error->message);
+			error->hint = pstrdup(hint_for(field->type));
+		};
+
+		if (value.type != jbvNull && field->type == JSONBOID)
+			*result = {JsonbPGetDatum(JsonbValueToJsonb(&value)), false};
+		else if (value.type != jbvNull)
+			amend_errors([&] { *result = {convert(&value, field->type), false}; }, name_field);
+	}
+}
+
+} // namespace queen

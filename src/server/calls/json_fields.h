@@ -1,0 +1,53 @@
+/*
+ * json_fields.h: reading a JSON object as if its fields were the arguments of a function. Raises; takes no locks.
+ */
+#ifndef QUEEN_SERVER_CALLS_JSON_FIELDS_H
+#define QUEEN_SERVER_CALLS_JSON_FIELDS_H
+
+#include "server/pg.h"
+
+namespace queen
+{
+
+struct JsonField
+{
+	const char *name;
+	Oid type; /* jsonb, text, integer, interval, timestamptz or bytea */
+};
+
+/*
+ * Set values[i] to the value of fields[i]; a missing field and a JSON null are null. Unknown fields and wrong values raise an
+ * error of class 22. what is "field" or "option".
+ */
+void json_fields_read(JsonbContainer *object, std::span<const JsonField> fields, NullableDatum *values,
+					  const char *what);
+
+/* Run fn. If it rejects a value, let amend(error) say which one: many drivers do not show an error's context. */
+template <typename Fn, typename Amend>
+void
+amend_errors(Fn fn, Amend amend)
+{
+	MemoryContext context = CurrentMemoryContext;
+
+	PG_TRY();
+	{
+		/* in a frame of its own, or gcc warns that longjmp may clobber fn's variables */
+		[&]() pg_noinline { fn(); }();
+	}
+	PG_CATCH();
+	{
+		MemoryContextSwitchTo(context);
+
+		ErrorData *error = CopyErrorData();
+
+		FlushErrorState();
+		if (ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_OPERATOR_INTERVENTION)
+			amend(error);
+		ReThrowError(error);
+	}
+	PG_END_TRY();
+}
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,147 @@
+/*
+ * tenant.cpp: which tenant's queues a call may use. See settings.h.
+ *
+ * Raises. Locks: reads pg_db_role_setting when code runs as its owner. Runs in backends and workers.
+ */
+#include "server/calls/uuids.h"
+#include "server/settings.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* A role's own tenant, remembered until the transaction ends: a trigger asks for each row. */
+struct RoleTenant
+{
+	LocalTransactionId transaction;
+	Oid role;
+	bool is_set;
+	pg_uuid_t tenant;
+};
+
+/* What ALTER ROLE or ALTER DATABASE has set for a database and a role, either of them 0 for all. */
+bool
+find_setting(Relation settings, Oid database, Oid role, pg_uuid_t *tenant)
+{
+	constexpr char prefix[] = "queen.tenant=";
+	constexpr int prefix_size = sizeof(prefix) - 1;
+	ScanKeyData keys[2];
+	SysScanDesc scan;
+	HeapTuple row;
+	bool found = false;
+
+	ScanKeyInit(&keys[0], Anum_pg_db_role_setting_setdatabase, BTEqualStrategyNumber, F_OIDEQ,
+				ObjectIdGetDatum(database));
+	ScanKeyInit(&keys[1], Anum_pg_db_role_setting_setrole, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(role));
+	scan = systable_beginscan(settings, DbRoleSettingDatidRolidIndexId, true, nullptr, 2, keys);
+	row = systable_getnext(scan);
+	if (HeapTupleIsValid(row))
+	{
+		bool isnull;
+		Datum config = heap_getattr(row, Anum_pg_db_role_setting_setconfig, RelationGetDescr(settings), &isnull);
+		Datum *elements = nullptr;
+		int count = 0;
+
+		if (!isnull)
+			deconstruct_array(DatumGetArrayTypeP(config), TEXTOID, -1, false, TYPALIGN_INT, &elements, nullptr, &count);
+		for (int i = 0; i < count && !found; i++)
+		{
+			const char *element = TextDatumGetCString(elements[i]);
+
+			if (pg_strncasecmp(element, prefix, prefix_size) != 0)
+				continue;
+			found = true;
+			if (element[prefix_size] != '\0' && !parse_tenant(element + prefix_size, tenant))
+				ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+								errmsg("invalid value for parameter \"queen.tenant\": \"%s\"", element + prefix_size),
+								errdetail("ALTER ROLE or ALTER DATABASE has set it.")));
+		}
+	}
+	systable_endscan(scan);
+	return found;
+}
+
+const RoleTenant *
+tenant_of_role(Oid role)
+{
+	static constinit RoleTenant last = {};
+	const LocalTransactionId transaction = proc_lxid(my_proc_number());
+
+	if (last.role != role || last.transaction != transaction)
+	{
+		Relation settings = table_open(DbRoleSettingRelationId, AccessShareLock);
+
+		last.role = InvalidOid;
+		last.tenant = {};
+		/* as at a login, the most specific one counts */
+		last.is_set = find_setting(settings, MyDatabaseId, role, &last.tenant) ||
+					  find_setting(settings, InvalidOid, role, &last.tenant) ||
+					  find_setting(settings, MyDatabaseId, InvalidOid, &last.tenant) ||
+					  find_setting(settings, InvalidOid, InvalidOid, &last.tenant);
+		table_close(settings, AccessShareLock);
+		last.transaction = transaction;
+		last.role = role;
+	}
+	return &last;
+}
+
+bool
+is_default(const pg_uuid_t *tenant)
+{
+	constexpr pg_uuid_t none = {};
+
+	return memcmp(tenant, &none, sizeof(none)) == 0;
+}
+
+/*
+ * Code that runs as its owner (a SECURITY DEFINER function, a trigger fired by a foreign key, a materialized view, an
+ * index expression) must not give that role access to the session's tenant. A role without a tenant of its own gets it
+ * only if it may set queen.tenant anyway, or the session has chosen it with SET ROLE.
+ */
+const pg_uuid_t *
+tenant_of_code(const pg_uuid_t *session, Oid role)
+{
+	const RoleTenant *own = tenant_of_role(role);
+
+	if (own->is_set)
+	{
+		/* code of a third role may ask before the caller is done with this one's */
+		pg_uuid_t *copy = (pg_uuid_t *) palloc(sizeof(pg_uuid_t));
+
+		*copy = own->tenant;
+		return copy;
+	}
+	if (is_default(session) || role == GetOuterUserId() ||
+		pg_parameter_aclcheck("queen.tenant", role, ACL_SET) == ACLCHECK_OK)
+		return session;
+	ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+					errmsg("role \"%s\" may not use the queues of tenant %s", GetUserNameFromId(role, false),
+						   uuid_text(session)),
+					errdetail("This code runs with the rights of the role, in a session of that tenant."),
+					errhint("Set queen.tenant for the role with ALTER ROLE, or let it serve all tenants "
+							"with GRANT SET ON PARAMETER queen.tenant.")));
+	pg_unreachable();
+}
+
+} // namespace
+
+const pg_uuid_t *
+setting_tenant(bool required)
+{
+	const pg_uuid_t *tenant = session_tenant();
+	const Oid role = GetUserId();
+
+	/* SET ROLE keeps the session's tenant, since RESET ROLE could undo it; code that runs as its owner cannot */
+	if (role != GetOuterUserId() ||
+		((InLocalUserIdChange() || InSecurityRestrictedOperation()) && role != GetSessionUserId()))
+		tenant = tenant_of_code(tenant, role);
+	if (required && setting_require_tenant && is_default(tenant))
+		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE), errmsg("queen.tenant is not set"),
+						errdetail("queen.require_tenant is on."),
+						errhint("Set queen.tenant for the role with ALTER ROLE, or in the session.")));
+	return tenant;
+}
+
+} // namespace queen

@@ -1,0 +1,137 @@
+/*
+ * change_rights.cpp: the parts of granting and revoking that SQL cannot do. The rest is in sql/85_rights.sql.
+ *
+ * Raises. Locks: queen.lock_grants() takes ShareRowExclusiveLock on queen.queue_grants. Runs in backends.
+ */
+#include "server/calls/call_site.h"
+#include "server/calls/errors.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* Run a statement whose parameters are texts. */
+void
+run_statement(const char *statement, std::initializer_list<NullableDatum> parameters)
+{
+	constexpr int most_parameters = 6;
+	Oid types[most_parameters];
+	Datum values[most_parameters];
+	char nulls[most_parameters];
+	int count = 0;
+
+	Assert(parameters.size() <= most_parameters);
+	for (const NullableDatum &parameter : parameters)
+	{
+		types[count] = TEXTOID;
+		values[count] = parameter.value;
+		nulls[count++] = parameter.isnull ? 'n' : ' ';
+	}
+	if (SPI_connect() != SPI_OK_CONNECT || SPI_execute_with_args(statement, count, types, values, nulls, false, 0) < 0)
+		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not execute \"%s\"", statement)));
+	SPI_finish();
+}
+
+/* Pass a call of grant_RIGHT or revoke_RIGHT on to a function that takes the arguments of queen.change_rights(). */
+Datum
+change_right(FunctionCallInfo fcinfo, const char *target)
+{
+	const char *name = get_func_name(fcinfo->flinfo->fn_oid);
+	const char *right = strchr(name, '_');
+	const bool has_group = PG_NARGS() == 4;
+	const int prefix_arg = PG_NARGS() - 1;
+	const auto is_passed = [&](int argno) { return !PG_ARGISNULL(argno) || is_null_from_query(fcinfo, argno); };
+
+	Assert(right != nullptr && (has_group || PG_NARGS() == 3));
+	/* the two exclude each other, so a caller that passes both passes a whole grant, as queen.list_grants() shows it */
+	if (!is_passed(1) || !is_passed(prefix_arg))
+	{
+		(void) has_filter(fcinfo, 1, "queue");
+		(void) has_filter(fcinfo, prefix_arg, "queue_prefix");
+		if (has_group)
+			(void) has_filter(fcinfo, 2, "consumer_group");
+	}
+	run_statement(psprintf("SELECT %s($1, $2, %s, $3, $4, $5)", target, name[0] == 'g' ? "true" : "false"),
+				  {fcinfo->args[0],
+				   {CStringGetTextDatum(right + 1), false},
+				   fcinfo->args[1],
+				   fcinfo->args[prefix_arg],
+				   has_group ? fcinfo->args[2] : NullableDatum{0, true}});
+	/* as a function in SQL does, which these were in version 1.1 */
+	PG_RETURN_NULL();
+}
+
+} // namespace
+
+QUEEN_FUNCTION(queen_change_right)
+QUEEN_FUNCTION(queen_change_right_everywhere)
+QUEEN_FUNCTION(queen_lock_grants)
+QUEEN_FUNCTION(queen_run_outside_extension)
+
+/* queen.grant_producer(role, queue, queue_prefix) returns void, and its five siblings */
+Datum
+queen_change_right(PG_FUNCTION_ARGS)
+{
+	PreventCommandIfReadOnly("a change of rights");
+	return change_right(fcinfo, "queen.change_rights");
+}
+
+/* The same in queen_cluster. */
+Datum
+queen_change_right_everywhere(PG_FUNCTION_ARGS)
+{
+	return change_right(fcinfo, "queen_proxy.change_rights_everywhere");
+}
+
+/* queen.lock_grants() returns void */
+Datum
+queen_lock_grants(PG_FUNCTION_ARGS)
+{
+	const Oid schema = get_namespace_oid("queen", false);
+	HeapTuple type;
+
+	PreventCommandIfReadOnly("a change of rights");
+	LockRelationOid(get_relname_relid("queue_grants", schema), ShareRowExclusiveLock);
+	if (!IsolationUsesXactSnapshot())
+		PG_RETURN_VOID();
+
+	/* queries read the catalog with the old snapshot, and a list of grants written from that would undo a revoke */
+	type = SearchSysCache2(TYPENAMENSP, CStringGetDatum("queue_grant"), ObjectIdGetDatum(schema));
+	if (HeapTupleIsValid(type))
+	{
+		const TransactionId writer = HeapTupleHeaderGetXmin(type->t_data);
+
+		ReleaseSysCache(type);
+		if (TransactionIdIsNormal(writer) && !TransactionIdIsCurrentTransactionId(writer) &&
+			XidInMVCCSnapshot(writer, GetActiveSnapshot()))
+			ereport(ERROR, (errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+							errmsg("could not serialize access due to a concurrent change of rights")));
+	}
+	PG_RETURN_VOID();
+}
+
+/*
+ * pg_temp.run_outside_extension(statement) returns void; strict. For update scripts: the server takes all that they
+ * create or grant for a part of the extension, which pg_dump omits. The rights of roles are not.
+ */
+Datum
+queen_run_outside_extension(PG_FUNCTION_ARGS)
+{
+	const bool was_creating = creating_extension;
+
+	creating_extension = false;
+	PG_TRY();
+	{
+		run_statement(text_to_cstring(PG_GETARG_TEXT_PP(0)), {});
+	}
+	PG_FINALLY();
+	{
+		creating_extension = was_creating;
+	}
+	PG_END_TRY();
+	PG_RETURN_VOID();
+}
+
+} // namespace queen

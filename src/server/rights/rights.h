@@ -1,0 +1,78 @@
+/*
+ * rights.h: which queues a role may use.
+ *
+ * EXECUTE decides whether a role may call a function; queen.grant_producer() and its siblings can further limit it to
+ * certain queues. Rights are cached until they change.
+ */
+#ifndef QUEEN_SERVER_RIGHTS_RIGHTS_H
+#define QUEEN_SERVER_RIGHTS_RIGHTS_H
+
+#include "server/calls/errors.h"
+#include "server/pg.h"
+
+namespace queen
+{
+
+/* What a function does with a queue. An admin may do what the others may. */
+enum class Right
+{
+	producer,
+	consumer,
+	admin,
+};
+
+/* Called once by _PG_init. */
+void rights_init();
+
+/*
+ * Returns the first argument, checked like name_argument. Raises 42501 unless the current role has the right on that
+ * queue, and on the group if one is given, whether or not they exist. Without a group, a grant for one group counts
+ * only for the functions that rights.cpp lists.
+ */
+Name queue_argument(FunctionCallInfo fcinfo, Right right, const Name *group = nullptr);
+
+/* The same check for a queue that is named elsewhere. */
+void check_queue_right(FunctionCallInfo fcinfo, Right right, Name queue, const Name *group);
+
+/* May the current role use the queue in that way? */
+bool may_use_queue(FunctionCallInfo fcinfo, Right right, Name queue);
+
+/* The same for all queues, including future ones. */
+bool may_use_all_queues(FunctionCallInfo fcinfo, Right right);
+
+/*
+ * The role to which the right to call another of our functions for this queue was granted: the current role, or else
+ * one whose privileges it has. InvalidOid if there is none.
+ */
+Oid grantee_for(const char *function, Right right, Name queue);
+
+/* 42501 unless the current role may use all queues in that way, as that consumer group. */
+void check_all_queues(FunctionCallInfo fcinfo, Right right, const Name *group);
+
+/* For functions that take a receipt: 42501 unless the current role may consume from some work queue. */
+void check_receipt_right(FunctionCallInfo fcinfo);
+
+/* 42501: the current role has only a grant for a consumer group. */
+[[noreturn]] void raise_work_queue_denied();
+
+/*
+ * For a function that has replaced a released one in a view, and that PUBLIC may therefore call: 42501 unless the
+ * current role may call the released one. Grants that were written for the older version then stay valid.
+ */
+void check_released_right(FunctionCallInfo fcinfo);
+
+/* Does the current role call this function of statistics for all tenants, and not as an admin? */
+bool sees_all_statistics(FunctionCallInfo fcinfo);
+
+/* The tenant that such a function reports on, or null for all. An admin may name only its own (42501). */
+const pg_uuid_t *statistics_tenant_argument(FunctionCallInfo fcinfo, int argno);
+
+/*
+ * Ends a function that has materialized statistics whose first columns are tenant and queue. If the current role calls
+ * it as an admin, removes the rows of other tenants, and of queues that its grants do not cover.
+ */
+Datum keep_visible_statistics(FunctionCallInfo fcinfo);
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,203 @@
+/*
+ * stored_grants.cpp: reading the grants of limited roles from the catalog. See stored_grants.h.
+ *
+ * Raises. Locks: AccessShareLock on queen.queue_grants and pg_proc. Runs in backends.
+ */
+#include "server/rights/stored_grants.h"
+
+#include "server/tables/index_scan.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* Columns of queen.queue_grants, from 0. */
+enum GrantColumn : int
+{
+	col_role,
+	col_role_id,
+	col_written_in,
+	col_right_of,
+	col_queue,
+	col_is_prefix,
+	col_consumer_group,
+};
+
+void
+sort_roles(RoleSet *set)
+{
+	if (set->sorted.count > 1)
+		qsort(set->sorted.items, (size_t) set->sorted.count, sizeof(Oid), oid_cmp);
+}
+
+/* Find the roles with USAGE on a type, except its owner. Returns the type, or InvalidOid if this version lacks it. */
+Oid
+read_marked(Oid schema, const char *name, RoleSet *marked)
+{
+	HeapTuple row = SearchSysCache2(TYPENAMENSP, CStringGetDatum(name), ObjectIdGetDatum(schema));
+
+	if (!HeapTupleIsValid(row))
+		return InvalidOid;
+
+	bool is_null;
+	const Datum value = SysCacheGetAttr(TYPENAMENSP, row, Anum_pg_type_typacl, &is_null);
+	const Acl *acl = is_null ? nullptr : DatumGetAclP(value);
+	const Oid type = ((Form_pg_type) GETSTRUCT(row))->oid;
+
+	for (int i = 0; acl != nullptr && i < ACL_NUM(acl); i++)
+	{
+		const Oid grantee = ACL_DAT(acl)[i].ai_grantee;
+
+		if (grantee != ((Form_pg_type) GETSTRUCT(row))->typowner && grantee != ACL_ID_PUBLIC)
+			marked->sorted.append(grantee);
+	}
+	ReleaseSysCache(row);
+	sort_roles(marked);
+	return type;
+}
+
+/*
+ * The role of a row, or InvalidOid. After the update from 1.1, rows come only from dumps, where oids mean nothing, and
+ * the name counts only if the dump has marked that role as limited, too.
+ */
+Oid
+role_of_row(TupleTableSlot *slot, Oid type, const RoleSet *marked_by_dump)
+{
+	Oid role = DatumGetObjectId(slot->tts_values[col_role_id]);
+
+	if (marked_by_dump != nullptr || DatumGetObjectId(slot->tts_values[col_written_in]) != type)
+		role = get_role_oid(TextDatumGetCString(slot->tts_values[col_role]), true);
+	if (marked_by_dump != nullptr)
+		return marked_by_dump->has(role) ? role : InvalidOid;
+	return SearchSysCacheExists1(AUTHOID, ObjectIdGetDatum(role)) ? role : InvalidOid;
+}
+
+void
+read_rows(Oid schema, Oid type, const RoleSet *marked_by_dump, LocalArray<StoredGrant> *rows)
+{
+	Relation table = try_table_open(get_relname_relid("queue_grants", schema), AccessShareLock);
+	TupleTableSlot *slot;
+	TableScanDesc scan;
+	Snapshot snapshot;
+
+	/* the extension was dropped meanwhile: the caller will find out */
+	if (table == nullptr)
+		return;
+	slot = table_slot_create(table, nullptr);
+	snapshot = register_latest_snapshot();
+	scan = table_beginscan(table, snapshot, 0, nullptr, SO_NONE);
+	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
+	{
+		const auto name = [&](int column) { return name_from_cstring(TextDatumGetCString(slot->tts_values[column])); };
+		Oid role;
+
+		slot_getallattrs(slot);
+		role = role_of_row(slot, type, marked_by_dump);
+		if (OidIsValid(role))
+			rows->append({role, name(col_right_of).data, DatumGetBool(slot->tts_values[col_is_prefix]), name(col_queue),
+						  name(col_consumer_group)});
+	}
+	table_endscan(scan);
+	UnregisterSnapshot(snapshot);
+	ExecDropSingleTupleTableSlot(slot);
+	table_close(table, AccessShareLock);
+}
+
+/* The body of such a function is a comment that holds a JSON array. */
+void
+read_list(HeapTuple row, TupleDesc columns, LocalArray<GrantList> *lists)
+{
+	bool is_null;
+	const char *body = TextDatumGetCString(heap_getattr(row, Anum_pg_proc_prosrc, columns, &is_null));
+	const Datum value = heap_getattr(row, Anum_pg_proc_proacl, columns, &is_null);
+	const Acl *acl = is_null || strncmp(body, "-- [", 4) != 0 ? nullptr : DatumGetAclP(value);
+
+	for (int i = 0; acl != nullptr && i < ACL_NUM(acl); i++)
+		/* a member of pg_read_all_data can reach the function, and grant it to others */
+		if (ACLITEM_GET_GOPTIONS(ACL_DAT(acl)[i]) != 0 &&
+			ACL_DAT(acl)[i].ai_grantor == ((Form_pg_proc) GETSTRUCT(row))->proowner)
+			lists->append({ACL_DAT(acl)[i].ai_grantee, body + 3});
+}
+
+/* No index of pg_proc leads with the schema, so go by the beginning of their names. */
+void
+read_lists(Oid schema, LocalArray<GrantList> *lists)
+{
+	Relation functions = table_open(ProcedureRelationId, AccessShareLock);
+	NameData bounds[2];
+	ScanKeyData keys[3];
+	SysScanDesc scan;
+
+	namestrcpy(&bounds[0], "grants_");
+	namestrcpy(&bounds[1], "grants_z");
+	ScanKeyInit(&keys[0], Anum_pg_proc_proname, BTGreaterStrategyNumber, F_NAMEGT, NameGetDatum(&bounds[0]));
+	ScanKeyInit(&keys[1], Anum_pg_proc_proname, BTLessStrategyNumber, F_NAMELT, NameGetDatum(&bounds[1]));
+	ScanKeyInit(&keys[2], Anum_pg_proc_pronamespace, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(schema));
+	scan = systable_beginscan(functions, ProcedureNameArgsNspIndexId, true, nullptr, 3, keys);
+	while (HeapTuple row = systable_getnext(scan))
+		read_list(row, RelationGetDescr(functions), lists);
+	systable_endscan(scan);
+	table_close(functions, AccessShareLock);
+}
+
+/* Empty if the grant has no such field. */
+Name
+field(const JsonbValue *grant, const char *key)
+{
+	JsonbValue value;
+
+	if (getKeyJsonValueFromContainer(grant->val.binary.data, key, (int) strlen(key), &value) == nullptr ||
+		value.type != jbvString)
+		return {"", 0};
+	return {pnstrdup(value.val.string.val, (Size) value.val.string.len), (int) value.val.string.len};
+}
+
+} // namespace
+
+StoredGrants
+stored_grants_read()
+{
+	const Oid schema = get_namespace_oid("queen", true);
+	StoredGrants stored = {};
+	const Oid type = read_marked(schema, "queue_grant", &stored.limited);
+
+	if (!OidIsValid(type))
+		return stored; /* version 1.0 limits no role */
+
+	/* before the update that creates both, anybody may have made a schema called queen_roles */
+	const bool has_lists = OidIsValid(read_marked(schema, "own_statistics", &stored.own_statistics));
+
+	read_rows(schema, type, has_lists ? &stored.limited : nullptr, &stored.rows);
+	if (has_lists)
+		read_lists(get_namespace_oid("queen_roles", true), &stored.lists);
+	for (const StoredGrant &row : stored.rows)
+		stored.limited.sorted.append(row.role);
+	for (const GrantList &list : stored.lists)
+		stored.limited.sorted.append(list.role);
+	sort_roles(&stored.limited);
+	return stored;
+}
+
+void
+grant_list_parse(const GrantList &list, LocalArray<StoredGrant> *grants)
+{
+	Jsonb *array = DatumGetJsonbP(DirectFunctionCall1(jsonb_in, CStringGetDatum(list.json)));
+	JsonbIterator *iterator = JsonbIteratorInit(&array->root);
+	JsonbIteratorToken token;
+	JsonbValue grant;
+
+	while ((token = JsonbIteratorNext(&iterator, &grant, true)) != WJB_DONE)
+	{
+		if (token != WJB_ELEM || grant.type != jbvBinary || !JsonContainerIsObject(grant.val.binary.data))
+			continue;
+
+		const Name queue = field(&grant, "queue");
+
+		grants->append({list.role, field(&grant, "right_of").data, queue.size == 0,
+						queue.size == 0 ? field(&grant, "queue_prefix") : queue, field(&grant, "consumer_group")});
+	}
+}
+
+} // namespace queen

@@ -1,0 +1,669 @@
+/*
+ * relations.cpp: finding the extension's tables, indexes and sequences. See relations.h.
+ *
+ * Raises, except in the invalidation callback. Locks: relations, as requested. Runs in backends and workers.
+ */
+#include "server/tables/relations.h"
+
+#include "server/catalog_version.h"
+#include "server/tables/sequences.h"
+
+namespace queen
+{
+
+namespace
+{
+
+constexpr int table_count = (int) Table::count;
+constexpr int sequence_count = (int) Sequence::count;
+constexpr int name_count = table_count + sequence_count;
+
+/* in the order of the two enums */
+constexpr const char *const names[name_count] = {
+	"queues",
+	"log_partitions",
+	"log_starts",
+	"log_dropped",
+	"log_segments",
+	"log_txns",
+	"log_groups",
+	"log_retired_groups",
+	"log_consumers",
+	"log_cursors",
+	"dead_letters",
+	"log_timers",
+	"log_timer_rules",
+	"messages",
+	"queue_priority_shards",
+	"queue_priority_state_shard",
+	"job_keys",
+	"recent_deliveries",
+	"finished_jobs",
+	"job_attempts",
+	"key_limits",
+	"queue_ids",
+	"partition_ids",
+	"group_ids",
+	"dead_ids",
+	"dropped_ids",
+	"message_orders",
+};
+
+/* columns that this library knows, in the order of enum class Table; more may follow, see check_columns */
+constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 5, 9, 4, 3, 15, 19, 17, 20, 20, 4, 7, 4, 7, 16, 11, 7};
+
+constexpr int rule_columns_of_1_2 = 6;
+constexpr int message_columns_of_1_2 = 3;
+
+/* the install script's constraints, other than primary keys */
+constexpr const char *const own_constraints[] = {
+	"queues_tenant_name_key",		  "queues_log_id_key",
+	"log_partitions_log_id_name_key", "log_groups_queue_id_name_key",
+	"messages_priority_check",		  "messages_shard_check",
+	"messages_content_check",		  "messages_expires_at_check",
+	"messages_state_check",			  "queue_priority_state_shard_count_check",
+};
+
+constinit Oid oids[name_count] = {};
+
+/* the result of table_is_altered, cached until the table is invalidated */
+enum class Altered : int8
+{
+	unknown,
+	no,
+	yes,
+};
+constinit Altered altered[table_count] = {};
+constinit bool open_to_write[table_count] = {};
+constinit bool oids_valid = false;
+constinit bool version_1_0 = false;
+constinit bool before_1_2 = false;
+constinit bool has_message_text = false;
+constinit bool has_key_runs = false;
+constinit int last_rule_column = 0; /* the number of the last that version 1.2 added; 0: none */
+constinit uint64 loads = 0;			/* of the oids */
+constinit uint64 invalidations = 0;
+constinit uint64 names_changed = 1;
+
+/* the load whose relations this transaction has locked for its pushes; 0: none */
+constinit uint64 locked_for_push = 0;
+
+bool
+is_since_1_1(int name)
+{
+	return name >= (int) Table::job_keys && name < table_count;
+}
+
+/* Is it a table that the installed version does not have? */
+bool
+is_of_later_version(int name)
+{
+	return is_since_1_1(name) && (version_1_0 || (before_1_2 && name >= (int) Table::finished_jobs));
+}
+
+/* Fill the cache; false when any of the relations is missing, or the extension is newer than the library. */
+bool
+load_oids()
+{
+	uint64 seen;
+	Oid schema;
+
+	if (oids_valid)
+		return true;
+	do
+	{
+		seen = invalidations;
+		if (describe_newer_catalog() != nullptr)
+			return false;
+		schema = get_namespace_oid("queen", true);
+		if (!OidIsValid(schema))
+			return false;
+		for (int i = 0; i < name_count; i++)
+		{
+			oids[i] = get_relname_relid(names[i], schema);
+			if (!OidIsValid(oids[i]) && !is_since_1_1(i))
+				return false;
+		}
+		version_1_0 = get_attnum(oids[(int) Table::queues], "more_options") != known_columns[(int) Table::queues];
+		before_1_2 = get_attnum(oids[(int) Table::messages], "ttl_chosen") == InvalidAttrNumber;
+		/* if users had added columns before the update, ours follow theirs and stay null */
+		has_message_text =
+			get_attnum(oids[(int) Table::messages], "expires_by_id") == known_columns[(int) Table::messages];
+		has_key_runs =
+			!before_1_2 && get_attnum(oids[(int) Table::log_txns], "blob") == known_columns[(int) Table::log_txns];
+		last_rule_column = get_attnum(oids[(int) Table::log_timer_rules], "last_skipped_at");
+		/* an invalidation may concern a relation that we had already looked up */
+	} while (seen != invalidations);
+	memset(altered, 0, sizeof(altered));
+	oids_valid = true;
+	loads++;
+	return true;
+}
+
+int
+columns_of(int table)
+{
+	if (version_1_0 && table == (int) Table::log_dropped)
+		return known_columns[table] - 2;
+	if (table == (int) Table::log_timer_rules && last_rule_column != known_columns[table])
+		return known_columns[table] - rule_columns_of_1_2;
+	if (table == (int) Table::log_txns)
+		return known_columns[table] - !has_key_runs;
+	if (table == (int) Table::messages)
+		return known_columns[table] - version_1_0 - (has_message_text ? 0 : message_columns_of_1_2);
+	/* version 1.1 added a column to each of these */
+	return known_columns[table] - (version_1_0 && (table == (int) Table::queues || table == (int) Table::log_groups));
+}
+
+/*
+ * Our arrays are as long as our column enums. Columns that users added after those are ignored, and filled by
+ * altered_tables.cpp. If one of ours is missing or dropped, the library does not match the tables.
+ */
+void
+check_columns(Table table, Relation rel)
+{
+	const int known = columns_of((int) table);
+	TupleDesc desc = RelationGetDescr(rel);
+	bool fits = desc->natts >= known;
+
+	for (int i = 0; fits && i < known; i++)
+		fits = !TupleDescAttr(desc, i)->attisdropped;
+	if (!fits)
+		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+						errmsg("table \"%s\" does not have the columns that this version of the library expects",
+							   RelationGetRelationName(rel)),
+						errhint("Run ALTER EXTENSION queen UPDATE, or install the matching library.")));
+}
+
+bool
+is_null_test(const Node *node, IndexPredicate::Test wanted)
+{
+	const NullTest *test = (const NullTest *) node;
+
+	return IsA(node, NullTest) && test->nulltesttype == wanted.type && IsA(test->arg, Var) &&
+		   ((const Var *) test->arg)->varattno == wanted.column;
+}
+
+bool
+is_comparison(const Node *node, const IndexPredicate *wanted)
+{
+	const OpExpr *comparison = (const OpExpr *) node;
+
+	if (!IsA(node, OpExpr) || comparison->opno != TextEqualOperator || !IsA(linitial(comparison->args), Var) ||
+		!IsA(lsecond(comparison->args), Const))
+		return false;
+
+	const Var *column = (const Var *) linitial(comparison->args);
+	const Const *value = (const Const *) lsecond(comparison->args);
+
+	return column->varattno == wanted->column && !value->constisnull &&
+		   strcmp(TextDatumGetCString(value->constvalue), wanted->value) == 0;
+}
+
+bool
+has_predicate(Relation index, const IndexPredicate *wanted)
+{
+	List *conditions = RelationGetIndexPredicate(index);
+	int at = 0;
+	const auto next = [&] { return (const Node *) list_nth(conditions, at++); };
+	bool match = list_length(conditions) ==
+				 (wanted->column != 0) + (wanted->tests[0].column != 0) + (wanted->tests[1].column != 0);
+
+	match = match && (wanted->column == 0 || is_comparison(next(), wanted));
+	for (const IndexPredicate::Test &test : wanted->tests)
+		match = match && (test.column == 0 || is_null_test(next(), test));
+	return match;
+}
+
+/* Can our scans and conflict checks rely on this index? A DBA may have created others on the same columns. */
+bool
+is_ours(Relation table, Relation index, std::initializer_list<AttrNumber> key, bool unique,
+		const IndexPredicate *wanted)
+{
+	Form_pg_index form = index->rd_index;
+	bool match = form->indisvalid && form->indislive && form->indisunique >= unique &&
+				 index->rd_rel->relam == BTREE_AM_OID && form->indnkeyatts == (int) key.size() &&
+				 heap_attisnull(index->rd_indextuple, Anum_pg_index_indexprs, nullptr) && has_predicate(index, wanted);
+
+	for (int i = 0; match && i < (int) key.size(); i++)
+		match = form->indkey.values[i] == key.begin()[i] && index->rd_indoption[i] == 0 &&
+				index->rd_indcollation[i] == TupleDescAttr(RelationGetDescr(table), key.begin()[i] - 1)->attcollation;
+	return match;
+}
+
+/* The extension's schema, or null if it is not installed. PostgreSQL 15 does not export get_extension_schema. */
+const char *
+extension_schema()
+{
+	const Oid extension = get_extension_oid("queen", true);
+	Relation extensions = table_open(ExtensionRelationId, AccessShareLock);
+	const char *name = nullptr;
+	SysScanDesc scan;
+	ScanKeyData key;
+	HeapTuple tuple;
+
+	ScanKeyInit(&key, Anum_pg_extension_oid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(extension));
+	scan = systable_beginscan(extensions, ExtensionOidIndexId, true, nullptr, 1, &key);
+	tuple = systable_getnext(scan);
+	if (HeapTupleIsValid(tuple))
+		name = get_namespace_name(((Form_pg_extension) GETSTRUCT(tuple))->extnamespace);
+	systable_endscan(scan);
+	table_close(extensions, AccessShareLock);
+	return name;
+}
+
+[[noreturn]] void
+raise_missing()
+{
+	const char *name = extension_schema();
+
+	refuse_newer_catalog();
+	if (name != nullptr && strcmp(name, "queen") != 0)
+		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+						errmsg("schema \"queen\" of extension queen has been renamed to \"%s\"", name),
+						errhint("ALTER SCHEMA %s RENAME TO queen.", quote_identifier(name))));
+	for (int i = 0; name != nullptr && i < name_count; i++)
+		if (!is_of_later_version(i) && !OidIsValid(get_relname_relid(names[i], get_namespace_oid(name, true))))
+			ereport(ERROR, (errcode(ERRCODE_UNDEFINED_TABLE),
+							errmsg("relation \"queen.%s\" of extension queen does not exist", names[i]),
+							errhint("If it was renamed or moved to another schema, undo that.")));
+	ereport(ERROR, (errcode(ERRCODE_UNDEFINED_TABLE), errmsg("the tables of extension queen do not exist"),
+					errhint("The extension may have been dropped. CREATE EXTENSION queen creates them.")));
+	pg_unreachable();
+}
+
+void
+require_oids()
+{
+	if (!load_oids())
+		raise_missing();
+}
+
+[[noreturn]] void
+raise_no_index(Relation table, std::initializer_list<AttrNumber> key, bool unique)
+{
+	StringInfoData columns;
+
+	initStringInfo(&columns);
+	for (AttrNumber column : key)
+		appendStringInfo(&columns, "%s%s", columns.len > 0 ? ", " : "",
+						 NameStr(TupleDescAttr(RelationGetDescr(table), column - 1)->attname));
+	ereport(ERROR,
+			(errcode(ERRCODE_INTERNAL_ERROR),
+			 errmsg("table \"%s\" has no valid %sindex on (%s)", RelationGetRelationName(table),
+					unique ? "unique " : "", columns.data),
+			 errhint("Run REINDEX on the table. If the index is missing, create it as in the extension's script.")));
+	pg_unreachable();
+}
+
+} // namespace
+
+extern "C"
+{
+/* Never raises. */
+static void
+queen_relcache_callback(Datum arg, Oid relid)
+{
+	invalidations++;
+	if (!OidIsValid(relid) || !oids_valid || relid == oids[(int) Table::queues])
+		names_changed++;
+	if (!OidIsValid(relid))
+		oids_valid = false;
+	for (int i = 0; i < table_count; i++)
+		if (!OidIsValid(relid) || oids[i] == relid)
+			altered[i] = Altered::unknown;
+	for (int i = 0; oids_valid && i < name_count; i++)
+		if (oids[i] == relid)
+			oids_valid = false;
+}
+}
+
+void
+relations_init()
+{
+	CacheRegisterRelcacheCallback(queen_relcache_callback, (Datum) 0);
+}
+
+Relation
+open_table(Table table, LOCKMODE mode)
+{
+	for (;;)
+	{
+		Relation rel;
+
+		CHECK_FOR_INTERRUPTS();
+		require_oids();
+		rel = try_table_open(oids[(int) table], mode);
+		if (rel != nullptr)
+		{
+			/* the lock may have waited for ALTER EXTENSION queen UPDATE */
+			require_oids();
+			check_columns(table, rel);
+			open_to_write[(int) table] = mode >= RowExclusiveLock;
+			return rel;
+		}
+		/* dropped between the lookup and the lock; if that invalidated the cache, it may have been recreated */
+		if (oids_valid)
+			raise_missing();
+	}
+}
+
+bool
+is_table(Relation rel, Table table)
+{
+	return RelationGetRelid(rel) == oids[(int) table];
+}
+
+bool
+table_is_open_to_write(Relation rel)
+{
+	for (int table = 0; table < table_count; table++)
+		if (is_table(rel, (Table) table))
+			return open_to_write[table];
+	return false;
+}
+
+bool
+tables_are_of_1_0()
+{
+	require_oids();
+	return version_1_0;
+}
+
+bool
+tables_are_before_1_2()
+{
+	require_oids();
+	return before_1_2;
+}
+
+int
+known_column_count(Table table)
+{
+	return columns_of((int) table);
+}
+
+LateColumns
+late_columns(Relation rel)
+{
+	if (!is_table(rel, Table::log_timer_rules) || last_rule_column <= known_columns[(int) Table::log_timer_rules])
+		return {};
+	return {last_rule_column - rule_columns_of_1_2, rule_columns_of_1_2};
+}
+
+char *
+added_columns()
+{
+	StringInfoData found;
+
+	require_oids();
+	initStringInfo(&found);
+	for (int table = 0; table < table_count && !is_of_later_version(table); table++)
+	{
+		Relation rel = open_table((Table) table, AccessShareLock);
+		TupleDesc desc = RelationGetDescr(rel);
+		const LateColumns late = late_columns(rel);
+		const int unused = table == (int) Table::messages ? get_attnum(oids[table], "message_text") - 1 : -1;
+
+		for (int i = columns_of(table); i < desc->natts; i++)
+			if (!TupleDescAttr(desc, i)->attisdropped && (i < late.first || i >= late.first + late.count) &&
+				(i < unused || i >= unused + message_columns_of_1_2 || unused < 0) &&
+				(table != (int) Table::log_txns || namestrcmp(&TupleDescAttr(desc, i)->attname, "blob") != 0))
+				appendStringInfo(&found, "%s%s.%s", found.len > 0 ? ", " : "", RelationGetRelationName(rel),
+								 NameStr(TupleDescAttr(desc, i)->attname));
+		table_close(rel, AccessShareLock);
+	}
+	return found.len > 0 ? found.data : nullptr;
+}
+
+bool
+is_own_trigger(Relation rel, const Trigger *trigger)
+{
+	const Oid function = trigger->tgfoid;
+	const char *name;
+
+	if (get_func_namespace(function) != RelationGetNamespace(rel))
+		return false;
+	/* users may keep their functions in our schema */
+	name = get_func_name(function);
+	return strcmp(name, "loaded") == 0 || strcmp(name, "counted") == 0;
+}
+
+bool
+is_own_constraint(const char *name)
+{
+	for (const char *own : own_constraints)
+		if (strcmp(own, name) == 0)
+			return true;
+	return false;
+}
+
+static bool
+has_additions(Relation rel, int columns)
+{
+	TupleDesc desc = RelationGetDescr(rel);
+	const TupleConstr *constraints = desc->constr;
+	bool found = rel->rd_rules != nullptr;
+
+	for (int i = columns; !found && i < desc->natts; i++)
+		found = !TupleDescAttr(desc, i)->attisdropped;
+	for (int i = 0; !found && constraints != nullptr && i < constraints->num_check; i++)
+		found = !is_own_constraint(constraints->check[i].ccname);
+	/* a catalog lookup may rebuild the relcache entry, so do not keep a pointer to trigdesc */
+	for (int i = 0; !found && rel->trigdesc != nullptr && i < rel->trigdesc->numtriggers; i++)
+		found = rel->trigdesc->triggers[i].tgenabled != TRIGGER_DISABLED &&
+				!is_own_trigger(rel, &rel->trigdesc->triggers[i]);
+	return found;
+}
+
+bool
+table_is_altered(Relation rel)
+{
+	int table = 0;
+
+	while (table < table_count && oids[table] != RelationGetRelid(rel))
+		table++;
+	Assert(table < table_count);
+	if (altered[table] == Altered::unknown)
+	{
+		const bool found = has_additions(rel, columns_of(table));
+
+		/* the lookups may have invalidated other tables, but not this one, which is locked */
+		altered[table] = found ? Altered::yes : Altered::no;
+	}
+	return altered[table] == Altered::yes;
+}
+
+void
+lock_extension()
+{
+	do
+	{
+		CHECK_FOR_INTERRUPTS();
+		require_oids();
+		LockRelationOid(oids[table_count + (int) Sequence::queue_ids], AccessShareLock);
+	} while (!oids_valid);
+}
+
+ExtensionLock
+try_lock_extension()
+{
+	do
+	{
+		CHECK_FOR_INTERRUPTS();
+		if (!OidIsValid(get_extension_oid("queen", true)))
+			return ExtensionLock::missing;
+		if (!oids_valid && log_newer_catalog())
+			return ExtensionLock::busy;
+		require_oids();
+		if (!ConditionalLockRelationOid(oids[table_count + (int) Sequence::queue_ids], AccessShareLock))
+			return ExtensionLock::busy;
+	} while (!oids_valid);
+	return ExtensionLock::locked;
+}
+
+bool
+tables_are_awaited()
+{
+	LockData *all;
+	LOCKTAG first;
+	bool awaited = false;
+
+	/* a stale oid does no harm: a relation that we have locked keeps its own */
+	SET_LOCKTAG_RELATION(first, MyDatabaseId, oids[table_count + (int) Sequence::queue_ids]);
+	if (!holds_lock(first, AccessShareLock) && !holds_lock(first, RowExclusiveLock))
+		return false;
+	/* LockHasWaiters cannot handle locks that were taken by the fast path */
+	all = GetLockStatusData();
+	for (const LockInstanceData &lock : std::span(all->locks, (Size) all->nelements))
+		for (LOCKMODE mode : {AccessShareLock, RowExclusiveLock})
+			if (lock.waitLockMode != NoLock && lock.locktag.locktag_type == LOCKTAG_RELATION &&
+				DoLockModesConflict(lock.waitLockMode, mode) && holds_lock(lock.locktag, mode))
+				for (Oid oid : oids)
+					awaited |= oid == lock.locktag.locktag_field2;
+	pfree(all->locks);
+	pfree(all);
+	return awaited;
+}
+
+Oid
+lock_for_push()
+{
+	constexpr int needed[] = {
+		table_count + (int) Sequence::queue_ids,
+		(int) Table::queues,
+		(int) Table::log_partitions,
+		(int) Table::log_starts,
+		(int) Table::log_segments,
+		(int) Table::log_txns,
+		table_count + (int) Sequence::partition_ids,
+	};
+
+	if (oids_valid && locked_for_push == loads)
+		return oids[(int) Table::log_segments];
+	do
+	{
+		CHECK_FOR_INTERRUPTS();
+		require_oids();
+		for (int i : needed)
+			LockRelationOid(oids[i], RowExclusiveLock);
+		/* a relation may have been dropped while we waited for its lock */
+	} while (!oids_valid);
+	locked_for_push = loads;
+	return oids[(int) Table::log_segments];
+}
+
+Oid
+own_install_id()
+{
+	require_oids();
+	return oids[(int) Table::log_segments];
+}
+
+void
+forget_push_locks()
+{
+	locked_for_push = 0;
+}
+
+uint64
+names_generation()
+{
+	return names_changed;
+}
+
+uint64
+relations_generation()
+{
+	return invalidations;
+}
+
+void
+invalidate_names(Relation queues)
+{
+	CacheInvalidateRelcache(queues);
+}
+
+bool
+install_was_dropped(Oid install_id)
+{
+	if (load_oids() && install_id == oids[(int) Table::log_segments])
+		return false;
+	/* renamed, for example: pushed messages must not be lost silently */
+	if (SearchSysCacheExists1(RELOID, ObjectIdGetDatum(install_id)))
+		raise_missing();
+	return true;
+}
+
+static Relation
+open_index_of(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mode, bool unique,
+			  const IndexPredicate &wanted)
+{
+	/* the indexes that were found, until any relation is invalidated */
+	struct Search
+	{
+		uint64 generation;
+		uint64 columns;
+		Oid table;
+		bool unique;
+		IndexPredicate predicate;
+
+		bool operator==(const Search &) const = default;
+	};
+	static constinit struct
+	{
+		Search search;
+		Oid index;
+	} found[512] = {};
+	Search search = {invalidations, 0, RelationGetRelid(table), unique, wanted};
+	List *indexes;
+	ListCell *cell;
+
+	for (AttrNumber column : key)
+		search.columns = search.columns << 8 | (uint64) column;
+	/* only for the hash: indexes on the same columns differ in their tests */
+	search.columns = search.columns << 8 | (uint64) (wanted.tests[0].column * 2 + wanted.tests[0].type);
+
+	auto &known =
+		found[hash_combine(murmurhash32(search.table), murmurhash32((uint32) search.columns)) % lengthof(found)];
+
+	/* our lock on the table keeps the index from being dropped */
+	if (known.search == search)
+		return index_open(known.index, mode);
+	indexes = RelationGetIndexList(table);
+	foreach (cell, indexes)
+	{
+		Relation index = index_open(lfirst_oid(cell), mode);
+
+		if (is_ours(table, index, key, unique, &wanted))
+		{
+			known = {search, RelationGetRelid(index)};
+			list_free(indexes);
+			return index;
+		}
+		index_close(index, mode);
+	}
+	raise_no_index(table, key, unique);
+}
+
+Relation
+open_index(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mode, bool unique)
+{
+	return open_index_of(table, key, mode, unique, {});
+}
+
+Relation
+open_partial_index(Relation table, std::initializer_list<AttrNumber> key, const IndexPredicate &predicate,
+				   LOCKMODE mode)
+{
+	return open_index_of(table, key, mode, false, predicate);
+}
+
+int64
+next_id(Sequence sequence)
+{
+	require_oids();
+	return sequence_next(oids[table_count + (int) sequence]);
+}
+
+} // namespace queen

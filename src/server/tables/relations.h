@@ -1,0 +1,176 @@
+/*
+ * relations.h: the extension's tables, their indexes and sequences.
+ *
+ * Tables are found by name in schema queen, and their OIDs are cached until a relcache invalidation. So are those of
+ * indexes, so REINDEX CONCURRENTLY never leaves a stale one. Table locks last to the end of the transaction.
+ * Functions that need the tables raise 42P01 if they are missing.
+ */
+#ifndef QUEEN_SERVER_TABLES_RELATIONS_H
+#define QUEEN_SERVER_TABLES_RELATIONS_H
+
+#include "server/pg.h"
+
+namespace queen
+{
+
+enum class Table : int
+{
+	queues,
+	log_partitions,
+	log_starts,
+	log_dropped,
+	log_segments,
+	log_txns,
+	log_groups,
+	log_retired_groups,
+	log_consumers,
+	log_cursors,
+	dead_letters,
+	log_timers,
+	log_timer_rules,
+	messages,
+	queue_priority_shards,
+	queue_priority_state_shard,
+	job_keys, /* this and the following ones are missing in version 1.0 */
+	recent_deliveries,
+	finished_jobs, /* this and the following ones are missing before version 1.2 */
+	job_attempts,
+	key_limits,
+	count,
+};
+
+enum class Sequence : int
+{
+	queue_ids,
+	partition_ids,
+	group_ids,
+	dead_ids,
+	dropped_ids,
+	message_orders,
+	count,
+};
+
+/* Called once by _PG_init. */
+void relations_init();
+
+/* Open and lock a table. Close it with table_close(rel, NoLock). */
+Relation open_table(Table table, LOCKMODE mode);
+
+/* Did the last open_table of this table lock it for writing? Never raises. */
+bool table_is_open_to_write(Relation rel);
+
+/* The library also serves the tables of version 1.0, until ALTER EXTENSION queen UPDATE. */
+bool tables_are_of_1_0();
+
+/* Those of version 1.0 or 1.1. */
+bool tables_are_before_1_2();
+
+/* How many of an open table's columns are the extension's. Never raises. */
+int known_column_count(Table table);
+
+bool is_table(Relation rel, Table table);
+
+/* Columns of the library that an update has added after those of users. Callers keep them right after its others. */
+struct LateColumns
+{
+	int first; /* in the table, from 0 */
+	int count;
+};
+
+/* Only queen.log_timer_rules can have any; known_column_count leaves them out. Never raises. */
+LateColumns late_columns(Relation rel);
+
+/* Have users added triggers, foreign keys, checks or columns to one of our tables? Cached. */
+bool table_is_altered(Relation rel);
+
+/* The columns that users have added to our tables, as "table.column, ...", or null if there are none. */
+char *added_columns();
+
+/* Does a trigger, or a unique or check constraint (not a primary key), belong to the extension? */
+bool is_own_trigger(Relation rel, const Trigger *trigger);
+bool is_own_constraint(const char *name);
+
+/*
+ * Block DROP EXTENSION until the transaction ends. This locks the object that DROP EXTENSION locks first (the one
+ * created first), so it waits before it holds anything that this transaction needs.
+ */
+void lock_extension();
+
+/*
+ * The same without waiting, for background workers. Returns busy while a DROP EXTENSION runs or waits, and missing if
+ * the extension is not installed. Raises if it is installed but has lost its tables.
+ */
+enum class ExtensionLock
+{
+	locked,
+	busy,
+	missing,
+};
+ExtensionLock try_lock_extension();
+
+/* Does another session wait for a lock that this transaction's calls hold on our tables or sequences? */
+bool tables_are_awaited();
+
+/* Lock the tables and sequences that a flush of pushes needs. Returns own_install_id(). */
+Oid lock_for_push();
+
+/* Call when a transaction or savepoint has ended, which may have released those locks. Never raises. */
+void forget_push_locks();
+
+/*
+ * A counter that increases when cached queues and partitions may be stale. Never raises. Invalidations from other
+ * sessions arrive with each new relation lock, and with AcceptInvalidationMessages.
+ */
+uint64 names_generation();
+
+/* A counter that increases when any relation is invalidated. Never raises. */
+uint64 relations_generation();
+
+/* Call after changing a queue's row or deleting a queue or partition. Other sessions are invalidated at commit. */
+void invalidate_names(Relation queues);
+
+/* An OID that identifies this installation's tables. It changes if the extension is dropped and created again. */
+Oid own_install_id();
+
+/*
+ * Has this transaction dropped, and perhaps recreated, the tables that lock_for_push locked? No other can have. Raises
+ * if they are missing for another reason.
+ */
+bool install_was_dropped(Oid install_id);
+
+/*
+ * Open the btree whose key is exactly these columns, ascending, in the columns' collations, without a predicate; unique
+ * unless said otherwise. XX000 when there is none.
+ *
+ * Close it with index_close(rel, mode), which frees a fast-path slot. The table's lock keeps it from being dropped.
+ */
+Relation open_index(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mode, bool unique = true);
+
+/* "column = value", of type text, AND each "column IS [NOT] NULL", in this order. Column 0 leaves a condition out. */
+struct IndexPredicate
+{
+	struct Test
+	{
+		AttrNumber column;
+		NullTestType type;
+
+		bool operator==(const Test &) const = default;
+	};
+
+	AttrNumber column;
+	const char *value; /* a literal */
+	Test tests[2];
+
+	bool operator==(const IndexPredicate &) const = default;
+};
+
+/* The same for a partial index, which need not be unique. */
+Relation open_partial_index(Relation table, std::initializer_list<AttrNumber> key, const IndexPredicate &predicate,
+							LOCKMODE mode);
+
+/* The next id of a sequence; raises 2200H when it is used up. */
+int64 next_id(Sequence sequence);
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,46 @@
+/*
+ * timed_wait.h: lock waits with their own timeout.
+ */
+#ifndef QUEEN_SERVER_TRANSACTIONS_TIMED_WAIT_H
+#define QUEEN_SERVER_TRANSACTIONS_TIMED_WAIT_H
+
+#include "server/pg.h"
+#include "server/settings.h"
+#include "server/transactions/xact.h"
+
+namespace queen
+{
+
+/*
+ * Run fn(arg), limiting each heavyweight lock wait to timeout_ms (0: no limit), or to lock_timeout if that is shorter
+ * and respect_lock_timeout is set. Returns false if timeout_ms expired. The caller must then raise its own error,
+ * because nothing has cleaned up after the caught one. Other errors, including cancels and deadlocks, pass through.
+ */
+bool run_with_timeout(int timeout_ms, bool respect_lock_timeout, void (*fn)(void *), void *arg);
+
+template <typename Fn>
+bool
+run_with_timeout(int timeout_ms, bool respect_lock_timeout, Fn fn)
+{
+	const auto call = [](void *arg) { (*(Fn *) arg)(); };
+
+	return run_with_timeout(timeout_ms, respect_lock_timeout, call, &fn);
+}
+
+/* A shorter lock_timeout applies, too, except in a commit: failing that would cost all the work of the transaction. */
+template <typename Fn>
+bool
+within_flush_timeout(Fn fn)
+{
+	return run_with_timeout(setting_flush_timeout, !transaction_flushing(), fn);
+}
+
+/*
+ * Wait for the locks that fn(arg) takes, without keeping them: it runs in a subtransaction that is rolled back. The
+ * caller may go on after timeout_ms. A shorter lock_timeout raises as usual.
+ */
+void wait_and_release(int timeout_ms, void (*fn)(void *), void *arg);
+
+} // namespace queen
+
+#endif

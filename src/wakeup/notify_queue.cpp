@@ -1,0 +1,119 @@
+/*
+ * notify_queue.cpp: channels that the pulse is to notify. See notify_queue.h.
+ *
+ * Never raises. Locks: channels_lock, for a few probes to flag and for one pass to take. Runs in every process;
+ * notify_take runs in pulses.
+ */
+#include "wakeup/notify_queue.h"
+
+#include "wakeup/gates_memory.h"
+
+namespace queen
+{
+
+namespace
+{
+
+constinit GatesMemory &memory = gates_memory;
+
+/* The number of slots in which a channel may be stored. */
+constexpr uint32 probes = 32;
+
+/* Add a channel, under the lock. Returns false if it does not fit. */
+bool
+put(uint64 channel)
+{
+	FlaggedChannel *unused = nullptr;
+
+	Assert(LWLockHeldByMeInMode(&memory.head->channels_lock.lock, LW_EXCLUSIVE));
+	for (uint32 i = 0; i < probes; i++)
+	{
+		FlaggedChannel *flagged = &memory.head->channels[(channel + i) % notify_room];
+
+		if (flagged->database == MyDatabaseId && flagged->channel == channel)
+			return true;
+		if (unused == nullptr && flagged->database == InvalidOid)
+			unused = flagged;
+	}
+	if (unused != nullptr)
+		*unused = {channel, MyDatabaseId};
+	return unused != nullptr;
+}
+
+} // namespace
+
+void
+notify_flag(uint64 channel)
+{
+	DatabaseSlot *slot = database_slot_find();
+	const int32 pulse = slot == nullptr ? 0 : slot->pulse.load(std::memory_order_relaxed);
+
+	/* no pulse would take it, and one that starts later does not notify for earlier work */
+	if (pulse == 0)
+		return;
+	LWLockAcquire(&memory.head->channels_lock.lock, LW_EXCLUSIVE);
+	if (!put(channel))
+		slot->channels_overrun.store(1, std::memory_order_relaxed);
+	LWLockRelease(&memory.head->channels_lock.lock);
+	/* only the first flag since notify_take wakes the pulse */
+	if (slot->channels_flagged.exchange(1) == 0)
+		wake_process(pulse - 1);
+}
+
+void
+notify_hint(int channel)
+{
+	DatabaseSlot *slot = database_slot_find();
+
+	if (slot != nullptr && !slot->hinted[channel].exchange(true))
+		notify_flag(core::first_hint_channel + (uint64) channel);
+}
+
+bool
+notify_hint_is_wanted(int channel, bool asks)
+{
+	DatabaseSlot *slot = database_slot_find();
+
+	return slot == nullptr || !(asks ? slot->hinted[channel].exchange(false) : slot->hinted[channel].load());
+}
+
+void
+notify_ring(uint32 ring_index, uint64 channel)
+{
+	if (gates_exist() && memory.gates[ring_index].channel.load(std::memory_order_relaxed) != channel)
+		memory.gates[ring_index].channel.store(channel, std::memory_order_relaxed);
+}
+
+bool
+notify_pending()
+{
+	const DatabaseSlot *slot = database_slot_find();
+
+	return slot != nullptr && slot->channels_flagged.load() != 0;
+}
+
+uint32
+notify_take(uint64 *channels, bool *overrun)
+{
+	DatabaseSlot *slot = database_slot_find();
+	LWLock *lock = &memory.head->channels_lock.lock;
+	uint32 count = 0;
+
+	*overrun = false;
+	if (slot == nullptr)
+		return 0;
+	/* from here on, a new flag wakes the pulse again */
+	slot->channels_flagged.store(0);
+	LWLockAcquire(lock, LW_EXCLUSIVE);
+	for (FlaggedChannel &flagged : memory.head->channels)
+		if (flagged.database == MyDatabaseId)
+		{
+			channels[count++] = flagged.channel;
+			flagged = {};
+		}
+	*overrun = slot->channels_overrun.exchange(0) != 0;
+	LWLockRelease(lock);
+	return count;
+}
+
+} // namespace queen

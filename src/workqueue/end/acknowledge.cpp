@@ -1,0 +1,231 @@
+/*
+ * acknowledge.cpp: the SQL functions that take a receipt.
+ *
+ * Raises. Locks: waits for the messages' rows, in the order of their ids, and holds them to the end of the transaction.
+ * Runs in backends, at any isolation level.
+ */
+#include "server/calls/errors.h"
+#include "server/calls/result_rows.h"
+#include "server/rights/guards.h"
+#include "server/rights/rights.h"
+#include "workqueue/end/ending.h"
+#include "workqueue/end/history.h"
+#include "workqueue/end/verdicts.h"
+#include "workqueue/rows/receipts.h"
+
+namespace queen
+{
+
+namespace
+{
+
+const pg_uuid_t *
+uuid_argument(FunctionCallInfo fcinfo, int argno, const char *what)
+{
+	if (PG_ARGISNULL(argno))
+		raise_null_argument(what);
+	return PG_GETARG_UUID_P(argno);
+}
+
+/* A heartbeat is how a worker learns that its job was cancelled. The row is locked. */
+bool
+end_if_cancelled(ReceiptReader *reader)
+{
+	MessageRow row = reader->row;
+
+	if (job_note_claim(reader->messages.table, reader->scan.slot) != JobClaim::cancelled)
+		return false;
+	row.nulls[message_col_receipt] = true;
+	message_delete(&reader->messages, &reader->row, reader->queue.queue_id);
+	history_add_cancelled(&reader->queue, &row);
+	job_end(&reader->messages, &reader->queue, &row, JobEnd::cancelled, row.attempts);
+	return true;
+}
+
+/* A receipt that has just expired, or was revived by a clock set back, may have lost its permit. */
+bool
+keep_permit(ReceiptReader *reader, TimestampTz until)
+{
+	Admission admission;
+
+	work_admission_open(&admission, &reader->queue);
+	if (admission_extend(&admission, reader->row.order, reader->row.key_hash, row_is_own(reader->scan.slot),
+						 reader->row.visible_at, until))
+		return true;
+	message_leave(&reader->messages, &reader->row, reader->queue.queue_id);
+	return false;
+}
+
+/* A result or an error; 0 if it is null. It may be a TOAST pointer, which only the writer of a row follows. */
+Datum
+detail_argument(FunctionCallInfo fcinfo, int argno)
+{
+	return PG_ARGISNULL(argno) ? 0 : PG_GETARG_DATUM(argno);
+}
+
+int64
+delay_argument(FunctionCallInfo fcinfo, int argno)
+{
+	if (PG_ARGISNULL(argno))
+		return delay_of_queue;
+	return interval_in_range(PG_GETARG_INTERVAL_P(argno), "delay", 0, delay_most);
+}
+
+Datum
+for_one(FunctionCallInfo fcinfo, DeliveryEnd end, Datum detail = 0, int64 delay = delay_of_queue)
+{
+	JobVerdict verdict = {uuid_argument(fcinfo, 0, "message_id"), uuid_argument(fcinfo, 1, "receipt"), end, detail,
+						  delay};
+
+	check_receipt_right(fcinfo);
+	deliveries_end({&verdict, 1});
+	return BoolGetDatum(verdict.accepted);
+}
+
+Datum
+for_batch(FunctionCallInfo fcinfo, std::span<JobVerdict> verdicts)
+{
+	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
+	check_receipt_right(fcinfo);
+	deliveries_end(verdicts);
+	for (const JobVerdict &verdict : verdicts)
+		put_row(fcinfo, {verdict.accepted});
+	return (Datum) 0;
+}
+
+} // namespace
+
+QUEEN_FUNCTION(queen_acknowledge)
+QUEEN_FUNCTION(queen_acknowledge_batch)
+QUEEN_FUNCTION(queen_change_visibility)
+QUEEN_FUNCTION(queen_complete)
+QUEEN_FUNCTION(queen_complete_batch)
+QUEEN_FUNCTION(queen_fail)
+QUEEN_FUNCTION(queen_postpone)
+QUEEN_FUNCTION(queen_reject)
+QUEEN_FUNCTION(queen_requeue)
+QUEEN_FUNCTION(queen_requeue_batch)
+QUEEN_FUNCTION(queen_retry)
+
+/* queen.acknowledge(message_id uuid, receipt uuid) returns boolean */
+Datum
+queen_acknowledge(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.acknowledge()");
+	return for_one(fcinfo, DeliveryEnd::complete);
+}
+
+/* queen.acknowledge_batch(message_ids uuid[], receipts uuid[]) returns setof boolean */
+Datum
+queen_acknowledge_batch(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.acknowledge_batch()");
+	return for_batch(fcinfo, verdicts_argument(fcinfo, 0, DeliveryEnd::complete));
+}
+
+/* queen.requeue(message_id uuid, receipt uuid) returns boolean */
+Datum
+queen_requeue(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.requeue()");
+	return for_one(fcinfo, DeliveryEnd::requeue);
+}
+
+/* queen.requeue_batch(message_ids uuid[], receipts uuid[]) returns setof boolean */
+Datum
+queen_requeue_batch(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.requeue_batch()");
+	return for_batch(fcinfo, verdicts_argument(fcinfo, 0, DeliveryEnd::requeue));
+}
+
+/* queen.change_visibility(message_id uuid, receipt uuid, visibility interval) returns timestamptz */
+Datum
+queen_change_visibility(PG_FUNCTION_ARGS)
+{
+	const pg_uuid_t *message_id;
+	const pg_uuid_t *receipt;
+	ReceiptReader reader;
+	TimestampTz until = 0;
+	int64 visibility;
+	bool found;
+
+	guard_write("queen.change_visibility()");
+	message_id = uuid_argument(fcinfo, 0, "message_id");
+	receipt = uuid_argument(fcinfo, 1, "receipt");
+	if (PG_ARGISNULL(2))
+		raise_null_argument("visibility");
+	visibility = interval_in_range(PG_GETARG_INTERVAL_P(2), "visibility", 0, visibility_most);
+	check_receipt_right(fcinfo);
+	receipt_reader_open(&reader);
+	found = receipt_lock(&reader, message_id, receipt) && !end_if_cancelled(&reader);
+	if (found)
+	{
+		MessageRow row = reader.row;
+
+		row.visible_at = until = message_hidden_until(&row, visibility);
+		found = visibility == 0 || keep_permit(&reader, until);
+		if (found)
+			message_update(&reader.messages, &reader.row, &row, reader.queue.queue_id, visibility == 0);
+	}
+	receipt_reader_close(&reader);
+	if (!found)
+		PG_RETURN_NULL();
+	return TimestampTzGetDatum(until);
+}
+
+/* queen.reject(message_id uuid, receipt uuid, error text) returns boolean */
+Datum
+queen_reject(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.reject()");
+	return for_one(fcinfo, DeliveryEnd::retry, detail_argument(fcinfo, 2));
+}
+
+/* queen.complete(message_id uuid, receipt uuid, result jsonb) returns boolean */
+Datum
+queen_complete(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.complete()");
+	return for_one(fcinfo, DeliveryEnd::complete, detail_argument(fcinfo, 2));
+}
+
+/* queen.complete_batch(message_ids uuid[], receipts uuid[], results jsonb[]) returns setof boolean */
+Datum
+queen_complete_batch(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.complete_batch()");
+
+	const std::span verdicts = verdicts_argument(fcinfo, 0, DeliveryEnd::complete);
+
+	verdicts_add_results(verdicts, fcinfo, 2);
+	return for_batch(fcinfo, verdicts);
+}
+
+/* queen.retry(message_id uuid, receipt uuid, delay interval, error text) returns boolean */
+Datum
+queen_retry(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.retry()");
+	return for_one(fcinfo, DeliveryEnd::retry, detail_argument(fcinfo, 3), delay_argument(fcinfo, 2));
+}
+
+/* queen.postpone(message_id uuid, receipt uuid, delay interval) returns boolean */
+Datum
+queen_postpone(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.postpone()");
+	if (PG_ARGISNULL(2))
+		raise_null_argument("delay");
+	return for_one(fcinfo, DeliveryEnd::postpone, 0, delay_argument(fcinfo, 2));
+}
+
+/* queen.fail(message_id uuid, receipt uuid, error text) returns boolean */
+Datum
+queen_fail(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.fail()");
+	return for_one(fcinfo, DeliveryEnd::fail, detail_argument(fcinfo, 2));
+}
+
+} // namespace queen

@@ -1,0 +1,620 @@
+/*
+ * cleaner.cpp: ending expired, exhausted and cancelled messages, and deleting those of dropped logs. See cleaner.h.
+ *
+ * Raises. Locks: the deleted rows, without waiting. Runs in backends and workers.
+ */
+#include "workqueue/end/cleaner.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "message/dead_letters.h"
+#include "message/failed_deliveries.h"
+#include "server/calls/uuids.h"
+#include "server/settings.h"
+#include "server/transactions/subtransaction.h"
+#include "workqueue/counts/shard_rows.h"
+#include "workqueue/end/ending.h"
+#include "workqueue/end/history.h"
+#include "workqueue/rows/expiry_scan.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* A step's limits: rows deleted, rows visited, and time. */
+constexpr int most_rows = 1000;
+constexpr int most_looks = 10 * most_rows;
+constexpr int64 step_time = 50 * 1000; /* microseconds */
+
+/* The position of this process's expiry pass. */
+struct ExpiryPass
+{
+	MarkedScan marked;
+	TimestampTz now; /* what expires later is for the next pass */
+	int64 from;
+	int64 left;		  /* the first key that was not processed */
+	TimestampTz next; /* when more messages can be deleted */
+	bool warned;
+
+	/* After the index on expires_at it reads the primary key, whose mark passes no row with expires_by_id. */
+	bool is_by_id;
+	MarkedScan id_marked;
+	core::Uuid from_id;
+	TimestampTz id_left; /* the due time of the first such row */
+};
+
+constinit ExpiryPass pass = {};
+
+int32
+deliveries_of(const MessageTable *messages, const MessageRow *row)
+{
+	TimestampTz unused;
+
+	return row->attempts + failed_delivery_message(messages->install_id, row->log_id, row->order, false, &unused);
+}
+
+/* End an expired message, unless another transaction is using it. *queue caches the last message's. */
+bool
+end_expired(MessageTable *messages, const IndexScan *scan, const MessageRow *row, QueueRow *queue)
+{
+	const JobClaim claim = job_note_claim(messages->table, scan->slot);
+
+	if (claim == JobClaim::held || !message_delete_unless_locked(messages, row, scan->snapshot, 0))
+		return false;
+	/* the messages of a purged log just go */
+	if (queue->log_id != row->log_id && !queue_find_by_log(row->log_id, queue))
+		return true;
+
+	const int32 deliveries = deliveries_of(messages, row);
+
+	job_end(messages, queue, row, job_due_end(queue, row, claim, deliveries, pass.now), deliveries);
+	return true;
+}
+
+/* Its queue may be paused or have no consumer, or it may have been put off for weeks before the note was committed. */
+bool
+end_cancelled_message(const QueueRow *queue, const core::Uuid &id, Snapshot snapshot)
+{
+	MessageTable messages;
+	IndexScan scan;
+	MessageRow row;
+	bool gone = true;
+
+	message_table_open(&messages, RowExclusiveLock);
+	message_scan_open(&scan, &messages, MarkedIndex::none, snapshot);
+	/* an imported note can name any id */
+	if (index_scan_first(&scan, {&id}) && slot_int8(scan.slot, message_col_log_id) == queue->log_id)
+	{
+		message_row_read(scan.slot, &row);
+		gone = !message_is_leased(&row, GetCurrentTimestamp()) &&
+			   message_delete_unless_locked(&messages, &row, snapshot, queue->queue_id);
+		if (gone)
+			job_end(&messages, queue, &row, JobEnd::cancelled, deliveries_of(&messages, &row));
+	}
+	index_scan_close(&scan);
+	message_table_close(&messages);
+	return gone;
+}
+
+/* Its consumer may have failed it before the note was committed. */
+bool
+end_cancelled_letter(const QueueRow *queue, const core::Uuid &id, Snapshot snapshot)
+{
+	IndexScan scan;
+	bool gone = true;
+
+	index_scan_open(&scan, Table::dead_letters, {dead_col_message_id + 1}, RowExclusiveLock, snapshot, false);
+	/* after an import, letters of other queues may have the same id */
+	for (index_scan_start(&scan, {&id}); gone && index_scan_next(&scan);)
+		if (slot_int8(scan.slot, dead_col_queue_id) == queue->queue_id)
+		{
+			gone = delete_row_unless_locked(scan.table, &scan.slot->tts_tid, snapshot);
+			if (gone)
+				history_add_letter(queue, scan.slot, "cancelled");
+		}
+	index_scan_close(&scan);
+	return gone;
+}
+
+bool
+is_altered(Table which)
+{
+	Relation table = open_table(which, RowExclusiveLock);
+	const bool altered = table_is_altered(table);
+
+	table_close(table, NoLock);
+	return altered;
+}
+
+bool
+records_are_altered()
+{
+	return is_altered(Table::dead_letters) ||
+		   (!tables_are_before_1_2() && (is_altered(Table::finished_jobs) || is_altered(Table::job_attempts)));
+}
+
+/* Return end(). A letter or a row of history that a user's trigger or constraint refuses must not stop the other queues. */
+template <typename End>
+bool
+try_to_end(bool altered, End end)
+{
+	if (!altered)
+		return end();
+
+	bool ended = false;
+	ErrorData *error = try_in_subtransaction([&] { ended = end(); });
+
+	if (error == nullptr)
+		return ended;
+	if (error->sqlerrcode == ERRCODE_QUERY_CANCELED)
+		ReThrowError(error);
+	if (!pass.warned)
+		ereport(
+			WARNING,
+			(errcode(error->sqlerrcode), errmsg("could not record the end of a job: %s", error->message),
+			 errhint(
+				 "The job is kept. Check the triggers and constraints of queen.dead_letters, queen.finished_jobs and queen.job_attempts.")));
+	pass.warned = true;
+	FreeErrorData(error);
+	return false;
+}
+
+void
+begin_pass(Oid install_id)
+{
+	const MarkKey key = {install_id, 0, 0, MarkedIndex::expiry};
+	const MarkKey id_key = id_expiry_mark(install_id);
+
+	pass = {};
+	/* the tickets must precede the snapshot, or a mark could pass a row that commits in between */
+	marked_scan_begin(&pass.marked, &key);
+	marked_scan_begin(&pass.id_marked, &id_key);
+	pass.from = pass.marked.from;
+	pass.from_id = first_id_due_at(pass.id_marked.marked ? scan_mark(&id_key) : core::mark_bottom);
+	pass.left = core::mark_nothing;
+	pass.next = DT_NOEND;
+	pass.id_left = pass.now = GetCurrentTimestamp();
+}
+
+struct ExpiryStep
+{
+	TimestampTz end;
+	MessageTable messages;
+	Snapshot snapshot;
+	QueueRow queue; /* of the last message */
+	int ended;
+	int looks;
+	bool altered;
+
+	bool
+	is_full() const
+	{
+		return ended == most_rows || (ended > 0 && GetCurrentTimestamp() >= end);
+	}
+};
+
+/* End a row that has expired, or note when to try again. */
+void
+expire(ExpiryStep *step, const IndexScan *scan, const MessageRow *row)
+{
+	const TimestampTz until = message_is_leased(row, pass.now) ? row->visible_at : row->expires_at;
+
+	/* ask until the first row is deleted; the locks then keep the answer true */
+	if (until <= pass.now && step->ended == 0)
+		step->altered = records_are_altered();
+	if (until <= pass.now &&
+		try_to_end(step->altered, [&] { return end_expired(&step->messages, scan, row, &step->queue); }))
+		step->ended++;
+	else
+		pass.next = Min(pass.next, Max(until, pass.now + core::bottom_interval));
+}
+
+/*
+ * This and the next function return false if the step has ended first. The mark passes rows that are leased or locked,
+ * maybe for hours; a scan from the bottom finds them.
+ */
+bool
+expire_by_index(ExpiryStep *step)
+{
+	IndexScan scan;
+	bool more = false;
+
+	expiry_index_scan_open(&scan, &step->messages, step->snapshot);
+	for (index_scan_start(&scan, {{key_from, pass.from}}); index_scan_next(&scan);)
+	{
+		MessageRow row;
+
+		marked_scan_reached(&pass.marked);
+		message_row_read(scan.slot, &row);
+		/* most_looks applies only between distinct keys, or each step would revisit the same rows */
+		more = step->is_full() || (step->looks >= most_looks && row.expires_at > pass.from);
+		step->looks++;
+		pass.from = row.expires_at;
+		if (more || row.expires_at > pass.now)
+		{
+			pass.left = Min(pass.left, row.expires_at);
+			pass.next = Min(pass.next, more ? pass.next : row.expires_at);
+			break;
+		}
+		expire(step, &scan, &row);
+	}
+	index_scan_close(&scan);
+	/* the scan by id is no part of what this one costs */
+	if (!more)
+		marked_scan_reached(&pass.marked);
+	return !more;
+}
+
+/*
+ * Rows that nobody has reported, such as those of a restore with disabled triggers, may lie below the mark. But so may
+ * millions of jobs with a longer life. In place of a scan from the bottom, read the next few.
+ */
+void
+audit_below_mark(IndexScan *scan, Oid install_id)
+{
+	static constinit core::Uuid audited = {};
+	const core::Uuid from = std::exchange(audited, {});
+	const MarkKey key = id_expiry_mark(install_id);
+
+	index_scan_start(scan, {{key_from, &from}, {key_below, &pass.from_id}});
+	for (int looks = 0; index_scan_next(scan); looks++)
+	{
+		MessageRow row;
+
+		message_row_read(scan->slot, &row);
+		if (message_expires_by_id(&row))
+		{
+			pass.from_id = uuid_from_datum(row.values[message_col_id]);
+			scan_mark_lower(&key, id_due_time(pass.from_id));
+			break;
+		}
+		if (looks == most_looks)
+		{
+			audited = uuid_from_datum(row.values[message_col_id]);
+			break;
+		}
+	}
+}
+
+bool
+expire_by_id(ExpiryStep *step)
+{
+	IndexScan scan;
+	bool more = false;
+
+	if (known_column_count(Table::messages) <= message_col_expires_by_id)
+		return true;
+	message_scan_open(&scan, &step->messages, MarkedIndex::none, step->snapshot);
+	if (pass.id_marked.ticket.bottom && pass.id_marked.reached == 0)
+		audit_below_mark(&scan, step->messages.install_id);
+	marked_scan_reached(&pass.id_marked);
+
+	const core::Uuid from = pass.from_id;
+
+	/* look ahead to the next pass, and no further, since the ids of the last days are mostly those of finished jobs */
+	expiry_id_scan_start(&scan, &from, pass.now + Min(setting_maintain_interval * USECS_PER_SEC, ttl_default / 2));
+	while (index_scan_next(&scan))
+	{
+		MessageRow row;
+
+		message_row_read(scan.slot, &row);
+		pass.from_id = uuid_from_datum(row.values[message_col_id]);
+
+		const TimestampTz due = id_due_time(pass.from_id);
+
+		more = step->is_full() || step->looks++ >= most_looks;
+		if (due > pass.now)
+			pass.next = Min(pass.next, due);
+		if (more || due > pass.now)
+			break;
+		if (!message_expires_by_id(&row))
+			continue;
+		pass.id_left = Min(pass.id_left, due);
+		if (row.expires_at > pass.now)
+			pass.next = Min(pass.next, row.expires_at);
+		else
+			expire(step, &scan, &row);
+	}
+	index_scan_close(&scan);
+	return !more;
+}
+
+/* A search for exhausted jobs reads these for each priority. */
+constexpr MarkedIndex burial_indexes[] = {MarkedIndex::in_flight, MarkedIndex::ready, MarkedIndex::keyed};
+constexpr int burial_stretches = priority_count * lengthof(burial_indexes);
+
+/* Rollbacks leave a job READY, but at the front. The search there ends after so many others. */
+constexpr int front_patience = 200;
+
+/* A step of that search. */
+struct Burials
+{
+	BurialPosition *at;
+	TimestampTz horizon; /* jobs that are hidden for longer are not read */
+	StepBudget budget = {most_rows, GetCurrentTimestamp() + step_time};
+	int looks = 0;
+};
+
+/* Returns false if the job has attempts left, or another transaction is using it. */
+bool
+bury_if_exhausted(MessageTable *messages, const QueueRow *queue, const IndexScan *scan, const MessageRow *row)
+{
+	const TimestampTz now = GetCurrentTimestamp();
+	TimestampTz unused;
+	const int32 aborted =
+		failed_delivery_message(messages->install_id, row->log_id, row->order, row_is_own(scan->slot), &unused);
+	const int32 deliveries = row->attempts + aborted;
+
+	if (message_is_leased(row, now) || !job_is_exhausted(queue, row, deliveries) ||
+		job_note_claim(messages->table, scan->slot) != JobClaim::none)
+		return false;
+	return try_to_end(records_are_altered(), [&] {
+		if (!message_delete_unless_locked(messages, row, scan->snapshot, queue->queue_id))
+			return false;
+		job_end(messages, queue, row, JobEnd::exhausted, deliveries);
+		if (aborted > 0)
+			failed_delivery_message_note(messages->install_id, row->log_id, row->order, false, aborted, 0);
+		return true;
+	});
+}
+
+/* Returns false if the step has ended within the stretch. */
+bool
+bury_in_stretch(Burials *step, MessageTable *messages, const QueueRow *queue, Snapshot snapshot)
+{
+	BurialPosition *at = step->at;
+	const int16 priority = (int16) (priority_high - at->stretch / (int) lengthof(burial_indexes));
+	const MarkKey key = {messages->install_id, queue->log_id, priority,
+						 burial_indexes[at->stretch % (int) lengthof(burial_indexes)]};
+	const bool in_flight = key.index == MarkedIndex::in_flight;
+	const int64 last = in_flight ? step->horizon : key.index == MarkedIndex::ready ? keyed_orders - 1 : PG_INT64_MAX;
+	/* jobs with a key are read in their order, too, and not by key */
+	const MarkedIndex index = in_flight ? MarkedIndex::in_flight : MarkedIndex::ready;
+	const int64 mark = Min(scan_mark(&key), step->horizon == DT_NOEND ? marked_scan_peek(&key) : core::mark_nothing);
+	int patience = front_patience;
+	bool done = true;
+	IndexScan scan;
+
+	at->from = std::max({at->from, mark, key.index == MarkedIndex::keyed ? keyed_orders : core::mark_bottom});
+	if (at->from > last || at->from == core::mark_nothing)
+		return true;
+
+	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen burial", ALLOCSET_DEFAULT_SIZES);
+
+	message_scan_open(&scan, messages, index, snapshot);
+	message_scan_start_until(&scan, index, queue->log_id, priority, at->from, last);
+	while ((in_flight || patience-- > 0) && index_scan_next(&scan))
+	{
+		MessageRow row;
+
+		message_row_read(scan.slot, &row);
+		/* most_looks applies only between distinct keys, or each step would revisit the same rows */
+		done = step->budget.allows_row() && (step->looks++ < most_looks || message_key(&row) == at->from);
+		at->from = message_key(&row);
+		if (!done)
+			break;
+
+		MemoryContext caller = MemoryContextSwitchTo(per_row);
+
+		if (bury_if_exhausted(messages, queue, &scan, &row))
+		{
+			step->budget.deleted++;
+			patience = front_patience;
+		}
+		MemoryContextSwitchTo(caller);
+		MemoryContextReset(per_row);
+	}
+	index_scan_close(&scan);
+	MemoryContextDelete(per_row);
+	return done;
+}
+
+/* Returns false if the step has ended within the queue. */
+bool
+bury_in_queue(Burials *step, const QueueRow *queue)
+{
+	BurialPosition *at = step->at;
+	MessageTable messages;
+
+	if (queue->kind != QueueKind::work)
+		return true;
+	message_table_open(&messages, RowExclusiveLock);
+
+	Snapshot snapshot = register_latest_snapshot();
+
+	PushActiveSnapshot(snapshot);
+	while (at->stretch < burial_stretches && bury_in_stretch(step, &messages, queue, snapshot))
+		*at = {at->queue_id, at->stretch + 1};
+	PopActiveSnapshot();
+	UnregisterSnapshot(snapshot);
+	message_table_close(&messages);
+	return at->stretch == burial_stretches;
+}
+
+} // namespace
+
+bool
+exhausted_bury_step(BurialPosition *at, TimestampTz began)
+{
+	Burials step = {at, began};
+	QueueRow queue;
+
+	if (at->queue_id == 0)
+		pass.warned = false;
+	for (; step.looks < most_looks; step.looks += 2 * burial_stretches)
+	{
+		if (!queue_find_from(at->queue_id, &queue))
+			return false;
+		if (queue.queue_id != at->queue_id)
+			*at = {queue.queue_id};
+		if (!bury_in_queue(&step, &queue))
+			break;
+		*at = {queue.queue_id + 1};
+	}
+	return true;
+}
+
+void
+exhausted_bury_all(const QueueRow *queue)
+{
+	BurialPosition at;
+
+	pass.warned = false;
+	for (Burials step = {&at, DT_NOEND}; !bury_in_queue(&step, queue);)
+		step = {&at, DT_NOEND};
+}
+
+bool
+messages_expire_step(bool first, TimestampTz *next)
+{
+	ExpiryStep step = {GetCurrentTimestamp() + step_time};
+	bool done;
+
+	message_table_open(&step.messages, RowExclusiveLock);
+	if (first)
+		begin_pass(step.messages.install_id);
+	step.snapshot = register_latest_snapshot();
+	PushActiveSnapshot(step.snapshot);
+	pass.is_by_id = pass.is_by_id || expire_by_index(&step);
+	done = pass.is_by_id && expire_by_id(&step);
+	PopActiveSnapshot();
+	UnregisterSnapshot(step.snapshot);
+	message_table_close(&step.messages);
+	if (done)
+	{
+		marked_scan_end(&pass.marked, pass.left);
+		marked_scan_end(&pass.id_marked, pass.id_left);
+	}
+	*next = pass.next;
+	return !done;
+}
+
+bool
+cancelled_job_end(const QueueRow *queue, const core::Uuid &id)
+{
+	/* one snapshot, which sees the job in exactly one place */
+	Snapshot snapshot = register_latest_snapshot();
+
+	PushActiveSnapshot(snapshot);
+
+	const bool gone = try_to_end(records_are_altered(), [&] {
+		return end_cancelled_message(queue, id, snapshot) && end_cancelled_letter(queue, id, snapshot);
+	});
+
+	PopActiveSnapshot();
+	UnregisterSnapshot(snapshot);
+	return gone;
+}
+
+namespace
+{
+
+/*
+ * The position in the deletion of a log's messages. Without it, each step would revisit all the rows that an old
+ * snapshot keeps. A process remembers one log. It starts over for another log, or if rows remain before the position.
+ */
+struct Deletion
+{
+	Oid install_id;
+	int64 log_id;
+	MarkedIndex index;
+	int16 priority;
+	int64 from;
+};
+
+constinit Deletion deletion = {};
+
+/* Are all messages gone, including those that running transactions are inserting or changing? */
+bool
+is_none_left(MessageTable *messages, MarkedIndex index, int64 log_id)
+{
+	SnapshotData dirty;
+	IndexScan scan;
+	bool none;
+
+	InitDirtySnapshot(dirty);
+	message_scan_open(&scan, messages, index, &dirty);
+	message_scan_start(&scan, index, log_id, 0, 0);
+	none = !index_scan_next(&scan);
+	index_scan_close(&scan);
+	return none;
+}
+
+/* Delete the rest of the current index and priority. Returns false if it stopped early. */
+bool
+delete_from_position(MessageTable *messages, StepBudget *budget)
+{
+	Snapshot snapshot = register_latest_snapshot();
+	IndexScan scan;
+	bool done = true;
+
+	message_scan_open(&scan, messages, deletion.index, snapshot);
+	message_scan_start(&scan, deletion.index, deletion.log_id, deletion.priority, deletion.from);
+	PushActiveSnapshot(snapshot);
+	while (done && index_scan_next(&scan))
+	{
+		MessageRow row;
+
+		message_row_read(scan.slot, &row);
+		deletion.from = message_key(&row);
+		done = budget->allows_row() && delete_row_unless_locked(messages->table, &row.tid, snapshot);
+		budget->deleted += done;
+	}
+	PopActiveSnapshot();
+	index_scan_close(&scan);
+	UnregisterSnapshot(snapshot);
+	CommandCounterIncrement();
+	return done;
+}
+
+/* Delete the messages in one state. Returns false if some remain. */
+bool
+delete_of_state(MessageTable *messages, MarkedIndex index, StepBudget *budget)
+{
+	Assert(index == MarkedIndex::ready || index == MarkedIndex::in_flight);
+	if (deletion.index != index)
+		deletion = {deletion.install_id, deletion.log_id, index, priority_high, core::mark_bottom};
+	for (;;)
+	{
+		if (!delete_from_position(messages, budget))
+			return false;
+		if (deletion.priority == priority_low)
+			break;
+		deletion.priority--;
+		deletion.from = core::mark_bottom;
+	}
+	if (index == MarkedIndex::ready || is_none_left(messages, index, deletion.log_id))
+		return true;
+	deletion.priority = priority_high;
+	deletion.from = core::mark_bottom;
+	return false;
+}
+
+} // namespace
+
+bool
+messages_delete_log(int64 log_id, StepBudget *budget)
+{
+	MessageTable messages;
+	bool done;
+
+	message_table_open(&messages, RowExclusiveLock);
+	if (deletion.log_id != log_id || deletion.install_id != messages.install_id)
+		deletion = {messages.install_id, log_id, MarkedIndex::ready, priority_high, core::mark_bottom};
+	done = (deletion.index == MarkedIndex::in_flight || delete_of_state(&messages, MarkedIndex::ready, budget)) &&
+		   delete_of_state(&messages, MarkedIndex::in_flight, budget);
+	if (done)
+	{
+		deletion = {};
+		/* last, because a requeue may have moved a message back meanwhile */
+		done = is_none_left(&messages, MarkedIndex::ready, log_id);
+	}
+	message_table_close(&messages);
+	/* no transaction is changing its messages, so none has a pending change of its counts */
+	return done && shard_rows_delete(log_id);
+}
+
+} // namespace queen

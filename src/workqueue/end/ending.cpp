@@ -1,0 +1,220 @@
+/*
+ * ending.cpp: how jobs end. See ending.h.
+ *
+ * Raises. Locks: only tables, and what this transaction holds already. Runs in backends and workers.
+ */
+#include "workqueue/end/ending.h"
+
+#include "message/dead_letters.h"
+#include "message/failed_deliveries.h"
+#include "queue/event_counts.h"
+#include "server/calls/json.h"
+#include "server/calls/uuids.h"
+#include "workqueue/end/history.h"
+#include "workqueue/put/dedup.h"
+#include "workqueue/rows/message_content.h"
+
+namespace queen
+{
+
+namespace
+{
+
+constexpr char rollback_error[] = "the transaction that took the job was rolled back";
+
+void
+insert_letter(const QueueRow *queue, const MessageRow *row, JobEnd end, int32 attempts)
+{
+	constexpr struct
+	{
+		DeadColumn to;
+		MessageColumn from;
+	} kept[] = {
+		{dead_col_message_id, message_col_id},			 {dead_col_payload, message_col_payload},
+		{dead_col_headers, message_col_headers},		 {dead_col_error, message_col_last_error},
+		{dead_col_enqueued_at, message_col_enqueued_at}, {dead_col_priority, message_col_priority},
+	};
+	const Datum message = message_jsonb(row);
+	Datum values[dead_cols];
+	bool nulls[dead_cols];
+	auto put = [&values, &nulls](DeadColumn column, Datum value) {
+		values[column] = value;
+		nulls[column] = false;
+	};
+
+	memset(nulls, true, sizeof(nulls));
+	for (auto [to, from] : kept)
+	{
+		values[to] = row->values[from];
+		nulls[to] = row->nulls[from];
+	}
+	if (message != 0)
+		put(dead_col_message, message);
+	put(dead_col_tenant, UUIDPGetDatum(&queue->tenant));
+	put(dead_col_queue_id, Int64GetDatum(queue->queue_id));
+	put(dead_col_queue, CStringGetTextDatum(queue->name));
+	put(dead_col_kind, CStringGetTextDatum("work"));
+	put(dead_col_attempts, Int32GetDatum(attempts));
+	if (end == JobEnd::expired)
+	{
+		const char *error = "expired before it was completed";
+
+		if (!nulls[dead_col_error])
+			error = psprintf("%s; last error: %s", error, TextDatumGetCString(values[dead_col_error]));
+		put(dead_col_error, CStringGetTextDatum(error));
+	}
+	dead_letter_insert(values, nulls);
+	message_json_free(row, message);
+}
+
+/* The state in the history of a job that has left no dead letter. */
+const char *
+state_of(JobEnd end)
+{
+	Assert(end == JobEnd::replaced || end == JobEnd::cancelled || end == JobEnd::expired);
+	return end == JobEnd::replaced ? "replaced" : end == JobEnd::cancelled ? "cancelled" : "expired";
+}
+
+} // namespace
+
+int32
+job_max_attempts(int32 of_queue, Datum headers)
+{
+	if (headers == 0)
+		return of_queue;
+
+	Jsonb *object = DatumGetJsonbP(headers);
+	JsonbValue *own = jsonb_member(object, max_attempts_header);
+	double number = 0;
+
+	if (own != nullptr && own->type == jbvNumeric)
+		number = DatumGetFloat8(DirectFunctionCall1(numeric_float8_no_overflow, NumericGetDatum(own->val.numeric)));
+	/* a caller may count millions of jobs */
+	if (own != nullptr)
+		pfree(own);
+	if (JsonbPGetDatum(object) != headers)
+		pfree(object);
+	return number >= 1 && number == std::floor(number) ? (int32) Min(number, delivery_attempts_most) : of_queue;
+}
+
+int32
+job_max_attempts(const QueueRow *queue, const MessageRow *row)
+{
+	return job_max_attempts(queue->options.max_delivery_attempts,
+							row->nulls[message_col_headers] ? 0 : row->values[message_col_headers]);
+}
+
+JobEnd
+job_due_end(const QueueRow *queue, const MessageRow *row, JobClaim claim, int32 deliveries, TimestampTz now)
+{
+	if (claim == JobClaim::cancelled)
+		return JobEnd::cancelled;
+	/* no dead letter for a replaced job, since a redrive would run it after its replacement */
+	if (claim == JobClaim::replaced)
+		return JobEnd::replaced;
+	if (job_is_exhausted(queue, row, deliveries))
+		return JobEnd::exhausted;
+	return row->expires_at <= now ? JobEnd::expired : JobEnd::none;
+}
+
+void
+job_store_rollbacks(MessageTable *messages, const QueueRow *queue, const MessageRow *before, int32 aborted,
+					int64 remaining_delay)
+{
+	MessageRow row = *before;
+
+	row.attempts += aborted;
+	row.values[message_col_delivered_at] = TimestampTzGetDatum(GetCurrentTimestamp());
+	row.values[message_col_last_error] = CStringGetTextDatum(rollback_error);
+	row.nulls[message_col_delivered_at] = row.nulls[message_col_last_error] = false;
+	row.nulls[message_col_receipt] = true;
+	message_put_off(queue, &row, remaining_delay);
+	if (!message_update_unless_locked(messages, before, &row, queue->queue_id))
+		return;
+	failed_delivery_message_note(messages->install_id, row.log_id, row.order, false, aborted, 0);
+	history_add_unreported(queue, before, row.attempts);
+}
+
+bool
+job_may_vanish(const QueueRow *queue, const MessageRow *row)
+{
+	return queue->options.on_expiry == OnExpiry::remove && expiry_of_row(queue, row).chosen &&
+		   !job_note_exists(row->log_id, uuid_from_datum(row->values[message_col_id]), JobNote::wanted);
+}
+
+bool
+job_was_rolled_back(const MessageRow *row)
+{
+	const Datum error = row->values[message_col_last_error];
+
+	return !row->nulls[message_col_last_error] && toast_raw_datum_size(error) == VARHDRSZ + strlen(rollback_error) &&
+		   strcmp(TextDatumGetCString(error), rollback_error) == 0;
+}
+
+void
+job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *row, JobEnd end, int32 deliveries)
+{
+	const core::Uuid id = uuid_from_datum(row->values[message_col_id]);
+	const auto count = [&](Event event) {
+		event_note_work(messages->install_id, queue->queue_id, row->priority, event, 1);
+	};
+
+	Assert(end != JobEnd::none && row->log_id == queue->log_id);
+	if (end == JobEnd::completed)
+		count(Event::completed);
+	else
+		history_add_unreported(queue, row, deliveries);
+	if (end == JobEnd::expired)
+		count(Event::expired);
+	if (end == JobEnd::cancelled || end == JobEnd::replaced)
+		count(end == JobEnd::cancelled ? Event::cancelled : Event::replaced);
+	if (end == JobEnd::exhausted || end == JobEnd::failed || (end == JobEnd::expired && !job_may_vanish(queue, row)))
+	{
+		insert_letter(queue, row, end, deliveries);
+		count(Event::dead);
+	}
+	else if (end != JobEnd::completed)
+	{
+		history_add_message(queue, row, state_of(end), deliveries);
+		if (end == JobEnd::expired)
+			count(Event::discarded);
+	}
+	if (end != JobEnd::completed && end != JobEnd::replaced)
+		job_note_add(row->log_id, id, JobNote::lost);
+	if (end != JobEnd::replaced)
+		work_dedup_continue(queue, id);
+}
+
+void
+job_end_delayed(const TimerRow *timer, JobEnd end, const QueueRow *queue)
+{
+	const core::Uuid id = uuid_from_datum(timer->values[timer_col_message_id]);
+	QueueRow found;
+
+	/* an occurrence has its content in its rule */
+	if ((timer->nulls[timer_col_message] && timer->nulls[timer_col_payload]) ||
+		!is_default_partition(name_from_cstring(TextDatumGetCString(timer->values[timer_col_partition]))))
+		return;
+	if (queue == nullptr)
+	{
+		if (!queue_find(DatumGetUUIDP(timer->values[timer_col_tenant]),
+						name_from_cstring(TextDatumGetCString(timer->values[timer_col_queue])), &found))
+			return;
+		queue = &found;
+	}
+	if (queue->kind != QueueKind::work)
+		return;
+	if (end != JobEnd::failed)
+		history_add_delayed(queue, timer, state_of(end));
+	/* the key of a job that was enqueued with a delay is its id */
+	if (timer->nulls[timer_col_priority] ||
+		strcmp(TextDatumGetCString(timer->values[timer_col_key]), uuid_text(id)) != 0)
+		return;
+	if (end == JobEnd::cancelled)
+		for (Event event : {Event::cancelled, Event::cancelled_early})
+			event_note_work(own_install_id(), queue->queue_id, DatumGetInt16(timer->values[timer_col_priority]), event,
+							1);
+	job_note_add(queue->log_id, id, JobNote::lost);
+}
+
+} // namespace queen

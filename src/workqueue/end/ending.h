@@ -1,0 +1,79 @@
+/*
+ * ending.h: the one place that decides how a job ends, and records it. README.md has the table. All functions raise.
+ */
+#ifndef QUEEN_WORKQUEUE_END_ENDING_H
+#define QUEEN_WORKQUEUE_END_ENDING_H
+
+#include "queue/queues.h"
+#include "timer_store/timer_rows.h"
+#include "workqueue/rows/job_notes.h"
+#include "workqueue/rows/message_rows.h"
+
+namespace queen
+{
+
+enum class JobEnd
+{
+	none, /* it goes on */
+	completed,
+	replaced,
+	cancelled,
+	exhausted, /* this and the next one leave a dead letter */
+	failed,
+	expired,
+};
+
+/* The header with which a job overrides its queue's max_delivery_attempts. */
+inline constexpr const char *max_attempts_header = "queen_max_attempts";
+
+/* The header's value, capped, if it is a positive integer; otherwise of_queue. headers is a jsonb, or 0. */
+int32 job_max_attempts(int32 of_queue, Datum headers);
+int32 job_max_attempts(const QueueRow *queue, const MessageRow *row);
+
+inline bool
+job_is_exhausted(const QueueRow *queue, const MessageRow *row, int32 deliveries)
+{
+	return deliveries > 0 && deliveries >= job_max_attempts(queue, row);
+}
+
+/*
+ * How a job that no consumer has must end now. deliveries includes those that rolled back. A claim that is held counts as
+ * none, so the caller must not act on the answer then.
+ */
+JobEnd job_due_end(const QueueRow *queue, const MessageRow *row, JobClaim claim, int32 deliveries, TimestampTz now);
+
+/*
+ * Shared memory counts deliveries that rolled back, and holds the delay after them. A backoff beyond this must be stored
+ * in the row: it has to outlast a restart and the default time to live, and must not hold the marks back.
+ */
+inline bool
+job_must_store_rollbacks(const QueueRow *queue, int64 remaining_delay)
+{
+	return queue->options.retry_delay == retry_exponential && remaining_delay > USECS_PER_MINUTE;
+}
+
+/* Do that, as if the worker had called queen.retry, unless another transaction has locked or changed the row. */
+void job_store_rollbacks(MessageTable *messages, const QueueRow *queue, const MessageRow *before, int32 aborted,
+						 int64 remaining_delay);
+
+/* Has everybody who wants the job done agreed that it is deleted when it expires? Otherwise it becomes a dead letter. */
+bool job_may_vanish(const QueueRow *queue, const MessageRow *row);
+
+/* Is the row's last error that of job_store_rollbacks? */
+bool job_was_rolled_back(const MessageRow *row);
+
+/*
+ * Record the end of a job whose row the caller has just deleted. A receipt that is still in the row stands for an attempt
+ * that timed out. For a completed job, the caller writes the history.
+ */
+void job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *row, JobEnd end, int32 deliveries);
+
+/*
+ * Call when a timer's message will never be delivered. If it is a job, this frees its dedup_key and writes its
+ * history. Pass JobEnd::failed if the caller writes a dead letter. The queue is looked up unless it is given.
+ */
+void job_end_delayed(const TimerRow *timer, JobEnd end, const QueueRow *queue = nullptr);
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,36 @@
+/*
+ * dedup.h: deduplication in work queues, by queen.job_keys. All functions raise.
+ */
+#ifndef QUEEN_WORKQUEUE_PUT_DEDUP_H
+#define QUEEN_WORKQUEUE_PUT_DEDUP_H
+
+#include "workqueue/put/put.h"
+
+namespace queen
+{
+
+enum class DuplicateJob
+{
+	drop,
+	replace,
+	error,
+};
+
+/* The argument on_duplicate. 22004, 22023. */
+DuplicateJob duplicate_job_argument(FunctionCallInfo fcinfo, int argno);
+
+/*
+ * Give a dedup_key to a message that the caller then adds. For a duplicate that is dropped, returns false and sets
+ * message->id to the earlier message's. Waits up to queen.flush_timeout for another producer of the key (QN002).
+ */
+bool work_dedup_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMessage *message);
+
+/* This transaction has ended a job: enqueue the duplicate that it dropped for it, if there is one. */
+void work_dedup_continue(const QueueRow *queue, const core::Uuid &ended);
+
+/* Delete keys that no longer reject anything, as sweep_step does, and end jobs that were cancelled. */
+bool work_dedup_expire_step(BlockNumber *next);
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,203 @@
+/*
+ * survivor.cpp: jobs that stand for dropped duplicates. See survivor.h.
+ *
+ * Raises. Locks: none beyond the caller's. Runs in backends.
+ */
+#include "workqueue/put/survivor.h"
+
+#include "server/calls/uuids.h"
+#include "workqueue/rows/job_notes.h"
+
+namespace queen
+{
+
+namespace
+{
+
+Expiry
+expiry_of_duplicate(const PutTarget *target, const WorkMessage *duplicate)
+{
+	return expiry_of_new(&target->queue, duplicate->ttl, Max(target->now, duplicate->deliver_at));
+}
+
+/* It may be deleted unseen only if both producers have agreed to that. */
+Expiry
+merge_expiries(Expiry survivor, Expiry duplicate)
+{
+	return {Max(survivor.at, duplicate.at), survivor.chosen && duplicate.chosen};
+}
+
+} // namespace
+
+void
+survivor_merge_delayed(PutTarget *target, TimerTable *timers, TimerRow *timer, const WorkMessage *duplicate)
+{
+	TimerMessage before;
+
+	timer_message_read(timer->values, timer->nulls, &before);
+
+	const int16 priority = Max(before.priority, duplicate->priority);
+	const TimestampTz start = Max(target->now, Min(before.deliver_at, duplicate->deliver_at));
+	int64 ttl = 0;
+
+	if (before.ttl != 0 || duplicate->ttl != 0 || queue_has_message_ttl(&target->queue))
+	{
+		const Expiry expiry = merge_expiries(expiry_of_new(&target->queue, before.ttl, Max(start, before.deliver_at)),
+											 expiry_of_duplicate(target, duplicate));
+
+		ttl = expiry.at != expires_never ? expiry.at - start : 0;
+		/* a timer's ttl always counts as chosen */
+		if (!expiry.chosen)
+			job_note_add(target->queue.log_id, before.id, JobNote::wanted);
+	}
+	if (start == target->now)
+	{
+		const WorkMessage message = {before.id, priority, ttl, before.raw, before.content, before.headers};
+
+		/* insert first, because the content may point into the timer's TOAST table */
+		put_message(target, &message);
+		message_table_flush(&target->messages);
+		timer_delete(timers, timer);
+	}
+	else if (start != before.deliver_at || priority != before.priority || ttl != before.ttl)
+	{
+		keyed_row_put(timer, timer_col_deliver_at, TimestampTzGetDatum(start));
+		keyed_row_put(timer, timer_col_updated_at, TimestampTzGetDatum(target->now));
+		keyed_row_put(timer, timer_col_priority, Int16GetDatum(priority));
+		keyed_row_put(timer, timer_col_ttl, Int64GetDatum(ttl));
+		timer->nulls[timer_col_ttl] = ttl == 0;
+		timer_update(timers, timer);
+	}
+}
+
+void
+survivor_merge_waiting(PutTarget *target, const MessageRow *survivor, const WorkMessage *duplicate)
+{
+	const Expiry before = expiry_of_row(&target->queue, survivor);
+	const Expiry wanted = expiry_of_duplicate(target, duplicate);
+	MessageRow row = *survivor;
+
+	/* two default expiries are not worth a write for each duplicate, since the end would be a dead letter */
+	if (before.chosen || wanted.chosen)
+		message_set_expiry(&row, merge_expiries(before, wanted));
+	if (before.chosen != wanted.chosen && known_column_count(Table::messages) <= message_col_ttl_chosen)
+		job_note_add(row.log_id, uuid_from_datum(row.values[message_col_id]), JobNote::wanted);
+	if (duplicate->priority > row.priority)
+	{
+		const TimestampTz start = Max(target->now, duplicate->deliver_at);
+
+		row.priority = duplicate->priority;
+		/* only a more urgent duplicate cuts a retry delay short, or frequent ones would use up the attempts */
+		if (row.in_flight && row.visible_at > start)
+			row.visible_at =
+				Max(start, message_is_postponed(&row) ? DT_NOBEGIN
+													  : DatumGetTimestampTz(row.values[message_col_delivered_at]));
+	}
+	if (row.priority != survivor->priority || row.expires_at != survivor->expires_at ||
+		expiry_of_row(&target->queue, &row).chosen != before.chosen)
+		message_revise(&target->messages, survivor, &row, target->queue.queue_id);
+	else
+		message_leave(&target->messages, survivor, target->queue.queue_id);
+}
+
+void
+survivor_merge_running(PutTarget *target, const MessageRow *survivor, const WorkMessage *duplicate)
+{
+	const Expiry expiry = expiry_of_row(&target->queue, survivor);
+	const Expiry wanted = expiry_of_duplicate(target, duplicate);
+
+	if (expiry.chosen && (wanted.at > expiry.at || !wanted.chosen))
+		job_note_add(survivor->log_id, uuid_from_datum(survivor->values[message_col_id]), JobNote::wanted);
+}
+
+namespace
+{
+
+struct Remembered
+{
+	core::Uuid running;
+	TransactionId xid; /* of the subtransaction, so that a rollback to a savepoint cancels it */
+	Successor successor;
+	Remembered *previous; /* what such a rollback leaves */
+};
+
+/* In TopTransactionContext. */
+constinit HTAB *remembered = nullptr;
+
+void
+create_table()
+{
+	auto *callback =
+		(MemoryContextCallback *) MemoryContextAllocZero(TopTransactionContext, sizeof(MemoryContextCallback));
+	HASHCTL control = {};
+
+	callback->func = [](void *) { remembered = nullptr; };
+	MemoryContextRegisterResetCallback(TopTransactionContext, callback);
+	control.keysize = sizeof(core::Uuid);
+	control.entrysize = sizeof(Remembered);
+	control.hcxt = TopTransactionContext;
+	remembered = hash_create("queen successors", 16, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+}
+
+/* A successor without content stands for none. */
+void
+remember(const core::Uuid &running, const Successor &successor)
+{
+	Remembered next = {running, GetCurrentTransactionId(), successor, nullptr};
+
+	if (remembered == nullptr)
+		create_table();
+	if (const auto *entry = (const Remembered *) hash_search(remembered, &running, HASH_FIND, nullptr))
+	{
+		next.previous = (Remembered *) MemoryContextAlloc(TopTransactionContext, sizeof(Remembered));
+		*next.previous = *entry;
+	}
+	*(Remembered *) hash_search(remembered, &running, HASH_ENTER, nullptr) = next;
+}
+
+} // namespace
+
+void
+successor_remember(const core::Uuid &running, const Successor *successor)
+{
+	const Successor *first = successor_of(running);
+	Successor next = first != nullptr ? *first : *successor;
+	WorkMessage *message = &next.message;
+
+	/* further duplicates are duplicates of the first */
+	if (first != nullptr && successor->message.priority <= message->priority)
+		return;
+	message->priority = successor->message.priority;
+	message->order = 0;
+	if (first == nullptr)
+	{
+		const MemoryContext caller = MemoryContextSwitchTo(TopTransactionContext);
+
+		message->content = datumCopy(message->content, false, -1);
+		if (message->headers != nullptr)
+			message->headers = (Jsonb *) DatumGetPointer(datumCopy(PointerGetDatum(message->headers), false, -1));
+		MemoryContextSwitchTo(caller);
+	}
+	remember(running, next);
+}
+
+void
+successor_forget(const core::Uuid &running)
+{
+	if (successor_of(running) != nullptr)
+		remember(running, {});
+}
+
+const Successor *
+successor_of(const core::Uuid &running)
+{
+	const Remembered *entry = nullptr;
+
+	if (remembered != nullptr)
+		entry = (const Remembered *) hash_search(remembered, &running, HASH_FIND, nullptr);
+	while (entry != nullptr && !TransactionIdIsCurrentTransactionId(entry->xid))
+		entry = entry->previous;
+	return entry != nullptr && entry->successor.message.content != 0 ? &entry->successor : nullptr;
+}
+
+} // namespace queen

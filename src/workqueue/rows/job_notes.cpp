@@ -1,0 +1,249 @@
+/*
+ * job_notes.cpp: notes about jobs. See job_notes.h.
+ *
+ * Raises. Locks: the notes that are written or held. Runs in backends and workers.
+ */
+#include "workqueue/rows/job_notes.h"
+
+#include "server/calls/uuids.h"
+#include "workqueue/rows/message_rows.h"
+
+namespace queen
+{
+
+namespace
+{
+
+constexpr int version_byte = 6;
+constexpr int last_byte = UUID_LEN - 1;
+
+/*
+ * The notes met and cancelled have adjacent keys, so that a delivery looks for both at the cost of one. The ids of a
+ * batch are adjacent, too, so the last bit of the id moves to the version to make room.
+ */
+core::Uuid
+key_of_note(core::Uuid id, JobNote note)
+{
+	if (note != JobNote::met && note != JobNote::cancelled)
+	{
+		id.bytes[version_byte] ^= (uint8) note;
+		return id;
+	}
+	id.bytes[version_byte] ^= (uint8) ((uint8) JobNote::met | (id.bytes[last_byte] & 1) << 4);
+	id.bytes[last_byte] = (uint8) ((id.bytes[last_byte] & ~1) | (note == JobNote::cancelled));
+	return id;
+}
+
+void
+scan_open(IndexScan *scan, Snapshot snapshot = nullptr)
+{
+	index_scan_open(scan, Table::job_keys, {job_key_col_log_id + 1, job_key_col_hash + 1}, RowExclusiveLock, snapshot);
+}
+
+/* Any entry counts, because dead ones can be many. */
+bool
+may_have_keys(IndexScan *scan, int64 log_id)
+{
+	index_scan_start(scan, {log_id});
+	return index_scan_next_entry(scan, ForwardScanDirection);
+}
+
+/* A delivery that was undone leaves no attempt, but a trace in the row's header, until VACUUM freezes it. */
+bool
+is_untouched(TupleTableSlot *message)
+{
+	const RowHolder holder = row_holder(message);
+
+	return !TransactionIdIsValid(holder.xmax) && (holder.infomask & HEAP_UPDATED) == 0 &&
+		   (holder.infomask & HEAP_XMIN_FROZEN) != HEAP_XMIN_FROZEN &&
+		   DatumGetInt16(slot_datum(message, message_col_attempts)) == 0;
+}
+
+/*
+ * A restore or pg_repack erases those traces, too. Both give the table a new file, or the session a new log, so it is
+ * enough to ask once whether the log has keys at all.
+ */
+bool
+may_have_lost_traces(Relation messages, int64 log_id)
+{
+	static constinit struct
+	{
+		int64 log_id;
+		Oid file;
+		bool has_keys;
+	} answers[256] = {};
+	auto &answer = answers[(uint64) log_id % lengthof(answers)];
+
+	if (answer.log_id != log_id || answer.file != messages->rd_rel->relfilenode)
+	{
+		IndexScan scan;
+
+		scan_open(&scan);
+		answer = {log_id, messages->rd_rel->relfilenode, may_have_keys(&scan, log_id)};
+		index_scan_close(&scan);
+	}
+	return answer.has_keys;
+}
+
+/* Returns false if another transaction, which may be open, has inserted it. */
+bool
+insert_note(IndexScan *scan, int64 log_id, const core::Uuid &id, JobNote note)
+{
+	const core::Uuid key = key_of_note(id, note);
+	const Datum values[job_key_cols] = {Int64GetDatum(log_id), uuid_to_datum(key), uuid_to_datum(id),
+										TimestampTzGetDatum(GetCurrentTimestamp())};
+	const bool nulls[job_key_cols] = {};
+
+	return index_scan_first(scan, {log_id, &key}) || insert_row_unless_exists(scan->table, job_key_cols, values, nulls);
+}
+
+} // namespace
+
+void
+job_note_add(int64 log_id, const core::Uuid &id, JobNote note)
+{
+	IndexScan scan;
+
+	if (tables_are_of_1_0())
+		return;
+	scan_open(&scan);
+	if (may_have_keys(&scan, log_id))
+		(void) insert_note(&scan, log_id, id, note);
+	index_scan_close(&scan);
+}
+
+bool
+job_note_exists(int64 log_id, const core::Uuid &id, JobNote note)
+{
+	const core::Uuid key = key_of_note(id, note);
+	IndexScan scan;
+	bool found;
+
+	if (tables_are_of_1_0())
+		return false;
+	scan_open(&scan);
+	found = index_scan_first(&scan, {log_id, &key});
+	index_scan_close(&scan);
+	return found;
+}
+
+bool
+job_note_is_row(TupleTableSlot *slot)
+{
+	const core::Uuid id = uuid_from_datum(slot_datum(slot, job_key_col_message_id));
+	core::Uuid key = uuid_from_datum(slot_datum(slot, job_key_col_hash));
+
+	key.bytes[version_byte] = id.bytes[version_byte];
+	key.bytes[last_byte] = id.bytes[last_byte];
+	return key == id;
+}
+
+bool
+job_note_is_row(TupleTableSlot *slot, JobNote note)
+{
+	return uuid_from_datum(slot_datum(slot, job_key_col_hash)) ==
+		   key_of_note(uuid_from_datum(slot_datum(slot, job_key_col_message_id)), note);
+}
+
+void
+job_note_cancel(int64 log_id, const core::Uuid &id)
+{
+	for (bool done = false; !done;)
+	{
+		IndexScan scan;
+
+		scan_open(&scan);
+		done = insert_note(&scan, log_id, id, JobNote::cancelled);
+		index_scan_close(&scan);
+		done = done || job_note_await_cancel(log_id, id);
+	}
+}
+
+bool
+job_note_await_cancel(int64 log_id, const core::Uuid &id)
+{
+	const core::Uuid key = key_of_note(id, JobNote::cancelled);
+
+	for (;;)
+	{
+		SnapshotData dirty;
+		IndexScan scan;
+
+		InitDirtySnapshot(dirty);
+		scan_open(&scan, &dirty);
+
+		const bool found = index_scan_first(&scan, {log_id, &key});
+		const bool open = found && TransactionIdIsValid(dirty.xmin);
+
+		if (open)
+			wait_for_row_owner(&scan);
+		index_scan_close(&scan);
+		if (!open)
+			return found;
+	}
+}
+
+void
+job_notes_clear(int64 log_id, const core::Uuid &id)
+{
+	IndexScan scan;
+
+	scan_open(&scan);
+	for (JobNote note : {JobNote::lost, JobNote::replaced})
+	{
+		const core::Uuid key = key_of_note(id, note);
+
+		if (index_scan_first(&scan, {log_id, &key}))
+			(void) delete_row_unless_changed(scan.table, &scan.slot->tts_tid, scan.snapshot);
+	}
+	index_scan_close(&scan);
+}
+
+void
+job_note_hold(int64 log_id, const core::Uuid &id)
+{
+	const core::Uuid key = key_of_note(id, JobNote::met);
+	IndexScan scan;
+
+	job_note_add(log_id, id, JobNote::met);
+	scan_open(&scan);
+	if (index_scan_first(&scan, {log_id, &key}))
+		(void) lock_row(scan.table, &scan.slot->tts_tid, scan.snapshot, false);
+	index_scan_close(&scan);
+}
+
+JobClaim
+job_note_claim(Relation messages, TupleTableSlot *message)
+{
+	const int64 log_id = slot_int8(message, message_col_log_id);
+
+	if (tables_are_of_1_0() || (is_untouched(message) && !may_have_lost_traces(messages, log_id)))
+		return JobClaim::none;
+
+	const core::Uuid id = uuid_from_datum(slot_datum(message, message_col_id));
+	const core::Uuid first = key_of_note(id, JobNote::met);
+	const core::Uuid last = key_of_note(id, JobNote::cancelled);
+	JobClaim claim = JobClaim::none;
+	SnapshotData dirty;
+	IndexScan scan;
+	bool met = false;
+
+	InitDirtySnapshot(dirty);
+	scan_open(&scan, &dirty);
+	index_scan_start(&scan, {log_id, {key_from, &first}, {key_up_to, &last}});
+	while (index_scan_next(&scan))
+	{
+		if (TransactionIdIsValid(dirty.xmin) || row_is_locked(scan.slot))
+			claim = JobClaim::held;
+		else if (job_note_is_row(scan.slot, JobNote::cancelled))
+			claim = JobClaim::cancelled;
+		else
+			met = true;
+	}
+	index_scan_close(&scan);
+	if (claim == JobClaim::none && met && job_note_exists(log_id, id, JobNote::replaced))
+		return JobClaim::replaced;
+	return claim;
+}
+
+} // namespace queen

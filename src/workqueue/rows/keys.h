@@ -1,0 +1,69 @@
+/*
+ * keys.h: the key of a message. It is stored in the header "queen_key", so timers and dead letters carry it, too.
+ *
+ * All functions raise.
+ */
+#ifndef QUEEN_WORKQUEUE_ROWS_KEYS_H
+#define QUEEN_WORKQUEUE_ROWS_KEYS_H
+
+#include "core/key_hash.h"
+#include "message/headers.h"
+#include "server/calls/errors.h"
+#include "server/calls/json.h"
+
+namespace queen
+{
+
+inline constexpr int64 last_key_hash = INT64CONST(1) << 62;
+
+/* The headers, which may be null, with this key. */
+inline Jsonb *
+headers_with_key(Jsonb *headers, Name key)
+{
+	JsonbPair pair = {};
+	JsonbValue object = {};
+
+	/* built without the parser, because a batch does this for each job */
+	pair.key.type = pair.value.type = jbvString;
+	pair.key.val.string = {(int) strlen(key_header), const_cast<char *>(key_header)};
+	pair.value.val.string = {(int) key.size, const_cast<char *>(key.data)};
+	object.type = jbvObject;
+	object.val.object = {1, &pair};
+
+	const Datum own = JsonbPGetDatum(JsonbValueToJsonb(&object));
+
+	return DatumGetJsonbP(headers == nullptr ? own : DirectFunctionCall2(jsonb_concat, JsonbPGetDatum(headers), own));
+}
+
+/* The same with the argument "key", if it is given. */
+inline Jsonb *
+headers_with_key_argument(Jsonb *headers, FunctionCallInfo fcinfo, int argno)
+{
+	return has_argument(fcinfo, argno) ? headers_with_key(headers, name_argument(fcinfo, argno, "key")) : headers;
+}
+
+/* Its data is null if there is no key. */
+inline Name
+key_of(Jsonb *headers)
+{
+	const JsonbValue *key = jsonb_member(headers, key_header);
+
+	return key != nullptr && key->type == jbvString ? Name{key->val.string.val, key->val.string.len} : Name{};
+}
+
+/* The value of messages.key_hash: from 1 to last_key_hash, or 0 without a key. */
+inline int64
+key_hash_of(Name key)
+{
+	uint64 bits = 0;
+
+	if (key.data == nullptr)
+		return 0;
+	for (uint8 byte : core::key_hash({(const uint8 *) key.data, (Size) key.size}).bytes)
+		bits = bits << 8 | byte;
+	return (int64) (bits >> 2) + 1;
+}
+
+} // namespace queen
+
+#endif

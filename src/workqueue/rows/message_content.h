@@ -1,0 +1,38 @@
+/*
+ * message_content.h: a job's JSON, which its row holds either as jsonb or as text. Readers use only these functions.
+ *
+ * All of these raise. They return 0 for a job of bytes. A result is the stored value, possibly toasted, unless it had to
+ * be converted; it is then allocated in the current memory context.
+ */
+#ifndef QUEEN_WORKQUEUE_ROWS_MESSAGE_CONTENT_H
+#define QUEEN_WORKQUEUE_ROWS_MESSAGE_CONTENT_H
+
+#include "message/filter.h"
+#include "workqueue/rows/message_rows.h"
+
+namespace queen
+{
+
+Datum message_jsonb(const MessageRow *row);
+
+/* Of type json. */
+Datum message_json(const MessageRow *row);
+
+/* Free a result of those functions if it was converted. */
+void message_json_free(const MessageRow *row, Datum json);
+
+/* For a filter on the table, which must be open. */
+PartColumns message_part_columns();
+
+/* May new rows hold text? Not if the table lacks the column, or if users have added something that may read the jsonb. */
+bool message_table_takes_text(Relation table);
+
+/* A copy of valid JSON text without the white space between its tokens, which each version of its row would carry. */
+Datum json_text_compact(core::ByteView json);
+
+/* Store bytes, JSON text or jsonb in a row, in place of what it had. */
+void message_set_content(MessageRow *row, MessageColumn column, Datum content);
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,49 @@
+/*
+ * receipts.h: receipts of deliveries, and the messages that they hold.
+ */
+#ifndef QUEEN_WORKQUEUE_ROWS_RECEIPTS_H
+#define QUEEN_WORKQUEUE_ROWS_RECEIPTS_H
+
+#include "queue/queues.h"
+#include "workqueue/rows/message_rows.h"
+
+namespace queen
+{
+
+/*
+ * Generate a receipt, a version 4 UUID with the low 18 bits of this process's pid, which leaves 96 random bits beside
+ * the number of the node. Raises if the random generator fails.
+ */
+void receipt_mint(pg_uuid_t *receipt);
+
+/* May this process have generated the receipt? It has not if it started after the delivery. Never raises. */
+bool receipt_is_of(const pg_uuid_t *receipt, int pid);
+
+/* Remember where a row that was just delivered is, which spares this session's verdict the index. Never raises. */
+void receipt_note_place(TupleTableSlot *delivered);
+
+/* Looks up messages by receipt, one after another. */
+struct ReceiptReader
+{
+	MessageTable messages;
+	Snapshot snapshot;
+	IndexScan scan;
+	BlockNumber blocks; /* of the table; 0 until it is needed */
+	bool has_queue;
+	QueueRow queue; /* the message's queue, cached for the next lookup */
+	MessageRow row; /* valid until the next lookup */
+};
+
+/* All of these raise. They read the latest row version at any isolation level. */
+void receipt_reader_open(ReceiptReader *reader);
+void receipt_reader_close(ReceiptReader *reader);
+
+/* Is the receipt valid in the reader's snapshot, and for this tenant? If so, sets reader->row and reader->queue. */
+bool receipt_find(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t *receipt);
+
+/* The same with a new snapshot, and lock the row, waiting if necessary. */
+bool receipt_lock(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t *receipt);
+
+} // namespace queen
+
+#endif

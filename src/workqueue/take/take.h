@@ -1,0 +1,47 @@
+/*
+ * take.h: taking messages from a work queue. The functions raise, but never wait for a row.
+ */
+#ifndef QUEEN_WORKQUEUE_TAKE_TAKE_H
+#define QUEEN_WORKQUEUE_TAKE_TAKE_H
+
+#include "queue/queues.h"
+#include "workqueue/rows/message_rows.h"
+
+namespace queen
+{
+
+/* The most that a call may ask for. */
+inline constexpr int64 most_deliveries = 10000;
+
+struct TakeResult
+{
+	int64 count = 0;
+	bool must_commit = false;	  /* commit, then call again: messages were buried or moved */
+	TimestampTz until = DT_NOEND; /* when the next hidden message that was seen becomes available */
+	bool alone = false;			  /* the call must do nothing after its last delivery or burial */
+	bool passed = false;		  /* a message was skipped that must be delivered alone */
+};
+
+/* What is special about a call. */
+enum class TakeMode
+{
+	plain,
+	after_others, /* it has delivered messages of another queue */
+	bulk,		  /* unless the queue has limits, it may move rows, and give a key several messages in its turn */
+};
+
+/*
+ * Hide up to most messages for visibility microseconds, and add them to fcinfo's result (delivery_rows.h).
+ */
+TakeResult take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 visibility,
+						 TakeMode mode = TakeMode::plain);
+
+/* Would take_messages take or bury anything? If not, sets *until as in TakeResult. */
+bool take_has_work(const QueueRow *queue, TimestampTz *until);
+
+/* Do the marks show that there is no work? If so, sets *until likewise. Opens no table. */
+bool take_marks_show_none(Oid install_id, int64 log_id, TimestampTz *until);
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,202 @@
+/*
+ * take_row.cpp: delivering or burying one message. See take_row.h.
+ *
+ * Raises. Locks: the row, without waiting, to the end of the transaction. Runs in backends.
+ */
+#include "workqueue/take/take_row.h"
+
+#include "message/failed_deliveries.h"
+#include "queue/event_counts.h"
+#include "workqueue/end/ending.h"
+#include "workqueue/end/history.h"
+#include "workqueue/rows/delivery_rows.h"
+#include "workqueue/rows/receipts.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* A call buries at most this many messages, or max_messages if that is more, so that they do not pile up. */
+constexpr int64 most_burials = 100;
+
+/* When a waiter looks again at a message that a producer holds. */
+constexpr int64 held_retry = USECS_PER_SEC;
+
+/* Skip a message that must be delivered alone. A later call will start with it. */
+RowOutcome
+pass_by(Take *take, const MessageRow *row)
+{
+	const TimestampTz enqueued_at = DatumGetTimestampTz(row->values[message_col_enqueued_at]);
+
+	if (enqueued_at < take->passed.enqueued_at)
+		take->passed = {message_mark(&take->messages, row), message_key(row), enqueued_at};
+	return RowOutcome::left;
+}
+
+/* End a message that was replaced or has no attempts left. */
+RowOutcome
+bury(Take *take, const MessageRow *row, JobEnd end, int32 deliveries, int32 aborted, Snapshot snapshot)
+{
+	Assert(take->fcinfo != nullptr);
+	Assert(take->burials <= Max(most_burials, take->most));
+	if (aborted == 0 && take->burials == Max(most_burials, take->most))
+		return RowOutcome::left;
+	/* after rollbacks, bury it alone: failing deliveries in the same call would undo the burial again and again */
+	if (aborted != 0 && has_delivered(take))
+		return pass_by(take, row);
+	if (!message_delete_unless_locked(&take->messages, row, snapshot, take->queue->queue_id))
+		return RowOutcome::gone;
+	/* its successor may look for a job that this call has delivered */
+	message_moves_flush(&take->messages);
+	job_end(&take->messages, take->queue, row, end, deliveries);
+	if (aborted == 0)
+	{
+		take->burials++;
+		return RowOutcome::gone;
+	}
+	failed_delivery_message_note(take->messages.install_id, row->log_id, row->order, false, aborted, 0);
+	take->taken.must_commit = true;
+	take->taken.alone = true;
+	return RowOutcome::gone;
+}
+
+/* Retries come before new messages, unless there are keys among which to take turns. */
+bool
+needs_turn(const Take *take, const MessageRow *row)
+{
+	const KeyRotation *rotation = take->rotation;
+
+	return rotation != nullptr && (rotation->has_keys || rotation->retries.count > 0 || row->key_hash != 0);
+}
+
+bool
+write_delivery(Take *take, TupleTableSlot *slot, const MessageRow *before, MessageRow *row)
+{
+	if (take->moves && !before->in_flight && row->attempts == 1 && row_allows_move(slot))
+		return message_move_unless_locked(&take->messages, before, row, take->queue->queue_id);
+	if (!message_update_unless_locked(&take->messages, before, row, take->queue->queue_id))
+		return false;
+	receipt_note_place(take->messages.writer.slot);
+	return true;
+}
+
+} // namespace
+
+RowOutcome
+take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
+{
+	const QueueOptions *options = &take->queue->options;
+	TimestampTz not_before;
+	pg_uuid_t receipt;
+	MessageRow before;
+	MessageRow row;
+	int32 deliveries;
+	int32 aborted;
+	int64 one = 1;
+	bool alone;
+	bool written;
+
+	Assert(!is_done(take));
+	if (row_is_taken(slot))
+		return RowOutcome::gone;
+	message_row_read(slot, &before);
+
+	const JobClaim claim = job_note_claim(take->messages.table, slot);
+
+	if (claim == JobClaim::held)
+	{
+		/* the end of the producer's transaction may wake no one */
+		take->taken.until = Min(take->taken.until, take->now + held_retry);
+		return RowOutcome::later;
+	}
+	aborted =
+		failed_delivery_message(take->messages.install_id, before.log_id, before.order, row_is_own(slot), &not_before);
+	deliveries = before.attempts + aborted;
+
+	const int32 limit = job_max_attempts(take->queue, &before);
+	const JobEnd end = job_due_end(take->queue, &before, claim, deliveries, take->now);
+
+	/* the cleaner ends it, because there may be millions */
+	if (end == JobEnd::expired)
+		return RowOutcome::gone;
+	if (aborted > 0 && end == JobEnd::none && job_must_store_rollbacks(take->queue, not_before - take->now))
+	{
+		take->taken.must_commit = true;
+		if (take->fcinfo == nullptr)
+			return RowOutcome::left;
+		job_store_rollbacks(&take->messages, take->queue, &before, aborted, not_before - take->now);
+		return RowOutcome::gone;
+	}
+	if (aborted > 0 && not_before > take->now)
+	{
+		take->taken.until = Min(take->taken.until, not_before);
+		return RowOutcome::later;
+	}
+	if (end == JobEnd::none && needs_turn(take, &before))
+		return RowOutcome::queued;
+	if (take->fcinfo == nullptr)
+	{
+		if (is_refused(take, admission_check(&take->admission, before.key_hash)))
+			return RowOutcome::refused;
+		take->taken.count++;
+		return RowOutcome::left;
+	}
+	if (end != JobEnd::none)
+		return bury(take, &before, end, deliveries, claim != JobClaim::none ? 0 : aborted, snapshot);
+	/* deliver it alone after a rollback and on its last attempt, so that it cannot fail other messages */
+	alone = deliveries > 0 && (aborted > 0 || deliveries + 1 >= limit || job_was_rolled_back(&before));
+	if (alone && has_delivered(take))
+		return pass_by(take, &before);
+	if (is_refused(take, admission_begin(&take->admission, before.order, before.key_hash, &one)))
+		return RowOutcome::refused;
+
+	row = before;
+	receipt_mint(&receipt);
+	row.in_flight = true;
+	row.attempts = deliveries + 1;
+	row.visible_at = take->now + take->visibility;
+	row.values[message_col_receipt] = UUIDPGetDatum(&receipt);
+	row.values[message_col_delivered_at] = TimestampTzGetDatum(take->now);
+	/* a message that was in flight before stays where it is counted */
+	if (!before.in_flight)
+		row.values[message_col_shard] = Int16GetDatum(take->shard);
+	row.nulls[message_col_receipt] = row.nulls[message_col_delivered_at] = false;
+	written = write_delivery(take, slot, &before, &row);
+	admission_end(&take->admission, written, written ? row.visible_at : 0);
+	if (!written)
+		return RowOutcome::gone;
+	history_add_unreported(take->queue, &before, deliveries);
+	/* the last attempt has no retry delay, since only a burial follows */
+	failed_delivery_message_note(take->messages.install_id, row.log_id, row.order, true, aborted,
+								 row.attempts < limit ? retry_delay_of(options, row.attempts) : 0);
+	event_note_work(take->messages.install_id, take->queue->queue_id, row.priority, Event::delivered, 1);
+	if (deliveries > 0)
+		event_note_work(take->messages.install_id, take->queue->queue_id, row.priority, Event::redelivered, 1);
+	put_delivery(take->fcinfo, take->queue, &row);
+	take->taken.count++;
+	take->taken.alone = alone;
+	Assert(!alone || take->taken.count == 1);
+	return RowOutcome::gone;
+}
+
+RowOutcome
+line_up(Take *take, TupleTableSlot *slot)
+{
+	MessageRow before;
+
+	take->taken.must_commit = true;
+	if (take->fcinfo == nullptr)
+		return RowOutcome::left;
+	message_row_read(slot, &before);
+
+	MessageRow row = before;
+
+	row.in_flight = false;
+	if (message_update_unless_locked(&take->messages, &before, &row, take->queue->queue_id))
+		history_add_unreported(take->queue, &before, before.attempts);
+	return RowOutcome::gone;
+}
+
+} // namespace queen
