@@ -23,6 +23,7 @@
 #include "server/processes/keeper_presence.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
+#include "server/tables/altered_tables.h"
 #include "server/tables/relations.h"
 #include "server/transactions/xact.h"
 #include "timer_store/timer_wakeup.h"
@@ -33,6 +34,8 @@
 #include "workqueue/counts/repair_requests.h"
 #include "workqueue/counts/rollup.h"
 #include "workqueue/counts/shard_choice.h"
+#include "workqueue/end/ending.h"
+#include "workqueue/put/dedup.h"
 #include "workqueue/put/put.h"
 #include "workqueue/rows/scan_marks.h"
 
@@ -53,7 +56,7 @@ _PG_init(void)
 	queen::key_memory_init();
 	queen::quotas_init();
 	queen::pool_init();
-	queen::gates_init();
+	queen::gates_init(&queen::hotlist(), queen::hotlist_rings());
 	queen::failed_delivery_init();
 	queen::group_activity_init();
 	queen::push_feed_init();
@@ -88,6 +91,8 @@ _PG_init(void)
 	queen::transaction_join(queen::TransactionStage::consumers, &queen::consumers_participant);
 	queen::transaction_join(queen::TransactionStage::workers, &queen::events_participant);
 	queen::transaction_join(queen::TransactionStage::rollup, &queen::rollup_participant);
+	queen::transaction_join(queen::TransactionStage::altered_tables, &queen::altered_tables_participant);
+	queen::job_ended_hook = queen::work_dedup_continue;
 	queen::events_init();
 	queen::launcher_init();
 }

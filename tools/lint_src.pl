@@ -17,10 +17,14 @@ my @rules = (
 sub found { my ($rule, @where) = @_; push @{ $findings{ $rules[$rule] } }, join(': ', @where); }
 
 # A file may include those of its own folder, and of the folders before it. The last one is src itself.
-my @order = (qw(core server hotlist queue limits message timer_store log/catalog log/segments log/push log/pop
-	log/browse workqueue/counts workqueue wait timers jobs upkeep erase admin transfer monitor worker cluster), '');
+my @order = (
+	qw(core server server/calls server/memory server/transactions server/processes server/tables server/rights),
+	qw(wakeup hotlist queue limits message timer_store),
+	qw(log/catalog log/segments log/push log/pop log/browse),
+	qw(workqueue/counts workqueue/rows workqueue/end workqueue/put workqueue/take),
+	qw(consumer timers jobs upkeep erase admin transfer monitor bgworker cluster), '');
 my %rank = map { $order[$_] => $_ } 0 .. $#order;
-sub folder_of { return $_[0] =~ m{^((?:log|workqueue)/[^/]+|[^/]+)/} ? $1 : ''; }
+sub folder_of { return $_[0] =~ m{^((?:server|log|workqueue)/[^/]+|[^/]+)/} ? $1 : ''; }
 
 # The two kinds of queue know nothing of each other; what both need lies in the folders before them.
 sub kind_of { return $_[0] =~ m{^(log|workqueue)(?:/|$)} ? $1 : undef; }

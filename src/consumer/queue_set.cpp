@@ -7,6 +7,8 @@
 
 #include <algorithm>
 
+#include "hotlist/pool.h"
+#include "hotlist/ring_news.h"
 #include "queue/consumers.h"
 #include "server/processes/client.h"
 #include "server/settings.h"

@@ -3,6 +3,7 @@
  *
  * Raises. Commits after each check, and sleeps without a snapshot, a transaction id or a lock. Runs in backends.
  */
+#include "hotlist/ring_news.h"
 #include "log/pop/consumer.h"
 #include "queue/consumers.h"
 #include "queue/node.h"
@@ -131,7 +132,7 @@ queen_wait(PG_FUNCTION_ARGS)
 {
 	const hot::Micros began = monotonic_now();
 	Wait wait = {};
-	WaitCalls calls = {look_and_commit, &wait, true, {}};
+	WaitCalls calls = {look_and_commit, &wait, true, {}, false, ring_news};
 	Name partition;
 	int64 timeout;
 	bool ready;
@@ -170,7 +171,7 @@ Datum
 queen_node_has_work(PG_FUNCTION_ARGS)
 {
 	Wait wait = {};
-	WaitCalls calls = {look, &wait, true, {}};
+	WaitCalls calls = {look, &wait, true, {}, false, ring_news};
 	Name partition;
 	bool ready;
 

@@ -4,6 +4,7 @@
  * Raises. Commits after its looks, and sleeps without a snapshot, a transaction id or a lock. Runs in backends.
  */
 #include "consumer/queue_list.h"
+#include "hotlist/ring_news.h"
 #include "log/pop/consumer.h"
 #include "log/pop/dispatch.h"
 #include "queue/node.h"

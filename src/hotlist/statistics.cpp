@@ -3,6 +3,7 @@
  *
  * Raises. Locks: the pool's, in the core, for a ring's oldest candidate. Runs in backends, also on a standby.
  */
+#include "hotlist/pool.h"
 #include "server/calls/result_rows.h"
 #include "server/clock.h"
 #include "server/tables/relations.h"

@@ -20,6 +20,8 @@ constinit GatesMemory gates_memory = {};
 namespace
 {
 
+constinit uint32 ring_gates = 0;
+
 constexpr uint64 any_key = 0;
 constexpr uint32 everybody = wake_everybody;
 
@@ -84,7 +86,7 @@ tell_work(uint64 work, uint32 ready, hot::Micros interval)
 Size
 measure()
 {
-	const Size gates = hotlist_rings() + 2 * (Size) buckets;
+	const Size gates = ring_gates + 2 * (Size) buckets;
 
 	return PG_CACHE_LINE_SIZE + CACHELINEALIGN(sizeof(GatesHead)) + CACHELINEALIGN(gates * sizeof(SharedGate)) +
 		   sizeof(Waiter) * wait_sides * (Size) MaxBackends;
@@ -98,7 +100,7 @@ attach(void *start)
 	memory.head = (GatesHead *) at;
 	at += CACHELINEALIGN(sizeof(GatesHead));
 	memory.gates = (SharedGate *) at;
-	at += CACHELINEALIGN((hotlist_rings() + 2 * (Size) buckets) * sizeof(SharedGate));
+	at += CACHELINEALIGN((ring_gates + 2 * (Size) buckets) * sizeof(SharedGate));
 	memory.waiters = (Waiter *) at;
 }
 
@@ -109,7 +111,7 @@ lay_out(void *start)
 
 	memset(start, 0, measure());
 	attach(start);
-	memory.head->rings = hotlist_rings();
+	memory.head->rings = ring_gates;
 	LWLockInitialize(&memory.head->databases_lock.lock, tranche);
 	LWLockInitialize(&memory.head->channels_lock.lock, tranche);
 	for (LWLockPadded &lock : memory.head->locks)
@@ -323,10 +325,12 @@ gate_statistics(uint32 ring_index, GateStatistics *statistics)
 }
 
 void
-gates_init()
+gates_init(const hot::Hotlist *hotlist, uint32 rings)
 {
 	static constinit SharedPart part = {"queen gates", 0, lay_out, attach, nullptr, measure};
 
+	memory.hotlist = hotlist;
+	ring_gates = rings;
 	shared_memory_join(&part);
 	board_init();
 }

@@ -9,15 +9,15 @@
 #ifndef QUEEN_WAKEUP_GATES_H
 #define QUEEN_WAKEUP_GATES_H
 
-#include "hotlist/pool.h"
+#include "core/hotlist/hotlist.h"
 #include "server/pg.h"
 #include "server/transactions/xact.h"
 
 namespace queen
 {
 
-/* Called once by _PG_init, after pool_init. */
-void gates_init();
+/* Called once by _PG_init, with the hot-list that will be attached, and the number of rings that fit it. */
+void gates_init(const core::hotlist::Hotlist *hotlist, uint32 rings);
 
 bool gates_exist();
 

@@ -87,8 +87,9 @@ struct GatesHead
 struct GatesMemory
 {
 	GatesHead *head;
-	SharedGate *gates; /* rings, buckets of work, buckets of events */
-	Waiter *waiters;   /* wait_sides for each process */
+	SharedGate *gates;					   /* rings, buckets of work, buckets of events */
+	Waiter *waiters;					   /* wait_sides for each process */
+	const core::hotlist::Hotlist *hotlist; /* its pool is null if there is none */
 };
 
 extern GatesMemory gates_memory;

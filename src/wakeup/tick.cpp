@@ -120,6 +120,12 @@ tick_flagged(DatabaseSlot *slot, hot::Micros now)
 	return next;
 }
 
+bool
+has_hotlist()
+{
+	return gates_memory.hotlist->pool != nullptr;
+}
+
 } // namespace
 
 DatabaseSlot *
@@ -185,7 +191,7 @@ gates_parked()
 	const DatabaseSlot *slot;
 	int32 pulse;
 
-	if (!gates_exist() || !hotlist_exists())
+	if (!gates_exist() || !has_hotlist())
 		return;
 	std::atomic_thread_fence(std::memory_order_seq_cst);
 	if (memory.head->ring_waiters.load(std::memory_order_relaxed) == 0)
@@ -194,7 +200,7 @@ gates_parked()
 	if (slot == nullptr || slot->at_rings.load(std::memory_order_relaxed) == 0)
 		return;
 	pulse = slot->pulse.load(std::memory_order_relaxed);
-	if (pulse != 0 && hot::next_deadline(hotlist()) < slot->sleeps_until.load(std::memory_order_relaxed))
+	if (pulse != 0 && hot::next_deadline(*gates_memory.hotlist) < slot->sleeps_until.load(std::memory_order_relaxed))
 		wake_process(pulse - 1);
 }
 
@@ -250,10 +256,11 @@ gates_tick()
 		bool drains = false;
 
 		next = tick_flagged(slot, now);
-		drains = hotlist_exists() && slot->at_rings.load() > 0;
+		drains = has_hotlist() && slot->at_rings.load() > 0;
 		if (drains)
 		{
-			const hot::Micros parked_until = hot::drain(hotlist(), most_drained, now, hotlist_listener());
+			const hot::Micros parked_until =
+				hot::drain(*gates_memory.hotlist, most_drained, now, {gates_ring_ready, nullptr});
 
 			next = Min(next, parked_until);
 		}
@@ -263,8 +270,8 @@ gates_tick()
 		slot->sleeps_until.store(next);
 		std::atomic_thread_fence(std::memory_order_seq_cst);
 		/* a process that read sleeps_until before the store may not have woken us */
-		if (slot->flags.load() == flags && drains == (hotlist_exists() && slot->at_rings.load() > 0) &&
-			(!drains || hot::next_deadline(hotlist()) >= next || next <= now + least))
+		if (slot->flags.load() == flags && drains == (has_hotlist() && slot->at_rings.load() > 0) &&
+			(!drains || hot::next_deadline(*gates_memory.hotlist) >= next || next <= now + least))
 			break;
 		next = now + least;
 		slot->sleeps_until.store(next);

@@ -6,7 +6,6 @@
  */
 #include "wakeup/waiting.h"
 
-#include "hotlist/sweep.h"
 #include "server/clock.h"
 #include "server/settings.h"
 #include "server/tables/relations.h"
@@ -52,7 +51,7 @@ needs_look(const WaitCalls *calls, WaitLook *found, uint64 generation, bool even
 	if (event || found->ring.id == 0 || names_generation() != generation || monotonic_now() >= found->until)
 		return true;
 
-	const RingNews news = ring_news(found->ring);
+	const RingNews news = calls->ring_news(found->ring);
 
 	found->ready = news == RingNews::ready && calls->ready_is_enough && !found->limited;
 	return news != RingNews::nothing && !found->ready;
@@ -109,24 +108,6 @@ look_and_unlock(const WaitCalls *calls, Oid install_id)
 
 	keep_locks_if(call, &look);
 	return look.found;
-}
-
-RingNews
-ring_news(hot::RingRef ring)
-{
-	const hot::Micros interval = hotlist_serving_floor();
-	const hot::Micros now = monotonic_now();
-	constexpr uint32 most_drained = 64;
-
-	if (!hot::ring_is(hotlist(), ring))
-		return RingNews::look;
-	/* otherwise the ring would be the first to be evicted */
-	hot::ring_in_use(hotlist(), ring, now);
-	if (!gates_attended() && hot::next_deadline(hotlist()) <= now)
-		(void) hot::drain(hotlist(), most_drained, now, hotlist_listener());
-	if (hot::ready_count(hotlist(), ring) > 0)
-		return RingNews::ready;
-	return hot::owes(hotlist(), ring, now, interval) == hot::Owes::nothing ? RingNews::nothing : RingNews::look;
 }
 
 bool

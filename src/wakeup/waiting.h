@@ -23,6 +23,14 @@ struct WaitLook
 	bool limited;				 /* the ring's candidates may be refused */
 };
 
+/* What shared memory shows of a ring that a process waits at. */
+enum class RingNews
+{
+	nothing,
+	ready,
+	look, /* it owes a walk, or is gone */
+};
+
 struct WaitCalls
 {
 	/*
@@ -34,6 +42,7 @@ struct WaitCalls
 	bool ready_is_enough; /* a ring with candidates needs no look */
 	Name queue;			  /* for the trace */
 	bool in_transaction;  /* it sleeps in its caller's transaction, and must make way for DDL */
+	RingNews (*ring_news)(core::hotlist::RingRef ring); /* required if a look returns a ring */
 };
 
 /*
@@ -86,15 +95,6 @@ check_before_wait(FunctionCallInfo fcinfo, int argno, Check check)
 	else
 		keep_locks_if(call, &check);
 }
-
-/* What shared memory shows of a ring that a process waits at. */
-enum class RingNews
-{
-	nothing,
-	ready,
-	look, /* it owes a walk, or is gone */
-};
-RingNews ring_news(core::hotlist::RingRef ring);
 
 } // namespace queen
 

@@ -3,6 +3,7 @@
  */
 #include "log/pop/consumer.h"
 
+#include "hotlist/ring_news.h"
 #include "log/catalog/group_activity.h"
 #include "log/catalog/group_creator.h"
 #include "log/pop/candidates.h"

@@ -3,6 +3,7 @@
  *
  * Raises. Locks: cursor rows, without waiting (pop); none (peek). pop runs in backends, peek on a standby too.
  */
+#include "hotlist/ring_news.h"
 #include "log/pop/ack.h"
 #include "log/pop/consumer.h"
 #include "log/pop/dispatch.h"
@@ -140,7 +141,7 @@ run(FunctionCallInfo fcinfo, Pop *pop)
 	/* sleeping would keep the acknowledgements uncommitted, and their partitions locked */
 	if (pop->wait > 0 && pop->limits.acked.count == 0)
 	{
-		const WaitCalls calls = {look, pop, false, pop->consumer.queue, true};
+		const WaitCalls calls = {look, pop, false, pop->consumer.queue, true, ring_news};
 
 		pop->deadline = monotonic_now() + pop->wait;
 		consumer_wait_begin();

@@ -6,6 +6,7 @@
  */
 #include "log/push/pushed_partitions.h"
 
+#include "hotlist/pool.h"
 #include "log/catalog/push_feed.h"
 #include "server/clock.h"
 #include "server/memory/kept_array.h"

@@ -6,7 +6,6 @@
 #include "server/tables/altered_tables.h"
 
 #include "server/tables/relations.h"
-#include "server/transactions/xact.h"
 
 namespace queen
 {
@@ -300,5 +299,10 @@ altered_fire(bool prepare)
 	while (PreCommit_Portals(prepare));
 	written_in_flush = false;
 }
+
+const TransactionParticipant altered_tables_participant = {
+	.flush = [] { altered_fire(false); },
+	.prepare = [] { altered_fire(true); },
+};
 
 } // namespace queen

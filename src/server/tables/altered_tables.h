@@ -13,6 +13,7 @@
 
 #include "server/pg.h"
 #include "server/tables/relations.h"
+#include "server/transactions/xact.h"
 
 namespace queen
 {
@@ -47,6 +48,8 @@ void altered_after_delete(AlteredTable *altered, ItemPointer tid);
 
 /* At PRE_COMMIT or PRE_PREPARE, fire the triggers that a flush queued; the server has fired the others. Raises. */
 void altered_fire(bool prepare);
+
+extern const TransactionParticipant altered_tables_participant;
 
 } // namespace queen
 

@@ -10,8 +10,6 @@
  */
 #include "server/transactions/xact.h"
 
-#include "server/tables/altered_tables.h"
-
 namespace queen
 {
 
@@ -49,7 +47,6 @@ flush_all()
 {
 	begin_flush();
 	call_all(&TransactionParticipant::flush);
-	altered_fire(false);
 }
 
 void
@@ -73,7 +70,6 @@ prepare_all()
 						errhint("Commit it in one phase.")));
 	begin_flush();
 	call_all(&TransactionParticipant::prepare);
-	altered_fire(true);
 }
 
 } // namespace

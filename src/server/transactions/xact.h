@@ -52,7 +52,8 @@ enum class TransactionStage : int
 	event_counts,
 	consumers,
 	workers,
-	rollup, /* last: only its row locks are held through the fsync */
+	rollup,			/* the last to write: only its row locks are held through the fsync */
+	altered_tables, /* fires users' triggers on what the others have written */
 	count,
 };
 

@@ -11,11 +11,12 @@
 #include "server/calls/json.h"
 #include "server/calls/uuids.h"
 #include "workqueue/end/history.h"
-#include "workqueue/put/dedup.h"
 #include "workqueue/rows/message_content.h"
 
 namespace queen
 {
+
+constinit JobEndedHook job_ended_hook = nullptr;
 
 namespace
 {
@@ -182,7 +183,7 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 	if (end != JobEnd::completed && end != JobEnd::replaced)
 		job_note_add(row->log_id, id, JobNote::lost);
 	if (end != JobEnd::replaced)
-		work_dedup_continue(queue, id);
+		job_ended_hook(queue, id);
 }
 
 void

@@ -68,6 +68,10 @@ bool job_was_rolled_back(const MessageRow *row);
  */
 void job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *row, JobEnd end, int32 deliveries);
 
+/* job_end calls this unless the job was replaced, so that put/dedup can enqueue its successor. Set by _PG_init. */
+using JobEndedHook = void (*)(const QueueRow *queue, const core::Uuid &id);
+extern JobEndedHook job_ended_hook;
+
 /*
  * Call when a timer's message will never be delivered. If it is a job, this frees its dedup_key and writes its
  * history. Pass JobEnd::failed if the caller writes a dead letter. The queue is looked up unless it is given.
