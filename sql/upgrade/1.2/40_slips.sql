@@ -1,4 +1,0 @@
-
--- as installed: idempotency_key
-
--- as installed: skip

@@ -1,2 +1,0 @@
-
--- as installed: dequeue_many

@@ -1,4 +1,0 @@
--- Exports and imports.
-
--- as installed: export_queue
--- as installed: import_queue
