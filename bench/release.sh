@@ -2,7 +2,7 @@
 # release.sh: queues that use nothing new, against a released version. Needs the git history, from which it builds that version.
 #
 #   REPS, SECONDS_EACH, SYNC: see bench/common.sh. A difference of a few per cent needs more pairs: REPS=9 SECONDS_EACH=2
-#   RELEASE=3cf8575           the commit to compare with, which is version 1.1
+#   RELEASE=COMMIT            what to compare with; by default, the last release in sql/released/COMMITS
 #   CASES="jobs_1 jobs_100 keyed_1 log_1 log_100"
 #
 # Each version has a server of its own and one client. Both run at once on one core, so that a slow moment of that core hits both.
@@ -11,7 +11,7 @@
 # shellcheck disable=SC2154 # common.sh sets them
 . "$(dirname "$0")/common.sh"
 
-release=${RELEASE:-3cf8575}
+release=${RELEASE:-$(awk 'END { print $2 }' "$(dirname "$0")/../sql/released/COMMITS")}
 
 mkdir "$dir/release"
 git -C "$(dirname "$0")/.." archive "$release" | tar -x -C "$dir/release" || die "commit $release is not in this checkout"

@@ -214,7 +214,12 @@ LANGUAGE sql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $
 				purge_queue, pause, resume, unsubscribe, seek, seek_to_time, seek_to_end, list_queues, list_groups, peek_timer, list_timers,
 				count_timers, next_timer, list_crons, hotlist_candidates, hotlist_reseed}') THEN 0
 			WHEN l.routine = ANY ('{extend_all, release_all, requeue, requeue_batch, erase}') THEN 1
-			ELSE 2 END AS release
+			WHEN l.routine = ANY ('{
+				push_many, get_job, enqueue_bytes, enqueue_many, enqueue_array, declare_queue, schedule_bytes, cancel_job, declare_cron,
+				pop_many, wait_any, list_messages, follow, list_partitions, idempotency_key, dequeue_any, dequeue_many, complete,
+				complete_batch, retry, postpone, fail, list_jobs, count_jobs, describe_queues, list_dead_causes, search_dead, retry_dead,
+				delete_dead, run_job, cancel_jobs, skip, configure_key, list_key_limits, export_queue, import_queue, list_cron_rules}') THEN 2
+			ELSE 3 END AS release
 		-- these are not about single queues, and a limited admin lacks them
 		FROM queen.list_rights() l WHERE l.right_of <> 'owner' AND l.routine NOT IN ('status', 'maintain', 'list_rights')),
 	dated AS (

@@ -2,10 +2,11 @@
 
 \echo Use "CREATE EXTENSION queen_cluster" to load this file. \quit
 
+-- Most routines are generated from queen's catalog, so an older queen would leave some out for good.
 DO $$
 BEGIN
-	IF to_regproc('queen.update_grants') IS NULL THEN
-		RAISE EXCEPTION 'queen_cluster needs version 1.2 of queen' USING ERRCODE = 'object_not_in_prerequisite_state',
+	IF (SELECT string_to_array(extversion, '.')::integer[] < '{1, 3}' FROM pg_extension WHERE extname = 'queen') THEN
+		RAISE EXCEPTION 'queen_cluster needs version 1.3 of queen' USING ERRCODE = 'object_not_in_prerequisite_state',
 			HINT = 'Run ALTER EXTENSION queen UPDATE.';
 	END IF;
 END

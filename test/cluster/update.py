@@ -1,7 +1,7 @@
-"""Updates a cluster of version 1.1 server by server, under load. Each version of proxy meets each version of node.
+"""Updates a cluster of a released version server by server, under load. Each version of proxy meets each version of node.
 
-update.py [COMMAND…]    With a command, the servers begin with the old libraries, too. It installs the new ones, and
-                        each server is restarted before its update.
+update.py VERSION [COMMAND…]    With a command, the servers begin with the old libraries, too. It installs the new ones,
+                                and each server is restarted before its update.
 """
 import subprocess
 import sys
@@ -12,8 +12,9 @@ from servers import PROXY, Background, Server, Site, check, join, run_test, unti
 from traffic import Load
 
 KEYS = 100
-OLD = "queen VERSION '1.1'; CREATE EXTENSION queen_cluster VERSION '1.1'"
-INSTALL = sys.argv[1:]
+MOVE = "SELECT queen_proxy.move_buckets(%s, %s, buckets[:100], '1min') FROM bucket_map() WHERE node = %s"
+VERSION, *INSTALL = sys.argv[1:]
+OLD = f"queen VERSION '{VERSION}'; CREATE EXTENSION queen_cluster VERSION '{VERSION}'"
 
 
 def fill_outbox(proxy: Server, load: Load, queue: str) -> int:
@@ -33,10 +34,10 @@ def fill_outbox(proxy: Server, load: Load, queue: str) -> int:
 
 
 def test(site: Site) -> None:
-    first = site.server(f"queen.node = 0\n{PROXY}", f"queen VERSION '{'1.1' if INSTALL else '1.0'}'")
+    first = site.server(f"queen.node = 0\n{PROXY}", f"queen VERSION '{VERSION if INSTALL else '1.0'}'")
     first.session().rows("SELECT queen.push('early', to_jsonb(n), n::text) FROM generate_series(0, 99) n")
-    first.session().rows("ALTER EXTENSION queen UPDATE TO '1.1'")
-    first.session().rows("CREATE EXTENSION queen_cluster VERSION '1.1' CASCADE")
+    first.session().rows(f"ALTER EXTENSION queen UPDATE TO '{VERSION}'")
+    first.session().rows(f"CREATE EXTENSION queen_cluster VERSION '{VERSION}' CASCADE")
     nodes = [first, *(site.server(f"queen.node = {n}", OLD) for n in (1, 2))]
     proxies = [nodes[0], site.server(PROXY, OLD)]
     for server in site.servers:
@@ -57,7 +58,11 @@ def test(site: Site) -> None:
     for server in (nodes[1], nodes[0], nodes[2], proxies[1]):
         load.progress()
         if server is nodes[2]:
-            check("no buckets move between versions", p.sqlstate("CALL rebalance()"), "55000")
+            if VERSION == "1.1":
+                check("no buckets move while a node has 1.1", p.sqlstate("CALL rebalance()"), "55000")
+            else:
+                p.rows(MOVE, 1, 2, 1)  # to an old node, by an updated proxy
+                proxies[1].proxy().rows(MOVE, 2, 1, 2)  # and the reverse
             check("an updated proxy sees the old node", p.column("SELECT state FROM list_nodes()"), ["up"] * 3)
         if INSTALL:
             site.run("pg_ctl", "restart", "-D", server.data, "-l", server.data + ".log")
@@ -88,7 +93,7 @@ def test(site: Site) -> None:
     check("a role may call the nodes directly",
           nodes[1].session("shop").value("SELECT queen_cluster.routed('q', 1, NULL)"), "q")
     site.run("pg_dump", "-s", proxies[1].dsn)
-    check("a dump has the right that the update gave",
+    check("a dump has the right to put jobs into the outbox",
           "GRANT INSERT(job) ON TABLE queen_cluster.outbox TO shop" in site.output)
     check("verify", p.rows("SELECT * FROM verify()"), [])
 

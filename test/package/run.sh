@@ -14,7 +14,8 @@ cd "$TOP"
 . tools/parts.sh
 unset PG_MAJOR PG_CONFIG # this machine's
 
-declare -A commit_of=([1.0]=154046b [1.1]=3cf8575)
+declare -A commit_of
+while read -r version commit; do commit_of[$version]=$commit; done <sql/released/COMMITS
 
 case ${1:-} in '') set -- package ;; all) set -- package upgrade archive git program ;; esac
 for name; do [[ $name =~ ^(package|upgrade|archive|git|program)$ ]] || die "no such part: $name"; done

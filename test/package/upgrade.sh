@@ -66,4 +66,4 @@ done
 
 [ "$from" != 1.0 ] || exit 0 # which has no queen_cluster
 check "$from installs again, with PL/Proxy" install_package --allow-downgrades "$old" "postgresql-$major-plproxy"
-PATH=/usr/lib/postgresql/$major/bin:$PATH QUEEN_SERVER_DATA=~postgres python3 -B "$here/../cluster/update.py" dpkg --install "$new"
+PATH=/usr/lib/postgresql/$major/bin:$PATH QUEEN_SERVER_DATA=~postgres python3 -B "$here/../cluster/update.py" "$from" dpkg --install "$new"

@@ -92,6 +92,9 @@ sub check_update
 {
 	my ($version, $database, $refused) = @_;
 	my $what = "from $version";
+	my $has_history = $version !~ /^(0\.|1\.[01]$)/;
+	my $exports = q{SELECT line FROM unnest('{kept, packed}'::text[]) q, queen.export_queue(q) WITH ORDINALITY e (line, n) WHERE n > 1};
+	my $exported;
 
 	$node->safe_psql('postgres', "CREATE DATABASE $database");
 	$node->safe_psql($database, "CREATE EXTENSION queen VERSION '$version'");
@@ -119,9 +122,21 @@ sub check_update
 			'6', "$what: the library and its workers serve the tables before the update");
 		$session->query_safe(q{SELECT queen.enqueue('keyed', '1', dedup_key => 'k')}) if $version ne '1.0';
 	}
+	if ($has_history)
+	{
+		$session->query_safe(q{
+			SELECT queen.declare_queue('kept', 'work', '{"keep_finished": "1 day"}'), queen.configure_key('kept', 'k', '{"max_in_flight_per_key": 2}');
+			SELECT queen.enqueue_array('kept', '{1, 2, 3, 4}'), queen.enqueue_bytes('kept', 'bytes'), queen.push_many('packed', '{1, 2}');
+			SELECT queen.complete(message_id, receipt, result => '5') FROM queen.dequeue('kept', 1, '1 h');
+			SELECT queen.retry(message_id, receipt, '1 h', 'again') FROM queen.dequeue('kept', 1, '1 h');
+			SELECT queen.postpone(message_id, receipt, '1 h') FROM queen.dequeue('kept', 1, '1 h');
+			SELECT queen.fail(message_id, receipt, 'never') FROM queen.dequeue('kept', 1, '1 h')});
+		$exported = $node->safe_psql($database, $exports);
+	}
 
 	$node->safe_psql($database, 'ALTER EXTENSION queen UPDATE');
 	is(compare_catalogs($fresh, catalog_of($node, $database)), '', "$what: an update makes what a fresh install makes");
+	is($node->safe_psql($database, $exports), $exported, "$what: it keeps jobs in all states, their history and the limits of keys") if $has_history;
 
 	$session->query(q{SELECT count(queen.push('q', to_jsonb(n), 'p')) FROM generate_series(4, 5) n});
 	$session->quit;
@@ -156,7 +171,7 @@ my @updates = split /\n/, $node->safe_psql('postgres', qq{
 is($node->safe_psql('postgres', q{SELECT string_agg(version, ' ') FROM pg_available_extension_versions WHERE name = 'queen' AND version <> '} . $newest . q{'
 		AND NOT EXISTS (SELECT FROM pg_extension_update_paths('queen') WHERE source = version AND target = '} . $newest . q{' AND path IS NOT NULL)}),
 	'', "every release has update scripts to $newest");
-is("@updates[0, 1]", '1.0 1.1', 'the released versions are installed');
+is("@updates[0 .. 2]", '1.0 1.1 1.2', 'the released versions are installed');
 foreach my $version (@updates)
 {
 	check_update($version, 'from_' . ($version =~ s/\W/_/gr), 0);
@@ -169,13 +184,16 @@ SKIP:
 {
 	my @versions = grep { $_ ne '1.0' } @updates;
 
-	skip 'not available: PL/Proxy', 2 * @versions unless $has_plproxy;
+	skip 'not available: PL/Proxy', 3 * @versions unless $has_plproxy;
 	$node->safe_psql('fresh', 'CREATE EXTENSION queen_cluster CASCADE');
 	foreach my $version (@versions)
 	{
 		$node->safe_psql('postgres', 'CREATE DATABASE proxy');
 		$node->safe_psql('proxy', "CREATE EXTENSION queen VERSION '$version'; CREATE EXTENSION queen_cluster VERSION '$version' CASCADE");
 		is(lost_interface('proxy', 'queen_cluster', $version), '', "queen_cluster from $version: functions, arguments and columns are unchanged in $newest");
+		# the script of a release in between would refuse the functions that queen has gained since
+		is($node->safe_psql('proxy', "SELECT path FROM pg_extension_update_paths('queen_cluster') WHERE (source, target) = ('$version', '$newest')"),
+			"$version--$newest", "queen_cluster from $version: the update takes one step");
 		$node->safe_psql('proxy', 'ALTER EXTENSION queen UPDATE; ALTER EXTENSION queen_cluster UPDATE');
 		is(compare_catalogs(map { catalog_of($node, $_, 'queen_cluster') } 'fresh', 'proxy'),
 			'', "queen_cluster from $version: an update makes what a fresh install makes");
@@ -329,7 +347,7 @@ $node->stop;
 
 # ---- an extension that is newer than the library ----
 
-# later by number, but earlier as text: 1.10 for 1.2
+# later by number, but earlier as text: 1.10 for 1.3
 my $newer = $newest =~ s/^(\d+)\.(\d+).*/"$1.1" . '0' x length($2)/er;
 my $primary = new_node('newer', streaming => 1, preload => 'queen, queen_cluster', settings => "queen_cluster.databases = postgres\nmax_worker_processes = 12");
 $primary->backup('backup');
@@ -356,7 +374,7 @@ sub check_newer
 	my $file = "$scripts/$extension--$newest--$newer.sql";
 
 	# of all that an update may do, only what each must
-	my ($invalidation) = slurp_file("$scripts/$extension--1.1--1.2.sql") =~ /^(ALTER TABLE queen\.queues .*\n)/m or die 'no invalidation';
+	my ($invalidation) = slurp_file("$scripts/$extension--$updates[-1]--$newest.sql") =~ /^(ALTER TABLE queen\.queues .*\n)/m or die 'no invalidation';
 	append_to_file($file, $invalidation);
 
 	wait_for_sql($primary, "SELECT count(*) = $worker_count $activity", 'the workers to start');

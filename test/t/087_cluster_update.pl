@@ -4,4 +4,4 @@ use warnings;
 
 use FindBin;
 
-exec '/usr/bin/python3', '-B', "$FindBin::RealBin/../cluster/update.py" or die "could not run python3: $!";
+exec '/usr/bin/python3', '-B', "$FindBin::RealBin/../cluster/update.py", '1.1' or die "could not run python3: $!";

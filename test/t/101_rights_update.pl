@@ -12,6 +12,7 @@ use Queen;
 use Test::More;
 
 my $node = new_node('update', no_extension => 1);
+my $newest = $node->safe_psql('postgres', q{SELECT default_version FROM pg_available_extensions WHERE name = 'queen'});
 my $dir = PostgreSQL::Test::Utils::tempdir;
 my @server = ('-h', $node->host, '-p', $node->port);
 my @roles = qw(old_consumer old_admin old_mixed partial web billing renamed dropped shop);
@@ -117,17 +118,33 @@ is($node->safe_psql('again', q{
 	"0\n0", 'a dump has the rights that the update gave');
 is(readable('again'), $wanted =~ s/partial:abc/partial:/r, '... and the grants for single queues');
 
+# ---- grants that 1.2 has made ----
+
+$node->safe_psql('postgres', 'CREATE DATABASE recent');
+$node->safe_psql('recent', "SET ROLE founder; CREATE EXTENSION queen VERSION '1.2'; $queues $of_1_0 $of_1_1");
+is(readable('recent'), $wanted, 'the library serves the grants of 1.2');
+$node->safe_psql('recent', "REVOKE EXECUTE ON FUNCTION queen.dequeue_many FROM old_consumer; $defaults ALTER EXTENSION queen UPDATE");
+is(readable('recent'), $wanted, '... and they keep their meaning through the update');
+is($node->safe_psql('recent', q{SELECT has_function_privilege('old_consumer', 'queen.dequeue_many'::regproc, 'EXECUTE')}),
+	'f', '... which does not give back a function of 1.2 that was revoked');
+$node->safe_psql('recent', q{DROP OWNED BY partial; SELECT queen.grant_consumer('old_consumer')});
+is(compare_catalogs(rights_of('fresh'), rights_of('recent')), '', '... and ends with the rights of a fresh install');
+
 # ---- queen_cluster ----
 
 SKIP:
 {
-	skip 'not available: PL/Proxy', 3 unless $node->safe_psql('postgres', q{SELECT count(*) FROM pg_available_extensions WHERE name = 'plproxy'});
-	$node->safe_psql('postgres', 'CREATE DATABASE proxy');
+	skip 'not available: PL/Proxy', 5 unless $node->safe_psql('postgres', q{SELECT count(*) FROM pg_available_extensions WHERE name = 'plproxy'});
 	$node->safe_psql('fresh', 'SET ROLE founder; CREATE EXTENSION queen_cluster CASCADE');
-	$node->safe_psql('proxy', q{SET ROLE founder; CREATE EXTENSION queen VERSION '1.1'; CREATE EXTENSION plproxy; CREATE EXTENSION queen_cluster VERSION '1.1'});
-	like(($node->psql('proxy', 'ALTER EXTENSION queen_cluster UPDATE'))[2], qr/needs version 1.2 of queen/, 'queen_cluster is updated after queen');
-	$node->safe_psql('proxy', "$defaults ALTER EXTENSION queen UPDATE; ALTER EXTENSION queen_cluster UPDATE");
-	is(compare_catalogs(map { rights_of($_, 'queen_cluster') } 'fresh', 'proxy'), '', 'what is new in it has the owner and the rights of a fresh install');
+	foreach my $version (qw(1.1 1.2))
+	{
+		$node->safe_psql('postgres', 'CREATE DATABASE proxy');
+		$node->safe_psql('proxy', "SET ROLE founder; CREATE EXTENSION queen VERSION '$version'; CREATE EXTENSION queen_cluster VERSION '$version' CASCADE");
+		like(($node->psql('proxy', 'ALTER EXTENSION queen_cluster UPDATE'))[2], qr/needs version \Q$newest\E of queen/, "queen_cluster $version is updated after queen");
+		$node->safe_psql('proxy', "$defaults ALTER EXTENSION queen UPDATE; ALTER EXTENSION queen_cluster UPDATE");
+		is(compare_catalogs(map { rights_of($_, 'queen_cluster') } 'fresh', 'proxy'), '', 'what is new in it has the owner and the rights of a fresh install');
+		$node->safe_psql('postgres', 'DROP DATABASE proxy');
+	}
 	is($node->safe_psql('again', q{
 			ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC;
 			CREATE EXTENSION queen_cluster CASCADE;

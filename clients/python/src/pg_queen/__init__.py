@@ -23,7 +23,7 @@ from .errors import (
     WrongNode,
 )
 
-__version__ = "1.2.0"
+__version__ = "1.3.0"
 
 __all__ = [
     "App",
