@@ -12,7 +12,7 @@
 #include "queue/consumers.h"
 #include "server/processes/client.h"
 #include "server/settings.h"
-#include "workqueue/take/take.h"
+#include "workqueue/take/take_scan.h"
 
 namespace queen
 {

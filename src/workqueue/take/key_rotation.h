@@ -61,6 +61,13 @@ struct KeyRotation
 void key_rotation_open(KeyRotation *rotation, MessageTable *messages, Admission *admission, int16 priority, bool takes,
 					   int64 patience = 0);
 
+/* Are there keys to take turns, with new messages or with retries? */
+inline bool
+key_rotation_is_needed(const KeyRotation *rotation)
+{
+	return rotation->has_keys || rotation->retries.count > 0;
+}
+
 /* Set rotation->turn. Returns false when all keys have had a turn since the last delivery. */
 bool key_rotation_next(KeyRotation *rotation);
 

@@ -39,9 +39,6 @@ TakeResult take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 m
 /* Would take_messages take or bury anything? If not, sets *until as in TakeResult. */
 bool take_has_work(const QueueRow *queue, TimestampTz *until);
 
-/* Do the marks show that there is no work? If so, sets *until likewise. Opens no table. */
-bool take_marks_show_none(Oid install_id, int64 log_id, TimestampTz *until);
-
 } // namespace queen
 
 #endif

@@ -11,6 +11,8 @@
 #include "workqueue/end/history.h"
 #include "workqueue/rows/delivery_rows.h"
 #include "workqueue/rows/receipts.h"
+#include "workqueue/take/bulk.h"
+#include "workqueue/take/take_limits.h"
 
 namespace queen
 {
@@ -39,7 +41,7 @@ pass_by(Take *take, const MessageRow *row)
 RowOutcome
 bury(Take *take, const MessageRow *row, JobEnd end, int32 deliveries, int32 aborted, Snapshot snapshot)
 {
-	Assert(take->fcinfo != nullptr);
+	Assert(!take->look_only);
 	Assert(take->burials <= Max(most_burials, take->most));
 	if (aborted == 0 && take->burials == Max(most_burials, take->most))
 		return RowOutcome::left;
@@ -68,18 +70,26 @@ needs_turn(const Take *take, const MessageRow *row)
 {
 	const KeyRotation *rotation = take->rotation;
 
-	return rotation != nullptr && (rotation->has_keys || rotation->retries.count > 0 || row->key_hash != 0);
+	return rotation != nullptr && (key_rotation_is_needed(rotation) || row->key_hash != 0);
 }
 
 bool
 write_delivery(Take *take, TupleTableSlot *slot, const MessageRow *before, MessageRow *row)
 {
-	if (take->moves && !before->in_flight && row->attempts == 1 && row_allows_move(slot))
+	if (bulk_may_move(take, slot, before, row))
 		return message_move_unless_locked(&take->messages, before, row, take->queue->queue_id);
 	if (!message_update_unless_locked(&take->messages, before, row, take->queue->queue_id))
 		return false;
 	receipt_note_place(take->messages.writer.slot);
 	return true;
+}
+
+int64
+key_in(TupleTableSlot *slot)
+{
+	return tables_are_of_1_0() || slot_attisnull(slot, message_col_key_hash + 1)
+			   ? ledger::no_key
+			   : slot_int8(slot, message_col_key_hash);
 }
 
 } // namespace
@@ -94,7 +104,6 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	MessageRow row;
 	int32 deliveries;
 	int32 aborted;
-	int64 one = 1;
 	bool alone;
 	bool written;
 
@@ -108,7 +117,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	if (claim == JobClaim::held)
 	{
 		/* the end of the producer's transaction may wake no one */
-		take->taken.until = Min(take->taken.until, take->now + held_retry);
+		look_again_at(take, take->now + held_retry);
 		return RowOutcome::later;
 	}
 	aborted =
@@ -124,21 +133,21 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	if (aborted > 0 && end == JobEnd::none && job_must_store_rollbacks(take->queue, not_before - take->now))
 	{
 		take->taken.must_commit = true;
-		if (take->fcinfo == nullptr)
+		if (take->look_only)
 			return RowOutcome::left;
 		job_store_rollbacks(&take->messages, take->queue, &before, aborted, not_before - take->now);
 		return RowOutcome::gone;
 	}
 	if (aborted > 0 && not_before > take->now)
 	{
-		take->taken.until = Min(take->taken.until, not_before);
+		look_again_at(take, not_before);
 		return RowOutcome::later;
 	}
 	if (end == JobEnd::none && needs_turn(take, &before))
 		return RowOutcome::queued;
-	if (take->fcinfo == nullptr)
+	if (take->look_only)
 	{
-		if (is_refused(take, admission_check(&take->admission, before.key_hash)))
+		if (limits_refuse(take, before.key_hash))
 			return RowOutcome::refused;
 		take->taken.count++;
 		return RowOutcome::left;
@@ -149,7 +158,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	alone = deliveries > 0 && (aborted > 0 || deliveries + 1 >= limit || job_was_rolled_back(&before));
 	if (alone && has_delivered(take))
 		return pass_by(take, &before);
-	if (is_refused(take, admission_begin(&take->admission, before.order, before.key_hash, &one)))
+	if (!limits_admit(take, &before))
 		return RowOutcome::refused;
 
 	row = before;
@@ -182,12 +191,24 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 }
 
 RowOutcome
+queue_retry(Take *take, TupleTableSlot *slot)
+{
+	const int64 key = key_in(slot);
+
+	if (!has_enough_retries(take))
+		take->rotation->retries.append({key, slot->tts_tid});
+	else if (key != ledger::no_key)
+		return line_up(take, slot);
+	return RowOutcome::queued;
+}
+
+RowOutcome
 line_up(Take *take, TupleTableSlot *slot)
 {
 	MessageRow before;
 
 	take->taken.must_commit = true;
-	if (take->fcinfo == nullptr)
+	if (take->look_only)
 		return RowOutcome::left;
 	message_row_read(slot, &before);
 

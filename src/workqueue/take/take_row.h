@@ -1,37 +1,13 @@
 /*
- * take_row.h: what a dequeue does with each row that it finds. Only take.cpp uses it. All functions raise.
+ * take_row.h: what a dequeue does with each row that it finds. All functions raise.
  */
 #ifndef QUEEN_WORKQUEUE_TAKE_TAKE_ROW_H
 #define QUEEN_WORKQUEUE_TAKE_TAKE_ROW_H
 
-#include "workqueue/take/key_rotation.h"
-#include "workqueue/take/take.h"
+#include "workqueue/take/take_state.h"
 
 namespace queen
 {
-
-/* The state of a call. */
-struct Take
-{
-	FunctionCallInfo fcinfo; /* receives the deliveries; null to only check for work */
-	const QueueRow *queue;
-	int64 most;
-	int64 visibility;
-	TakeMode mode;
-	int64 turn_length = 1;
-	bool moves; /* first deliveries are written as moves */
-	TimestampTz now = GetCurrentTimestamp();
-	TakeResult taken;
-	MessageTable messages;
-	int16 shard; /* counts the messages that this process has in flight */
-	int64 burials;
-	PassedBy passed = passed_none;
-	Admission admission;
-	bool at_limit; /* of the whole queue */
-	MemoryContext per_row;
-	KeyRotation *rotation;			 /* while retries are collected for it */
-	bool unsearched[priority_count]; /* keys were skipped that may have messages */
-};
 
 /* What a scan did with a row. */
 enum class RowOutcome
@@ -43,27 +19,23 @@ enum class RowOutcome
 	queued,	 /* a retry that waits for its key's turn */
 };
 
-inline bool
-is_done(const Take *take)
-{
-	return take->taken.alone || take->at_limit || take->taken.count == take->most;
-}
-
-inline bool
-has_delivered(const Take *take)
-{
-	return take->mode == TakeMode::after_others || take->taken.count > 0;
-}
-
-inline bool
-is_refused(Take *take, Refusal why)
-{
-	take->at_limit = why >= Refusal::in_flight;
-	return why != Refusal::none;
-}
-
 /* Deliver, bury or leave the message in the slot, which was found with this snapshot. */
 RowOutcome take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot);
+
+/*
+ * A call considers so many retries of a priority for turns, beyond those that it may deliver. It moves further ones to
+ * the index of keys. That locks them, so it is only done when others need the room.
+ */
+inline constexpr int most_retries = 100;
+
+inline bool
+has_enough_retries(const Take *take)
+{
+	return take->rotation->retries.count >= most_retries + take->most;
+}
+
+/* Let a retry wait for its turn, among the call's retries or else in the index of keys. */
+RowOutcome queue_retry(Take *take, TupleTableSlot *slot);
 
 /* Make a retry READY again, so that it waits for its key's turn. A waiting call returns, to commit that. */
 RowOutcome line_up(Take *take, TupleTableSlot *slot);

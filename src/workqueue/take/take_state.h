@@ -1,0 +1,58 @@
+/*
+ * take_state.h: the state of one call that takes messages. Never raises.
+ */
+#ifndef QUEEN_WORKQUEUE_TAKE_TAKE_STATE_H
+#define QUEEN_WORKQUEUE_TAKE_TAKE_STATE_H
+
+#include "workqueue/take/key_rotation.h"
+#include "workqueue/take/take.h"
+
+namespace queen
+{
+
+struct Take
+{
+	FunctionCallInfo fcinfo; /* receives the deliveries */
+	const QueueRow *queue;
+	int64 most;
+	int64 visibility;
+	TakeMode mode;
+	bool look_only; /* it only finds out whether there is work: it writes no row, and has no fcinfo */
+	int64 turn_length = 1;
+	bool walks; /* one walk may serve the turns of many keys */
+	bool moves; /* first deliveries are written as moves */
+	TimestampTz now = GetCurrentTimestamp();
+	TakeResult taken;
+	MessageTable messages;
+	int16 shard; /* counts the messages that this process has in flight */
+	int64 burials;
+	PassedBy passed = passed_none;
+	Admission admission;
+	bool at_limit; /* of the whole queue */
+	MemoryContext per_row;
+	KeyRotation *rotation;			 /* while retries are collected for it */
+	bool unsearched[priority_count]; /* keys were skipped that may have messages */
+};
+
+inline bool
+is_done(const Take *take)
+{
+	return take->taken.alone || take->at_limit || take->taken.count == take->most;
+}
+
+inline bool
+has_delivered(const Take *take)
+{
+	return take->mode == TakeMode::after_others || take->taken.count > 0;
+}
+
+/* There may be work at this time, even if nobody wakes the caller. */
+inline void
+look_again_at(Take *take, TimestampTz at)
+{
+	take->taken.until = Min(take->taken.until, at);
+}
+
+} // namespace queen
+
+#endif
