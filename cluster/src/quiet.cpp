@@ -4,6 +4,7 @@
 #include "quiet.h"
 
 #include "node_list.h"
+#include "server/memory/local_cache.h"
 #include "version_check.h"
 
 namespace queen::cluster
@@ -12,13 +13,7 @@ namespace queen::cluster
 namespace
 {
 
-struct KnownToken
-{
-	uint64 hash;
-	int channel;
-};
-
-constinit KnownToken known_tokens[1024] = {};
+constinit LocalCache<int, 1024> token_channels = {};
 
 uint64
 token_hash(const pg_uuid_t *token)
@@ -106,9 +101,7 @@ quiet_are_noted(std::span<const QuietStamp> stamps)
 void
 quiet_note_token(Datum token, int channel)
 {
-	const uint64 hash = token_hash(DatumGetUUIDP(token));
-
-	known_tokens[hash % lengthof(known_tokens)] = {hash, channel};
+	token_channels.enter(token_hash(DatumGetUUIDP(token))) = channel;
 }
 
 std::span<const pg_uuid_t>
@@ -139,10 +132,9 @@ quiet_end(const Routine *routine, int node, Arguments arguments)
 	else if (!routine_takes(routine))
 		for (const pg_uuid_t &token : tokens_of(routine, arguments))
 		{
-			const uint64 hash = token_hash(&token);
-			const KnownToken &known = known_tokens[hash % lengthof(known_tokens)];
+			const int *known = token_channels.find(token_hash(&token));
 
-			news_note_change(node, known.hash == hash ? known.channel : all_channels);
+			news_note_change(node, known != nullptr ? *known : all_channels);
 		}
 }
 

@@ -9,6 +9,7 @@
 #include "invoke.h"
 #include "kept_plan.h"
 #include "routines.h"
+#include "server/memory/local_cache.h"
 #include "server/processes/client.h"
 #include "server/transactions/subtransaction.h"
 #include "session_memory.h"
@@ -56,7 +57,7 @@ end_reply(Replies *replies)
 void
 check_group(NullableDatum tenant, NullableDatum queue, NullableDatum group)
 {
-	static constinit uint64 checked[256] = {};
+	static constinit LocalCache<bool, 256> checked = {};
 	StringInfoData key;
 
 	initStringInfo(&key);
@@ -68,9 +69,9 @@ check_group(NullableDatum tenant, NullableDatum queue, NullableDatum group)
 		hash_bytes_extended((const unsigned char *) key.data, key.len, (uint64) milliseconds_now() / 60000);
 	const NullableDatum arguments[] = {queue, group};
 
-	if (checked[hash % lengthof(checked)] != hash)
+	if (checked.find(hash) == nullptr)
 		(void) function_call(function_find("queen_node", "confirmed_group"), arguments);
-	checked[hash % lengthof(checked)] = hash;
+	checked.enter(hash) = true;
 }
 
 /* Leaves the last reply open. Returns whether there are any rows. */

@@ -7,6 +7,7 @@
 
 #include "message/dead_letters.h"
 #include "server/calls/uuids.h"
+#include "server/memory/local_cache.h"
 #include "server/tables/step_budget.h"
 #include "workqueue/end/history.h"
 
@@ -26,22 +27,20 @@ constexpr int64 step_time = 50 * 1000; /* microseconds */
  */
 struct Floor
 {
-	Oid install_id;
-	int64 queue_id;
 	TransactionId until; /* once the horizon is here, a scan from the bottom can remove the dead index entries */
 	TimestampTz at;
 };
 
-constinit Floor floors[256] = {};
+constinit LocalCache<Floor, 256> floors = {};
 
 Floor *
 floor_of(Relation table, int64 queue_id)
 {
-	Floor *floor = &floors[(uint64) queue_id % lengthof(floors)];
+	Floor *floor = &floors.enter(queue_id, own_install_id());
 
-	if (MyBgworkerEntry == nullptr || floor->install_id != own_install_id() || floor->queue_id != queue_id ||
+	if (MyBgworkerEntry == nullptr || !TransactionIdIsValid(floor->until) ||
 		!TransactionIdPrecedes(GetOldestNonRemovableTransactionId(table), floor->until))
-		*floor = {own_install_id(), queue_id, XidFromFullTransactionId(ReadNextFullTransactionId()), DT_NOBEGIN};
+		*floor = {XidFromFullTransactionId(ReadNextFullTransactionId()), DT_NOBEGIN};
 	return floor;
 }
 

@@ -11,6 +11,7 @@
 #include "log/pop/ring_walk.h"
 #include "queue/notify.h"
 #include "server/clock.h"
+#include "server/memory/local_cache.h"
 #include "server/processes/keeper_presence.h"
 #include "server/settings.h"
 #include "wakeup/notify_queue.h"
@@ -76,22 +77,7 @@ remembered_head(const ClaimRequest *request)
  * Where this backend's next walk for a group begins: after the partition that it served last, so that partitions take
  * turns. A random start would favour those that follow a gap in the ids, or many idle partitions.
  */
-struct NextWalk
-{
-	int64 group_id;
-	int64 partition_id;
-};
-
-NextWalk *
-next_walk_of(int64 group_id)
-{
-	static constinit NextWalk walks[64] = {};
-	NextWalk *walk = &walks[(uint64) group_id % lengthof(walks)];
-
-	if (walk->group_id != group_id)
-		*walk = {group_id, 0};
-	return walk;
-}
+constinit LocalCache<int64, 64> next_walks = {};
 
 constexpr const char *verdict_names[] = {"none", "took", "empty", "leased", "deferred", "locked", "behind a push"};
 static_assert(lengthof(verdict_names) == core::verdict_count);
@@ -144,12 +130,12 @@ serve_by_walk(Serving *serving)
 	const int64 queue_id = request->queue->queue_id;
 	const int64 group_id = request->group->group_id;
 	const int64 head = partition != nullptr ? 0 : remembered_head(request);
-	NextWalk *next = next_walk_of(group_id);
+	int64 &next = next_walks.enter(group_id);
 
-	each_candidate(request->queue->log_id, partition, head != 0 ? head : next->partition_id, [&](Candidate *candidate) {
+	each_candidate(request->queue->log_id, partition, head != 0 ? head : next, [&](Candidate *candidate) {
 		try_candidate(serving, candidate);
 		if (candidate->verdict == Verdict::took && partition == nullptr && head == 0)
-			next->partition_id = candidate->partition_id + 1;
+			next = candidate->partition_id + 1;
 		if (candidate->verdict == Verdict::took)
 			xact_notes_touched(serving->own_install_id, queue_id, group_id, candidate->partition_id);
 		if (candidate->alone)

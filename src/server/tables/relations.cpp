@@ -6,6 +6,7 @@
 #include "server/tables/relations.h"
 
 #include "server/catalog_version.h"
+#include "server/memory/local_cache.h"
 #include "server/tables/sequences.h"
 
 namespace queen
@@ -610,11 +611,7 @@ open_index_of(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mo
 
 		bool operator==(const Search &) const = default;
 	};
-	static constinit struct
-	{
-		Search search;
-		Oid index;
-	} found[512] = {};
+	static constinit LocalCache<Oid, 512, Search> found = {};
 	Search search = {invalidations, 0, RelationGetRelid(table), unique, wanted};
 	List *indexes;
 	ListCell *cell;
@@ -624,12 +621,11 @@ open_index_of(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mo
 	/* only for the hash: indexes on the same columns differ in their tests */
 	search.columns = search.columns << 8 | (uint64) (wanted.tests[0].column * 2 + wanted.tests[0].type);
 
-	auto &known =
-		found[hash_combine(murmurhash32(search.table), murmurhash32((uint32) search.columns)) % lengthof(found)];
+	const uint32 hash = hash_combine(murmurhash32(search.table), murmurhash32((uint32) search.columns));
 
 	/* our lock on the table keeps the index from being dropped */
-	if (known.search == search)
-		return index_open(known.index, mode);
+	if (const Oid *known = found.find(hash, search))
+		return index_open(*known, mode);
 	indexes = RelationGetIndexList(table);
 	foreach (cell, indexes)
 	{
@@ -637,7 +633,7 @@ open_index_of(Relation table, std::initializer_list<AttrNumber> key, LOCKMODE mo
 
 		if (is_ours(table, index, key, unique, &wanted))
 		{
-			known = {search, RelationGetRelid(index)};
+			found.enter(hash, search) = RelationGetRelid(index);
 			list_free(indexes);
 			return index;
 		}

@@ -8,6 +8,7 @@
 #include "message/failed_deliveries.h"
 #include "queue/priorities.h"
 #include "server/calls/errors.h"
+#include "server/memory/local_cache.h"
 #include "server/settings.h"
 #include "server/transactions/timed_wait.h"
 #include "workqueue/counts/repair_requests.h"
@@ -86,16 +87,12 @@ sum_ready(const EraHandle *rows, int64 log_id, int16 priority)
  */
 struct Credit
 {
-	Oid install_id;
-	int16 priority;
-	int64 log_id;
 	int64 left;
 	TimestampTz until;
 };
 
-constexpr uint32 credit_count = 16;
 constexpr int64 credit_share = 2 * most_shards;
-constinit Credit credits[credit_count] = {};
+constinit LocalCache<Credit, 16> credits = {};
 
 /*
  * A ready message is subtracted in the consumer's shard, so that a transaction locks only one row. One shard's count
@@ -105,19 +102,16 @@ constinit Credit credits[credit_count] = {};
 void
 check_ready(const ShardWriter *writer, const ShardCounts *change, int64 ready, int64 ready_later)
 {
-	Credit *credit = &credits[(uint64) (change->log_id * 4 + change->priority) % credit_count];
-	TimestampTz now;
-	int64 sum;
-
 	if (change->ready >= 0 || ready + change->ready >= 0)
 		return;
-	now = GetCurrentTimestamp();
-	if (credit->install_id != writer->install_id || credit->log_id != change->log_id ||
-		credit->priority != change->priority)
-		*credit = {writer->install_id, change->priority, change->log_id, 0, 0};
+
+	Credit *credit = &credits.enter(change->log_id * 4 + change->priority, writer->install_id);
+	const TimestampTz now = GetCurrentTimestamp();
+
 	if (credit->left < -change->ready || now >= credit->until || now < credit->until - USECS_PER_SEC)
 	{
-		sum = sum_ready(&writer->rows, change->log_id, change->priority) + ready_later;
+		const int64 sum = sum_ready(&writer->rows, change->log_id, change->priority) + ready_later;
+
 		if (sum + change->ready < 0)
 			raise_drifted(writer->install_id, change, true, sum, -change->ready);
 		credit->left = (sum + change->ready) / credit_share;

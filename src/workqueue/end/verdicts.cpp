@@ -10,6 +10,7 @@
 
 #include "queue/event_counts.h"
 #include "server/calls/errors.h"
+#include "server/memory/local_cache.h"
 #include "server/rights/rights.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/end/history.h"
@@ -26,14 +27,13 @@ namespace
 void
 warn_of_lost_result(const QueueRow *queue, Datum result)
 {
-	static constinit int64 warned[64] = {};
-	int64 *last = &warned[(uint64) queue->queue_id % lengthof(warned)];
+	static constinit LocalCache<bool, 64> warned = {};
 	JsonbValue scalar;
 
-	if (*last == queue->queue_id ||
+	if (warned.find(queue->queue_id) != nullptr ||
 		(JsonbExtractScalar(&DatumGetJsonbP(result)->root, &scalar) && scalar.type == jbvNull))
 		return;
-	*last = queue->queue_id;
+	warned.enter(queue->queue_id) = true;
 	ereport(WARNING,
 			(errcode(ERRCODE_WARNING), errmsg("queue \"%s\" does not keep the results of jobs", queue->name),
 			 errdetail("The job was completed, and its result was discarded. This session will not warn again."),

@@ -6,6 +6,7 @@
 #include "workqueue/rows/job_notes.h"
 
 #include "server/calls/uuids.h"
+#include "server/memory/local_cache.h"
 #include "workqueue/rows/message_rows.h"
 
 namespace queen
@@ -66,23 +67,19 @@ is_untouched(TupleTableSlot *message)
 bool
 may_have_lost_traces(Relation messages, int64 log_id)
 {
-	static constinit struct
-	{
-		int64 log_id;
-		Oid file;
-		bool has_keys;
-	} answers[256] = {};
-	auto &answer = answers[(uint64) log_id % lengthof(answers)];
+	static constinit LocalCache<bool, 256> has_keys = {};
+	const Oid file = messages->rd_rel->relfilenode;
 
-	if (answer.log_id != log_id || answer.file != messages->rd_rel->relfilenode)
+	if (has_keys.find(log_id, file) == nullptr)
 	{
 		IndexScan scan;
 
 		scan_open(&scan);
-		answer = {log_id, messages->rd_rel->relfilenode, may_have_keys(&scan, log_id)};
+		/* the right side comes first, so an error leaves no entry */
+		has_keys.enter(log_id, file) = may_have_keys(&scan, log_id);
 		index_scan_close(&scan);
 	}
-	return answer.has_keys;
+	return has_keys.enter(log_id, file);
 }
 
 /* Returns false if another transaction, which may be open, has inserted it. */

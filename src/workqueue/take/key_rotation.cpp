@@ -7,6 +7,7 @@
 
 #include <algorithm>
 
+#include "server/memory/local_cache.h"
 #include "workqueue/rows/key_marks.h"
 #include "workqueue/rows/keys.h"
 
@@ -96,18 +97,13 @@ audit(KeyRotation *rotation)
 int64 &
 local_cursor(const KeyRotation *rotation)
 {
-	static constinit struct
-	{
-		int64 log_id;
-		int64 cursors[priority_count];
-	} local[64] = {};
-	auto &own = local[(uint64) rotation->any.key.log_id % lengthof(local)];
+	static constinit LocalCache<int64[priority_count], 64> cursors = {};
+	const int64 log_id = rotation->any.key.log_id;
 
-	if (own.log_id != rotation->any.key.log_id)
-		for (int64 &cursor : own.cursors)
+	if (cursors.find(log_id) == nullptr)
+		for (int64 &cursor : cursors.enter(log_id))
 			cursor = (int64) (pg_prng_uint64(&pg_global_prng_state) >> 2);
-	own.log_id = rotation->any.key.log_id;
-	return own.cursors[lane_of(rotation)];
+	return cursors.enter(log_id)[lane_of(rotation)];
 }
 
 template <typename Visit>
