@@ -1,13 +1,15 @@
 /*
  * repair_requests.cpp: queues whose counts are wrong, and queen.stat_rollup(). See repair_requests.h.
  *
- * Only the keeper's task and the SQL function raise. Locks: one LWLock, briefly. Laid out in the postmaster; backends
+ * Only the keeper's task and the SQL function raise. Locks: spinlocks, briefly. Laid out in the postmaster; backends
  * report, and keepers repair.
  */
 #include "workqueue/counts/repair_requests.h"
 
+#include <atomic>
+
 #include "server/calls/result_rows.h"
-#include "server/memory/shared_memory.h"
+#include "server/memory/shared_cache.h"
 #include "server/processes/keeper_presence.h"
 #include "workqueue/counts/recount.h"
 #include "workqueue/counts/shard_rows.h"
@@ -18,23 +20,22 @@ namespace queen
 namespace
 {
 
+/* Stays until the keeper has seen that the counts are right. */
+struct RepairRequest
+{
+	Oid install_id;
+	int64 log_id;
+	int64 reported;	   /* when it was last reported, by RepairRequestsShared.clock */
+	int64 turn;		   /* its position in the keeper's line, by the same clock */
+	int64 unconfirmed; /* counts that the last attempt repaired, if it committed */
+	DriftFinder finder;
+};
+
 /*
  * Of all databases. When there is no room, the oldest report is replaced: its database may have no keeper, and
  * otherwise the next failure reports it again.
  */
-constexpr int max_reports = 64;
-
-/* Stays until the keeper has seen that the counts are right. A free slot is all zero. */
-struct RepairRequest
-{
-	Oid database;
-	Oid install_id;
-	int64 log_id;
-	uint64 reported;   /* when it was last reported, by RepairRequestsShared.clock */
-	uint64 turn;	   /* its position in the keeper's line, by the same clock */
-	int64 unconfirmed; /* counts that the last attempt repaired, if it committed */
-	DriftFinder finder;
-};
+using Reports = SharedCache<RepairRequest, 1, 64>;
 
 /* Of all databases, since the server started. */
 struct Totals
@@ -48,9 +49,8 @@ struct Totals
 
 struct RepairRequestsShared
 {
-	LWLockPadded lock;
-	uint64 clock;
-	RepairRequest reports[max_reports];
+	std::atomic<int64> clock;
+	slock_t lock; /* of the totals */
 	Totals totals;
 };
 
@@ -60,55 +60,50 @@ void
 lay_out(void *memory)
 {
 	memset(memory, 0, sizeof(RepairRequestsShared));
-	LWLockInitialize(&((RepairRequestsShared *) memory)->lock.lock, LWLockNewTrancheId("queen_drifted"));
+	SpinLockInit(&((RepairRequestsShared *) memory)->lock);
 }
 
-bool
-is_for(const RepairRequest *report, Oid database, Oid install_id, int64 log_id)
+/* Not under the install_id: the keeper must also find the reports of an extension that was dropped. */
+CacheKey
+report_key(Oid install_id, int64 log_id)
 {
-	return report->database == database && report->install_id == install_id && report->log_id == log_id;
+	return {InvalidOid, log_id, install_id};
 }
 
 /* Move this database's first report to the end of the line. Returns false once each has had its turn in this round. */
 bool
-take_next(RepairRequest *taken, uint64 *round_began)
+take_next(RepairRequest *taken, int64 round_began)
 {
-	RepairRequest *next = nullptr;
-
-	LWLockAcquire(&shared->lock.lock, LW_EXCLUSIVE);
-	*round_began = Min(*round_began, shared->clock);
-	for (RepairRequest &report : shared->reports)
-		if (report.database == MyDatabaseId && report.turn <= *round_began &&
-			(next == nullptr || report.turn < next->turn))
-			next = &report;
-	if (next != nullptr)
-	{
-		next->turn = ++shared->clock;
-		*taken = *next;
-	}
-	LWLockRelease(&shared->lock.lock);
-	return next != nullptr;
+	*taken = {.turn = PG_INT64_MAX};
+	Reports::each(InvalidOid, [&](const CacheKey &, const RepairRequest &report) {
+		if (report.turn < taken->turn)
+			*taken = report;
+	});
+	if (taken->turn > round_began)
+		return false;
+	Reports::find(report_key(taken->install_id, taken->log_id),
+				  [](Reports::Entry &entry) { entry.value.turn = ++shared->clock; });
+	return true;
 }
 
 /* Record an attempt. If it found nothing to repair, free the slot, unless the queue was reported again meanwhile. */
 void
 settle(const RepairRequest *taken, int64 repaired)
 {
-	LWLockAcquire(&shared->lock.lock, LW_EXCLUSIVE);
-	for (RepairRequest &report : shared->reports)
-		if (is_for(&report, taken->database, taken->install_id, taken->log_id))
-		{
-			report.unconfirmed = repaired;
-			if (repaired == 0 && report.reported == taken->reported)
-				report = {};
-		}
-	if (repaired == 0 && taken->unconfirmed > 0)
-	{
-		shared->totals.rebuilds++;
-		shared->totals.repaired += taken->unconfirmed;
-		shared->totals.last_rebuild = GetCurrentTimestamp();
-	}
-	LWLockRelease(&shared->lock.lock);
+	const TimestampTz now = GetCurrentTimestamp();
+
+	Reports::find(report_key(taken->install_id, taken->log_id), [&](Reports::Entry &entry) {
+		entry.value.unconfirmed = repaired;
+		if (repaired == 0 && entry.value.reported == taken->reported)
+			entry = {};
+	});
+	if (repaired != 0 || taken->unconfirmed == 0)
+		return;
+	SpinLockAcquire(&shared->lock);
+	shared->totals.rebuilds++;
+	shared->totals.repaired += taken->unconfirmed;
+	shared->totals.last_rebuild = now;
+	SpinLockRelease(&shared->lock);
 }
 
 /* Returns false if another session is repairing, dropping or purging the queue. */
@@ -119,7 +114,6 @@ repair(RepairRequest *report)
 	const bool found = report->install_id == own_install_id() && queue_find_by_log(report->log_id, &queue);
 	int64 repaired = 0;
 
-	Assert(report->database == MyDatabaseId);
 	if (found && !recount_repair(report->log_id, false, &repaired))
 		return false;
 	if (!found)
@@ -142,9 +136,10 @@ repair(RepairRequest *report)
 void
 repair_requests_init()
 {
-	static constinit SharedPart part = {"queen drifted", sizeof(RepairRequestsShared), lay_out, attach_to<shared>,
-										repair_requests_forget};
+	static constinit SharedPart part = {"queen repair totals", sizeof(RepairRequestsShared), lay_out,
+										attach_to<shared>};
 
+	Reports::init("queen repair requests");
 	shared_memory_join(&part);
 }
 
@@ -152,31 +147,24 @@ void
 repair_request_add(Oid install_id, int64 log_id, DriftFinder finder)
 {
 	const TimestampTz now = GetCurrentTimestamp();
-	RepairRequest *slot = nullptr;
 
 	if (shared == nullptr)
 		return;
-	LWLockAcquire(&shared->lock.lock, LW_EXCLUSIVE);
 	if (finder == DriftFinder::commit)
 	{
+		SpinLockAcquire(&shared->lock);
 		shared->totals.failures++;
 		shared->totals.last_failure = now;
+		SpinLockRelease(&shared->lock);
 	}
-	for (RepairRequest &report : shared->reports)
-	{
-		if (is_for(&report, MyDatabaseId, install_id, log_id))
-		{
-			slot = &report;
-			break;
-		}
-		if (slot == nullptr || report.reported < slot->reported)
-			slot = &report;
-	}
-	if (!is_for(slot, MyDatabaseId, install_id, log_id))
-		*slot = {MyDatabaseId, install_id, log_id, 0, ++shared->clock, 0, finder};
-	slot->finder = finder;
-	slot->reported = ++shared->clock;
-	LWLockRelease(&shared->lock.lock);
+	(void) Reports::insert(
+		report_key(install_id, log_id), [](const RepairRequest &report) { return report.reported; }, PG_INT64_MAX,
+		[&](Reports::Entry &entry, uint64 serial) {
+			if (serial != 0)
+				entry.value = {install_id, log_id, 0, ++shared->clock};
+			entry.value.finder = finder;
+			entry.value.reported = ++shared->clock;
+		});
 	keeper_wake();
 }
 
@@ -185,34 +173,23 @@ repair_request_pending()
 {
 	bool found = false;
 
-	if (shared == nullptr)
-		return false;
-	LWLockAcquire(&shared->lock.lock, LW_SHARED);
-	for (int i = 0; i < max_reports && !found; i++)
-		found = shared->reports[i].database == MyDatabaseId;
-	LWLockRelease(&shared->lock.lock);
+	Reports::each(InvalidOid, [&](const CacheKey &, const RepairRequest &) { found = true; });
 	return found;
 }
 
 void
 repair_requests_forget(Oid database)
 {
-	if (shared == nullptr)
-		return;
-	LWLockAcquire(&shared->lock.lock, LW_EXCLUSIVE);
-	for (RepairRequest &report : shared->reports)
-		if (report.database == database)
-			report = {};
-	LWLockRelease(&shared->lock.lock);
+	Reports::forget(database, InvalidOid);
 }
 
 bool
 repair_request_step()
 {
-	uint64 round_began = PG_UINT64_MAX;
+	const int64 round_began = shared != nullptr ? shared->clock.load() : 0;
 	RepairRequest report;
 
-	while (shared != nullptr && take_next(&report, &round_began))
+	while (take_next(&report, round_began))
 		if (repair(&report))
 			return true;
 	return false;
@@ -228,9 +205,9 @@ queen_stat_rollup(PG_FUNCTION_ARGS)
 
 	if (shared == nullptr)
 		return make_row(fcinfo, {});
-	LWLockAcquire(&shared->lock.lock, LW_SHARED);
+	SpinLockAcquire(&shared->lock);
 	totals = shared->totals;
-	LWLockRelease(&shared->lock.lock);
+	SpinLockRelease(&shared->lock);
 	return make_row(fcinfo, {totals.failures, totals.rebuilds, totals.repaired,
 							 null_if(totals.last_failure == 0, totals.last_failure),
 							 null_if(totals.last_rebuild == 0, totals.last_rebuild)});

@@ -1,12 +1,12 @@
 /*
  * shard_choice.cpp: how many shards counts are spread over. See shard_choice.h.
  *
- * Never raises. No locks: a slot is one atomic word. Laid out in the postmaster; runs in every process.
+ * Never raises. Locks: a spinlock of the cache, briefly. Laid out in the postmaster; runs in every process.
  */
 #include "workqueue/counts/shard_choice.h"
 
-#include "server/compat.h"
-#include "server/memory/shared_memory.h"
+#include "server/memory/local_cache.h"
+#include "server/memory/shared_cache.h"
 
 namespace queen
 {
@@ -14,82 +14,35 @@ namespace queen
 namespace
 {
 
-/* Only queues with more than one shard need a slot. A bucket is a cache line; 32 kB in all. */
-constexpr int slots_per_bucket = 8;
-constexpr int bucket_count = 512;
-
-/* A slot holds the hash of a log, and in these low bits the logarithm of its spread. 0 means free. */
-constexpr uint64 exponent_bits = 7;
-
-struct Bucket
+struct Spread
 {
-	pg_atomic_uint64 slots[slots_per_bucket];
+	int16 shards;
 };
 
-constinit Bucket own = {};
-constinit Bucket *shared = nullptr;
+/* Only queues with more than one shard need an entry: 4,096 in some 140 kB. */
+using Spreads = SharedCache<Spread, 512, 8>;
 
-void
-lay_out(void *memory)
-{
-	Bucket *buckets = (Bucket *) memory;
-
-	for (int i = 0; i < bucket_count; i++)
-		for (pg_atomic_uint64 &slot : buckets[i].slots)
-			pg_atomic_init_u64(&slot, 0);
-}
-
-uint64
-hash_of(Oid install_id, int64 log_id)
-{
-	const uint64 key[] = {(uint64) MyDatabaseId << 32 | install_id, (uint64) log_id};
-
-	return hash_bytes_extended((const unsigned char *) key, sizeof(key), 0) | (exponent_bits + 1);
-}
-
-Bucket *
-bucket_of(uint64 hash)
-{
-	return shared == nullptr ? &own : &shared[hash / 16 % bucket_count];
-}
-
-bool
-matches(uint64 slot, uint64 hash)
-{
-	return (slot & ~exponent_bits) == (hash & ~exponent_bits);
-}
-
-int16
-spread_in(uint64 slot)
-{
-	return (int16) (1 << (slot & exponent_bits));
-}
+/* Without preload. */
+constinit LocalCache<Spread, 64> own_spreads = {};
 
 } // namespace
 
 void
 shard_choice_init()
 {
-	static constinit SharedPart part = {"queen spread of counts", sizeof(Bucket) * bucket_count, lay_out,
-										attach_to<shared>};
-
-	static_assert(most_shards == 1 << 5 && exponent_bits >= 5);
-	shared_memory_join(&part);
+	Spreads::init("queen spread of counts");
 }
 
 int16
 shard_choice_width(Oid install_id, int64 log_id)
 {
-	const uint64 hash = hash_of(install_id, log_id);
+	Spread spread = {1};
 
-	for (pg_atomic_uint64 &slot : bucket_of(hash)->slots)
-	{
-		const uint64 found = pg_atomic_read_u64(&slot);
-
-		if (matches(found, hash))
-			return Min(spread_in(found), most_shards);
-	}
-	return 1;
+	if (Spreads::exists())
+		Spreads::find({install_id, log_id, 0}, [&](const Spreads::Entry &entry) { spread = entry.value; });
+	else if (const Spread *own = own_spreads.find(log_id, install_id))
+		spread = *own;
+	return spread.shards;
 }
 
 int16
@@ -102,38 +55,17 @@ shard_choice_draw(Oid install_id, int64 log_id)
 void
 shard_choice_widen(Oid install_id, int64 log_id, int16 found)
 {
-	const uint64 hash = hash_of(install_id, log_id);
-	Bucket *bucket = bucket_of(hash);
-	pg_atomic_uint64 *slot = &bucket->slots[0];
-	uint64 seen = pg_atomic_read_u64(slot);
-	uint64 exponent = 1;
+	const auto widen = [&](Spread &spread) { spread.shards = Max(spread.shards, (int16) (2 * found)); };
 
 	Assert(found > 0 && found <= most_shards && (found & (found - 1)) == 0);
 	if (found == most_shards)
 		return;
-	while (1 << exponent <= found)
-		exponent++;
-	/* use the log's slot, or else evict the smallest spread, whose queue starts again at 1 */
-	for (pg_atomic_uint64 &other : bucket->slots)
-	{
-		const uint64 value = pg_atomic_read_u64(&other);
-
-		if (matches(value, hash))
-		{
-			if (spread_in(value) > found)
-				return;
-			slot = &other;
-			seen = value;
-			break;
-		}
-		if (value == 0 || (seen != 0 && (value & exponent_bits) < (seen & exponent_bits)))
-		{
-			slot = &other;
-			seen = value;
-		}
-	}
-	/* if this fails, another process has widened it or taken the slot; the next wait tries again */
-	(void) pg_atomic_compare_exchange_u64(slot, &seen, (hash & ~exponent_bits) | exponent);
+	if (!Spreads::exists())
+		return widen(own_spreads.enter(log_id, install_id));
+	/* the smallest spread is evicted, and its queue starts again at 1 */
+	(void) Spreads::insert(
+		{install_id, log_id, 0}, [](const Spread &spread) { return spread.shards; }, most_shards,
+		[&](Spreads::Entry &entry, uint64) { widen(entry.value); });
 }
 
 } // namespace queen

@@ -1,7 +1,7 @@
 /*
  * shard_choice.h: how many shards a work queue's counts are spread over. README.md says when and why that grows.
  *
- * A hint, in shared memory of a fixed size; without preload each process has its own. Never raises. No locks.
+ * A hint, in shared memory of a fixed size; without preload each process has its own. Never raises.
  */
 #ifndef QUEEN_WORKQUEUE_COUNTS_SHARD_CHOICE_H
 #define QUEEN_WORKQUEUE_COUNTS_SHARD_CHOICE_H
