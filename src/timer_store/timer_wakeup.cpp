@@ -1,13 +1,14 @@
 /*
  * timer_wakeup.cpp: waking the process that fires timers. See timer_wakeup.h.
  *
- * Raises only at server start. No locks, only atomics. The latch is found by a process number, which may have been
+ * Raises only for memory. No locks, only atomics. The latch is found by a process number, which may have been
  * reused; a spurious wakeup is harmless. Initialized in the postmaster; runs in every process that runs transactions.
  */
 #include "timer_store/timer_wakeup.h"
 
 #include <atomic>
 
+#include "server/memory/kept_array.h"
 #include "server/memory/shared_memory.h"
 
 namespace queen
@@ -32,17 +33,15 @@ constinit WakeupSlot *slots = nullptr;
 constinit int own_slot = -1; /* where this database's slot was last found */
 constinit bool attending = false;
 
-/* The earliest time of each subtransaction, innermost last. An id above that of a running one is nested in it. */
-struct Noted
+/* The earliest time that a subtransaction has noted. */
+struct WakeupNote
 {
 	SubTransactionId sub;
 	TimestampTz at;
 };
 
-constexpr int most_noted = 64;
-
-constinit Noted noted[most_noted] = {};
-constinit int noted_count = 0;
+constinit KeptArray<WakeupNote, 64> notes = {};
+constinit TimestampTz earliest = DT_NOEND; /* of the whole transaction */
 
 void
 lay_out(void *memory)
@@ -107,39 +106,18 @@ tell(TimestampTz at)
 void
 ended(bool committed)
 {
-	TimestampTz first = DT_NOEND;
-
-	for (int i = 0; i < noted_count; i++)
-		first = Min(first, noted[i].at);
-	if (noted_count > 0)
-		tell(first);
-	noted_count = 0;
-}
-
-void
-sub_committed(SubTransactionId self, SubTransactionId parent)
-{
-	const int last = noted_count - 1;
-
-	if (last < 0 || noted[last].sub != self)
-		return;
-	noted[last].sub = parent;
-	if (last > 0 && noted[last - 1].sub == parent)
-	{
-		noted[last - 1].at = Min(noted[last - 1].at, noted[last].at);
-		noted_count--;
-	}
+	if (earliest != DT_NOEND)
+		tell(earliest);
+	earliest = DT_NOEND;
+	kept_array_clear(&notes);
 }
 
 /* Its row locks are released now, however long the enclosing transaction lasts. */
 void
 sub_aborted(SubTransactionId self)
 {
-	/* the last entry may cover subtransactions that did not fit */
-	if (noted_count == most_noted)
-		tell(noted[most_noted - 1].at);
-	while (noted_count > 0 && noted[noted_count - 1].sub >= self)
-		tell(noted[--noted_count].at);
+	while (const WakeupNote *note = kept_array_take(&notes, self))
+		tell(note->at);
 }
 
 void
@@ -154,7 +132,8 @@ leave(int code, Datum arg)
 
 } // namespace
 
-const TransactionParticipant timer_wakeup_participant = {nullptr, nullptr, ended, nullptr, sub_committed, sub_aborted};
+const TransactionParticipant timer_wakeup_participant = {
+	.ended = ended, .sub_committed = kept_array_sub_committed<notes>, .sub_aborted = sub_aborted};
 
 void
 timer_wakeup_init()
@@ -170,12 +149,14 @@ timer_wakeup_note(TimestampTz at)
 {
 	const SubTransactionId self = GetCurrentSubTransactionId();
 
-	Assert(noted_count == 0 || noted[noted_count - 1].sub <= self);
-	/* deeper subtransactions share the last entry, which every rollback to a savepoint then reports */
-	if (noted_count == most_noted || (noted_count > 0 && noted[noted_count - 1].sub == self))
-		noted[noted_count - 1].at = Min(noted[noted_count - 1].at, at);
-	else
-		noted[noted_count++] = {self, at};
+	/* first, so that the transaction's end reports it even if there is no memory for a note */
+	earliest = Min(earliest, at);
+	if (self == TopSubTransactionId)
+		return;
+	while (const WakeupNote *note = kept_array_take(&notes, self))
+		at = Min(at, note->at);
+	kept_array_reserve(&notes, 1);
+	notes.items[notes.count++] = {self, at};
 }
 
 bool

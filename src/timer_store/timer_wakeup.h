@@ -18,7 +18,7 @@ extern const TransactionParticipant timer_wakeup_participant;
 /* Called once by _PG_init. */
 void timer_wakeup_init();
 
-/* Note that this transaction writes or locks a timer that is due at this time. Never raises. */
+/* Note that this transaction writes or locks a timer that is due at this time. Raises only for memory. */
 void timer_wakeup_note(TimestampTz at);
 
 /* For the firing process: take this database's slot until exit. False if there is none, or another process has it. */

@@ -9,6 +9,7 @@
 #include "core/timer_counts.h"
 #include "server/calls/result_rows.h"
 #include "server/calls/uuids.h"
+#include "server/memory/kept_array.h"
 #include "server/memory/shared_memory.h"
 #include "server/tables/relations.h"
 
@@ -31,18 +32,17 @@ struct TimerCountsShared
 
 constinit TimerCountsShared *shared = nullptr;
 
-/* The outcome of some timers of one queue. A list in the transaction's memory, newest first. */
+/* The outcome of some timers of one queue. */
 struct TimerEndNote
 {
-	TimerEndNote *next;
-	SubTransactionId sub; /* in which it was noted; not updated when a savepoint is released */
+	SubTransactionId sub;
 	core::TimerQueue queue;
 	TimerEnd end;
 	int count;
-	TimestampTz due[FLEXIBLE_ARRAY_MEMBER];
+	TimestampTz *due; /* in the transaction's memory */
 };
 
-constinit TimerEndNote *notes = nullptr;
+constinit KeptArray<TimerEndNote, 8> notes = {};
 
 core::TimerCountsTable
 table()
@@ -99,26 +99,16 @@ write(const TimerEndNote *note, TimestampTz now)
 void
 ended(bool committed)
 {
-	const TimerEndNote *note = notes;
+	if (committed && notes.count > 0)
+	{
+		const TimestampTz now = GetCurrentTimestamp();
 
-	notes = nullptr;
-	if (note == nullptr || !committed)
-		return;
-
-	const TimestampTz now = GetCurrentTimestamp();
-
-	LWLockAcquire(&shared->lock.lock, LW_EXCLUSIVE);
-	for (; note != nullptr; note = note->next)
-		write(note, now);
-	LWLockRelease(&shared->lock.lock);
-}
-
-/* Subtransaction ids ascend, so every note with this id or a higher one was made inside it. */
-void
-sub_aborted(SubTransactionId self)
-{
-	while (notes != nullptr && notes->sub >= self)
-		notes = notes->next;
+		LWLockAcquire(&shared->lock.lock, LW_EXCLUSIVE);
+		for (uint32 i = notes.count; i > 0; i--)
+			write(&notes.items[i - 1], now);
+		LWLockRelease(&shared->lock.lock);
+	}
+	kept_array_clear(&notes);
 }
 
 /* In milliseconds; null if no timer has fired. Capped, because a bucket's end may exceed the longest time. */
@@ -137,7 +127,8 @@ same_queue(const DueTimer &a, const DueTimer &b)
 
 } // namespace
 
-const TransactionParticipant timer_counts_participant = {.ended = ended, .sub_aborted = sub_aborted};
+const TransactionParticipant timer_counts_participant = {
+	.ended = ended, .sub_committed = kept_array_sub_committed<notes>, .sub_aborted = kept_array_sub_aborted<notes>};
 
 void
 timer_counts_init()
@@ -164,8 +155,10 @@ timer_counts_note(const DueTimer *timers, int count, TimerEnd end)
 			last++;
 		if (timers[first].queue.size > (int) core::max_queue_name)
 			continue;
-		note = (TimerEndNote *) MemoryContextAlloc(
-			TopTransactionContext, offsetof(TimerEndNote, due) + sizeof(TimestampTz) * (Size) (last - first));
+		kept_array_reserve(&notes, 1);
+		note = &notes.items[notes.count];
+		note->due =
+			(TimestampTz *) MemoryContextAlloc(TopTransactionContext, sizeof(TimestampTz) * (Size) (last - first));
 		note->queue = {MyDatabaseId, own_install_id()};
 		note->queue.tenant = uuid_from_datum(UUIDPGetDatum(&timers[first].tenant));
 		note->queue.size = (uint8) timers[first].queue.size;
@@ -175,8 +168,7 @@ timer_counts_note(const DueTimer *timers, int count, TimerEnd end)
 		note->count = last - first;
 		for (int i = first; i < last; i++)
 			note->due[i - first] = timers[i].deliver_at;
-		note->next = notes;
-		notes = note;
+		notes.count++;
 	}
 }
 
