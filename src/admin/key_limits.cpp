@@ -7,6 +7,7 @@
 
 #include "limits/admission.h"
 #include "server/calls/result_rows.h"
+#include "server/memory/row_context.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
@@ -184,17 +185,14 @@ queen_list_key_limits(PG_FUNCTION_ARGS)
 		index_scan_set_keys(&scan, {queue.queue_id, name_argument(fcinfo, 1, "key")});
 	index_scan_start(&scan);
 	while (left-- > 0 && index_scan_next(&scan))
-	{
-		MemoryContext caller = MemoryContextSwitchTo(per_row);
-		const Cell key = slot_cell(scan.slot, key_limit_col_key);
+		with_row_context(per_row, [&] {
+			const Cell key = slot_cell(scan.slot, key_limit_col_key);
 
-		/* only a row that was asked for by its key can fail this */
-		if (strcmp(TextDatumGetCString(key.datum), name_to_cstring(after)) > 0)
-			put_row(fcinfo, {key, datum_cell(key_options_jsonb(override_from_slot(scan.slot))),
-							 slot_cell(scan.slot, key_limit_col_changed_at), key});
-		MemoryContextSwitchTo(caller);
-		MemoryContextReset(per_row);
-	}
+			/* only a row that was asked for by its key can fail this */
+			if (strcmp(TextDatumGetCString(key.datum), name_to_cstring(after)) > 0)
+				put_row(fcinfo, {key, datum_cell(key_options_jsonb(override_from_slot(scan.slot))),
+								 slot_cell(scan.slot, key_limit_col_changed_at), key});
+		});
 	index_scan_close(&scan);
 	UnregisterSnapshot(snapshot);
 	return (Datum) 0;

@@ -5,6 +5,7 @@
  */
 #include "monitor/published.h"
 #include "server/calls/result_rows.h"
+#include "server/memory/row_context.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
 
@@ -52,16 +53,13 @@ queen_describe_queues(PG_FUNCTION_ARGS)
 		index_scan_add_key(&scan, name);
 	index_scan_start(&scan);
 	while (index_scan_next(&scan))
-	{
-		MemoryContext caller = MemoryContextSwitchTo(per_row);
-		QueueRow row;
+		with_row_context(per_row, [&] {
+			QueueRow row;
 
-		queue_row_from_slot(scan.slot, &row);
-		if (may_use_queue(fcinfo, Right::consumer, name_from_cstring(row.name)))
-			describe(fcinfo, &row);
-		MemoryContextSwitchTo(caller);
-		MemoryContextReset(per_row);
-	}
+			queue_row_from_slot(scan.slot, &row);
+			if (may_use_queue(fcinfo, Right::consumer, name_from_cstring(row.name)))
+				describe(fcinfo, &row);
+		});
 	index_scan_close(&scan);
 	UnregisterSnapshot(snapshot);
 	return (Datum) 0;

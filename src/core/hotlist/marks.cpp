@@ -264,7 +264,7 @@ mark(const Hotlist &hotlist, const QueueKey &queue, std::span<const Mark> marks,
 namespace
 {
 
-/* One partition in one ring. Its shard is locked from open_slot to close_slot. */
+/* One partition in one ring. */
 struct OneSlot
 {
 	Area area;
@@ -273,34 +273,34 @@ struct OneSlot
 	std::uint32_t index; /* of the slot, 0: none */
 };
 
-/* Returns false, with no lock held, if the ring does not exist. */
+/* Call visit(one, &news) under the shard's lock, and then tell the news. Returns false if the ring does not exist. */
+template <typename Visit>
 bool
-open_slot(const Hotlist &hotlist, const RingKey &key, std::int64_t partition_id, OneSlot *one) noexcept
+with_slot(const Hotlist &hotlist, const RingKey &key, std::int64_t partition_id, const Listener &listener,
+		  Visit visit) noexcept
 {
 	const std::uint64_t hash = partition_hash(partition_id);
+	News news(listener);
+	OneSlot one{};
 	RingRef ring;
 
 	if (!ring_find(hotlist, key, &ring))
 		return false;
-	one->area = area_of(hotlist, shard_of(hotlist, hash));
-	one->lane = &lane_at(hotlist, ring.index, one->area.number);
-	one->key = slot_key(one->area, ring.id, partition_id, hash);
-	prefetch_bucket(one->area, one->key);
-	lock_shard(hotlist, one->area);
-	if (one->lane->ring_id != ring.id)
+	one.area = area_of(hotlist, shard_of(hotlist, hash));
+	one.lane = &lane_at(hotlist, ring.index, one.area.number);
+	one.key = slot_key(one.area, ring.id, partition_id, hash);
+	prefetch_bucket(one.area, one.key);
+	lock_shard(hotlist, one.area);
+	if (one.lane->ring_id != ring.id)
 	{
-		unlock_shard(hotlist, one->area);
+		unlock_shard(hotlist, one.area);
 		return false;
 	}
-	one->index = slot_find(one->area, one->key);
-	return true;
-}
-
-void
-close_slot(const Hotlist &hotlist, const OneSlot &one, News *news) noexcept
-{
+	one.index = slot_find(one.area, one.key);
+	visit(one, &news);
 	unlock_shard(hotlist, one.area);
-	news_tell(hotlist, news);
+	news_tell(hotlist, &news);
+	return true;
 }
 
 /* Force another claim: a parked candidate becomes ready now, a checked-out one at its check-in. */
@@ -324,62 +324,50 @@ bool
 mark_ring(const Hotlist &hotlist, const RingKey &key, std::int64_t partition_id, Micros now,
 		  const Listener &listener) noexcept
 {
-	News news(listener);
-	OneSlot one{};
-	int steps = 0;
+	return with_slot(hotlist, key, partition_id, listener, [&](OneSlot &one, News *news) {
+		int steps = 0;
 
-	if (!open_slot(hotlist, key, partition_id, &one))
-		return false;
-	bump(one.lane->marks, std::uint64_t{1});
-	if (one.index != 0)
-		look_again(one, now, &news);
-	else if ((one.index = slot_make(hotlist, one.area, *one.lane, one.key, &steps)) != 0)
-	{
-		to_ready(one.area, *one.lane, one.index, now);
-		news_add(&news, ring_index(one.key.ring_id));
-	}
-	close_slot(hotlist, one, &news);
-	return true;
+		bump(one.lane->marks, std::uint64_t{1});
+		if (one.index != 0)
+			look_again(one, now, news);
+		else if ((one.index = slot_make(hotlist, one.area, *one.lane, one.key, &steps)) != 0)
+		{
+			to_ready(one.area, *one.lane, one.index, now);
+			news_add(news, ring_index(one.key.ring_id));
+		}
+	});
 }
 
 void
 unpark(const Hotlist &hotlist, const RingKey &key, std::int64_t partition_id, Micros now,
 	   const Listener &listener) noexcept
 {
-	News news(listener);
-	OneSlot one{};
-
-	if (!open_slot(hotlist, key, partition_id, &one))
-		return;
-	if (one.index != 0)
-		look_again(one, now, &news);
-	close_slot(hotlist, one, &news);
+	(void) with_slot(hotlist, key, partition_id, listener, [&](OneSlot &one, News *news) {
+		if (one.index != 0)
+			look_again(one, now, news);
+	});
 }
 
 void
 promote(const Hotlist &hotlist, const RingKey &key, std::int64_t partition_id, std::uint64_t lease_number, Micros now,
 		const Listener &listener) noexcept
 {
-	News news(listener);
-	OneSlot one{};
-
-	if (!open_slot(hotlist, key, partition_id, &one))
-		return;
-	if (one.index != 0)
-	{
-		const Slot &slot = one.area.slots[one.index];
-
-		if (slot.state == State::parked && slot.under_lease && slot.token == lease_number && slot.drained &&
-			slot.messages == 0)
+	(void) with_slot(hotlist, key, partition_id, listener, [&](OneSlot &one, News *news) {
+		if (one.index != 0)
 		{
-			from_parked(one.area, *one.lane, one.index);
-			slot_free(one.area, one.index);
-			bump(one.lane->clears, std::uint64_t{1});
+			const Slot &slot = one.area.slots[one.index];
+
+			if (slot.state == State::parked && slot.under_lease && slot.token == lease_number && slot.drained &&
+				slot.messages == 0)
+			{
+				from_parked(one.area, *one.lane, one.index);
+				slot_free(one.area, one.index);
+				bump(one.lane->clears, std::uint64_t{1});
+			}
+			else
+				look_again(one, now, news);
 		}
-		else
-			look_again(one, now, &news);
-	}
-	close_slot(hotlist, one, &news);
+	});
 }
 
 /* ---- debts ---- */
