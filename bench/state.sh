@@ -210,7 +210,7 @@ if has_part rollup; then
 	mkdir "$dir/uncounted"
 	tar -c -C "$top" --exclude=./.git --exclude=./build --exclude='./*.so' . | tar -x -C "$dir/uncounted"
 	rollup=src/workqueue/counts/rollup.cpp
-	sed '/^rollup_note(/,/^}/s/^{/{\n\tif (most_shards > 0)\n\t\treturn;/' "$top/$rollup" >"$dir/uncounted/$rollup"
+	sed '/^rollup_note(/,/^}/s/^{/{\n\tif (max_shards > 0)\n\t\treturn;/' "$top/$rollup" >"$dir/uncounted/$rollup"
 	! cmp -s "$top/$rollup" "$dir/uncounted/$rollup" || die "no rollup_note in $rollup"
 	head_row "8 clients, one queue" "synchronous_commit" "with counts, messages/s" "without" "with / without" "range"
 	for sync in $syncs; do

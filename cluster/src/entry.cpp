@@ -43,7 +43,7 @@ bucket_of(NullableDatum queue, NullableDatum partition)
 int
 if_usable(int64 node)
 {
-	const bool exists = node >= 0 && node < most_nodes && node_list()->connections[node] != 0;
+	const bool exists = node >= 0 && node < max_nodes && node_list()->connections[node] != 0;
 
 	return exists && !node_is_away((int) node) ? (int) node : no_node;
 }
@@ -147,7 +147,7 @@ bool
 stays_on_node(int bucket, bool has_messages)
 {
 	constexpr int64 backlog_streak = 64;
-	constexpr int64 most_turns = 16;
+	constexpr int64 max_turns = 16;
 	constexpr int64 fast_ms = 10;
 	const int64 now = milliseconds_now();
 	const int64 streak = has_messages ? recall(Topic::streak, bucket, 0) + 1 : 0;
@@ -155,7 +155,7 @@ stays_on_node(int bucket, bool has_messages)
 
 	remember(Topic::streak, bucket, streak);
 	remember(Topic::taken_at, bucket, now);
-	return is_fast && streak > backlog_streak && streak % most_turns != 0;
+	return is_fast && streak > backlog_streak && streak % max_turns != 0;
 }
 
 /* A pop that acknowledges does not wait. The arguments then say what is left to do. */
@@ -177,7 +177,7 @@ try_taking(NodeCall call, NullableDatum *arguments, CallResult *result)
 	const auto waits = [&] {
 		return interval_in_range(DatumGetIntervalP(arguments[wait].value), "wait", 0, USECS_PER_DAY) > 0;
 	};
-	int turns[most_nodes];
+	int turns[max_nodes];
 
 	if (arguments[wait].isnull ||
 		(pops && (arguments[pop_auto_ack].isnull || DatumGetBool(arguments[pop_auto_ack].value))))

@@ -107,12 +107,12 @@ queen_call(QueenFunction function, std::initializer_list<NullableDatum> argument
 {
 	constexpr const char *symbols[] = {"queen_bucket",	   "queen_node_hint_channel", "queen_node_tenant",
 									   "queen_node_enter", "queen_node_routed",		  "queen_node_hint_is_wanted"};
-	constexpr size_t most_arguments = 4;
+	constexpr size_t max_arguments = 4;
 	static constinit PGFunction addresses[lengthof(symbols)] = {};
 	PGFunction &address = addresses[(int) function];
-	LOCAL_FCINFO(fcinfo, most_arguments);
+	LOCAL_FCINFO(fcinfo, max_arguments);
 
-	Assert(arguments.size() <= most_arguments);
+	Assert(arguments.size() <= max_arguments);
 	if (address == nullptr)
 		address = (PGFunction) load_external_function("$libdir/queen", symbols[(int) function], true, nullptr);
 	InitFunctionCallInfoData(*fcinfo, nullptr, (short) arguments.size(), InvalidOid, nullptr, nullptr);

@@ -36,11 +36,11 @@ struct Link
 	bool is_listening;
 	int unanswered_ticks;
 	NodeNews news;
-	uint32 cluster;			  /* a hash, since a connection may lead into another one */
-	int64 epochs[most_nodes]; /* of all nodes, as this one has reported them last */
+	uint32 cluster;			 /* a hash, since a connection may lead into another one */
+	int64 epochs[max_nodes]; /* of all nodes, as this one has reported them last */
 };
 
-constinit Link links[most_nodes] = {};
+constinit Link links[max_nodes] = {};
 
 void
 disconnect(Link *link)
@@ -95,8 +95,8 @@ refresh_link(int node, const char *conninfo)
 void
 refresh_links()
 {
-	const char *conninfos[most_nodes] = {};
-	uint32 hashes[most_nodes] = {};
+	const char *conninfos[max_nodes] = {};
+	uint32 hashes[max_nodes] = {};
 	const uint64 count = worker_query("SELECT l.*, n.connection FROM queen_proxy.listener_connections() l "
 									  "JOIN queen_proxy.nodes n USING (number)");
 
@@ -109,7 +109,7 @@ refresh_links()
 		conninfos[node] = SPI_getvalue(row, SPI_tuptable->tupdesc, 2);
 		hashes[node] = connection_hash(SPI_getvalue(row, SPI_tuptable->tupdesc, 3));
 	}
-	for (int node = 0; node < most_nodes; node++)
+	for (int node = 0; node < max_nodes; node++)
 	{
 		refresh_link(node, conninfos[node]);
 		links[node].news.connection = conninfos[node] != nullptr ? hashes[node] : 0;
@@ -263,8 +263,8 @@ receive(int node)
 void
 serve_links(long timeout_ms)
 {
-	WaitEventSet *set = create_wait_event_set(most_nodes + 2);
-	WaitEvent events[most_nodes];
+	WaitEventSet *set = create_wait_event_set(max_nodes + 2);
+	WaitEvent events[max_nodes];
 	int count;
 
 	AddWaitEventToSet(set, WL_LATCH_SET, PGINVALID_SOCKET, MyLatch, nullptr);
@@ -298,7 +298,7 @@ queen_cluster_listener_main(Datum arg)
 	{
 		if (ticks % 2 == 0)
 			refresh_links();
-		for (int node = 0; node < most_nodes; node++)
+		for (int node = 0; node < max_nodes; node++)
 			tick(node);
 
 		const int64 next = monotonic_now() / 1000 + tick_ms;

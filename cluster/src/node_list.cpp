@@ -51,7 +51,7 @@ read_nodes()
 	ExecDropSingleTupleTableSlot(slot);
 	UnregisterSnapshot(snapshot);
 	table_close(table, AccessShareLock);
-	for (int node = 0; node < most_nodes; node++)
+	for (int node = 0; node < max_nodes; node++)
 	{
 		if (fresh.connections[node] != 0)
 			fresh.numbers[fresh.count++] = (uint8) node;

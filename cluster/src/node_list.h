@@ -9,14 +9,14 @@
 namespace queen::cluster
 {
 
-inline constexpr int most_nodes = PG_UINT8_MAX + 1;
+inline constexpr int max_nodes = PG_UINT8_MAX + 1;
 
 struct NodeList
 {
 	int count;
-	uint8 numbers[most_nodes];		/* ascending */
-	uint32 connections[most_nodes]; /* by number: connection_hash, or 0 if there is no such node */
-	int64 query_timeout_ms;			/* of the foreign server; 0 for none */
+	uint8 numbers[max_nodes];	   /* ascending */
+	uint32 connections[max_nodes]; /* by number: connection_hash, or 0 if there is no such node */
+	int64 query_timeout_ms;		   /* of the foreign server; 0 for none */
 };
 
 /* Called once by _PG_init. */
@@ -29,7 +29,7 @@ const NodeList *node_list();
 inline int
 node_argument(FunctionCallInfo fcinfo)
 {
-	return (int) count_argument(fcinfo, 0, "node", 0, most_nodes - 1);
+	return (int) count_argument(fcinfo, 0, "node", 0, max_nodes - 1);
 }
 
 /* Never 0. Never raises. */

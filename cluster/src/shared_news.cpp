@@ -29,7 +29,7 @@ constexpr uint32 stamp_places = 32768;
 struct SharedProxy
 {
 	pg_atomic_uint32 database;
-	SharedNode nodes[most_nodes];
+	SharedNode nodes[max_nodes];
 	pg_atomic_uint32 owners[core::bucket_count];
 	pg_atomic_uint64 stamps[stamp_places];
 };
@@ -72,7 +72,7 @@ queen_cluster_withdraw_news(int code, Datum place)
 {
 	const NodeNews none = {};
 
-	for (int node = 0; node < most_nodes; node++)
+	for (int node = 0; node < max_nodes; node++)
 		news_publish(node, &none);
 	pg_atomic_write_u32(&proxies[DatumGetUInt32(place)].database, InvalidOid);
 }
@@ -125,7 +125,7 @@ news_of(int node)
 	SharedProxy *proxy = own_proxy();
 	NodeNews news = {};
 
-	Assert(node >= 0 && node < most_nodes);
+	Assert(node >= 0 && node < max_nodes);
 	if (proxy == nullptr)
 		return news;
 	SpinLockAcquire(&proxy->nodes[node].mutex);

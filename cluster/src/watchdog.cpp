@@ -16,7 +16,7 @@ namespace
 {
 
 constexpr int tick_ms = 100;
-constexpr int most_ignored_ticks = 5;
+constexpr int max_ignored_ticks = 5;
 constexpr int errcode_disguised_cancel = MAKE_SQLSTATE('5', '7', 'Q', '1', '4');
 
 struct Watch
@@ -49,7 +49,7 @@ cut_full_sockets()
 {
 	if (*my_wait_event_info == WAIT_EVENT_CLIENT_WRITE)
 		return;
-	for (int file = STDERR_FILENO + 1; file < max_files_per_process + 4 * most_nodes; file++)
+	for (int file = STDERR_FILENO + 1; file < max_files_per_process + 4 * max_nodes; file++)
 		if (is_full_socket(file))
 			(void) shutdown(file, SHUT_RDWR);
 }
@@ -64,7 +64,7 @@ queen_cluster_watchdog_tick()
 	if (QueryCancelPending || ProcDiePending)
 	{
 		watch.ignored_ticks = watch.ignored_ticks + 1;
-		if (watch.ignored_ticks % most_ignored_ticks == 0)
+		if (watch.ignored_ticks % max_ignored_ticks == 0)
 			cut_full_sockets();
 	}
 	else if (!watch.is_expired && (news_is_silent(watch.node, watch.connection) || monotonic_now() >= watch.deadline))

@@ -23,7 +23,7 @@ namespace
 constexpr int32 list_default_rows = 100;
 
 /* Further causes are only counted, so that errors that are all different cannot fill the memory. */
-constexpr int most_causes = 10000;
+constexpr int max_causes = 10000;
 
 /* Those of search_dead and list_dead_causes. */
 enum PageArgument : int
@@ -154,7 +154,7 @@ struct CauseGroup
 	}
 };
 
-/* Group the selected letters, the most frequent cause first. Adds those that exceed most_causes to *others. */
+/* Group the selected letters, the most frequent cause first. Adds those that exceed max_causes to *others. */
 LocalArray<const CauseGroup *>
 group_by_cause(Search *search, CauseGroup *others)
 {
@@ -169,7 +169,7 @@ group_by_cause(Search *search, CauseGroup *others)
 		const CauseGroup letter = {dead_cause(slot), 1, dead_at, dead_at, slot->tts_tid};
 		CauseGroup *group = by_cause.find(letter.cause);
 
-		if (group == nullptr && groups.count < most_causes)
+		if (group == nullptr && groups.count < max_causes)
 			groups.append(group = by_cause.enter(letter.cause));
 		(group != nullptr ? group : others)->add(letter);
 	}
@@ -227,7 +227,7 @@ Datum
 queen_list_dead(PG_FUNCTION_ARGS)
 {
 	DeadChoice choice = dead_ids_arguments(fcinfo, 1, -1).choice;
-	int64 left = count_argument(fcinfo, 3, "max_rows", 1, most_dead_rows);
+	int64 left = count_argument(fcinfo, 3, "max_rows", 1, max_dead_rows);
 	bool found = !PG_ARGISNULL(2);
 	DeadScan scan;
 

@@ -12,7 +12,7 @@ namespace queen
 {
 
 /* The limit of the max_rows of list_dead and redrive. */
-inline constexpr int64 most_dead_rows = 100000;
+inline constexpr int64 max_dead_rows = 100000;
 
 struct DeadSelection
 {

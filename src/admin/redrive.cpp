@@ -31,8 +31,8 @@ namespace
 constexpr int32 redrive_default_rows = 1000;
 
 /* Upper bounds of what the header queen_redriven adds to a message: with one group, and for each further one. */
-constexpr Size most_header_bytes = 1024;
-constexpr Size most_group_bytes = max_name_bytes + 8;
+constexpr Size max_header_bytes = 1024;
+constexpr Size max_group_bytes = max_name_bytes + 8;
 
 /* The state of a call. */
 struct Redrive
@@ -192,7 +192,7 @@ bool
 check_room(TupleTableSlot *slot, Letter *letter, bool to_group_only)
 {
 	const Size content_size = size_of(slot, dead_col_message) + size_of(slot, dead_col_payload);
-	Size size = content_size + size_of(slot, dead_col_headers) + most_header_bytes;
+	Size size = content_size + size_of(slot, dead_col_headers) + max_header_bytes;
 
 	/* build the header only where the estimate does not settle it */
 	if (size > core::frame_max_payload)
@@ -322,7 +322,7 @@ push_all(Redrive *redrive, const QueueRow *queue, Letter *letters, int count)
 
 		CHECK_FOR_INTERRUPTS();
 		for (next = i + 1; next < count && is_same_message(&letters[i], &letters[next]); next++)
-			if ((Size) (next - i) * most_group_bytes > letters[i].spare)
+			if ((Size) (next - i) * max_group_bytes > letters[i].spare)
 				break;
 		push_again(redrive, work, &letters[i], next - i);
 		MemoryContextSwitchTo(caller);
@@ -387,7 +387,7 @@ queen_redrive(PG_FUNCTION_ARGS)
 {
 	guard_write("queen.redrive()");
 
-	Redrive redrive = {dead_ids_arguments(fcinfo, 1, 2), count_argument(fcinfo, 3, "max_rows", 1, most_dead_rows),
+	Redrive redrive = {dead_ids_arguments(fcinfo, 1, 2), count_argument(fcinfo, 3, "max_rows", 1, max_dead_rows),
 					   to_group_only_argument(fcinfo, 4)};
 	const int64 count = send_again(&redrive);
 

@@ -125,7 +125,7 @@ queen_subscribe(PG_FUNCTION_ARGS)
 	queue_name = queue_argument(fcinfo, Right::consumer, &group_name);
 	start = start_argument(fcinfo, 2);
 	if (has_argument(fcinfo, 3))
-		expires = interval_in_range(PG_GETARG_INTERVAL_P(3), "expires", USECS_PER_MINUTE, retention_most);
+		expires = interval_in_range(PG_GETARG_INTERVAL_P(3), "expires", USECS_PER_MINUTE, max_retention);
 	queue_table_open(&queues, RowExclusiveLock);
 	do
 	{

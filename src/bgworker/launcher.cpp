@@ -24,7 +24,7 @@ constexpr core::Micros launch_timeout = 10 * USECS_PER_SEC;
 /* for a launch that the postmaster has not started yet */
 constexpr core::Micros launch_poll_interval = USECS_PER_SEC;
 /* limits the keepers that check for the extension at the same time */
-constexpr int most_starting = 4;
+constexpr int max_starting = 4;
 
 struct Wanted
 {
@@ -229,7 +229,7 @@ ensure_worker(int index, WorkerKind kind, const Wanted *database, const Registry
 void
 take_pokes()
 {
-	Oid databases[most_pokes];
+	Oid databases[max_pokes];
 	bool all;
 	const int count = registry_take_pokes(databases, &all);
 
@@ -301,7 +301,7 @@ reconcile(core::Micros now)
 		if (list_member_oid(without_extension, database->database))
 			continue;
 		/* each starting keeper wakes us when it is done */
-		if (!registry_entry_of(database->database, &entry) && starting >= most_starting)
+		if (!registry_entry_of(database->database, &entry) && starting >= max_starting)
 			continue;
 		index = registry_admit(database->database);
 		if (index < 0 || !registry_entry(index, &entry) || entry.dismissed)

@@ -28,7 +28,7 @@ struct Loop
 	WorkerKind kind;
 	std::span<const Task> tasks;
 	core::Schedule schedule;
-	core::ScheduledTask scheduled[most_tasks];
+	core::ScheduledTask scheduled[max_tasks];
 	MemoryContext own;
 	MemoryContext per_run;
 	uint64 looks;
@@ -296,7 +296,7 @@ loop_run(WorkerKind kind, std::span<const Task> tasks, uint64 looks)
 	static constinit uint32 known_wait_event = 0;
 	static const char *const wait_events[] = {"QueenKeeperMain", "QueenPulseMain", "QueenLauncherMain"};
 
-	Assert(tasks.size() <= most_tasks);
+	Assert(tasks.size() <= max_tasks);
 	loop.kind = kind;
 	loop.tasks = tasks;
 	loop.own = AllocSetContextCreate(TopMemoryContext, "queen loop", ALLOCSET_DEFAULT_SIZES);

@@ -28,7 +28,7 @@ struct Registry
 	ConditionVariable gone;
 	uint64 launches;
 	ProcessRecord launcher;
-	Oid pokes[most_pokes];
+	Oid pokes[max_pokes];
 	int poke_count;
 	bool poke_all;
 	RegistryEntry entries[FLEXIBLE_ARRAY_MEMBER];
@@ -440,7 +440,7 @@ registry_rung()
 void
 registry_name_task(int task, const char *name)
 {
-	Assert(task < most_tasks);
+	Assert(task < max_tasks);
 	lock(LW_EXCLUSIVE);
 	my_record->tasks[task] = {};
 	strlcpy(my_record->tasks[task].name, name, sizeof(my_record->tasks[task].name));
@@ -496,7 +496,7 @@ registry_poke(Oid database)
 	lock(LW_EXCLUSIVE);
 	for (int i = 0; i < registry->poke_count && !known; i++)
 		known = registry->pokes[i] == database;
-	if (!known && registry->poke_count < most_pokes)
+	if (!known && registry->poke_count < max_pokes)
 		registry->pokes[registry->poke_count++] = database;
 	else
 		registry->poke_all |= !known;

@@ -31,7 +31,7 @@ enum class WorkerState : int
 	leaving,
 };
 
-inline constexpr int most_tasks = 10;
+inline constexpr int max_tasks = 10;
 
 /* Statistics of a task since its process started. Timestamps are 0 if there is none. */
 struct TaskRecord
@@ -62,7 +62,7 @@ struct ProcessRecord
 	uint32 failures;		 /* consecutive failed launches and exits */
 	core::Micros rest_until; /* it is not launched again before this time */
 	int task_count;
-	TaskRecord tasks[most_tasks];
+	TaskRecord tasks[max_tasks];
 };
 
 /* A database that has a worker or is waiting for one. */
@@ -108,7 +108,7 @@ uint64 registry_launch(int index, WorkerKind kind);
 /* Record a failed launch, unless the worker has started after all. */
 void registry_launch_failed(int index, WorkerKind kind, uint64 launch, bool no_slot);
 /* Take the databases poked since the last call and return their number. *all: every database was poked. */
-inline constexpr int most_pokes = 32;
+inline constexpr int max_pokes = 32;
 int registry_take_pokes(Oid *databases, bool *all);
 
 /* ---- the launcher and workers, about themselves ---- */

@@ -181,7 +181,7 @@ put_state(StatusItems *items)
 			{"state", "failing", detail, "pg_stat_queen_collector and the server's log say why, and since when."});
 	else if (!published_has_slot())
 		items->append({"state", "no room",
-					   psprintf("Statistics are kept for at most %d databases.", published_most_databases),
+					   psprintf("Statistics are kept for at most %d databases.", published_max_databases),
 					   "Drop the extension where it is not used, or leave such a database out of queen.databases."});
 	else if (left_out > 0)
 		items->append({"state", "incomplete",

@@ -192,13 +192,12 @@ queen_dequeue_any(PG_FUNCTION_ARGS)
 	check_before_wait(fcinfo, 3, [&] {
 		guard_take("queen.dequeue_any()", "queen.acknowledge() and queen.reject()");
 		list = queue_list_open(fcinfo, false);
-		call.most = count_argument(fcinfo, 1, "max_messages", 1, most_deliveries);
+		call.most = count_argument(fcinfo, 1, "max_messages", 1, max_dequeue_messages);
 		if (!PG_ARGISNULL(2))
-			call.visibility =
-				interval_in_range(PG_GETARG_INTERVAL_P(2), "visibility", visibility_least, visibility_most);
+			call.visibility = interval_in_range(PG_GETARG_INTERVAL_P(2), "visibility", min_visibility, max_visibility);
 		if (PG_ARGISNULL(3))
 			raise_null_argument("wait");
-		wait = interval_in_range(PG_GETARG_INTERVAL_P(3), "wait", 0, wait_most);
+		wait = interval_in_range(PG_GETARG_INTERVAL_P(3), "wait", 0, max_wait);
 		if (PG_ARGISNULL(4))
 			raise_null_argument("in_order");
 		call.in_order = PG_GETARG_BOOL(4);

@@ -16,10 +16,10 @@ namespace queen
 namespace
 {
 
-constexpr int most_queues = 1000000;
+constexpr int max_queues = 1000000;
 
 /* The last two lists are always remembered, and earlier ones while all have no more members than this (some 40 MB). */
-constexpr int most_remembered = 250000;
+constexpr int max_remembered = 250000;
 
 /* The most recently used comes first. A list is taken out while it is in use, since calls may nest in triggers. */
 constinit QueueList *remembered[8] = {};
@@ -101,9 +101,9 @@ create(const QueueList *wanted)
 	const Elements queues = keep_array(set, &list->queues);
 	const Elements groups = keep_array(set, &list->groups);
 
-	if (queues.count > most_queues)
+	if (queues.count > max_queues)
 		ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-						errmsg("queues has %d elements, but at most %d are allowed", queues.count, most_queues)));
+						errmsg("queues has %d elements, but at most %d are allowed", queues.count, max_queues)));
 	if (list->groups != nullptr && groups.count != queues.count)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						errmsg("queues and consumer_groups have different numbers of elements"),
@@ -183,7 +183,7 @@ queue_list_close(QueueList *list)
 	{
 		std::swap(place, list);
 		members += place != nullptr ? place->set->members.count : 0;
-		if (place != nullptr && &place >= remembered + 2 && members > most_remembered)
+		if (place != nullptr && &place >= remembered + 2 && members > max_remembered)
 		{
 			MemoryContextDelete(place->set->memory);
 			place = nullptr;

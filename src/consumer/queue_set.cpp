@@ -67,13 +67,13 @@ audit(QueueSet *set, hot::Micros now, hot::Micros interval)
 bool
 tend_rings(QueueSet *set, hot::Micros now)
 {
-	constexpr uint32 most_drained = 64;
+	constexpr uint32 max_drained = 64;
 	const hot::Micros sweep = (hot::Micros) setting_hotlist_idle_sweep_interval * USECS_PER_SEC;
 	hot::PoolStatistics pool;
 
 	/* the pulse does this only while a process sleeps at a ring */
 	if (hot::next_deadline(hotlist()) <= now)
-		(void) hot::drain(hotlist(), most_drained, now, hotlist_listener());
+		(void) hot::drain(hotlist(), max_drained, now, hotlist_listener());
 	hot::pool_statistics(hotlist(), &pool);
 	if (pool.evicted_rings == set->evicted_rings &&
 		now < set->rings_used_at + (sweep > 0 ? Min(sweep / 2, USECS_PER_MINUTE) : USECS_PER_MINUTE))

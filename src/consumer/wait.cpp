@@ -144,7 +144,7 @@ queen_wait(PG_FUNCTION_ARGS)
 	wait.logs_only = !may_use_queue(fcinfo, Right::consumer, wait.consumer.queue);
 	if (PG_ARGISNULL(2))
 		raise_null_argument("timeout");
-	timeout = interval_in_range(PG_GETARG_INTERVAL_P(2), "timeout", 0, wait_most);
+	timeout = interval_in_range(PG_GETARG_INTERVAL_P(2), "timeout", 0, max_wait);
 	if (!PG_ARGISNULL(3))
 	{
 		partition = name_argument(fcinfo, 3, "partition");

@@ -154,7 +154,7 @@ is_ready_by_tables(const WaitAny *wait, SetMember *member)
 
 /* Returns look if shared memory does not have the answer. */
 RingNews
-look_at_memory(QueueSet *set, SetMember *member)
+member_news_from_memory(QueueSet *set, SetMember *member)
 {
 	if (member_is_idle(set, member))
 		return RingNews::nothing;
@@ -204,7 +204,7 @@ look(void *arg)
 	for (int i = 0; i < set->pending.count; i++)
 	{
 		SetMember *member = set->pending.items[i];
-		const RingNews news = look_at_memory(set, member);
+		const RingNews news = member_news_from_memory(set, member);
 		bool ready = news == RingNews::ready;
 
 		if (news == RingNews::look && !wait->must_commit && !begin(wait))
@@ -285,7 +285,7 @@ queen_wait_any(PG_FUNCTION_ARGS)
 	guard_take("queen.wait_any()");
 	if (PG_ARGISNULL(2))
 		raise_null_argument("timeout");
-	return wait_for_list(fcinfo, fcinfo, interval_in_range(PG_GETARG_INTERVAL_P(2), "timeout", 0, wait_most));
+	return wait_for_list(fcinfo, fcinfo, interval_in_range(PG_GETARG_INTERVAL_P(2), "timeout", 0, max_wait));
 }
 
 /* queen_node.which_have_work(queues, consumer_groups): one check of queen.wait_any(), under the caller's grants for that */

@@ -20,7 +20,7 @@ namespace
 {
 
 /* Bounds a step, which delays the pulse's other tasks. */
-constexpr int most_looks = 100;
+constexpr int max_looks = 100;
 
 /* After reading all queues, wait for this many times as long before doing it again. */
 constexpr hot::Micros read_share = 10;
@@ -95,7 +95,7 @@ look_at_pending(QueueSet *set)
 	const int count = set->pending.count;
 
 	/* in a circle, so that neither busy queues nor one that raises keep the others waiting */
-	for (int i = 0, looks = 0; i < count && looks < most_looks; i++)
+	for (int i = 0, looks = 0; i < count && looks < max_looks; i++)
 	{
 		SetMember *member = set->pending.items[known.next_member % count];
 

@@ -21,7 +21,7 @@ constexpr std::int64_t day_minutes = 1440;
 constexpr std::int64_t window = 2 * cron_largest_offset;
 
 /* Limits the periods of constant offset that one search examines. No real zone reaches it. */
-constexpr int most_parts = 100;
+constexpr int max_parts = 100;
 
 /* ---- the calendar ---- */
 
@@ -257,7 +257,7 @@ next_by_elapsed_time(const CronSpec &spec, std::int64_t after, std::int64_t last
 {
 	std::int64_t from = after + 1;
 
-	for (int part = 0; part < most_parts; part++)
+	for (int part = 0; part < max_parts; part++)
 	{
 		const std::int64_t offset = zone.offset(from);
 		std::int64_t label;

@@ -75,7 +75,7 @@ run_encode(std::span<const RunKey> keys, EncodedRun *run) noexcept
 		const Wide id = wide_of(keys[run->count].message_id);
 		const std::size_t needed = width_of(minus(std::max(greatest, id), std::min(least, id)));
 
-		if (1 + (run->count + 1) * (sizeof(Uuid) + needed) > run_most_bytes)
+		if (1 + (run->count + 1) * (sizeof(Uuid) + needed) > run_max_bytes)
 			break;
 		least = std::min(least, id);
 		greatest = std::max(greatest, id);
@@ -98,7 +98,7 @@ run_encode(std::span<const RunKey> keys, EncodedRun *run) noexcept
 bool
 run_open(const Uuid &least_id, ByteView blob, RunView *run) noexcept
 {
-	if (blob.size() < 2 || blob.size() > run_most_bytes || blob[0] == 0 || blob[0] > sizeof(Uuid) ||
+	if (blob.size() < 2 || blob.size() > run_max_bytes || blob[0] == 0 || blob[0] > sizeof(Uuid) ||
 		(blob.size() - 1) % (sizeof(Uuid) + blob[0]) != 0)
 		return false;
 	*run = {least_id, blob.data() + 1, blob[0], (blob.size() - 1) / (sizeof(Uuid) + blob[0])};

@@ -19,15 +19,15 @@ struct RunKey
 };
 
 /* Four such rows fit a page of the table, and none is toasted. */
-inline constexpr std::size_t run_most_bytes = 1750;
-inline constexpr std::size_t run_most_keys = (run_most_bytes - 1) / (sizeof(Uuid) + 1);
+inline constexpr std::size_t run_max_bytes = 1750;
+inline constexpr std::size_t run_max_keys = (run_max_bytes - 1) / (sizeof(Uuid) + 1);
 
 struct EncodedRun
 {
 	Uuid least_id;
 	std::size_t count; /* of keys */
 	std::size_t size;  /* of the blob */
-	std::uint8_t blob[run_most_bytes];
+	std::uint8_t blob[run_max_bytes];
 };
 
 /* Encode as many of the first keys as fit. There must be one. */

@@ -27,14 +27,14 @@ constexpr std::uint32_t buckets_per_page = key_page_size / sizeof(Bucket);
 /* A lookup then reads one and a half buckets on average. */
 constexpr std::uint32_t keys_per_page = buckets_per_page * 13;
 
-constexpr std::uint32_t most_runs = 1 << 16;
-constexpr std::uint32_t most_pages = most_runs * run_most_keys / keys_per_page;
+constexpr std::uint32_t max_runs = 1 << 16;
+constexpr std::uint32_t max_pages = max_runs * run_max_keys / keys_per_page;
 constexpr std::uint32_t no_page = UINT32_MAX;
 
 /* More generations waste less memory on expired keys, and cost each lookup more cache misses. */
 constexpr Micros generations_per_window = 4;
 
-static_assert(run_most_keys <= keys_per_page && sizeof(KeySummary) <= key_page_size);
+static_assert(run_max_keys <= keys_per_page && sizeof(KeySummary) <= key_page_size);
 
 std::size_t
 map_words(std::uint32_t pages) noexcept
@@ -118,7 +118,7 @@ pages_wanted(const KeyPool &pool, const KeySummary &summary, Micros at, Micros w
 
 	const KeyGeneration &last = summary.generations[summary.count - 1];
 	const double by_rate = double(window) / generations_per_window / double(std::max<Micros>(at - last.began, 1));
-	const double by_runs = double(most_runs) / std::max(last.runs, 1U);
+	const double by_runs = double(max_runs) / std::max(last.runs, 1U);
 	std::uint32_t held = 0;
 
 	for (const KeyGeneration &generation : std::span(summary.generations, summary.count))
@@ -126,7 +126,7 @@ pages_wanted(const KeyPool &pool, const KeySummary &summary, Micros at, Micros w
 
 	/* a burst says little about the rest of the window, and must leave room for the others to grow in proportion */
 	const auto share = std::uint32_t(std::uint64_t(pool.free_pages) * held / (pool.pages - pool.free_pages));
-	const std::uint32_t most = std::min({3 * held, std::max(held / 4, share), most_pages});
+	const std::uint32_t most = std::min({3 * held, std::max(held / 4, share), max_pages});
 
 	return std::uint32_t(std::min(std::min(by_rate, by_runs) * last.keys / keys_per_page, double(most))) + 1;
 }
@@ -225,7 +225,7 @@ summary_fits(const KeySummary &summary, std::uint64_t run, std::size_t keys, Mic
 	const KeyGeneration &last = summary.generations[summary.count - 1];
 
 	/* a generation also ends if it fills slowly or the clock is set back, so that its memory is freed in time */
-	return last.keys + keys <= last.pages * keys_per_page && run - last.first_run < most_runs &&
+	return last.keys + keys <= last.pages * keys_per_page && run - last.first_run < max_runs &&
 		   std::max(at - last.began, last.newest - at) <= 2 * window / generations_per_window;
 }
 
@@ -233,7 +233,7 @@ bool
 summary_grow(KeyPool *pool, KeySummary *summary, std::uint64_t run, Micros at, Micros window,
 			 std::uint32_t allowed) noexcept
 {
-	if (summary->count == KeySummary::most_generations)
+	if (summary->count == KeySummary::max_generations)
 		return false;
 
 	std::uint32_t pages = std::min(pages_wanted(*pool, *summary, at, window), allowed);
@@ -252,7 +252,7 @@ summary_add(const KeyPool &pool, KeySummary *summary, std::uint64_t number, cons
 	KeyGeneration &generation = summary->generations[summary->count - 1];
 
 	QUEEN_ASSERT(generation.keys + run.count <= generation.pages * keys_per_page);
-	QUEEN_ASSERT(number - generation.first_run < most_runs);
+	QUEEN_ASSERT(number - generation.first_run < max_runs);
 	/* not in summary_grow, which holds the pool's lock */
 	if (generation.keys == 0)
 		std::memset(page_of(pool, generation.first_page), 0, generation.pages * key_page_size);

@@ -43,12 +43,12 @@ struct KeyGeneration
 
 struct KeySummary
 {
-	static constexpr std::uint32_t most_generations = 22;
+	static constexpr std::uint32_t max_generations = 22;
 
 	std::uint64_t next_run; /* it knows the runs below this number, except those up to the time `forgotten` */
 	Micros forgotten;
 	std::uint32_t count;
-	KeyGeneration generations[most_generations]; /* oldest first */
+	KeyGeneration generations[max_generations]; /* oldest first */
 };
 
 std::size_t key_pool_size(std::uint32_t pages) noexcept;

@@ -24,13 +24,13 @@ later(Micros now, Micros by) noexcept
 Micros
 back_off(std::uint32_t failures) noexcept
 {
-	Micros rest = least_back_off;
+	Micros rest = min_back_off;
 
 	if (failures == 0)
 		return 0;
-	for (std::uint32_t i = 1; i < failures && rest < most_back_off; i++)
+	for (std::uint32_t i = 1; i < failures && rest < max_back_off; i++)
 		rest *= 2;
-	return rest < most_back_off ? rest : most_back_off;
+	return rest < max_back_off ? rest : max_back_off;
 }
 
 void
@@ -109,7 +109,7 @@ schedule_ring(Schedule *schedule, std::uint32_t task, Micros now) noexcept
 bool
 schedule_is_hopeless(const Schedule &schedule) noexcept
 {
-	return schedule.errors_in_row >= most_errors_in_row;
+	return schedule.errors_in_row >= max_errors_in_row;
 }
 
 } // namespace queen::core

@@ -18,11 +18,11 @@ using Micros = std::int64_t;
 inline constexpr Micros never = INT64_MAX;
 
 /* The back-off starts at a second and doubles with each consecutive failure, up to a minute. */
-inline constexpr Micros least_back_off = 1'000'000;
-inline constexpr Micros most_back_off = 60'000'000;
+inline constexpr Micros min_back_off = 1'000'000;
+inline constexpr Micros max_back_off = 60'000'000;
 
 /* After this many consecutive errors in any of its tasks, a process should be replaced. */
-inline constexpr std::uint32_t most_errors_in_row = 8;
+inline constexpr std::uint32_t max_errors_in_row = 8;
 
 /* The delay after this many consecutive failures; 0 for none. */
 Micros back_off(std::uint32_t failures) noexcept;

@@ -16,8 +16,8 @@ namespace
 constexpr std::string_view form = "vv-tttttttttttttttttttttttttttttttt-pppppppppppppppp-ff";
 constexpr int known_flags = 0x03; /* sampled, random */
 
-constexpr std::size_t most_members = 32;
-constexpr std::size_t most_bytes = 512;
+constexpr std::size_t max_members = 32;
+constexpr std::size_t max_bytes = 512;
 constexpr std::size_t long_member = 128; /* longer ones are dropped first */
 
 constexpr bool
@@ -116,10 +116,10 @@ normalize_tracestate(std::span<char> value) noexcept
 	if (!valid)
 		return 0;
 	each_member(value, [&](std::string_view member) {
-		if (needed > most_bytes + 1 && member.size() > long_member)
+		if (needed > max_bytes + 1 && member.size() > long_member)
 			needed -= member.size() + 1;
-		else if (members++ >= most_members || size + (size > 0) + member.size() > most_bytes)
-			members = most_members; /* the oldest are last, and none of them may take a newer one's place */
+		else if (members++ >= max_members || size + (size > 0) + member.size() > max_bytes)
+			members = max_members; /* the oldest are last, and none of them may take a newer one's place */
 		else
 		{
 			if (size > 0)

@@ -30,8 +30,8 @@ struct Erasure
 /* The work that a step has done. */
 struct EraseStep
 {
-	static constexpr int most_visits = 10000;
-	static constexpr int most_changes = 200;
+	static constexpr int max_visits = 10000;
+	static constexpr int max_changes = 200;
 	int visits;	 /* messages or rows */
 	int changes; /* rows; a step that has changed one waits for no consumer */
 
@@ -40,7 +40,7 @@ struct EraseStep
 	may_go_on()
 	{
 		CHECK_FOR_INTERRUPTS();
-		return visits++ < most_visits && changes < most_changes;
+		return visits++ < max_visits && changes < max_changes;
 	}
 
 	/* Delete a row. Returns false if the next step must look at it again. */

@@ -8,14 +8,14 @@
 namespace queen
 {
 
-static constexpr int most_named = 20;
+static constexpr int max_named = 20;
 
 struct Leftovers
 {
 	MemoryContext context;
 	int code; /* of the first, as is the hint */
 	const char *hint;
-	const char *messages[most_named];
+	const char *messages[max_named];
 	int count;
 	bool has_more;
 };
@@ -41,7 +41,7 @@ leftover_note(Leftovers *leftovers, int code, const char *message, const char *h
 		leftovers->code = code;
 		leftovers->hint = hint;
 	}
-	if (leftovers->count < most_named)
+	if (leftovers->count < max_named)
 		leftovers->messages[leftovers->count++] = MemoryContextStrdup(leftovers->context, message);
 	else
 		leftovers->has_more = true;

@@ -21,10 +21,10 @@ namespace
 {
 
 /* A step ends after it has decoded this much. That also bounds what it writes while pushes wait. */
-constexpr Size most_bytes = 4 * 1024 * 1024;
+constexpr Size max_bytes = 4 * 1024 * 1024;
 
 /* Ids that are collected before their dedup_keys are deleted. */
-constexpr int most_ids = 1000 * 1000;
+constexpr int max_ids = 1000 * 1000;
 
 /* The pass over one partition. */
 struct ErasePass
@@ -175,7 +175,7 @@ rewrite_step(ErasePass *pass, EraseStep *step)
 	index_scan_open(&scan, Table::log_segments, {segment_col_partition_id + 1, segment_col_base_offset + 1},
 					RowExclusiveLock);
 	index_scan_start(&scan, {pass->partition_id, {key_from, pass->next}, {key_up_to, pass->last}});
-	while (bytes < most_bytes && step->may_go_on())
+	while (bytes < max_bytes && step->may_go_on())
 	{
 		if (!index_scan_next(&scan))
 		{
@@ -243,7 +243,7 @@ erase_log_messages(Erasure *erasure, int64 log_id, int64 queue_id)
 			if (pass.next > pass.last && !next_partition(&pass, log_id))
 				return false;
 			rewrite_step(&pass, step);
-			return pass.id_count == 0 || (pass.next <= pass.last && pass.id_count < most_ids);
+			return pass.id_count == 0 || (pass.next <= pass.last && pass.id_count < max_ids);
 		});
 		if (pass.id_count == 0)
 			break;

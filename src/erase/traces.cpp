@@ -122,7 +122,7 @@ bool
 erase_from_run(EraseStep *step, IndexScan *scan, const core::RunView &run, const IdSet *ids)
 {
 	ItemPointerData tid = scan->slot->tts_tid;
-	core::RunKey kept[core::run_most_keys];
+	core::RunKey kept[core::run_max_keys];
 	Size count = 0;
 
 	for (Size i = 0; i < run.count; i++)

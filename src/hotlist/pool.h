@@ -27,7 +27,7 @@ hotlist_exists()
 uint32 hotlist_rings();
 
 /* The most candidates that one take may ask for. */
-inline constexpr uint32 hotlist_most_taken = 64;
+inline constexpr uint32 hotlist_max_taken = 64;
 
 /* The listener for candidates that become ready. */
 const core::hotlist::Listener &hotlist_listener();

@@ -18,14 +18,14 @@ ring_news(hot::RingRef ring)
 {
 	const hot::Micros interval = hotlist_serving_floor();
 	const hot::Micros now = monotonic_now();
-	constexpr uint32 most_drained = 64;
+	constexpr uint32 max_drained = 64;
 
 	if (!hot::ring_is(hotlist(), ring))
 		return RingNews::look;
 	/* otherwise the ring would be the first to be evicted */
 	hot::ring_in_use(hotlist(), ring, now);
 	if (!gates_attended() && hot::next_deadline(hotlist()) <= now)
-		(void) hot::drain(hotlist(), most_drained, now, hotlist_listener());
+		(void) hot::drain(hotlist(), max_drained, now, hotlist_listener());
 	if (hot::ready_count(hotlist(), ring) > 0)
 		return RingNews::ready;
 	return hot::owes(hotlist(), ring, now, interval) == hot::Owes::nothing ? RingNews::nothing : RingNews::look;

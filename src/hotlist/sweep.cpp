@@ -67,7 +67,7 @@ log_ring(const hot::RingStatistics *ring, NameRing name_ring)
 void
 log_busiest(hot::Micros elapsed, NameRing name_ring)
 {
-	hot::RingStatistics busiest[log_hotlist_most_rings];
+	hot::RingStatistics busiest[log_hotlist_max_rings];
 	hot::RingStatistics ring;
 	hot::RingStatistics sums = {};
 	hot::PoolStatistics pool;

@@ -47,9 +47,9 @@ struct HotlistNote
 	hot::Outcome outcome;
 };
 
-/* Past many_notes, partitions are no longer noted one by one; past most_notes, neither are rings (README.md). */
+/* Past many_notes, partitions are no longer noted one by one; past max_notes, neither are rings (README.md). */
 constexpr uint32 many_notes = 10000;
-constexpr uint32 most_notes = many_notes + 1000;
+constexpr uint32 max_notes = many_notes + 1000;
 constexpr uint32 kept_notes = 256; /* room that stays between transactions */
 
 constinit KeptArray<HotlistNote, kept_notes> notes = {};
@@ -77,13 +77,13 @@ add(HotlistNoteKind kind, const hot::RingKey &key)
 	return &notes.items[notes.count++];
 }
 
-/* Note that a walk is owed, unless a recent note says so. Past most_notes, all rings of the installation owe one. */
+/* Note that a walk is owed, unless a recent note says so. Past max_notes, all rings of the installation owe one. */
 void
 owe(HotlistNoteKind kind, const hot::RingKey &key)
 {
 	constexpr uint32 look_back = 16;
 
-	if (notes.count >= most_notes)
+	if (notes.count >= max_notes)
 		kind = HotlistNoteKind::owe_all;
 	for (uint32 i = 0; i < look_back && i < notes.count; i++)
 	{
@@ -294,11 +294,11 @@ const TransactionParticipant xact_notes_participant = {
 uint32
 xact_notes_take(const ServedRing *served, uint32 most, uint64 want, NoteNumber *numbers)
 {
-	hot::Taken taken[hotlist_most_taken];
+	hot::Taken taken[hotlist_max_taken];
 	const SubTransactionId sub = GetCurrentSubTransactionId();
 	uint32 got;
 
-	Assert(most <= hotlist_most_taken);
+	Assert(most <= hotlist_max_taken);
 	/* the end of the transaction gives back what is not settled */
 	Assert(IsTransactionState());
 	kept_array_reserve(&notes, most);

@@ -19,7 +19,7 @@ namespace
 {
 
 /* The search for the first job gives up after so many that cannot be taken. */
-constexpr int64 most_examined = 100;
+constexpr int64 max_rows_examined = 100;
 
 JobWait
 wait_for_transaction(const Session *holder)
@@ -81,7 +81,7 @@ look_at_queue(WaitLook *look)
 	MemoryContext caller = MemoryContextSwitchTo(look->context);
 	const JobChoice choice = {.states = state_bit(JobState::ready), .may_skip = true};
 	JobReader *reader = look->reader;
-	Page page = {1, most_examined};
+	Page page = {1, max_rows_examined};
 	JobWalk walk;
 	Job job;
 

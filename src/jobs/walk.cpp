@@ -128,7 +128,7 @@ Bounds
 bounds_of_messages(JobWalk *walk, Range range)
 {
 	const TimestampTz split = walk->at.split;
-	const TimestampTz last_lease_end = walk->reader->now + visibility_most;
+	const TimestampTz last_lease_end = walk->reader->now + max_visibility;
 	const bool ends = (walk->choice->states & pending_ends) != 0;
 	const bool ready = wants(walk, JobState::ready) || walk->has_expired;
 

@@ -40,7 +40,7 @@ constinit KeptArray<PermitNote, 16> notes = {};
 
 /* The last notes are releases in one scope that the ledger has not seen yet. They pin nothing. */
 constinit uint32 unreported = 0;
-constexpr uint32 most_unreported = 128;
+constexpr uint32 max_unreported = 128;
 
 /* Room must be reserved before the permit is pinned. */
 void
@@ -182,13 +182,13 @@ load(const Admission *admission)
 	const bool current = is_current(admission);
 	const core::Micros began = monotonic_now();
 	ledger::Load found = {{}, limits, admission->version, {}, {}, true};
-	int64 most_deliveries = 0;
+	int64 max_deliveries = 0;
 	bool first = false;
 
 	Assert(admission->limited && holds_lock(admission_lock_tag(admission->scope), ExclusiveLock));
 	enter_scope(admission->scope, [&](Ledger &data, Scope &scope, Now now) {
 		first = scope.version == 0;
-		most_deliveries = ledger::most_deliveries(data);
+		max_deliveries = ledger::max_deliveries(data);
 		if ((current || first) && load_due(scope, found.version, now) != LoadDue::no)
 			found.question = ledger::load_begin(data, scope, found.version, now);
 		if (limits.count_permits())
@@ -209,7 +209,7 @@ load(const Admission *admission)
 
 		found.all_deliveries =
 			rate_rows_read(admission->scope, ledger::no_key, GetCurrentTimestamp() - limits.longest_interval(),
-						   &deliveries, most_deliveries);
+						   &deliveries, max_deliveries);
 		found.deliveries = {deliveries.items, (Size) deliveries.count};
 	}
 	enter_scope(admission->scope, [&](Ledger &data, Scope &scope, Now now) {
@@ -545,7 +545,7 @@ admission_release_soon(const ledger::ScopeId &scope, int64 id, int64 key)
 {
 	if (shared_ledger == nullptr || !has_permits(scope))
 		return;
-	if (unreported == most_unreported || (unreported > 0 && notes.items[notes.count - 1].scope != scope))
+	if (unreported == max_unreported || (unreported > 0 && notes.items[notes.count - 1].scope != scope))
 		admission_release_now();
 	kept_array_reserve(&notes, 1);
 	notes.items[notes.count++] = {scope, GetCurrentSubTransactionId(), {MyProcPid, id, key}};

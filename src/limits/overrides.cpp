@@ -29,7 +29,7 @@ struct ChangeNote
 	int64 key;			   /* no_key: all */
 };
 
-constexpr uint32 most_key_notes = 1024;
+constexpr uint32 max_key_notes = 1024;
 constinit KeptArray<ChangeNote, 4> notes = {};
 
 void
@@ -49,7 +49,7 @@ report(const ChangeNote &note)
 void
 note_change(int64 queue_id, int64 key)
 {
-	const ChangeNote note = {scope_id(own_install_id(), queue_id), notes.count < most_key_notes ? key : no_key};
+	const ChangeNote note = {scope_id(own_install_id(), queue_id), notes.count < max_key_notes ? key : no_key};
 
 	if (notes.count > 0 && notes.items[notes.count - 1].scope == note.scope &&
 		notes.items[notes.count - 1].key == note.key)

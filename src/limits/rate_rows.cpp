@@ -160,12 +160,12 @@ void
 ask_keeper(const ledger::ScopeId &id, int64 stored)
 {
 	constexpr long nap_ms = 2;
-	constexpr int most_naps = 2500;
+	constexpr int max_naps = 2500;
 
 	find_scope(id, [](Ledger &, Scope &scope) { scope.store_wanted = true; });
 	(void) pg_atomic_fetch_add_u64(&shared_ledger->stores_wanted, 1);
 	keeper_wake();
-	for (int i = 0; i < most_naps && keeper_is_present() && count_stored(id) == stored; i++)
+	for (int i = 0; i < max_naps && keeper_is_present() && count_stored(id) == stored; i++)
 	{
 		(void) WaitLatch(nullptr, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, nap_ms, PG_WAIT_EXTENSION);
 		CHECK_FOR_INTERRUPTS();

@@ -17,7 +17,7 @@ namespace queen
 namespace
 {
 
-constexpr int most_messages = (int) ((MaxAllocSize - ARR_OVERHEAD_NONULLS(1)) / sizeof(core::Uuid));
+constexpr int max_messages = (int) ((MaxAllocSize - ARR_OVERHEAD_NONULLS(1)) / sizeof(core::Uuid));
 
 void
 check_length(const ArrayArgument *array, const ArrayArgument *first)
@@ -74,10 +74,10 @@ array_argument(FunctionCallInfo fcinfo, int argno, const char *name, const Conte
 						errhint("Pass a flat array with an element for each message. JSON goes into it as text.")));
 	if (ARR_NDIM(array) == 1)
 	{
-		if (ARR_DIMS(array)[0] > most_messages)
+		if (ARR_DIMS(array)[0] > max_messages)
 			ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
 							errmsg("%s has too many elements: %d", name, ARR_DIMS(array)[0]),
-							errhint("One call takes up to %d messages.", most_messages)));
+							errhint("One call takes up to %d messages.", max_messages)));
 		result.lower_bound = ARR_LBOUND(array)[0];
 		deconstruct_array(array, ARR_ELEMTYPE(array), -1, false, TYPALIGN_INT, &result.values, &result.nulls,
 						  &result.count);

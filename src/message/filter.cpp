@@ -21,7 +21,7 @@ namespace queen
 namespace
 {
 
-constexpr int most_warnings = 10;
+constexpr int max_warnings = 10;
 
 /* The parts of a message; 0 for those that it lacks. */
 struct MessageParts
@@ -162,7 +162,7 @@ report_untestable(const Filter *filter, const MessageParts *parts, const ErrorDa
 
 	if (filter->untestable != nullptr)
 		filter->untestable(filter->owner, error->sqlerrcode, message);
-	else if (filter->warnings < most_warnings)
+	else if (filter->warnings < max_warnings)
 	{
 		filter->warnings++;
 		ereport(WARNING, (errcode(error->sqlerrcode), errmsg("%s", message),

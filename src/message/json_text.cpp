@@ -31,7 +31,7 @@ struct OpenObject
 struct Check
 {
 	JsonLexContext *lex;
-	bool is_plain;
+	bool is_storable;
 	int object_count;
 	int name_count;
 	OpenObject objects[plain_max_depth];
@@ -39,7 +39,7 @@ struct Check
 };
 
 bool
-number_is_plain(const char *start, const char *end)
+number_json_is_storable_as_text(const char *start, const char *end)
 {
 	const char *digits = end;
 
@@ -53,14 +53,14 @@ number_is_plain(const char *start, const char *end)
 
 /* No action is called for a number that is the whole of a valid text. Only such a text ends with a digit. */
 bool
-lone_number_is_plain(core::ByteView json)
+lone_number_json_is_storable_as_text(core::ByteView json)
 {
 	const char *start = (const char *) json.data();
 	const char *end = start + json.size();
 
 	while (end[-1] == ' ' || end[-1] == '\t' || end[-1] == '\n' || end[-1] == '\r')
 		end--;
-	return end[-1] < '0' || end[-1] > '9' || number_is_plain(start, end);
+	return end[-1] < '0' || end[-1] > '9' || number_json_is_storable_as_text(start, end);
 }
 
 /*
@@ -74,9 +74,9 @@ element_starts(void *state, bool)
 	Check *check = (Check *) state;
 	const JsonLexContext *lex = check->lex;
 
-	if (lex->lex_level > plain_max_depth ||
-		(lex->token_type == JSON_TOKEN_NUMBER && !number_is_plain(lex->token_start, lex->token_terminator)))
-		check->is_plain = false;
+	if (lex->lex_level > plain_max_depth || (lex->token_type == JSON_TOKEN_NUMBER &&
+											 !number_json_is_storable_as_text(lex->token_start, lex->token_terminator)))
+		check->is_storable = false;
 	return Result();
 }
 
@@ -87,8 +87,8 @@ object_starts(void *state)
 	Check *check = (Check *) state;
 
 	if (check->object_count == plain_max_depth)
-		check->is_plain = false;
-	if (check->is_plain)
+		check->is_storable = false;
+	if (check->is_storable)
 		check->objects[check->object_count++] = {check->name_count, 0};
 	return Result();
 }
@@ -99,7 +99,7 @@ object_ends(void *state)
 {
 	Check *check = (Check *) state;
 
-	if (check->is_plain)
+	if (check->is_storable)
 		check->name_count = check->objects[--check->object_count].first_name;
 	return Result();
 }
@@ -161,8 +161,8 @@ field_starts(void *state, char *name, bool is_null)
 {
 	Check *check = (Check *) state;
 
-	check->is_plain =
-		check->is_plain && check->lex->token_type != JSON_TOKEN_END && name_is_new(check, name_end(check->lex, name));
+	check->is_storable = check->is_storable && check->lex->token_type != JSON_TOKEN_END &&
+						 name_is_new(check, name_end(check->lex, name));
 	if (name != nullptr)
 		pfree(name);
 	return element_starts<Result>(state, is_null);
@@ -190,24 +190,24 @@ has_optional_escape(core::ByteView json)
  * find \u0000 and lone surrogates.
  */
 bool
-is_plain(core::ByteView json, bool unescape)
+json_is_storable_as_text(core::ByteView json, bool unescape)
 {
 	JsonSemAction actions = {};
 	Check check; /* its arrays are too large to clear for each message */
 
 	check.lex =
 		makeJsonLexContextCstringLen(nullptr, (const char *) json.data(), json.size(), GetDatabaseEncoding(), unescape);
-	check.is_plain = true;
+	check.is_storable = true;
 	check.object_count = check.name_count = 0;
 	actions.semstate = &check;
 	actions.array_element_start = element_starts;
 	actions.object_start = object_starts;
 	actions.object_field_start = field_starts;
 	actions.object_end = object_ends;
-	if (pg_parse_json(check.lex, &actions) != JSON_SUCCESS || !lone_number_is_plain(json))
-		check.is_plain = false;
+	if (pg_parse_json(check.lex, &actions) != JSON_SUCCESS || !lone_number_json_is_storable_as_text(json))
+		check.is_storable = false;
 	freeJsonLexContext(check.lex);
-	return check.is_plain;
+	return check.is_storable;
 }
 
 constexpr Size escape_length = 6;
@@ -268,7 +268,7 @@ json_text_check(core::ByteView json)
 	{
 		const bool unescape = has_optional_escape(json);
 
-		if ((!unescape || GetDatabaseEncoding() == PG_UTF8) && is_plain(json, unescape))
+		if ((!unescape || GetDatabaseEncoding() == PG_UTF8) && json_is_storable_as_text(json, unescape))
 			return {unescape ? with_characters(json) : nullptr, true};
 	}
 	return {(const struct varlena *) json_text_to_jsonb(json), false};

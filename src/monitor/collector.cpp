@@ -181,7 +181,7 @@ queen_collect(PG_FUNCTION_ARGS)
 	if (!published_has_slot())
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED), errmsg("too many databases with queue statistics"),
-				 errdetail("Statistics are kept for up to %d databases.", published_most_databases),
+				 errdetail("Statistics are kept for up to %d databases.", published_max_databases),
 				 errhint("Drop the extension where it is not used, or leave such a database out of "
 						 "queen.databases.")));
 	/* nothing keeps a session's caches up to date, and a failed call may have left some */

@@ -35,7 +35,7 @@ struct LimitReport
 {
 	FunctionCallInfo fcinfo; /* null in a collection, which wants only `found` */
 	int64 rows_left = PG_INT64_MAX;
-	int64 most_keys = PG_INT64_MAX; /* of each scope */
+	int64 max_keys = PG_INT64_MAX; /* of each scope */
 	Refusal found;
 	QueueTable queues;
 	MessageTable messages;
@@ -122,7 +122,7 @@ next_waiting_key(LimitReport *report, const QueueRow *queue, int64 after)
 int64
 next_key(LimitReport *report, const QueueRow *queue, const Admission *admission, int64 after, int *looked_up)
 {
-	constexpr int most_looked_up = 10000;
+	constexpr int max_looked_up = 10000;
 	const ledger::Limits &limits = admission->limits;
 	int64 next = ledger::no_key;
 	bool complete = true;
@@ -134,9 +134,9 @@ next_key(LimitReport *report, const QueueRow *queue, const Admission *admission,
 		});
 	if (complete)
 		return next;
-	if (++*looked_up <= most_looked_up)
+	if (++*looked_up <= max_looked_up)
 		return next_waiting_key(report, queue, after);
-	ereport(NOTICE, (errmsg("only %d keys of queue \"%s\" were examined", most_looked_up, queue->name),
+	ereport(NOTICE, (errmsg("only %d keys of queue \"%s\" were examined", max_looked_up, queue->name),
 					 errhint("Increase queen.limits_size, so that all keys fit into memory.")));
 	return ledger::no_key;
 }
@@ -195,7 +195,7 @@ report_scope(LimitReport *report, const QueueRow *queue, const GroupRow *group)
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(report->per_key);
 	} while (key != ledger::no_key && report->found == Refusal::none && report->rows_left > 0 &&
-			 examined++ < report->most_keys);
+			 examined++ < report->max_keys);
 	report->retries.destroy();
 }
 

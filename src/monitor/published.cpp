@@ -113,7 +113,7 @@ struct PublishedShared
 	LWLockPadded filling;
 	RowPool<QueueState> queues;
 	RowPool<GroupState> groups;
-	PublishedSlot slots[published_most_databases];
+	PublishedSlot slots[published_max_databases];
 };
 
 constinit PublishedShared *memory = nullptr;

@@ -13,7 +13,7 @@
 namespace queen
 {
 
-inline constexpr int published_most_databases = 64;
+inline constexpr int published_max_databases = 64;
 
 /*
  * The history of a database's collections. Durations are microseconds, and a time of 0 means never. The wall clock may

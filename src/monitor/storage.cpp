@@ -84,9 +84,9 @@ add_toast(Relation table, int64 *bytes)
 int64
 row_bytes(Relation table)
 {
-	constexpr uint64 most_pages = 32;
+	constexpr uint64 max_pages = 32;
 	const uint64 blocks = RelationGetNumberOfBlocks(table);
-	const uint64 pages = Min(blocks, most_pages);
+	const uint64 pages = Min(blocks, max_pages);
 	int64 bytes = 0;
 	int64 rows = 0;
 

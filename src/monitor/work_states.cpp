@@ -66,7 +66,7 @@ struct Distant
 	TimestampTz
 	from() const
 	{
-		return read_at + distant_kept + visibility_most + 1;
+		return read_at + distant_kept + max_visibility + 1;
 	}
 };
 

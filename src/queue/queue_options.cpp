@@ -378,12 +378,12 @@ check_backoff(const QueueRow *row)
 						errmsg("retry_delay_base (%s) must not exceed retry_delay_max (%s)",
 							   interval_text(options->retry_delay_base), interval_text(options->retry_delay_max)),
 						errhint("Set both options in one call.")));
-	if (row->kind == QueueKind::log && options->retry_delay_max > fixed_retry_delay_most)
+	if (row->kind == QueueKind::log && options->retry_delay_max > max_fixed_retry_delay)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						errmsg("option \"retry_delay_max\" value %s is out of range for a log queue",
 							   interval_text(options->retry_delay_max)),
 						errdetail("A message that waits for its retry holds up its partition."),
-						errhint("The value must be at most %s.", interval_text(fixed_retry_delay_most))));
+						errhint("The value must be at most %s.", interval_text(max_fixed_retry_delay))));
 }
 
 } // namespace

@@ -22,18 +22,18 @@ enum class QueueKind
 };
 
 /* Bounds that also apply to arguments of functions. */
-inline constexpr int64 lease_time_least = USECS_PER_SEC;
-inline constexpr int64 lease_time_most = 12 * USECS_PER_HOUR;
-inline constexpr int64 dedup_window_most = 30 * USECS_PER_DAY;
-inline constexpr int64 retention_most = 3650 * USECS_PER_DAY;
-inline constexpr int64 delay_most = 365 * USECS_PER_DAY;
-inline constexpr int64 fixed_retry_delay_most = 12 * USECS_PER_HOUR;
-inline constexpr int64 visibility_least = USECS_PER_SEC;
-inline constexpr int64 visibility_most = 6 * USECS_PER_HOUR;
-inline constexpr int32 delivery_attempts_most = PG_INT16_MAX;
-inline constexpr int64 ttl_least = USECS_PER_SEC;
+inline constexpr int64 min_lease_time = USECS_PER_SEC;
+inline constexpr int64 max_lease_time = 12 * USECS_PER_HOUR;
+inline constexpr int64 max_dedup_window = 30 * USECS_PER_DAY;
+inline constexpr int64 max_retention = 3650 * USECS_PER_DAY;
+inline constexpr int64 max_message_delay = 365 * USECS_PER_DAY;
+inline constexpr int64 max_fixed_retry_delay = 12 * USECS_PER_HOUR;
+inline constexpr int64 min_visibility = USECS_PER_SEC;
+inline constexpr int64 max_visibility = 6 * USECS_PER_HOUR;
+inline constexpr int32 max_attempts_limit = PG_INT16_MAX;
+inline constexpr int64 min_ttl = USECS_PER_SEC;
 inline constexpr int64 ttl_default = 7 * USECS_PER_DAY;
-inline constexpr int64 ttl_most = retention_most;
+inline constexpr int64 max_ttl = max_retention;
 
 enum class OnDuplicate
 {

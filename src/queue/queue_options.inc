@@ -7,25 +7,25 @@
  * Types are listed in queue_options.h. The options of version 1.0 are stored in columns of queen.queues, numbered from
  * queue_col_first_option; all later ones are in_jsonb.
  */
-OPTION(visibility_timeout, work, duration, 30 * USECS_PER_SEC, visibility_least, visibility_most, 13,
+OPTION(visibility_timeout, work, duration, 30 * USECS_PER_SEC, min_visibility, max_visibility, 13,
 	   "how long a delivered message is hidden, unless dequeue says otherwise")
-OPTION(max_delivery_attempts, work, integer, 5, 1, delivery_attempts_most, 14,
+OPTION(max_delivery_attempts, work, integer, 5, 1, max_attempts_limit, 14,
 	   "deliveries of a message before it becomes a dead letter")
-OPTION(message_ttl, work, age, ttl_default, ttl_least, ttl_most, 15,
+OPTION(message_ttl, work, age, ttl_default, min_ttl, max_ttl, 15,
 	   "how long a message lives, unless enqueue says otherwise. If you set neither, it then becomes a dead letter; if you set either, even to 7 days, on_expiry applies")
 OPTION(on_expiry, work, expiry_end, OnExpiry::remove, 0, 1, in_jsonb,
 	   "what happens to a message when a ttl or message_ttl that you have set ends")
-OPTION(keep_finished, work, age, option_off, 0, retention_most, in_jsonb,
+OPTION(keep_finished, work, age, option_off, 0, max_retention, in_jsonb,
 	   "keeps completed, cancelled, expired and replaced jobs for this long, with their results, and records each failed attempt")
-OPTION(lease_time, log, duration, 30 * USECS_PER_SEC, lease_time_least, lease_time_most, 0,
+OPTION(lease_time, log, duration, 30 * USECS_PER_SEC, min_lease_time, max_lease_time, 0,
 	   "how long a lease lasts, unless pop says otherwise")
 OPTION(max_deliveries, log, integer, 5, 1, 1000, 1,
 	   "deliveries of a message to a group before it becomes a dead letter")
-OPTION(retry_delay, both, backoff, retry_exponential, 0, fixed_retry_delay_most, 2,
+OPTION(retry_delay, both, backoff, retry_exponential, 0, max_fixed_retry_delay, 2,
 	   "the wait after a failed delivery; exponential starts at retry_delay_base and doubles up to retry_delay_max")
-OPTION(retry_delay_base, both, duration, USECS_PER_SEC, USECS_PER_SEC / 1000, delay_most, in_jsonb,
+OPTION(retry_delay_base, both, duration, USECS_PER_SEC, USECS_PER_SEC / 1000, max_message_delay, in_jsonb,
 	   "the first wait of an exponential retry_delay")
-OPTION(retry_delay_max, both, duration, USECS_PER_MINUTE, USECS_PER_SEC / 1000, delay_most, in_jsonb,
+OPTION(retry_delay_max, both, duration, USECS_PER_MINUTE, USECS_PER_SEC / 1000, max_message_delay, in_jsonb,
 	   "its longest wait; at most 12 h in a log queue, where the whole partition waits")
 OPTION(retry_jitter, both, integer, 0, 0, 100, in_jsonb,
 	   "shortens each retry_delay at random by up to this percentage, so that messages that failed together do not return together")
@@ -51,17 +51,17 @@ OPTION(rate_interval_per_key, work, duration, USECS_PER_SEC, USECS_PER_SEC / 100
 	   "the interval of rate_limit_per_key")
 OPTION(dedup_until, work, dedup_end, DedupUntil::done, 0, 2, in_jsonb,
 	   "a dedup_key rejects duplicates until its message is first delivered, until it is done, or for dedup_window")
-OPTION(dedup_window, both, duration, 5 * USECS_PER_MINUTE, 0, dedup_window_most, 6,
+OPTION(dedup_window, both, duration, 5 * USECS_PER_MINUTE, 0, max_dedup_window, 6,
 	   "how long a dedup_key rejects duplicates; 0 disables this. A work queue uses it only if dedup_until is window")
 OPTION(dedup, log, on_duplicate, OnDuplicate::drop, 0, 1, 7,
 	   "what happens to a duplicate")
-OPTION(retention, log, age, option_off, 0, retention_most, 8,
+OPTION(retention, log, age, option_off, 0, max_retention, 8,
 	   "deletes messages of that age, consumed or not")
-OPTION(completed_retention, log, age, USECS_PER_DAY, 0, retention_most, 9,
+OPTION(completed_retention, log, age, USECS_PER_DAY, 0, max_retention, 9,
 	   "deletes messages this long after every group has completed them")
-OPTION(group_expiry, log, age, option_off, 0, retention_most, 10,
+OPTION(group_expiry, log, age, option_off, 0, max_retention, 10,
 	   "a group that has not popped or waited for that long no longer keeps messages from being deleted")
-OPTION(dead_retention, both, age, 14 * USECS_PER_DAY, 0, retention_most, 11,
+OPTION(dead_retention, both, age, 14 * USECS_PER_DAY, 0, max_retention, 11,
 	   "deletes dead letters of that age")
 OPTION(record_producer, both, boolean, false, 0, 1, in_jsonb,
 	   "adds the header queen_producer, with the role that sends or schedules a message; senders cannot set it")

@@ -254,7 +254,7 @@ named_wait_event(const char *name, uint32 *known)
 	return *known;
 }
 
-/* The settings that end what takes long; 17 added the last */
+/* The server's timeout settings; 17 added the last */
 inline constexpr const char *const timeout_settings[] = {
 	"statement_timeout",   "lock_timeout", "idle_in_transaction_session_timeout", "idle_session_timeout",
 #if PG_VERSION_NUM >= 170000

@@ -46,7 +46,7 @@ namespace
 {
 
 /* Less would leave each shard only a few dozen candidates. */
-constexpr int hotlist_size_least = 1024;
+constexpr int min_hotlist_size = 1024;
 
 constinit char *databases_text = nullptr;
 constinit char *hotlist_trace_text = nullptr;
@@ -126,9 +126,9 @@ check_databases(char **newval, void **extra, GucSource source)
 static bool
 check_hotlist_size(int *newval, void **extra, GucSource source)
 {
-	if (*newval == 0 || *newval >= hotlist_size_least)
+	if (*newval == 0 || *newval >= min_hotlist_size)
 		return true;
-	GUC_check_errdetail("The value must be 0 or at least %d kB.", hotlist_size_least);
+	GUC_check_errdetail("The value must be 0 or at least %d kB.", min_hotlist_size);
 	return false;
 }
 
@@ -265,7 +265,7 @@ define_hotlist_settings()
 			   GUC_UNIT_KB, "Sets the amount of shared memory for queue limits and key scheduling.", nullptr);
 	define_bool("queen.log_hotlist", &setting_log_hotlist, PGC_SIGHUP,
 				"Logs the state of the hot-list every 30 seconds.", nullptr);
-	define_int("queen.log_hotlist_rings", &setting_log_hotlist_rings, 0, log_hotlist_most_rings, PGC_SIGHUP, 0,
+	define_int("queen.log_hotlist_rings", &setting_log_hotlist_rings, 0, log_hotlist_max_rings, PGC_SIGHUP, 0,
 			   "Sets the number of consumer groups that queen.log_hotlist logs.", nullptr);
 }
 

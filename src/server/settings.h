@@ -42,7 +42,7 @@ extern bool setting_timers;
 extern int setting_wait_poll_interval; /* ms */
 extern int setting_wake_interval;	   /* ms */
 
-inline constexpr int log_hotlist_most_rings = 100;
+inline constexpr int log_hotlist_max_rings = 100;
 
 /* Both return "" if they are not set. */
 const char *setting_databases();

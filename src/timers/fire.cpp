@@ -388,7 +388,7 @@ is_overdue(const DueTimer *timer, TimestampTz before)
 bool
 is_meant_for_work(const Firing *firing, const DueTimer *timer)
 {
-	constexpr int most_timers = 1000;
+	constexpr int max_timers = 1000;
 	IndexScan scan;
 	bool work = false;
 
@@ -398,7 +398,7 @@ is_meant_for_work(const Firing *firing, const DueTimer *timer)
 		return work;
 	index_scan_open(&scan, firing->timers.table, firing->timers.by_queue, firing->snapshot);
 	index_scan_start(&scan, {&timer->tenant, timer->queue});
-	for (int seen = 0; !work && seen < most_timers && index_scan_next(&scan); seen++)
+	for (int seen = 0; !work && seen < max_timers && index_scan_next(&scan); seen++)
 		work = !slot_attisnull(scan.slot, timer_col_priority + 1);
 	index_scan_close(&scan);
 	return work;

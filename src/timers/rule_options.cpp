@@ -107,8 +107,8 @@ rule_options_of(const RuleRow *rule)
 	for (int16 priority : {priority_low, priority_high})
 		if (has_word(stored, opt_priority, priority_text(priority)))
 			options.priority = priority;
-	options.ttl = (int64) std::rint(number_of(stored, opt_ttl, ttl_most / USECS_PER_SEC) * USECS_PER_SEC);
-	options.max_attempts = (int32) number_of(stored, opt_max_attempts, delivery_attempts_most);
+	options.ttl = (int64) std::rint(number_of(stored, opt_ttl, max_ttl / USECS_PER_SEC) * USECS_PER_SEC);
+	options.max_attempts = (int32) number_of(stored, opt_max_attempts, max_attempts_limit);
 	if (has_word(stored, opt_skip_while, "waiting"))
 		options.skip_while = SkipWhile::waiting;
 	if (has_word(stored, opt_skip_while, "unfinished"))

@@ -496,7 +496,7 @@ begin_jobs(Export *out)
 
 /* Open what the part reads. A part that does not apply gets no scan. */
 void
-begin_part(Export *out)
+open_export_part(Export *out)
 {
 	const QueueRow *queue = &out->queue;
 	const Name name = name_from_cstring(queue->name);
@@ -549,7 +549,7 @@ advance(Export *out)
 
 	end_part(out);
 	out->part = (Part) ((int) out->part + 1);
-	begin_part(out);
+	open_export_part(out);
 	MemoryContextSwitchTo(caller);
 }
 

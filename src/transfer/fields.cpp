@@ -21,19 +21,19 @@ constexpr bool required = true;
 constexpr bool optional = false;
 
 /* Leaves room for all that will ever be pushed after it. */
-constexpr int64 most_offset = INT64CONST(1) << 62;
+constexpr int64 max_offset = INT64CONST(1) << 62;
 
 /* Far above max_deliveries, and far from overflowing. */
-constexpr int64 most_deliveries = 1000000000;
+constexpr int64 max_deliveries = 1000000000;
 
 /* The fifth failure makes a timer a dead letter. */
-constexpr int64 most_timer_failures = 4;
+constexpr int64 max_timer_failures = 4;
 
 /* Finding a rule's next time takes a step for each, and cannot be interrupted. */
-constexpr int64 most_ahead = 1000000;
+constexpr int64 max_ahead = 1000000;
 
-static_assert(cron_line_next_id == rule_cols && most_line_columns > cron_line_next_id);
-static_assert(most_line_columns >= message_cols && most_line_columns >= dead_cols);
+static_assert(cron_line_next_id == rule_cols && max_line_columns > cron_line_next_id);
+static_assert(max_line_columns >= message_cols && max_line_columns >= dead_cols);
 
 constexpr Field queue_fields[] = {
 	{"format", queue_line_format, FieldKind::text, required},
@@ -46,14 +46,14 @@ constexpr Field queue_fields[] = {
 	{"options", queue_line_options, object},
 	{"declared", queue_line_declared, object},
 	{"paused", queue_line_paused, boolean},
-	{"first_offset", queue_line_first_offset, bigint, optional, 0, most_offset},
+	{"first_offset", queue_line_first_offset, bigint, optional, 0, max_offset},
 };
 
 constexpr Field group_fields[] = {
 	{"consumer_group", group_line_name, name, required},
 	{"start_at", group_line_start_at, far_time},
 	{"paused", group_line_paused, boolean},
-	{"expires", group_line_expires, seconds, optional, USECS_PER_MINUTE, retention_most},
+	{"expires", group_line_expires, seconds, optional, USECS_PER_MINUTE, max_retention},
 };
 
 constexpr Field key_limit_fields[] = {
@@ -63,13 +63,13 @@ constexpr Field key_limit_fields[] = {
 
 constexpr Field partition_fields[] = {
 	{"partition", partition_line_name, name, required},
-	{"first_offset", partition_line_first_offset, bigint, optional, 0, most_offset},
+	{"first_offset", partition_line_first_offset, bigint, optional, 0, max_offset},
 	{"deleted_until", partition_line_deleted_until, time},
 };
 
 constexpr Field message_fields[] = {
 	{"partition", message_line_partition, name, required},
-	{"msg_offset", message_line_offset, bigint, required, 0, most_offset},
+	{"msg_offset", message_line_offset, bigint, required, 0, max_offset},
 	{"message_id", message_line_id, id, required},
 	{"enqueued_at", message_line_enqueued_at, time, required},
 	{"to_group_only", message_line_to_group_only, boolean},
@@ -81,11 +81,11 @@ constexpr Field message_fields[] = {
 constexpr Field position_fields[] = {
 	{"partition", position_line_partition, name, required},
 	{"consumer_group", position_line_group, name, required},
-	{"committed", position_line_committed, bigint, required, -1, most_offset},
+	{"committed", position_line_committed, bigint, required, -1, max_offset},
 	{"has_completed", position_line_has_completed, boolean},
-	{"attempt_offset", position_line_attempt_offset, bigint, optional, -1, most_offset},
-	{"attempts", position_line_attempts, bigint, optional, 0, most_deliveries},
-	{"delivered_to", position_line_delivered_to, bigint, optional, -1, most_offset},
+	{"attempt_offset", position_line_attempt_offset, bigint, optional, -1, max_offset},
+	{"attempts", position_line_attempts, bigint, optional, 0, max_deliveries},
+	{"delivered_to", position_line_delivered_to, bigint, optional, -1, max_offset},
 	{"retry_at", position_line_retry_at, time},
 	{"last_error", position_line_last_error, FieldKind::text},
 };
@@ -101,7 +101,7 @@ constexpr Field job_fields[] = {
 	{"message_id", message_col_id, id, required},
 	{"state", message_col_state, name, required},
 	{"priority", message_col_priority, priority, required},
-	{"attempts", message_col_attempts, smallint, required, 0, delivery_attempts_most},
+	{"attempts", message_col_attempts, smallint, required, 0, max_attempts_limit},
 	{"enqueued_at", message_col_enqueued_at, time, required},
 	{"expires_at", message_col_expires_at, far_time, required},
 	{"ttl_chosen", message_col_ttl_chosen, boolean},
@@ -122,7 +122,7 @@ constexpr Field finished_job_fields[] = {
 	{"message_id", finished_col_message_id, id, required},
 	{"state", finished_col_state, name, required},
 	{"priority", finished_col_priority, priority, required},
-	{"attempts", finished_col_attempts, smallint, required, 0, delivery_attempts_most},
+	{"attempts", finished_col_attempts, smallint, required, 0, max_attempts_limit},
 	{"enqueued_at", finished_col_enqueued_at, far_time, required},
 	{"started_at", finished_col_started_at, time},
 	{"finished_at", finished_col_finished_at, time, required},
@@ -138,8 +138,8 @@ constexpr Field finished_job_fields[] = {
 
 constexpr Field attempt_fields[] = {
 	{"message_id", attempt_col_message_id, id, required},
-	{"serial", attempt_col_serial, bigint, required, 1, most_offset},
-	{"attempt", attempt_col_attempt, integer, required, 0, most_deliveries},
+	{"serial", attempt_col_serial, bigint, required, 1, max_offset},
+	{"attempt", attempt_col_attempt, integer, required, 0, max_deliveries},
 	{"outcome", attempt_col_outcome, name, required},
 	{"started_at", attempt_col_started_at, time},
 	{"ended_at", attempt_col_ended_at, time, required},
@@ -156,7 +156,7 @@ constexpr Field timer_fields[] = {
 	{"deliver_at", timer_col_deliver_at, far_time, required},
 	{"priority", timer_col_priority, priority},
 	{"ttl", timer_col_ttl, seconds, optional, 1, PG_INT64_MAX / 2},
-	{"attempts", timer_col_attempts, integer, required, 0, most_timer_failures},
+	{"attempts", timer_col_attempts, integer, required, 0, max_timer_failures},
 	{"retry_at", timer_col_retry_at, far_time},
 	{"last_error", timer_col_last_error, FieldKind::text},
 	{"created_at", timer_col_created_at, time, required},
@@ -178,8 +178,8 @@ constexpr Field cron_fields[] = {
 	{"next_message_id", cron_line_next_id, id},
 	{"last_at", rule_col_last_at, far_time},
 	{"last_message_id", rule_col_last_id, id},
-	{"ahead", rule_col_ahead, integer, optional, 0, most_ahead},
-	{"skipped", rule_col_skipped, bigint, optional, 0, most_offset},
+	{"ahead", rule_col_ahead, integer, optional, 0, max_ahead},
+	{"skipped", rule_col_skipped, bigint, optional, 0, max_offset},
 	{"last_skipped_at", rule_col_last_skipped_at, far_time},
 	{"created_at", rule_col_created_at, time, required},
 	{"updated_at", rule_col_updated_at, time, required},
@@ -193,7 +193,7 @@ constexpr Field dead_letter_fields[] = {
 	{"kind", dead_col_kind, name, required},
 	{"partition", dead_col_partition, name},
 	{"consumer_group", dead_col_consumer_group, name},
-	{"msg_offset", dead_col_msg_offset, bigint, optional, 0, most_offset},
+	{"msg_offset", dead_col_msg_offset, bigint, optional, 0, max_offset},
 	{"timer_key", dead_col_timer_key, name},
 	{"priority", dead_col_priority, priority},
 	{"attempts", dead_col_attempts, integer, required, 0, PG_INT32_MAX},

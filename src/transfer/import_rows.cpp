@@ -45,7 +45,7 @@ enum class Holder
  * same time fire.
  */
 core::Uuid
-shifted(core::Uuid id, uint64 by)
+uuid_add(core::Uuid id, uint64 by)
 {
 	for (int i = UUID_LEN - 1; i >= 0; i--)
 	{
@@ -64,7 +64,7 @@ shifted(core::Uuid id, uint64 by)
 core::Uuid
 take_id(const Import *in, Line *line, int column)
 {
-	const core::Uuid id = shifted(uuid_from_datum(line->values[column]), in->state->id_shift);
+	const core::Uuid id = uuid_add(uuid_from_datum(line->values[column]), in->state->id_shift);
 
 	line->set(column, uuid_to_datum(id));
 	return id;

@@ -26,7 +26,7 @@ namespace
 
 using Text = std::string_view;
 
-constexpr int most_members = 2 * most_line_columns;
+constexpr int max_members = 2 * max_line_columns;
 constexpr const char *priority_words[] = {"low", "medium", "high"};
 constexpr const char *hint_for_newer = "The file may be damaged, or come from a later version of queen.";
 
@@ -114,7 +114,7 @@ split(Text rest, Member *members)
 		raise_syntax();
 	do
 	{
-		if (count == most_members)
+		if (count == max_members)
 			raise_bad_line("too many fields", hint_for_newer);
 		members[count].name = take_value(&rest);
 		if (!take(&rest, ':'))
@@ -380,7 +380,7 @@ Line::name(int column) const
 Line
 line_read(const char *begin, const char *end)
 {
-	Member room[most_members];
+	Member room[max_members];
 	const std::span<const Member> members = split({begin, end}, room);
 	Line line(type_of(members));
 	const std::span<const Field> fields = line_fields[(int) line.type].fields;

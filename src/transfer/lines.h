@@ -118,13 +118,13 @@ inline constexpr int end_line_counts = 0;
 /* After the columns of the rule: the id that its occurrence has promised. */
 inline constexpr int cron_line_next_id = 20;
 
-inline constexpr int most_line_columns = 21;
+inline constexpr int max_line_columns = 21;
 
 struct Line
 {
 	LineType type;
-	Datum values[most_line_columns] = {};
-	bool nulls[most_line_columns];
+	Datum values[max_line_columns] = {};
+	bool nulls[max_line_columns];
 	bool message_is_text = false; /* rather than jsonb; only in the lines of messages and jobs */
 
 	explicit Line(LineType of) : type(of)

@@ -35,7 +35,7 @@ struct Windows
 constexpr int64 no_window = -1;
 
 /* Runs for each step; each becomes up to a hundred rows. */
-constexpr int most_unpacked = 50;
+constexpr int max_unpacked = 50;
 
 void
 windows_open(Windows *windows)
@@ -103,7 +103,7 @@ dedup_expire_step(BlockNumber *next)
 		if (postponed != InvalidBlockNumber || !run_lacks_memory(&partition, slot))
 			return false;
 		/* only in a later block, so that runs which cannot be unpacked do not stop the pass */
-		if (unpacked >= most_unpacked && ItemPointerGetBlockNumber(&slot->tts_tid) > first)
+		if (unpacked >= max_unpacked && ItemPointerGetBlockNumber(&slot->tts_tid) > first)
 		{
 			postponed = ItemPointerGetBlockNumber(&slot->tts_tid);
 			return false;

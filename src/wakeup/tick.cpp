@@ -19,7 +19,7 @@ constinit GatesMemory &memory = gates_memory;
 constinit uint32 my_slot = 0; /* this database's last known slot, index + 1 */
 
 /* The most candidates of each shard that one tick makes ready. */
-constexpr uint32 most_drained = 1024;
+constexpr uint32 max_drained = 1024;
 
 DatabaseSlot *
 slot_at(uint32 slot)
@@ -260,7 +260,7 @@ gates_tick()
 		if (drains)
 		{
 			const hot::Micros parked_until =
-				hot::drain(*gates_memory.hotlist, most_drained, now, {gates_ring_ready, nullptr});
+				hot::drain(*gates_memory.hotlist, max_drained, now, {gates_ring_ready, nullptr});
 
 			next = Min(next, parked_until);
 		}

@@ -59,7 +59,7 @@ next_poll(core::hotlist::Micros now, core::hotlist::Micros delay)
 inline constexpr int64 first_poll_divisor = 10;
 
 /* The longest wait. */
-inline constexpr int64 wait_most = USECS_PER_DAY;
+inline constexpr int64 max_wait = USECS_PER_DAY;
 
 /*
  * Wait up to timeout microseconds for a look to find work. Returns false on timeout. With in_transaction, also when

@@ -51,7 +51,7 @@ TEST(HotlistPool, IsLaidOutInAnySizeFromTheLeast)
 	for (const std::uint32_t shards : {1U, 3U, 8U, 64U})
 	{
 		const hot::PoolOptions options = {shards, 100};
-		const std::size_t least = hot::least_size(&spin_locks, &options);
+		const std::size_t least = hot::min_size(&spin_locks, &options);
 
 		EXPECT_FALSE(hot::lay_out(memory_of(least - 64).get(), least - 64, &spin_locks, &options)) << shards;
 		for (std::size_t size = least; size < least + 20 * 64; size += 24)
@@ -86,7 +86,7 @@ TEST(HotlistPool, IsNotLaidOutForNonsense)
 	EXPECT_FALSE(takes({8, 100}, 12));
 	EXPECT_FALSE(takes({8, 100}, 8192));
 	const hot::PoolOptions none = {0, 100};
-	EXPECT_EQ(hot::least_size(&spin_locks, &none), SIZE_MAX);
+	EXPECT_EQ(hot::min_size(&spin_locks, &none), SIZE_MAX);
 }
 
 TEST(HotlistPool, IsNotAttachedToWhatIsNone)

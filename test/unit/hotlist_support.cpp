@@ -95,7 +95,7 @@ became_ready(void *arg, std::uint32_t ring_index, std::uint32_t ready) noexcept
 const core::hotlist::LockCalls spin_locks = {sizeof(SpinLock), init, exclusive, shared, release};
 
 TestPool::TestPool(std::size_t size, core::hotlist::PoolOptions options)
-	: size_(size != 0 ? size : core::hotlist::least_size(&spin_locks, &options)),
+	: size_(size != 0 ? size : core::hotlist::min_size(&spin_locks, &options)),
 	  memory_(std::aligned_alloc(64, (size_ + 63) / 64 * 64))
 {
 	std::memset(memory_, 0xa5, size_);

@@ -126,7 +126,7 @@ TEST(Schedule, OneThatFailsIsNoReasonToGiveUpOnTheOthers)
 
 	for (int i = 0; i < 100; i++)
 	{
-		clock.now += most_back_off;
+		clock.now += max_back_off;
 		ASSERT_EQ(clock.next(), 0);
 		clock.failed(0);
 		ASSERT_EQ(clock.next(), 1);
@@ -171,9 +171,9 @@ TEST(Schedule, WhatIsDeferredHasNotFailed)
 TEST(Schedule, BackOffAtItsEdges)
 {
 	EXPECT_EQ(back_off(0), 0);
-	EXPECT_EQ(back_off(1), least_back_off);
-	EXPECT_EQ(back_off(7), most_back_off);
-	EXPECT_EQ(back_off(UINT32_MAX), most_back_off);
+	EXPECT_EQ(back_off(1), min_back_off);
+	EXPECT_EQ(back_off(7), max_back_off);
+	EXPECT_EQ(back_off(UINT32_MAX), max_back_off);
 }
 
 TEST(Schedule, TimesAtTheEndOfTheClock)

@@ -143,7 +143,7 @@ struct Outcome
 /* ---- the pool ---- */
 
 /* The minimum size that lay_out accepts. */
-std::size_t least_size(const LockCalls *locks, const PoolOptions *options) noexcept;
+std::size_t min_size(const LockCalls *locks, const PoolOptions *options) noexcept;
 
 /* Initialize a pool in 64-byte aligned memory that is not in use yet. Returns false if it is too small. */
 bool lay_out(void *memory, std::size_t size, const LockCalls *locks, const PoolOptions *options) noexcept;

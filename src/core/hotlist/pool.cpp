@@ -16,8 +16,8 @@ namespace
 constexpr std::uint64_t magic = 0x71686f746c697302;
 
 /* A smaller pool would be useless. */
-constexpr std::uint32_t least_slots = 16;
-constexpr std::uint32_t least_rings = 4;
+constexpr std::uint32_t min_slots = 16;
+constexpr std::uint32_t min_rings = 4;
 
 /* Rings get 1 / ring_part of the memory. */
 constexpr std::uint64_t ring_part = 8;
@@ -68,14 +68,14 @@ divide(std::uint64_t size, const LockCalls *locks, const PoolOptions *options, P
 	pool->ring_places = place(&end, pool->rings * sizeof(Ring));
 	pool->lanes = place(&end, std::uint64_t{pool->rings} * options->shards * sizeof(Lane));
 	pool->first_shard = end;
-	if (pool->rings < least_rings || end >= size)
+	if (pool->rings < min_rings || end >= size)
 		return false;
 
 	constexpr std::uint64_t bytes_of_slots =
 		slots_of_bucket * (sizeof(SlotLinks) + sizeof(HeapNode) + sizeof(Slot)) + sizeof(Bucket);
 	const std::uint64_t shard = (size - end) / options->shards / line * line;
 	const std::uint64_t fixed = sizeof(Shard) + 5 * line; /* allows for alignment */
-	if (shard < fixed + least_slots * bytes_of_slots / slots_of_bucket)
+	if (shard < fixed + min_slots * bytes_of_slots / slots_of_bucket)
 		return false;
 	const std::uint64_t slots = (shard - fixed) * slots_of_bucket / bytes_of_slots;
 
@@ -93,7 +93,7 @@ divide(std::uint64_t size, const LockCalls *locks, const PoolOptions *options, P
 } // namespace
 
 std::size_t
-least_size(const LockCalls *locks, const PoolOptions *options) noexcept
+min_size(const LockCalls *locks, const PoolOptions *options) noexcept
 {
 	std::size_t size = 4096;
 	Pool pool{};

@@ -14,12 +14,12 @@ namespace
 {
 
 /* A scope may have so many gaps whatever its share, so that a search can record its progress. */
-constexpr Int least_gaps = 8;
+constexpr Int min_gaps = 8;
 
 bool
 has_room_for_gap(Ledger &ledger, Scope &scope) noexcept
 {
-	return scope.entries[use_gaps] < least_gaps ? has_reserve(ledger) : has_room(ledger, scope, use_gaps);
+	return scope.entries[use_gaps] < min_gaps ? has_reserve(ledger) : has_room(ledger, scope, use_gaps);
 }
 
 /* The keys of one range of sleepers. With all ranges in use, they take a sixth of the memory. */

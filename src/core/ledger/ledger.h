@@ -462,14 +462,14 @@ struct Load
 	Int version;
 	std::span<const StoredLease> leases;
 	std::span<const StoredDelivery> deliveries; /* only used by a scope's first load */
-	bool all_deliveries;						/* false: there were more than most_deliveries */
+	bool all_deliveries;						/* false: there were more than max_deliveries */
 };
 
 /* Call before reading the tables. Loads of one scope must not overlap, but need not end. */
 Question load_begin(Ledger &ledger, Scope &scope, Int version, Now now) noexcept;
 
 /* More rows than this would not fit. */
-Int most_deliveries(const Ledger &ledger) noexcept;
+Int max_deliveries(const Ledger &ledger) noexcept;
 
 /* Make the permits agree with what was read, except for those that have changed meanwhile. */
 void load_end(Ledger &ledger, Scope &scope, const Load &load, Now now) noexcept;

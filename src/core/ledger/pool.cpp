@@ -12,14 +12,14 @@ namespace
 {
 
 /* A ledger keeps up to this many spares, so that steady work does not touch the pool. */
-constexpr std::uint32_t most_spares = 48;
+constexpr std::uint32_t max_spares = 48;
 
 /* Entries move this many at a time, because all processes write the pool's cache line. */
 constexpr std::uint32_t lot = 24;
-static_assert(margin + lot <= most_spares);
+static_assert(margin + lot <= max_spares);
 
 /* Spares that other ledgers keep are paid from the reserve, or idle ledgers would fill a small pool. */
-constexpr Int for_spares = Int{ledger_count} * most_spares;
+constexpr Int for_spares = Int{ledger_count} * max_spares;
 
 constexpr std::uint64_t one_change = std::uint64_t{1} << 32;
 
@@ -110,7 +110,7 @@ has_reserve(Ledger &ledger) noexcept
 void
 return_spares(Ledger &ledger) noexcept
 {
-	while (ledger.entries.room() > most_spares)
+	while (ledger.entries.room() > max_spares)
 		return_lot(ledger);
 }
 

@@ -15,7 +15,7 @@ namespace
 using ScopeNode = OrderedMap<ScopeId, Scope>::Node;
 
 constexpr std::size_t bytes_per_scope = 4096;
-constexpr std::size_t least_scopes = 32; /* of each ledger */
+constexpr std::size_t min_scopes = 32; /* of each ledger */
 constexpr std::size_t entry_size = sizeof(Entry) + sizeof(std::uint32_t);
 
 constexpr Micros idle_after = 60'000'000;
@@ -27,7 +27,7 @@ constexpr int sweep_step = 64;
 std::size_t
 scopes_of_ledger(std::size_t size) noexcept
 {
-	return least_scopes + size / bytes_per_scope / ledger_count;
+	return min_scopes + size / bytes_per_scope / ledger_count;
 }
 
 std::size_t

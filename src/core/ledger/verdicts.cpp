@@ -192,7 +192,7 @@ load_begin(Ledger &ledger, Scope &scope, Int version, Now now) noexcept
 }
 
 Int
-most_deliveries(const Ledger &ledger) noexcept
+max_deliveries(const Ledger &ledger) noexcept
 {
 	return std::max<Int>(free_entries(ledger), 0) / 6;
 }

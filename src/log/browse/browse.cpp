@@ -13,7 +13,7 @@ namespace queen
 namespace
 {
 
-constexpr int most_warnings = 10;
+constexpr int max_warnings = 10;
 
 void
 put(Browse *browse, const SelectedMessage *message)
@@ -29,7 +29,7 @@ put(Browse *browse, const SelectedMessage *message)
 void
 warn_corrupt(Browse *browse, const SegmentFrames *frames, int64 last)
 {
-	if (browse->corrupt++ < most_warnings)
+	if (browse->corrupt++ < max_warnings)
 		ereport(WARNING, (errcode(ERRCODE_DATA_CORRUPTED),
 						  errmsg("segment of queue \"%s\" partition \"%s\" at offset %lld is corrupt", frames->queue,
 								 frames->partition, (long long) frames->base),

@@ -291,7 +291,7 @@ find_candidates(const Following *following, LocalArray<int64> *ids)
 	const Position *position = &following->position;
 
 	/* the feed costs a step for each transaction since the last call, and a partition costs several */
-	if (following->width < least_wide || (position->goal.xmax - position->done.xmax) / 4 > following->width ||
+	if (following->width < min_wide || (position->goal.xmax - position->done.xmax) / 4 > following->width ||
 		!moment_pushes_between(&position->done, &position->goal, following->queue.queue_id, ids))
 		return false;
 	for (const Held &held : position->held)

@@ -65,7 +65,7 @@ struct Listing : Browse
 
 	/* a round: the next message of each partition that has one before the limit */
 	LocalArray<Place> heads;
-	int most_heads;
+	int max_heads;
 	Place limit;
 	int64 probed; /* partitions */
 
@@ -214,7 +214,7 @@ add_head(Listing *listing, int64 partition_id)
 		return;
 	heads->append(head);
 	std::push_heap(heads->begin(), heads->end(), last_on_top);
-	if (heads->count > listing->most_heads)
+	if (heads->count > listing->max_heads)
 	{
 		std::pop_heap(heads->begin(), heads->end(), last_on_top);
 		listing->limit = heads->items[--heads->count];
@@ -227,8 +227,7 @@ add_recent_heads(Listing *listing, LocalArray<int64> *ids)
 {
 	TimestampTz complete_after;
 
-	if (listing->width < least_wide ||
-		!push_feed_recent(listing->queue.queue_id, listing->from.at, &complete_after, ids))
+	if (listing->width < min_wide || !push_feed_recent(listing->queue.queue_id, listing->from.at, &complete_after, ids))
 		return false;
 	if (listing->backward)
 		listing->limit = std::max(listing->limit, {complete_after, PG_INT64_MAX, 0});
@@ -283,7 +282,7 @@ list_by_time(Listing *listing)
 	const int64 useful = listing->filter.is_given ? page->max_examined : page->max_rows;
 	LocalArray<int64> ids = {};
 
-	listing->most_heads = (int) Min(Max(useful, 64), Min((int64) work_mem * 1024 / (int64) sizeof(Place), 1 << 24));
+	listing->max_heads = (int) Min(Max(useful, 64), Min((int64) work_mem * 1024 / (int64) sizeof(Place), 1 << 24));
 	listing->per_partition = AllocSetContextCreate(CurrentMemoryContext, "queen partition", ALLOCSET_DEFAULT_SIZES);
 
 	while (!listing->is_over && listing->precedes(listing->from, listing->end) && may_go_on(listing, listing->from))

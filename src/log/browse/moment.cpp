@@ -16,7 +16,7 @@ namespace
 {
 
 /* No server uses up 2^32 transaction ids in less time. */
-constexpr int64 least_wraparound = 6 * USECS_PER_HOUR;
+constexpr int64 min_wraparound = 6 * USECS_PER_HOUR;
 
 /* The latest 64-bit id up to `newest` that has these lower bits. */
 int64
@@ -134,7 +134,7 @@ moment_has_segment(const Moment *moment, const Moment *now, const SegmentTable *
 		return true;
 	infomask = row_holder(slot).infomask;
 	/* the id may be that of a recent transaction by coincidence */
-	if ((infomask & HEAP_XMIN_FROZEN) == HEAP_XMIN_FROZEN && created_at < moment->at - least_wraparound)
+	if ((infomask & HEAP_XMIN_FROZEN) == HEAP_XMIN_FROZEN && created_at < moment->at - min_wraparound)
 		return true;
 	if ((infomask & HEAP_UPDATED) == 0)
 		return false;

@@ -174,9 +174,8 @@ extend(FunctionCallInfo fcinfo, HeldLease *held)
 
 	if (queue_find_by_id(held->group.queue_id, &queue))
 		group_admission_open(&admission, &queue, held->group.group_id);
-	time = PG_ARGISNULL(1)
-			   ? queue.options.lease_time
-			   : interval_in_range(PG_GETARG_INTERVAL_P(1), "lease_time", lease_time_least, lease_time_most);
+	time = PG_ARGISNULL(1) ? queue.options.lease_time
+						   : interval_in_range(PG_GETARG_INTERVAL_P(1), "lease_time", min_lease_time, max_lease_time);
 	held->cursor.lease_until = Max(was, GetCurrentTimestamp() + time);
 	if (!admission_extend(&admission, held->partition_id, ledger::no_key, row_is_own(held->cursors.scan.slot), was,
 						  held->cursor.lease_until))

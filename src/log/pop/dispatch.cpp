@@ -239,8 +239,8 @@ serve_acked(Serving *serving)
 void
 serve_ready(Serving *serving, const ServedRing *served, NoteNumber *left, uint32 *left_count)
 {
-	const uint32 most = (uint32) Min(Max(2 * serving->limits->partitions, 2), (int64) hotlist_most_taken);
-	NoteNumber notes[hotlist_most_taken];
+	const uint32 most = (uint32) Min(Max(2 * serving->limits->partitions, 2), (int64) hotlist_max_taken);
+	NoteNumber notes[hotlist_max_taken];
 	uint32 count;
 
 	while (!serving->done && (count = xact_notes_take(served, most, (uint64) serving->budget, notes)) > 0)
@@ -256,7 +256,7 @@ serve_ready(Serving *serving, const ServedRing *served, NoteNumber *left, uint32
 				try_candidate(serving, &candidate);
 			if (candidate.verdict != Verdict::none)
 				settle(serving, notes[i], &candidate);
-			else if (*left_count < hotlist_most_taken)
+			else if (*left_count < hotlist_max_taken)
 				/* keep it until the call ends, or we would take it again at once */
 				left[(*left_count)++] = notes[i];
 			else
@@ -313,7 +313,7 @@ serve_by_ring(Serving *serving, const ServedRing *served)
 {
 	const hot::Micros interval = hotlist_serving_floor();
 	const NoteNumber own_end = xact_notes_begin_call();
-	NoteNumber left[hotlist_most_taken];
+	NoteNumber left[hotlist_max_taken];
 	uint32 left_count = 0;
 	bool served_all = true;
 

@@ -20,7 +20,7 @@ namespace hot = core::hotlist;
 namespace
 {
 
-constexpr int64 most_candidates = 10000;
+constexpr int64 max_candidates = 10000;
 
 /* The arguments queue and consumer_group, and the group's ring if it has one. */
 struct Asked
@@ -59,7 +59,7 @@ QUEEN_FUNCTION(queen_hotlist_reseed)
 Datum
 queen_hotlist_candidates(PG_FUNCTION_ARGS)
 {
-	const uint32 k = (uint32) count_argument(fcinfo, 2, "k", 1, most_candidates);
+	const uint32 k = (uint32) count_argument(fcinfo, 2, "k", 1, max_candidates);
 	Asked asked = {};
 	PartitionTable partitions;
 	hot::Taken *taken;
@@ -70,7 +70,7 @@ queen_hotlist_candidates(PG_FUNCTION_ARGS)
 	if (!asked.has_ring || asked.queue.paused || asked.group.paused)
 		return (Datum) 0;
 	/* a pop would do that first */
-	(void) hot::drain(hotlist(), most_candidates, monotonic_now(), hotlist_listener());
+	(void) hot::drain(hotlist(), max_candidates, monotonic_now(), hotlist_listener());
 	taken = (hot::Taken *) palloc(sizeof(hot::Taken) * k);
 	count = hot::candidates(hotlist(), asked.served.ring, k, taken);
 	partition_table_open(&partitions, AccessShareLock);

@@ -25,7 +25,7 @@ constexpr int batch_columns = 14;
  * A row ends before its arrays pass this size. In text format a byte may become five, and the server holds several
  * copies of a row while it sends it.
  */
-constexpr Size most_row_bytes = Size{32} << 20;
+constexpr Size max_row_bytes = Size{32} << 20;
 
 /* Even if it is full of numbers like 1e131071, a jsonb value of this size prints as less than 250 MB. */
 constexpr Size surely_printable = Size{16} << 10;
@@ -43,13 +43,13 @@ make_room(StringInfo bytes, Size size)
 pg_noinline void
 begin_array(const LeaseArrays *arrays, GrowingArray *array, Size first_size)
 {
-	constexpr Size most_expected = Size{1} << 20;
+	constexpr Size max_expected = Size{1} << 20;
 	MemoryContext caller = MemoryContextSwitchTo(arrays->per_row);
 
 	initStringInfo(&array->bytes);
 	array->bytes.len = array_header;
-	make_room(&array->bytes, Min(first_size * arrays->most_messages, most_expected));
-	array->present = (uint8 *) palloc0(BITMAPLEN(arrays->most_messages));
+	make_room(&array->bytes, Min(first_size * arrays->max_messages, max_expected));
+	array->present = (uint8 *) palloc0(BITMAPLEN(arrays->max_messages));
 	MemoryContextSwitchTo(caller);
 }
 
@@ -121,7 +121,7 @@ escaped_bound(std::string_view string)
 	return size;
 }
 
-/* An upper bound on the size of a jsonb value as text. Stops counting at most_row_bytes. */
+/* An upper bound on the size of a jsonb value as text. Stops counting at max_row_bytes. */
 Size
 printed_bound(const LeaseArrays *arrays, core::ByteView value)
 {
@@ -133,7 +133,7 @@ printed_bound(const LeaseArrays *arrays, core::ByteView value)
 	JsonbValue item;
 	Size size = 0;
 
-	while (size <= most_row_bytes && (token = JsonbIteratorNext(&iterator, &item, false)) != WJB_DONE)
+	while (size <= max_row_bytes && (token = JsonbIteratorNext(&iterator, &item, false)) != WJB_DONE)
 	{
 		size += longest_token;
 		if (token != WJB_KEY && token != WJB_VALUE && token != WJB_ELEM)
@@ -172,7 +172,7 @@ add_frame(LeaseArrays *arrays, const core::Frame *frame)
 {
 	LeaseRow *row = &arrays->row;
 
-	Assert(row->count < arrays->most_messages && !frame->erased);
+	Assert(row->count < arrays->max_messages && !frame->erased);
 	append(begin_element(arrays, &row->ids, UUID_LEN), frame->message_id.bytes, UUID_LEN);
 	add_value(arrays, frame->raw ? &row->payloads : &row->messages, frame->payload, has_jsonb_message(frame));
 	if (frame->has_headers)
@@ -222,11 +222,11 @@ array_cell(const GrowingArray *array, int length, Oid element_type)
 } // namespace
 
 void
-lease_arrays_open(LeaseArrays *arrays, FunctionCallInfo fcinfo, int most_messages)
+lease_arrays_open(LeaseArrays *arrays, FunctionCallInfo fcinfo, int max_messages)
 {
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
 	check_result_type(fcinfo, "queen.message_batch", batch_columns);
-	*arrays = {fcinfo, most_messages};
+	*arrays = {fcinfo, max_messages};
 	arrays->per_row = AllocSetContextCreate(CurrentMemoryContext, "queen lease", ALLOCSET_DEFAULT_SIZES);
 	arrays->per_value = AllocSetContextCreate(CurrentMemoryContext, "queen message", ALLOCSET_DEFAULT_SIZES);
 }
@@ -243,7 +243,7 @@ lease_arrays_add(LeaseArrays *arrays, int64 offset, TimestampTz enqueued_at, con
 
 	const bool fits = row_bytes(row) + text_size(arrays, frame->payload, has_jsonb_message(frame)) +
 						  text_size(arrays, frame->headers, !frame->text_headers) <=
-					  most_row_bytes;
+					  max_row_bytes;
 
 	if (row->count == 0)
 	{

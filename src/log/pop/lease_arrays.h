@@ -36,13 +36,13 @@ struct LeaseRow
 struct LeaseArrays
 {
 	FunctionCallInfo fcinfo;
-	int most_messages;
+	int max_messages;
 	MemoryContext per_row;
 	MemoryContext per_value;
 	LeaseRow row;
 };
 
-void lease_arrays_open(LeaseArrays *arrays, FunctionCallInfo fcinfo, int most_messages);
+void lease_arrays_open(LeaseArrays *arrays, FunctionCallInfo fcinfo, int max_messages);
 
 /*
  * Add a message to the current row. Returns false if the lease must end before it, because its offset does not follow

@@ -20,7 +20,7 @@ namespace queen
 namespace
 {
 
-constexpr int most_error_bytes = 1000; /* of an error kept in the cursor; a dead letter keeps all of it */
+constexpr int max_error_bytes = 1000; /* of an error kept in the cursor; a dead letter keeps all of it */
 
 struct NackArguments
 {
@@ -38,7 +38,7 @@ nack_arguments(FunctionCallInfo fcinfo, NackArguments *args)
 	args->first = !has_filter(fcinfo, 1, "msg_offset");
 	args->offset = args->first ? 0 : PG_GETARG_INT64(1);
 	args->own_delay = !PG_ARGISNULL(2);
-	args->delay = args->own_delay ? interval_in_range(PG_GETARG_INTERVAL_P(2), "delay", 0, delay_most) : 0;
+	args->delay = args->own_delay ? interval_in_range(PG_GETARG_INTERVAL_P(2), "delay", 0, max_message_delay) : 0;
 	args->error = PG_ARGISNULL(3) ? nullptr : PG_GETARG_TEXT_PP(3);
 	if (PG_ARGISNULL(4))
 		raise_null_argument("dead");
@@ -53,9 +53,9 @@ shortened(text *error)
 	if (error == nullptr)
 		return nullptr;
 	size = (int) VARSIZE_ANY_EXHDR(error);
-	if (size <= most_error_bytes)
+	if (size <= max_error_bytes)
 		return error;
-	return cstring_to_text_with_len(VARDATA_ANY(error), pg_mbcliplen(VARDATA_ANY(error), size, most_error_bytes));
+	return cstring_to_text_with_len(VARDATA_ANY(error), pg_mbcliplen(VARDATA_ANY(error), size, max_error_bytes));
 }
 
 /* A lease begins at its original head, or after what was acknowledged. */

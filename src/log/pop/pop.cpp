@@ -21,8 +21,8 @@ namespace queen
 namespace
 {
 
-constexpr int64 most_messages = 100000;
-constexpr int64 most_partitions = 1000;
+constexpr int64 max_messages = 100000;
+constexpr int64 max_partitions = 1000;
 
 /* A call of queen.pop or queen.pop_many. */
 struct Pop
@@ -45,13 +45,13 @@ pop_arguments(FunctionCallInfo fcinfo, Pop *pop)
 	pop->consumer.takes = true;
 	pop->consumer.group = name_argument(fcinfo, 1, "consumer_group");
 	pop->consumer.queue = queue_argument(fcinfo, Right::consumer, &pop->consumer.group);
-	pop->limits.messages = count_argument(fcinfo, 2, "max_messages", 1, most_messages);
+	pop->limits.messages = count_argument(fcinfo, 2, "max_messages", 1, max_messages);
 	if (!PG_ARGISNULL(3))
 	{
 		pop->partition = name_argument(fcinfo, 3, "partition");
 		pop->consumer.partition = pop->limits.partition = &pop->partition;
 	}
-	pop->limits.partitions = count_argument(fcinfo, 4, "max_partitions", 1, most_partitions);
+	pop->limits.partitions = count_argument(fcinfo, 4, "max_partitions", 1, max_partitions);
 	if (PG_ARGISNULL(6))
 		raise_null_argument("auto_ack");
 	pop->auto_ack = PG_GETARG_BOOL(6);
@@ -60,7 +60,7 @@ pop_arguments(FunctionCallInfo fcinfo, Pop *pop)
 		(void) has_filter(fcinfo, 3, "partition");
 	if (!PG_ARGISNULL(5))
 	{
-		pop->lease_time = interval_in_range(PG_GETARG_INTERVAL_P(5), "lease_time", lease_time_least, lease_time_most);
+		pop->lease_time = interval_in_range(PG_GETARG_INTERVAL_P(5), "lease_time", min_lease_time, max_lease_time);
 		if (pop->auto_ack)
 			ereport(ERROR,
 					(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("lease_time cannot be combined with auto_ack"),
@@ -68,7 +68,7 @@ pop_arguments(FunctionCallInfo fcinfo, Pop *pop)
 	}
 	if (PG_ARGISNULL(7))
 		raise_null_argument("wait");
-	pop->wait = interval_in_range(PG_GETARG_INTERVAL_P(7), "wait", 0, wait_most);
+	pop->wait = interval_in_range(PG_GETARG_INTERVAL_P(7), "wait", 0, max_wait);
 }
 
 /* An empty pop counts as activity, too. */
@@ -207,7 +207,7 @@ queen_peek(PG_FUNCTION_ARGS)
 	Name queue_name = queue_argument(fcinfo, Right::consumer);
 	Name partition_name = name_argument(fcinfo, 1, "partition");
 	int64 from = PG_ARGISNULL(2) ? 0 : PG_GETARG_INT64(2);
-	int64 left = count_argument(fcinfo, 3, "max_messages", 1, most_messages);
+	int64 left = count_argument(fcinfo, 3, "max_messages", 1, max_messages);
 	MessageSink sink;
 	QueueRow queue;
 	PartitionTable partitions;

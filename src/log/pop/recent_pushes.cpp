@@ -16,8 +16,8 @@ namespace
 {
 
 constexpr int64 wide = 20000; /* partitions: a walk of about a tenth of a second */
-constexpr BlockNumber most_pages = 1000;
-constexpr int most_segments = 500;
+constexpr BlockNumber max_pages = 1000;
+constexpr int max_segments = 500;
 
 bool
 mark_last_segments(PartitionTable *partitions, int64 log_id, const ServedRing *served, Snapshot snapshot)
@@ -30,10 +30,10 @@ mark_last_segments(PartitionTable *partitions, int64 log_id, const ServedRing *s
 	TableScanDesc scan;
 	bool marked = false;
 
-	ItemPointerSet(&first, pages - Min(pages, most_pages), FirstOffsetNumber);
+	ItemPointerSet(&first, pages - Min(pages, max_pages), FirstOffsetNumber);
 	ItemPointerSet(&last, pages, MaxOffsetNumber);
 	scan = table_beginscan_tidrange(segments, snapshot, &first, &last, SO_NONE);
-	for (int i = 0; i < most_segments && table_scan_getnextslot_tidrange(scan, BackwardScanDirection, slot); i++)
+	for (int i = 0; i < max_segments && table_scan_getnextslot_tidrange(scan, BackwardScanDirection, slot); i++)
 	{
 		PartitionRow row;
 

@@ -27,7 +27,7 @@ constexpr int64 walk_share = 100;
 constexpr hot::Micros step_time = 10 * 1000;
 
 /* Waking up costs ten times the walk of a small queue, so rings that fall due within so long are walked together. */
-constexpr int64 least_pause = USECS_PER_SEC;
+constexpr int64 min_pause = USECS_PER_SEC;
 
 constinit ClockWatch clock_watch = {};
 
@@ -105,7 +105,7 @@ ring_floor_step()
 		if (monotonic_now() - began >= step_time)
 			break;
 	}
-	return Max((monotonic_now() - began) * walk_share, Min(least_pause, interval / 10));
+	return Max((monotonic_now() - began) * walk_share, Min(min_pause, interval / 10));
 }
 
 } // namespace queen

@@ -25,9 +25,9 @@ namespace
 {
 constexpr int page_size = 512;
 /* Rings of one queue that one walk serves. */
-constexpr int most_tickets = 64;
+constexpr int max_tickets = 64;
 /* Give up after this many candidates did not fit. */
-constexpr int64 most_dropped = 64;
+constexpr int64 max_dropped = 64;
 
 /* A ring that the walk refills. */
 struct WalkedRing
@@ -50,7 +50,7 @@ struct TailLook
 
 struct Walk
 {
-	WalkedRing rings[most_tickets];
+	WalkedRing rings[max_tickets];
 	int ring_count;
 	PartitionTable partitions;
 	SegmentTable segments;
@@ -259,7 +259,7 @@ bool
 is_full(const Walk *walk)
 {
 	for (int i = 0; i < walk->ring_count; i++)
-		if (walk->rings[i].dropped < most_dropped)
+		if (walk->rings[i].dropped < max_dropped)
 			return false;
 	return true;
 }
@@ -299,7 +299,7 @@ add_ring(Walk *walk, const GroupRow *group, hot::RingRef ring)
 {
 	WalkedRing *walked = &walk->rings[walk->ring_count];
 
-	Assert(walk->ring_count < most_tickets);
+	Assert(walk->ring_count < max_tickets);
 	*walked = {};
 	walked->group = *group;
 	if (!hot::reseed_begin(hotlist(), ring, monotonic_now(), hotlist_owner(), hotlist_owner_alive, &walked->ticket))
@@ -331,7 +331,7 @@ add_other_rings(Walk *walk, const QueueRow *queue, int64 own_group)
 	const GroupRow *groups = group_list(queue->queue_id, snapshot, &count);
 
 	UnregisterSnapshot(snapshot);
-	for (int i = 0; i < count && walk->ring_count < most_tickets; i++)
+	for (int i = 0; i < count && walk->ring_count < max_tickets; i++)
 	{
 		hot::RingRef ring;
 

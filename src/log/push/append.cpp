@@ -19,7 +19,7 @@ namespace queen
 namespace
 {
 /* A larger segment takes so long to write that the heavyweight lock's cost does not matter. */
-constexpr Size most_under_tail_lock = 64 * 1024;
+constexpr Size max_under_tail_lock = 64 * 1024;
 
 /* Safely below the size at which a row is toasted, about a quarter of a page. */
 constexpr Size never_toasted = BLCKSZ / 5;
@@ -95,7 +95,7 @@ close_search(Appender *appender)
 
 /* Is the table as the extension created it? */
 bool
-is_plain(const TableWriter *writer)
+table_is_as_installed(const TableWriter *writer)
 {
 	return writer->altered == nullptr && writer->table->rd_rel->relam == HEAP_TABLE_AM_OID &&
 		   table_writer_has_only_primary_key(writer);
@@ -176,7 +176,7 @@ appender_open(Appender *appender)
 	appender->segments = open_table(Table::log_segments, RowExclusiveLock);
 	table_writer_open(&appender->writer, appender->segments, segment_cols, false);
 	appender->context = CurrentMemoryContext;
-	appender->plain = is_plain(&appender->writer);
+	appender->plain = table_is_as_installed(&appender->writer);
 	appender->toast_locked = false;
 	appender->can_search = false;
 	if (!TailCache::exists())
@@ -213,7 +213,7 @@ append_segment(Appender *appender, const FlushTarget *target, uint32 count, Datu
 	const Oid install_id = RelationGetRelid(appender->segments);
 	const int64 partition_id = target->known.partition_id;
 	const Size size = VARSIZE(DatumGetPointer(blob));
-	const bool light = TailCache::exists() && appender->plain && size <= most_under_tail_lock;
+	const bool light = TailCache::exists() && appender->plain && size <= max_under_tail_lock;
 	LogState log = LogState::alive;
 	Append result = Append::gone;
 	Tail tail = {};

@@ -19,7 +19,7 @@ namespace
 {
 
 /* Bounds the memory of a call, and the time for which a summary is locked. */
-constexpr Size most_at_once = 4096;
+constexpr Size max_at_once = 4096;
 
 /* Finds partitions that the backend has not cached. */
 struct Catalog
@@ -110,7 +110,7 @@ dedup_look_up(std::span<KeyLookup> lookups)
 	if (std::ranges::none_of(lookups, &KeyLookup::partition))
 		return;
 	catalog.open = false;
-	keys = (SoughtKey *) palloc(sizeof(SoughtKey) * Min(lookups.size(), most_at_once));
+	keys = (SoughtKey *) palloc(sizeof(SoughtKey) * Min(lookups.size(), max_at_once));
 	/* see a window that was changed, or a queue that was purged, since this transaction's last push */
 	AcceptInvalidationMessages();
 	dedup_open(&dedup, DedupUse::read);
@@ -118,7 +118,7 @@ dedup_look_up(std::span<KeyLookup> lookups)
 	{
 		SoughtKey *end = keys;
 
-		for (; next < lookups.size() && end < keys + most_at_once; next++)
+		for (; next < lookups.size() && end < keys + max_at_once; next++)
 			if (lookups[next].partition != nullptr)
 				*end++ = {{lookups[next].hash, {}}, next, (int) lookups[next].partition->number, false, {}};
 		if (!std::ranges::is_sorted(keys, end, {}, &SoughtKey::group))

@@ -18,7 +18,7 @@ namespace
 {
 
 /* Fewer keys gain too little from a run to be worth a summary, or an exclusive lock. */
-constexpr Size least_batch = 4;
+constexpr Size min_batch = 4;
 
 constexpr uint32 stripe_count = 128;
 
@@ -26,14 +26,14 @@ constexpr uint32 stripe_count = 128;
 constexpr uint32 account_count = 1024;
 
 /* A queue may hold so many times what is free: alone, seven eighths of the memory. Its new partitions stop earlier. */
-constexpr int64 most_per_free = 7;
-constexpr int64 most_per_free_to_begin = 3;
+constexpr int64 max_per_free = 7;
+constexpr int64 max_per_free_to_begin = 3;
 
 /* While memory is short, pushes sweep one stripe at this interval. */
 constexpr int64 sweep_interval = 10'000;
 
 /* Neither a push nor the cleanup has seen it for so long: its database or extension may be gone. */
-constexpr int64 most_idle = USECS_PER_HOUR;
+constexpr int64 max_idle = USECS_PER_HOUR;
 
 constexpr Size prefetch_distance = 4;
 
@@ -55,7 +55,7 @@ struct Entry
 	bool complete;
 	int64 window;
 	TimestampTz rows_until; /* no row of one key is newer */
-	TimestampTz batch_at;	/* of the newest run with least_batch keys */
+	TimestampTz batch_at;	/* of the newest run with min_batch keys */
 	TimestampTz used_at;
 };
 static_assert(sizeof(Entry) <= core::key_page_size);
@@ -159,7 +159,7 @@ with_pool(uint32 account, Change change)
 uint32
 allowance(uint32 account)
 {
-	return (uint32) Max((most_per_free * (free_pages() + 1) - held_pages(account)) / (most_per_free + 1), 0);
+	return (uint32) Max((max_per_free * (free_pages() + 1) - held_pages(account)) / (max_per_free + 1), 0);
 }
 
 /* A partition's place in the directory. */
@@ -256,7 +256,7 @@ sweep_stripe(uint32 stripe)
 	filter_stripe(stripe, [&](Entry *entry) {
 		expire(entry, now);
 		/* an empty one may just have been created */
-		return entry->used_at < now - (entry->summary.count == 0 ? Min(entry->window, USECS_PER_SEC) : most_idle);
+		return entry->used_at < now - (entry->summary.count == 0 ? Min(entry->window, USECS_PER_SEC) : max_idle);
 	});
 }
 
@@ -264,7 +264,7 @@ sweep_stripe(uint32 stripe)
 bool
 may_begin(uint32 account)
 {
-	return held_pages(account) < most_per_free_to_begin * free_pages() && free_pages() > Max(page_count() / 32, 1U);
+	return held_pages(account) < max_per_free_to_begin * free_pages() && free_pages() > Max(page_count() / 32, 1U);
 }
 
 void
@@ -284,7 +284,7 @@ void
 note_full(const Entry *entry, TimestampTz now)
 {
 	/* more memory would not help a summary that has reached its own limit */
-	if (entry != nullptr && entry->summary.count == core::KeySummary::most_generations && may_begin(entry->account))
+	if (entry != nullptr && entry->summary.count == core::KeySummary::max_generations && may_begin(entry->account))
 		return;
 	/* seldom written, since all pushes read this cache line */
 	if ((TimestampTz) pg_atomic_read_u64(&memory->full_at) / USECS_PER_SEC != now / USECS_PER_SEC)
@@ -302,7 +302,7 @@ bool
 can_grow(const Entry *entry, TimestampTz cutoff)
 {
 	return core::summary_has_expired(entry->summary, cutoff) ||
-		   (entry->summary.count < core::KeySummary::most_generations && allowance(entry->account) > 0);
+		   (entry->summary.count < core::KeySummary::max_generations && allowance(entry->account) > 0);
 }
 
 bool
@@ -324,7 +324,7 @@ add(Entry *entry, int64 window, uint64 number, const core::RunView &run, Timesta
 		return false;
 	}
 	core::summary_add(*pool(), &entry->summary, number, run, pushed_at);
-	if (run.count >= least_batch)
+	if (run.count >= min_batch)
 		entry->batch_at = pushed_at;
 	return true;
 }
@@ -403,21 +403,21 @@ key_memory_wants(const KeyPartition *partition, Size count)
 	with_place(partition->id, LW_SHARED, [&](Place place) {
 		const Entry *entry = *place.link;
 
-		if (count < least_batch && entry == nullptr)
+		if (count < min_batch && entry == nullptr)
 			return;
 
 		const TimestampTz now = GetCurrentTimestamp();
 		const TimestampTz cutoff = now - partition->window;
 
 		/* between batches, single keys go into runs, too: one row would make each key of the batches look for it */
-		if (count < least_batch && entry->batch_at <= cutoff)
+		if (count < min_batch && entry->batch_at <= cutoff)
 			return;
 		if (entry == nullptr)
 			wants = may_begin(account_of(partition, place));
 		else
 			wants = can_grow(entry, cutoff) ||
 					(entry->complete && core::summary_fits(entry->summary, entry->summary.next_run,
-														   Min(count, core::run_most_keys), now, partition->window));
+														   Min(count, core::run_max_keys), now, partition->window));
 		if (!wants)
 			note_full(entry, now);
 	});

@@ -58,7 +58,7 @@ struct RunRow
 	static constexpr bool nulls[txn_cols] = {};
 	Datum values[txn_cols];
 	core::Uuid key;
-	alignas(int32) uint8 blob[VARHDRSZ + core::run_most_bytes];
+	alignas(int32) uint8 blob[VARHDRSZ + core::run_max_bytes];
 
 	RunRow(int64 partition_id, uint64 number, const core::EncodedRun *run, TimestampTz pushed_at)
 		: values{Int64GetDatum(partition_id), PointerGetDatum(&key), PointerGetDatum(&run->least_id),
@@ -277,8 +277,8 @@ runs_write(DedupTable *dedup, const KeyPartition *partition, std::span<const Sou
 {
 	for (Size done = 0;;)
 	{
-		core::RunKey fresh[core::run_most_keys];
-		Size positions[core::run_most_keys];
+		core::RunKey fresh[core::run_max_keys];
+		Size positions[core::run_max_keys];
 		Size count = 0;
 		core::EncodedRun encoded;
 		core::RunView run;

@@ -30,7 +30,7 @@ enum SortColumn : int
 constexpr uint64 sign_bit = UINT64CONST(1) << 63;
 
 /* The most keys that are taken under one lock. */
-constexpr Size chunk_size = 20 * core::run_most_keys;
+constexpr Size chunk_size = 20 * core::run_max_keys;
 
 /* Write a row for each key until one has to be waited for. Returns how many are done. */
 Size

@@ -34,7 +34,7 @@ struct Run
 };
 
 /* Limits how long a commit holds the LWLocks. */
-constexpr uint32 most_marks = 10000;
+constexpr uint32 max_marks = 10000;
 constexpr uint32 kept = 64; /* room that stays between transactions */
 
 constinit KeptArray<hot::Mark, kept> marks = {};
@@ -124,7 +124,7 @@ pushed_partitions_note(Oid install_id, int64 queue_id, int64 partition_id, uint3
 	/* one partition's segments follow each other */
 	if (run->count > 0 && marks.items[marks.count - 1].partition_id == partition_id)
 		marks.items[marks.count - 1].messages += messages;
-	else if (marks.count < most_marks)
+	else if (marks.count < max_marks)
 	{
 		marks.items[marks.count++] = {partition_id, messages};
 		run->count++;

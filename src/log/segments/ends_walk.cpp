@@ -14,7 +14,7 @@ namespace
 {
 
 /* For a longer partition log_settled is cheaper, since it stops at a cursor. */
-constexpr int most_segments_to_settle = 16;
+constexpr int max_segments_to_settle = 16;
 
 void
 read_starts(const LogPositions *positions, std::span<PageEnds> page, Snapshot snapshot)
@@ -42,7 +42,7 @@ is_gapless(KeyMerge *segments, int64 first)
 {
 	TupleTableSlot *slot = segments->scan.slot;
 
-	for (int i = 0; i < most_segments_to_settle && !row_is_own(slot); i++)
+	for (int i = 0; i < max_segments_to_settle && !row_is_own(slot); i++)
 	{
 		const int64 base = slot_int8(slot, segment_col_base_offset);
 

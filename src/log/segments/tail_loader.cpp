@@ -18,8 +18,8 @@ namespace queen
 namespace
 {
 
-/* Pushes to these wait, and the server's lock table is small. */
-constexpr int most_owned = 64;
+/* Lock few partitions at once, since pushes to them wait, and the server's lock table is small. */
+constexpr int max_owned = 64;
 
 struct Owned
 {
@@ -89,12 +89,12 @@ tails_load(const EndsWalk *walk, int64 queue_id, NamingPermit permit)
 	queue_table_open(&queues, AccessShareLock);
 	for (Size next = 0; next < walk->page.size();)
 	{
-		Owned owned[most_owned];
+		Owned owned[max_owned];
 		TransactionId changer;
 		Size count = 0;
 		bool alive;
 
-		for (; next < walk->page.size() && count < most_owned; next++)
+		for (; next < walk->page.size() && count < max_owned; next++)
 		{
 			const PartitionRow *row = &walk->rows[next];
 			const TailRoom room = row->own ? TailRoom::none : tail_room(install_id, row->partition_id);

@@ -11,15 +11,15 @@ namespace
 
 struct Row
 {
-	static constexpr int most_columns = 64;
-	Datum values[most_columns];
-	bool nulls[most_columns];
+	static constexpr int max_columns = 64;
+	Datum values[max_columns];
+	bool nulls[max_columns];
 };
 
 void
 fill(Row *row, TupleDesc desc, std::initializer_list<Cell> cells)
 {
-	if (desc->natts > Row::most_columns)
+	if (desc->natts > Row::max_columns)
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("return type has too many columns")));
 	for (int i = 0; i < desc->natts; i++)
 	{

@@ -12,9 +12,9 @@ namespace queen
 namespace
 {
 
-constexpr int most_parts = 32;
+constexpr int max_parts = 32;
 
-constinit const SharedPart *parts[most_parts] = {};
+constinit const SharedPart *parts[max_parts] = {};
 constinit int part_count = 0;
 constinit shmem_request_hook_type next_request_hook = nullptr;
 constinit shmem_startup_hook_type next_startup_hook = nullptr;
@@ -86,7 +86,7 @@ shared_memory_join(const SharedPart *part)
 		next_access_hook = object_access_hook;
 		object_access_hook = queen_object_access;
 	}
-	Assert(part_count < most_parts);
+	Assert(part_count < max_parts);
 	parts[part_count++] = part;
 }
 

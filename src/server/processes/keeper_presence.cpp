@@ -110,7 +110,7 @@ keeper_presence_set_waker(void (*ring)(Oid database))
 void
 keeper_presence_init()
 {
-	static constinit const SharedPart part = {"queen attended", 0, lay_out, attach_to<board>, nullptr, measure};
+	static constinit const SharedPart part = {"queen keeper presence", 0, lay_out, attach_to<board>, nullptr, measure};
 
 	shared_memory_join(&part);
 }

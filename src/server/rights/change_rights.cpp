@@ -16,13 +16,13 @@ namespace
 void
 run_statement(const char *statement, std::initializer_list<NullableDatum> parameters)
 {
-	constexpr int most_parameters = 6;
-	Oid types[most_parameters];
-	Datum values[most_parameters];
-	char nulls[most_parameters];
+	constexpr int max_parameters = 6;
+	Oid types[max_parameters];
+	Datum values[max_parameters];
+	char nulls[max_parameters];
 	int count = 0;
 
-	Assert(parameters.size() <= most_parameters);
+	Assert(parameters.size() <= max_parameters);
 	for (const NullableDatum &parameter : parameters)
 	{
 		types[count] = TEXTOID;

@@ -287,14 +287,14 @@ insert_waiting(TableWriter *writer, PlainIndex &plain)
 bool
 let_wait(TableWriter *writer, PlainIndex &plain, const Datum *values, const bool *nulls, ItemPointerData tid)
 {
-	constexpr int most_waiting = 16384;
+	constexpr int max_waiting = 16384;
 	const int columns = plain.info.ii_NumIndexAttrs;
 
 	if (plain.sorted_by == 0 || std::count(nulls, nulls + columns, true) > 0)
 		return false;
 	plain.waiting.reserve(RowBatch::size, plain.info.ii_Context);
 	std::copy_n(values, columns, plain.waiting.append({DatumGetInt64(values[plain.sorted_by - 1]), {}, tid})->values);
-	if (plain.waiting.count == most_waiting)
+	if (plain.waiting.count == max_waiting)
 		insert_waiting(writer, plain);
 	return true;
 }

@@ -11,7 +11,7 @@ namespace
 {
 
 /* Passing this many entries costs about as much as a descent. */
-constexpr int most_steps = 24;
+constexpr int max_steps = 24;
 constexpr int longest_direct_run = 256;
 
 void
@@ -138,7 +138,7 @@ key_merge_seek(KeyMerge *merge, int64 key, int64 low, int64 high)
 		advance(merge);
 	}
 	for (int steps = 0; merge->has_entry && entry_is_early(merge); advance(merge))
-		if (++steps > most_steps)
+		if (++steps > max_steps)
 			return leave_range(merge);
 	if (continues)
 		merge->direct_run /= 2;

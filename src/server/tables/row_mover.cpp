@@ -33,7 +33,7 @@ row_move_unless_locked(RowMover *mover, TableWriter *writer, ItemPointer tid, co
 	RowBatch *batch = &mover->batch;
 
 	Assert(writer->altered == nullptr);
-	if (batch->count == RowBatch::size || batch->bytes >= RowBatch::most_bytes)
+	if (batch->count == RowBatch::size || batch->bytes >= RowBatch::max_bytes)
 		row_mover_flush(mover, writer);
 	if (!delete_row_unless_locked(writer->table, tid, InvalidSnapshot))
 		return false;

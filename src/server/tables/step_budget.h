@@ -11,7 +11,7 @@ namespace queen
 
 struct StepBudget
 {
-	int most_rows;
+	int max_rows;
 	TimestampTz end;
 	int deleted = 0;
 
@@ -19,7 +19,7 @@ struct StepBudget
 	bool
 	allows_row() const
 	{
-		return deleted == 0 || (deleted < most_rows && GetCurrentTimestamp() < end);
+		return deleted == 0 || (deleted < max_rows && GetCurrentTimestamp() < end);
 	}
 };
 

@@ -263,7 +263,7 @@ table_writer_add(TableWriter *writer, RowBatch *batch, const Datum *values, cons
 	TupleTableSlot *slot;
 	bool should_free;
 
-	if (batch->count == RowBatch::size || batch->bytes >= RowBatch::most_bytes)
+	if (batch->count == RowBatch::size || batch->bytes >= RowBatch::max_bytes)
 		insert_batch(writer, batch);
 	if (batch->made == batch->count)
 	{

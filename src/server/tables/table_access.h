@@ -87,7 +87,7 @@ void table_writer_insert(TableWriter *writer, const Datum *values, const bool *n
 struct RowBatch
 {
 	static constexpr int size = 64;
-	static constexpr Size most_bytes = 1024 * 1024;
+	static constexpr Size max_bytes = 1024 * 1024;
 	TupleTableSlot *slots[size];
 	int made; /* slots */
 	int count;

@@ -266,7 +266,7 @@ queen_rollup_mend_row(PG_FUNCTION_ARGS)
 		if (PG_ARGISNULL(i))
 			raise_null_argument(names[i]);
 	if (PG_GETARG_INT64(1) < priority_low || PG_GETARG_INT64(1) > priority_high || PG_GETARG_INT64(2) < 0 ||
-		PG_GETARG_INT64(2) >= most_shards)
+		PG_GETARG_INT64(2) >= max_shards)
 		PG_RETURN_BOOL(false);
 	log_id = PG_GETARG_INT64(0);
 	PG_RETURN_BOOL(shard_row_repair(log_id, (int16) PG_GETARG_INT64(1), (int16) PG_GETARG_INT64(2),

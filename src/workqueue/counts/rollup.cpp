@@ -33,7 +33,7 @@ constinit KeptArray<RollupNote, kept_notes> notes = {};
 constinit bool flushed = false;
 
 /* How many recent notes are searched for one of the same shard: enough for a queue or two. */
-constexpr uint32 search_depth = 3 * most_shards;
+constexpr uint32 search_depth = 3 * max_shards;
 
 auto
 note_key(const RollupNote &note)

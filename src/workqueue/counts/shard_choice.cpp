@@ -57,14 +57,14 @@ shard_choice_widen(Oid install_id, int64 log_id, int16 found)
 {
 	const auto widen = [&](Spread &spread) { spread.shards = Max(spread.shards, (int16) (2 * found)); };
 
-	Assert(found > 0 && found <= most_shards && (found & (found - 1)) == 0);
-	if (found == most_shards)
+	Assert(found > 0 && found <= max_shards && (found & (found - 1)) == 0);
+	if (found == max_shards)
 		return;
 	if (!Spreads::exists())
 		return widen(own_spreads.enter(log_id, install_id));
 	/* the smallest spread is evicted, and its queue starts again at 1 */
 	(void) Spreads::insert(
-		{install_id, log_id, 0}, [](const Spread &spread) { return spread.shards; }, most_shards,
+		{install_id, log_id, 0}, [](const Spread &spread) { return spread.shards; }, max_shards,
 		[&](Spreads::Entry &entry, uint64) { widen(entry.value); });
 }
 

@@ -12,7 +12,7 @@ namespace queen
 {
 
 /* Part of the stored layout: a message's shard is always below this. README.md has the measurements. */
-inline constexpr int16 most_shards = 32;
+inline constexpr int16 max_shards = 32;
 
 /* Called once by _PG_init. */
 void shard_choice_init();

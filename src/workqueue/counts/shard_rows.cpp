@@ -67,7 +67,7 @@ raise_drifted(Oid install_id, const ShardCounts *change, bool is_ready, int64 co
 int64
 sum_ready(const EraHandle *rows, int64 log_id, int16 priority)
 {
-	int64 shard = most_shards;
+	int64 shard = max_shards;
 	int64 sum = 0;
 	IndexScan scan;
 
@@ -91,7 +91,7 @@ struct Credit
 	TimestampTz until;
 };
 
-constexpr int64 credit_share = 2 * most_shards;
+constexpr int64 credit_share = 2 * max_shards;
 constinit LocalCache<Credit, 16> credits = {};
 
 /*
@@ -317,7 +317,7 @@ shard_rows_delete(int64 log_id)
 
 	era_open(&rows, &shard_table);
 	for (int16 priority = priority_low; done && priority <= priority_high; priority++)
-		for (int16 shard = 0; done && shard < most_shards; shard++)
+		for (int16 shard = 0; done && shard < max_shards; shard++)
 			done = delete_shard(&rows, log_id, priority, shard);
 	era_close(&rows);
 	return done;

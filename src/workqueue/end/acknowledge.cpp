@@ -68,7 +68,7 @@ delay_argument(FunctionCallInfo fcinfo, int argno)
 {
 	if (PG_ARGISNULL(argno))
 		return delay_of_queue;
-	return interval_in_range(PG_GETARG_INTERVAL_P(argno), "delay", 0, delay_most);
+	return interval_in_range(PG_GETARG_INTERVAL_P(argno), "delay", 0, max_message_delay);
 }
 
 Datum
@@ -155,7 +155,7 @@ queen_change_visibility(PG_FUNCTION_ARGS)
 	receipt = uuid_argument(fcinfo, 1, "receipt");
 	if (PG_ARGISNULL(2))
 		raise_null_argument("visibility");
-	visibility = interval_in_range(PG_GETARG_INTERVAL_P(2), "visibility", 0, visibility_most);
+	visibility = interval_in_range(PG_GETARG_INTERVAL_P(2), "visibility", 0, max_visibility);
 	check_receipt_right(fcinfo);
 	receipt_reader_open(&reader);
 	found = receipt_lock(&reader, message_id, receipt) && !end_if_cancelled(&reader);

@@ -25,8 +25,8 @@ namespace
 {
 
 /* A step's limits: rows deleted, rows visited, and time. */
-constexpr int most_rows = 1000;
-constexpr int most_looks = 10 * most_rows;
+constexpr int max_rows = 1000;
+constexpr int max_looks = 10 * max_rows;
 constexpr int64 step_time = 50 * 1000; /* microseconds */
 
 /* The position of this process's expiry pass. */
@@ -192,7 +192,7 @@ struct ExpiryStep
 	bool
 	is_full() const
 	{
-		return ended == most_rows || (ended > 0 && GetCurrentTimestamp() >= end);
+		return ended == max_rows || (ended > 0 && GetCurrentTimestamp() >= end);
 	}
 };
 
@@ -229,8 +229,8 @@ expire_by_index(ExpiryStep *step)
 
 		marked_scan_reached(&pass.marked);
 		message_row_read(scan.slot, &row);
-		/* most_looks applies only between distinct keys, or each step would revisit the same rows */
-		more = step->is_full() || (step->looks >= most_looks && row.expires_at > pass.from);
+		/* max_looks applies only between distinct keys, or each step would revisit the same rows */
+		more = step->is_full() || (step->looks >= max_looks && row.expires_at > pass.from);
 		step->looks++;
 		pass.from = row.expires_at;
 		if (more || row.expires_at > pass.now)
@@ -271,7 +271,7 @@ audit_below_mark(IndexScan *scan, Oid install_id)
 			scan_mark_lower(&key, id_due_time(pass.from_id));
 			break;
 		}
-		if (looks == most_looks)
+		if (looks == max_looks)
 		{
 			audited = uuid_from_datum(row.values[message_col_id]);
 			break;
@@ -305,7 +305,7 @@ expire_by_id(ExpiryStep *step)
 
 		const TimestampTz due = id_due_time(pass.from_id);
 
-		more = step->is_full() || step->looks++ >= most_looks;
+		more = step->is_full() || step->looks++ >= max_looks;
 		if (due > pass.now)
 			pass.next = Min(pass.next, due);
 		if (more || due > pass.now)
@@ -334,7 +334,7 @@ struct Burials
 {
 	BurialPosition *at;
 	TimestampTz horizon; /* jobs that are hidden for longer are not read */
-	StepBudget budget = {most_rows, GetCurrentTimestamp() + step_time};
+	StepBudget budget = {max_rows, GetCurrentTimestamp() + step_time};
 	int looks = 0;
 };
 
@@ -391,8 +391,8 @@ bury_in_stretch(Burials *step, MessageTable *messages, const QueueRow *queue, Sn
 		MessageRow row;
 
 		message_row_read(scan.slot, &row);
-		/* most_looks applies only between distinct keys, or each step would revisit the same rows */
-		done = step->budget.allows_row() && (step->looks++ < most_looks || message_key(&row) == at->from);
+		/* max_looks applies only between distinct keys, or each step would revisit the same rows */
+		done = step->budget.allows_row() && (step->looks++ < max_looks || message_key(&row) == at->from);
 		at->from = message_key(&row);
 		if (!done)
 			break;
@@ -444,7 +444,7 @@ exhausted_bury_step(BurialPosition *at, TimestampTz began)
 
 	if (at->queue_id == 0)
 		pass.warned = false;
-	for (; step.looks < most_looks; step.looks += 2 * burial_stretches)
+	for (; step.looks < max_looks; step.looks += 2 * burial_stretches)
 	{
 		if (!queue_find_from(at->queue_id, &queue))
 			return false;

@@ -95,7 +95,7 @@ job_max_attempts(int32 of_queue, Datum headers)
 		pfree(own);
 	if (JsonbPGetDatum(object) != headers)
 		pfree(object);
-	return number >= 1 && number == std::floor(number) ? (int32) Min(number, delivery_attempts_most) : of_queue;
+	return number >= 1 && number == std::floor(number) ? (int32) Min(number, max_attempts_limit) : of_queue;
 }
 
 int32

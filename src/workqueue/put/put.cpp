@@ -33,7 +33,7 @@ struct LockedLog
 };
 
 /* For further logs, each call takes the lock and draws a shard again. */
-constexpr uint32 most_notes = 1000;
+constexpr uint32 max_notes = 1000;
 constexpr uint32 kept_notes = 16;
 constinit KeptArray<LockedLog, kept_notes> notes = {};
 
@@ -82,7 +82,7 @@ lock_queue(const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *queue)
 	if (note != nullptr)
 		return note->shard;
 	shard = shard_choice_draw(own_install_id(), queue->log_id);
-	if (notes.count < most_notes)
+	if (notes.count < max_notes)
 	{
 		kept_array_reserve(&notes, 1);
 		notes.items[notes.count++] = {queue->log_id, GetCurrentSubTransactionId(), shard};
@@ -142,7 +142,7 @@ put_message(PutTarget *target, const WorkMessage *message)
 	MessageRow row = {};
 
 	Assert(target->queue.kind == QueueKind::work);
-	Assert(target->shard >= 0 && target->shard < most_shards);
+	Assert(target->shard >= 0 && target->shard < max_shards);
 	row.log_id = target->queue.log_id;
 	row.order = message->order != 0 ? message->order % keyed_orders : put_next_order(target);
 	if (message->headers != nullptr && !tables_are_of_1_0())
@@ -201,7 +201,7 @@ ttl_argument(FunctionCallInfo fcinfo, int argno)
 {
 	if (PG_ARGISNULL(argno))
 		return 0;
-	return interval_in_range(PG_GETARG_INTERVAL_P(argno), "ttl", ttl_least, ttl_most);
+	return interval_in_range(PG_GETARG_INTERVAL_P(argno), "ttl", min_ttl, max_ttl);
 }
 
 int64
@@ -209,7 +209,7 @@ postponement_argument(FunctionCallInfo fcinfo, int argno)
 {
 	if (!has_filter(fcinfo, argno, "delay"))
 		return 0;
-	return interval_in_range(PG_GETARG_INTERVAL_P(argno), "delay", 0, delay_most);
+	return interval_in_range(PG_GETARG_INTERVAL_P(argno), "delay", 0, max_message_delay);
 }
 
 int32
@@ -217,7 +217,7 @@ max_attempts_argument(FunctionCallInfo fcinfo, int argno)
 {
 	if (!has_argument(fcinfo, argno))
 		return 0;
-	return (int32) count_argument(fcinfo, argno, "max_attempts", 1, delivery_attempts_most);
+	return (int32) count_argument(fcinfo, argno, "max_attempts", 1, max_attempts_limit);
 }
 
 Jsonb *

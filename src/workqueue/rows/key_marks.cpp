@@ -43,7 +43,7 @@ struct KeyNote
 };
 
 /* 14 MB. A transaction with more has done so much work that looking up all keys of its queue costs little beside it. */
-constexpr uint32 most_notes = 262144;
+constexpr uint32 max_notes = 262144;
 constinit KeptArray<KeyNote, 16> notes = {};
 
 /* The marks of the keys that this transaction has inserted. Built when it first dequeues, from the notes so far. */
@@ -62,7 +62,7 @@ id_of(const MarkKey *of, int64 key)
 void
 report(uint32 first, int64 KeyNote::*order)
 {
-	constexpr uint32 most_per_lock = 128;
+	constexpr uint32 max_per_lock = 128;
 
 	while (first < notes.count)
 	{
@@ -76,7 +76,7 @@ report(uint32 first, int64 KeyNote::*order)
 			first++;
 			continue;
 		}
-		while (end < Min(notes.count, first + most_per_lock) && notes.items[end].queue_id == head.queue_id &&
+		while (end < Min(notes.count, first + max_per_lock) && notes.items[end].queue_id == head.queue_id &&
 			   notes.items[end].id.log_id == head.id.log_id && notes.items[end].id.install_id == head.id.install_id)
 			end++;
 		with_ledger(ledger_of(id), [&](ledger::Ledger &data) {
@@ -147,7 +147,7 @@ key_marks_note(const MarkKey *key, int64 queue_id, int64 inserted, int64 taken)
 			return true;
 		}
 	}
-	if (notes.count == most_notes)
+	if (notes.count == max_notes)
 		return false;
 	kept_array_reserve(&notes, 1);
 	notes.items[notes.count++] = note;

@@ -27,7 +27,7 @@ read_rows(LeaseSearch *search, IndexScan *scan)
 		if (!row.nulls[message_col_receipt])
 			lease_found(search, scan->slot, row.order, row.key_hash, row.visible_at);
 		/* no lease ends this late, and there may be millions of jobs that were put off */
-		else if (row.visible_at > search->now + visibility_most)
+		else if (row.visible_at > search->now + max_visibility)
 			return;
 	}
 }

@@ -31,7 +31,7 @@ struct Passed
 	uint32 times;
 };
 
-constexpr uint32 most_passes = 10;
+constexpr uint32 max_passes = 10;
 constexpr Passed nothing_passed = {passed_none, 0};
 
 struct MarkEntry
@@ -62,7 +62,7 @@ struct MarkNote
 };
 
 /* If merging cannot free a quarter of these, the transaction's end forgets all marks and wakes all waiters. */
-constexpr uint32 most_notes = 10000;
+constexpr uint32 max_notes = 10000;
 constexpr uint32 kept_notes = 64;
 constinit KeptArray<MarkNote, kept_notes> notes = {};
 constinit uint32 merge_at = kept_notes; /* merge the notes when there are this many */
@@ -214,7 +214,7 @@ note_passed(Passed *passed, const PassedBy *by)
 bool
 take_if_due(Passed *passed, PassedBy *due)
 {
-	if (passed->times < most_passes)
+	if (passed->times < max_passes)
 		return false;
 	*due = passed->by;
 	*passed = nothing_passed;
@@ -295,14 +295,14 @@ note_of(const MarkKey *key, int64 queue_id)
 	if (notes.count >= merge_at && overrun == InvalidOid)
 	{
 		merge_notes();
-		merge_at = Min(Max(notes.count * 2, kept_notes), most_notes);
-		if (notes.count > most_notes / 4 * 3)
+		merge_at = Min(Max(notes.count * 2, kept_notes), max_notes);
+		if (notes.count > max_notes / 4 * 3)
 			overrun = key->install_id;
 	}
 	/* overrun is set, so the note is not needed */
 	if (notes.count >= merge_at)
 		return nullptr;
-	Assert(notes.count < most_notes);
+	Assert(notes.count < max_notes);
 	kept_array_reserve(&notes, 1);
 	notes.items[notes.count] = {*key, sub, queue_id,		   core::mark_nothing, core::mark_nothing,
 								0,	  0,   core::mark_nothing, core::mark_nothing};

@@ -20,12 +20,12 @@ bulk_begin(Take *take)
 	constexpr int64 longest_turn = 10;
 
 	/* A smaller call has too few turns to pay for a walk over the keys. */
-	constexpr int64 least_walk = 8;
+	constexpr int64 min_walk = 8;
 
-	if (take->mode != TakeMode::bulk || take->most == 1 || take->admission.limited)
+	if (take->mode != TakeMode::bulk || take->max_messages == 1 || take->admission.limited)
 		return;
-	take->turn_length = std::clamp<int64>(take->most / 10, 1, longest_turn);
-	take->walks = take->most >= least_walk;
+	take->turn_length = std::clamp<int64>(take->max_messages / 10, 1, longest_turn);
+	take->walks = take->max_messages >= min_walk;
 	take->moves = message_moves_begin(&take->messages, receipt_note_place);
 }
 

@@ -25,7 +25,7 @@ namespace
 struct Dequeue
 {
 	Name queue;
-	int64 most;
+	int64 max_messages;
 	int64 visibility; /* 0: the queue's */
 	FunctionCallInfo fcinfo;
 	TakeMode mode;
@@ -82,7 +82,7 @@ take(Dequeue *dequeue, const QueueRow *queue)
 	const int64 visibility = dequeue->visibility != 0 ? dequeue->visibility : queue->options.visibility_timeout;
 
 	return queue->paused ? TakeResult{}
-						 : take_messages(dequeue->fcinfo, queue, dequeue->most, visibility, dequeue->mode);
+						 : take_messages(dequeue->fcinfo, queue, dequeue->max_messages, visibility, dequeue->mode);
 }
 
 WaitLook
@@ -112,13 +112,13 @@ dequeue_call(FunctionCallInfo fcinfo, const char *function, DeliveryForm form)
 	check_before_wait(fcinfo, 3, [&] {
 		guard_take(function, "queen.acknowledge() and queen.reject()");
 		dequeue.queue = queue_argument(fcinfo, Right::consumer);
-		dequeue.most = count_argument(fcinfo, 1, "max_messages", 1, most_deliveries);
+		dequeue.max_messages = count_argument(fcinfo, 1, "max_messages", 1, max_dequeue_messages);
 		if (!PG_ARGISNULL(2))
 			dequeue.visibility =
-				interval_in_range(PG_GETARG_INTERVAL_P(2), "visibility", visibility_least, visibility_most);
+				interval_in_range(PG_GETARG_INTERVAL_P(2), "visibility", min_visibility, max_visibility);
 		if (PG_ARGISNULL(3))
 			raise_null_argument("wait");
-		wait = interval_in_range(PG_GETARG_INTERVAL_P(3), "wait", 0, wait_most);
+		wait = interval_in_range(PG_GETARG_INTERVAL_P(3), "wait", 0, max_wait);
 	});
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
 	if (form == DeliveryForm::delivery)

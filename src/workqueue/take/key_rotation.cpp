@@ -26,7 +26,7 @@ using ledger::Turn;
 static_assert(last_key_hash == ledger::last_key);
 
 /* A lane that has had enough deliveries may look up so many keys in vain before it serves only the listed ones. */
-constexpr int64 most_patience = 1000;
+constexpr int64 max_patience = 1000;
 
 /* An audit visits this many keys, and the next one continues there. */
 constexpr int audited_keys = 2000;
@@ -121,7 +121,7 @@ position(const KeyRotation *rotation, int64 cursor)
 	return rotation->lapping ? rotation->turn.key : cursor;
 }
 
-/* A search must get on even if the call only looks. */
+/* Advance a search's cursor even if the caller takes nothing. */
 void
 advance(const KeyRotation *rotation, int64 &cursor, int64 after, int64 key)
 {
@@ -285,7 +285,7 @@ enter_ledger(KeyRotation *rotation)
 		if (!admission->limited)
 			ledger::wake_all(data, scope);
 		if (!rotation->searching)
-			rotation->patience = most_patience - scope.lanes[lane_of(rotation)].impatience;
+			rotation->patience = max_patience - scope.lanes[lane_of(rotation)].impatience;
 		entered = true;
 	});
 	return entered;
@@ -396,11 +396,11 @@ key_rotation_close(KeyRotation *rotation, bool refused)
 			if (cursor == rotation->turn.key)
 				cursor = cursor == no_key ? last_key_hash : cursor - 1;
 		});
-	if (!rotation->by_index && (change > 0 || rotation->searching || rotation->patience < most_patience))
+	if (!rotation->by_index && (change > 0 || rotation->searching || rotation->patience < max_patience))
 		(void) with_keys(rotation, [&](Ledger &, Scope &scope) {
 			int64 &impatience = scope.lanes[lane_of(rotation)].impatience;
 
-			impatience = std::clamp<int64>(impatience + change, 0, most_patience);
+			impatience = std::clamp<int64>(impatience + change, 0, max_patience);
 		});
 	if (rotation->has_keys)
 		marked_scan_end(&rotation->any, rotation->no_keys ? core::mark_nothing : core::mark_bottom);

@@ -17,7 +17,7 @@ constexpr AttrNumber entry_col_key = 3;
 constexpr AttrNumber entry_col_order = 4;
 
 /* Passing more entries than these costs more than a descent. */
-constexpr int most_steps = 32;
+constexpr int max_steps = 32;
 
 /* A start reads the rest of a page, and so many seeks must pay for that. */
 constexpr int seeks_of_start = 8;
@@ -38,7 +38,7 @@ step_to(KeyWalk *walk, int64 key, int64 from)
 	walk->floor = key;
 	for (int steps = 0; std::tie(walk->key, walk->order) < std::tie(key, from); steps++)
 	{
-		if (steps == most_steps)
+		if (steps == max_steps)
 			return false;
 		step(walk);
 	}

@@ -24,7 +24,7 @@ retries_begin(Take *take, DueRetries *retries, KeyRotation *rotation)
 	if (mark_is_idle(take->now, key.index, retries->marked.from))
 		return look_again_at(take, retries->marked.from);
 	retries->snapshot = register_latest_snapshot();
-	rotation->retries.reserve(most_retries);
+	rotation->retries.reserve(max_retries);
 	take->rotation = rotation;
 	retries->left = take_scan(take, &retries->marked, {.snapshot = retries->snapshot});
 	take->rotation = nullptr;
@@ -42,7 +42,7 @@ retries_take_turn(Take *take, const DueRetries *retries, KeyRotation *rotation, 
 	TupleTableSlot *slot = nullptr;
 
 	if (refused &&
-		(take->look_only || (rotation->retries.count < most_retries && !admission_waits_long(&take->admission))))
+		(take->look_only || (rotation->retries.count < max_retries && !admission_waits_long(&take->admission))))
 		return;
 	for (; retry != rotation->retries.end() && retry->key == key && !is_done(take); retry++)
 	{

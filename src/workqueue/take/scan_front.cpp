@@ -18,7 +18,7 @@ namespace
 constexpr int64 rows_between_moves = 8;
 
 /* Counting index entries costs about as much as half a delivery, so a scan that wants fewer claims them one by one. */
-constexpr int64 least_to_count = 8;
+constexpr int64 min_to_count = 8;
 
 /* The key after the next *count index entries from key on, live or not. Lowers *count if there are fewer. */
 int64
@@ -41,7 +41,7 @@ end_of_entries(const ScanFront *front, int64 key, int64 *count)
 int64
 claim(ScanFront *front, int64 key, int64 wanted)
 {
-	int64 count = wanted >= least_to_count ? wanted : 1;
+	int64 count = wanted >= min_to_count ? wanted : 1;
 	const int64 end = count > 1 ? end_of_entries(front, key, &count) : key + 1;
 
 	/* first, so that an error cannot leave the rows hidden */

@@ -24,7 +24,7 @@ namespace
  * Keys that the ledger has no room for must be looked up to see whether they are at a limit. A call that has nothing to
  * return looks up so many in vain, in steps between which it looks for other work. The next call continues.
  */
-constexpr int64 most_lookups = 100000;
+constexpr int64 max_lookups = 100000;
 constexpr int64 lookups_of_step = 1000;
 
 /* A call that has something to return does so for this many keys for each message that it lacks. */
@@ -74,7 +74,7 @@ take_by_priority(Take *take)
 			lookups += take_of_priority(take, priority);
 		while (!is_done(take) && first_unsearched(take, &priority))
 		{
-			const int64 lacking = take->most - take->taken.count;
+			const int64 lacking = take->max_messages - take->taken.count;
 			const int64 patience = Max(lacking * lookups_of_message, take->taken.count == 0 ? lookups_of_step : 0);
 
 			/* so that it does not meet the retries that it has taken */
@@ -84,7 +84,7 @@ take_by_priority(Take *take)
 				break;
 		}
 		take->now = GetCurrentTimestamp();
-	} while (take->taken.count == 0 && !is_done(take) && first_unsearched(take, &priority) && lookups < most_lookups);
+	} while (take->taken.count == 0 && !is_done(take) && first_unsearched(take, &priority) && lookups < max_lookups);
 	if (!is_done(take) && first_unsearched(take, &priority))
 		take->taken.until = take->now;
 }
@@ -102,7 +102,7 @@ take_open(Take *take)
 void
 take_close(Take *take)
 {
-	Assert(take->taken.count <= take->most);
+	Assert(take->taken.count <= take->max_messages);
 	take->taken.passed = take->passed.enqueued_at != DT_NOEND;
 	if (take->taken.passed)
 		passed_by_note(&take->passed);
@@ -130,12 +130,12 @@ take_in_order(Take *take)
 } // namespace
 
 TakeResult
-take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 visibility, TakeMode mode)
+take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 max_messages, int64 visibility, TakeMode mode)
 {
-	Take take = {fcinfo, queue, most, visibility, mode};
+	Take take = {fcinfo, queue, max_messages, visibility, mode};
 
 	node_check_current();
-	Assert(most > 0);
+	Assert(max_messages > 0);
 	Assert(!IsolationUsesXactSnapshot());
 	take.shard = shard_choice_draw(own_install_id(), queue->log_id);
 	/* a failing delivery would undo an uncommitted burial */
@@ -150,7 +150,7 @@ take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 
 bool
 take_has_work(const QueueRow *queue, TimestampTz *until)
 {
-	Take take = {.queue = queue, .most = 1, .look_only = true};
+	Take take = {.queue = queue, .max_messages = 1, .look_only = true};
 
 	take_in_order(&take);
 	*until = take.taken.until;

@@ -11,7 +11,7 @@ namespace queen
 {
 
 /* The most that a call may ask for. */
-inline constexpr int64 most_deliveries = 10000;
+inline constexpr int64 max_dequeue_messages = 10000;
 
 struct TakeResult
 {
@@ -31,9 +31,9 @@ enum class TakeMode
 };
 
 /*
- * Hide up to most messages for visibility microseconds, and add them to fcinfo's result (delivery_rows.h).
+ * Hide up to max_messages for visibility microseconds, and add them to fcinfo's result (delivery_rows.h).
  */
-TakeResult take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 most, int64 visibility,
+TakeResult take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 max_messages, int64 visibility,
 						 TakeMode mode = TakeMode::plain);
 
 /* Would take_messages take or bury anything? If not, sets *until as in TakeResult. */

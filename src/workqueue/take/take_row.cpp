@@ -21,7 +21,7 @@ namespace
 {
 
 /* A call buries at most this many messages, or max_messages if that is more, so that they do not pile up. */
-constexpr int64 most_burials = 100;
+constexpr int64 max_burials = 100;
 
 /* When a waiter looks again at a message that a producer holds. */
 constexpr int64 held_retry = USECS_PER_SEC;
@@ -42,8 +42,8 @@ RowOutcome
 bury(Take *take, const MessageRow *row, JobEnd end, int32 deliveries, int32 aborted, Snapshot snapshot)
 {
 	Assert(!take->look_only);
-	Assert(take->burials <= Max(most_burials, take->most));
-	if (aborted == 0 && take->burials == Max(most_burials, take->most))
+	Assert(take->burials <= Max(max_burials, take->max_messages));
+	if (aborted == 0 && take->burials == Max(max_burials, take->max_messages))
 		return RowOutcome::left;
 	/* after rollbacks, bury it alone: failing deliveries in the same call would undo the burial again and again */
 	if (aborted != 0 && has_delivered(take))

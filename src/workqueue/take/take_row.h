@@ -26,12 +26,12 @@ RowOutcome take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot);
  * A call considers so many retries of a priority for turns, beyond those that it may deliver. It moves further ones to
  * the index of keys. That locks them, so it is only done when others need the room.
  */
-inline constexpr int most_retries = 100;
+inline constexpr int max_retries = 100;
 
 inline bool
 has_enough_retries(const Take *take)
 {
-	return take->rotation->retries.count >= most_retries + take->most;
+	return take->rotation->retries.count >= max_retries + take->max_messages;
 }
 
 /* Let a retry wait for its turn, among the call's retries or else in the index of keys. */

@@ -21,7 +21,7 @@ namespace
  * lowering max_delivery_attempts produces longer runs. The other indexes are still scanned. A scan also gives up
  * after lining up this many retries.
  */
-constexpr int most_left = 1000;
+constexpr int max_left = 1000;
 
 /* What a scan has not taken. */
 struct Leftovers
@@ -52,7 +52,7 @@ scan_start(IndexScan *rows, const MarkedScan *marked, int64 from, TimestampTz ho
 bool
 stops_before(Take *take, const Leftovers *left, bool in_flight, int64 key)
 {
-	if (left->rows == most_left || left->lined_up == most_left)
+	if (left->rows == max_left || left->lined_up == max_left)
 	{
 		/* make a waiting call return, so that its burials can be committed */
 		take->taken.must_commit = true;
@@ -115,7 +115,7 @@ take_scan(Take *take, MarkedScan *marked, const TakeScanOptions &options)
 	const bool in_flight = marked->key.index == MarkedIndex::in_flight;
 	const bool keyed = marked->key.index == MarkedIndex::keyed;
 	const TimestampTz horizon = horizon_of(marked, take->now);
-	const int64 most = Min(options.most, take->most);
+	const int64 most = Min(options.most, take->max_messages);
 	Leftovers left = {horizon};
 	IndexScan rows;
 	ScanFront front = {marked, &rows, take->queue->queue_id, !take->look_only && !take->admission.limited,
@@ -142,7 +142,7 @@ take_scan(Take *take, MarkedScan *marked, const TakeScanOptions &options)
 			continue;
 		}
 		with_row_context(take->per_row, [&] { outcome = take_or_leave(take, rows.slot, snapshot, key, &left); });
-		if (is_done(take) || take->taken.count == most || left.keyless == most_retries ||
+		if (is_done(take) || take->taken.count == most || left.keyless == max_retries ||
 			(keyed && outcome == RowOutcome::refused))
 		{
 			/* later rows may have the same visible_at; a key without more messages needs no further turn */

@@ -24,7 +24,7 @@ bool take_marks_show_none(Oid install_id, int64 log_id, TimestampTz *until);
 struct TakeScanOptions
 {
 	int64 last = core::mark_nothing;   /* it ends after this key */
-	int64 most = most_deliveries;	   /* or when the call has so many messages */
+	int64 most = max_dequeue_messages; /* or when the call has so many messages */
 	Snapshot snapshot = nullptr;	   /* taken after the ticket; null: a new one */
 	const KeyRotation *turn = nullptr; /* whose turn it is, in the scan of a single key */
 };
@@ -33,7 +33,7 @@ struct TakeScanOptions
 int64 take_scan(Take *take, MarkedScan *marked, const TakeScanOptions &options = {});
 
 /* Take new messages of one priority that have no key, until the call has most. */
-void take_keyless(Take *take, int16 priority, int64 most = most_deliveries);
+void take_keyless(Take *take, int16 priority, int64 most = max_dequeue_messages);
 
 /* If calls have skipped a message too often, try it, whatever its priority. */
 void take_passed_by(Take *take);

@@ -14,7 +14,7 @@ struct Take
 {
 	FunctionCallInfo fcinfo; /* receives the deliveries */
 	const QueueRow *queue;
-	int64 most;
+	int64 max_messages;
 	int64 visibility;
 	TakeMode mode;
 	bool look_only; /* it only finds out whether there is work: it writes no row, and has no fcinfo */
@@ -37,7 +37,7 @@ struct Take
 inline bool
 is_done(const Take *take)
 {
-	return take->taken.alone || take->at_limit || take->taken.count == take->most;
+	return take->taken.alone || take->at_limit || take->taken.count == take->max_messages;
 }
 
 inline bool

@@ -52,7 +52,7 @@ turns_take(Take *take, KeyRotation *rotation, const DueRetries *retries)
 	{
 		const int64 before = take->taken.count;
 		const bool others_wait = !turn.only || (keyless && turn.key != ledger::no_key);
-		const int64 most = others_wait ? before + take->turn_length : take->most;
+		const int64 most = others_wait ? before + take->turn_length : take->max_messages;
 		const auto may_go_on = [&] { return !is_done(take) && take->taken.count < most; };
 		const bool refused = limits_refuse(take, turn.key);
 		MarkedScan of_key = {rotation->any.key, false, {}, turn.from};

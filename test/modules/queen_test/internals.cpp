@@ -49,15 +49,15 @@ queen_false_clear(PG_FUNCTION_ARGS)
 {
 	const int64 partition_id = PG_GETARG_INT64(2);
 	ServedRing served;
-	hot::Taken taken[hotlist_most_taken];
+	hot::Taken taken[hotlist_max_taken];
 	uint32 count;
 	bool cleared = false;
 
 	served.key = hotlist_ring_key(own_install_id(), PG_GETARG_INT64(0), PG_GETARG_INT64(1));
 	if (!hotlist_exists() || !hot::ring_find(hotlist(), served.key, &served.ring))
 		return BoolGetDatum(false);
-	count = hot::take(hotlist(), served.ring, hotlist_most_taken, PG_UINT32_MAX, monotonic_now(), hotlist_owner(),
-					  taken, hotlist_listener());
+	count = hot::take(hotlist(), served.ring, hotlist_max_taken, PG_UINT32_MAX, monotonic_now(), hotlist_owner(), taken,
+					  hotlist_listener());
 	for (uint32 i = 0; i < count; i++)
 	{
 		hot::Outcome outcome;
