@@ -139,7 +139,7 @@ CREATE TABLE queen.log_retired_groups (
 	next_partition  bigint                  -- null: not begun
 );
 
--- A group's cursor in a partition is an era table (src/server/era_table.README.md): this insert-only row says that the
+-- A group's cursor in a partition is an era table (src/server/tables/era_table.README.md): this insert-only row says that the
 -- cursor exists ...
 CREATE TABLE queen.log_consumers (
 	partition_id    bigint      NOT NULL,
@@ -271,7 +271,7 @@ ALTER TABLE queen.log_timer_rules SET (
 	autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000, autovacuum_vacuum_cost_delay = 0
 );
 
--- Messages of work queues. Written by src/workqueue/message_rows.cpp alone; what a row's state means is in src/workqueue/README.md. The checks
+-- Messages of work queues. Written by src/workqueue/rows/message_rows.cpp alone; what a row's state means is in src/workqueue/README.md. The checks
 -- are for what SQL writes: direct table access is not checked by the server, queen.verify() looks.
 CREATE TABLE queen.messages (
 	message_id      uuid        NOT NULL PRIMARY KEY,
@@ -328,7 +328,7 @@ ALTER TABLE queen.messages SET (
 	toast.autovacuum_vacuum_cost_delay = 0
 );
 
--- The last message that was enqueued with each dedup_key, and notes about such messages (src/workqueue/job_notes.h).
+-- The last message that was enqueued with each dedup_key, and notes about such messages (src/workqueue/rows/job_notes.h).
 CREATE TABLE queen.job_keys (
 	log_id          bigint      NOT NULL,
 	key_hash        uuid        NOT NULL,   -- XXH3, 128 bits, of the dedup_key
@@ -352,7 +352,7 @@ CREATE TABLE queen.recent_deliveries (
 CREATE INDEX recent_deliveries_key_idx ON queen.recent_deliveries (queue_id, key_hash, delivered_at);
 SELECT pg_catalog.pg_extension_config_dump('queen.recent_deliveries', '');
 
--- How many messages of a work queue are ready and in flight, by priority and shard: src/workqueue/counts/README.md. An era table (src/server/era_table.README.md):
+-- How many messages of a work queue are ready and in flight, by priority and shard: src/workqueue/counts/README.md. An era table (src/server/tables/era_table.README.md):
 -- this row says that the counts of a shard exist ...
 CREATE TABLE queen.queue_priority_shards (
 	log_id          bigint      NOT NULL,

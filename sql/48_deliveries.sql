@@ -52,7 +52,7 @@ RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen
 COMMENT ON FUNCTION queen.fail(uuid, uuid, text) IS
 'Makes a delivered job a dead letter with this error, however many attempts it has left. A job that was cancelled or replaced while it ran ends as such, without a dead letter. Returns false, and does nothing, where queen.acknowledge would.';
 
--- The history of queues that have keep_finished: src/workqueue/README.md. Rows are inserted and deleted, never updated. They belong
+-- The history of queues that have keep_finished: src/workqueue/end/README.md. Rows are inserted and deleted, never updated. They belong
 -- to the queue and not to its log, so a purge keeps them.
 CREATE TABLE queen.finished_jobs (
 	message_id      uuid        NOT NULL,

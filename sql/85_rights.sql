@@ -161,7 +161,7 @@ $$;
 COMMENT ON FUNCTION queen.list_rights() IS
 'Returns every routine of the extension with the right that it needs: producer, consumer or admin (see queen.grant_producer, queen.grant_consumer, queen.grant_admin). owner marks the routines that affect all tenants or grant rights. If another role needs one of them, grant it EXECUTE by hand.';
 
--- Rights for single queues (src/server/rights.cpp). The server ties a privilege to its role through dumps, renames and DROP OWNED, so each
+-- Rights for single queues (src/server/rights/rights.cpp). The server ties a privilege to its role through dumps, renames and DROP OWNED, so each
 -- limited role has a function of its own here, whose body lists its grants and whose ACL alone says whose they are. The role holds it WITH
 -- GRANT OPTION, which sets it apart from what PUBLIC, default privileges and GRANT ON ALL FUNCTIONS give; without USAGE on the schema it
 -- cannot pass it on. These functions are no members of the extension, or pg_dump would leave them out.

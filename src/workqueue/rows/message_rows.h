@@ -1,5 +1,5 @@
 /*
- * message_rows.h: the one place that inserts, locks, updates and deletes rows of queen.messages. See README.md.
+ * message_rows.h: the one place that inserts, locks, updates and deletes rows of queen.messages. See ../README.md.
  *
  * All of these raise. Each change is noted for the end of the transaction (scan_marks.h, counts/rollup.h).
  */
