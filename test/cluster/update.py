@@ -1,4 +1,4 @@
-"""Updates a cluster of a released version server by server, under load. Each version of proxy meets each version of node.
+"""Updates a released cluster server by server, under load. Each version of proxy meets each version of node.
 
 update.py VERSION [COMMAND…]    With a command, the servers begin with the old libraries, too. It installs the new ones,
                                 and each server is restarted before its update.

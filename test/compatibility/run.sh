@@ -1,0 +1,85 @@
+#!/usr/bin/env bash
+# run.sh PART: holds this checkout to what the releases offered. Runs inside tools/with_program.sh and tools/with_server.sh.
+#
+#   program         commands, options, exit statuses, output, metrics, addresses and exports
+#   libraries       public names, the frameworks' stored jobs, and the main tests of the released libraries
+#   libraries-all   the same, with all their tests that need only one server
+. "$(dirname "$0")/../../tools/env.sh"
+. "$TOP/test/compatibility/common.sh"
+. "$TOP/test/compatibility/released_tests.sh"
+
+part=${1:-}
+[[ $part =~ ^(program|libraries|libraries-all)$ ]] || die "usage: test/compatibility/run.sh program|libraries|libraries-all"
+[[ -n ${QUEEN_SERVER_PID:-} && -n ${QUEEN_PROGRAM:-} ]] || die "run it inside tools/with_program.sh and tools/with_server.sh"
+tree=$TOP node_package=$TOP/build/node
+declare -A lacks=()
+
+# check SUBJECT TITLE COMMAND…: skipped if the subject lacks something
+check() {
+	local findings=
+	[ -z "${lacks[$1]:-}" ] || { say "ok compatibility: $2 # SKIP not available: ${lacks[$1]}" && return; }
+	"${@:3}" >"$scratch/log" 2>&1 & # in a condition, set -e would not apply to it
+	wait $! || findings=$(tail -n 60 "$scratch/log" && say "it has failed")
+	verdict "compatibility: $2" "$findings"
+}
+
+# holds RECORD COMMAND…: the command prints all recorded facts. Requirements may go, but a recorded name gains none.
+holds() {
+	"${@:2}" >"$scratch/facts"
+	awk 'NR == FNR { recorded[$0]; next }
+		{ found[$0] }
+		$2 == "requires" && $1 in recorded && !($0 in recorded) { print "new: " $0; failed = 1 }
+		END {
+			for (fact in recorded)
+				if (!(fact in found) && fact !~ /^[^ ]+ requires /) { print "no longer true: " fact; failed = 1 }
+			exit failed
+		}' "$version/$1.txt" "$scratch/facts" | sort
+}
+
+are_frozen() { diff <(sort SHA256SUMS) <(sha256sum -- */* | sort); }
+
+imports_whole() {
+	new_database
+	for file in "$version"/*.ndjson; do python "$here/program/reimport.py" "$file"; done
+	for queue in mail orders; do queen import "$version/$queue.ndjson"; done
+}
+
+check_program() {
+	check program "the program has the commands, options, output, metrics and addresses of $version" holds program program_facts
+	check program "the program serves a database that still has $version" holds program program_facts "$version"
+	check proxy "on a proxy, the program has the output and addresses of $version" holds proxy proxy_facts
+	check program "exports of $version import whole" imports_whole
+}
+
+check_libraries() {
+	for name in python django node ruby; do
+		check "$name" "$name has the names, arguments and defaults of $version" holds "${name}_names" name_facts "$name"
+	done
+	for name in celery django rails; do
+		check "$name" "$name runs the jobs of $version before the update" holds "${name}_jobs" job_facts "$name" "$version"
+		check "$name" "$name runs the jobs of $version after the update" holds "${name}_jobs" job_facts "$name" "$version" 'ALTER EXTENSION queen UPDATE'
+	done
+	if ! unpack_release "$version" "$scratch/$version" clients 2>/dev/null; then
+		say "ok compatibility: the libraries of $version # SKIP not available: the commit of release $version"
+		return
+	fi
+	for name in python celery django node ruby; do
+		check "$name" "$name of $version passes its tests on this server" released_tests "$name" "$scratch/$version/clients"
+	done
+	check node "node serves a database that still has $version" node_on_released_tables "$scratch/$version/clients"
+}
+
+if [ "$part" = program ]; then
+	[ -e "$(pg --sharedir)/extension/plproxy.control" ] || lacks[proxy]=PL/Proxy
+else
+	command -v micromamba >/dev/null || lacks[django]=micromamba
+	if command -v npm >/dev/null; then "$TOP/tools/need_npm.sh"; else lacks[node]=npm; fi
+fi
+
+cd "$here/released"
+check records "the records are frozen" are_frozen
+for version in */; do
+	version=${version%/}
+	"check_${part%-all}"
+done
+exit "$failed"
