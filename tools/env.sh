@@ -2,7 +2,7 @@
 #
 # Sets: TOP (the checkout), PG_CONFIG and PG_MAJOR (which server), TMPDIR (where servers can run), JOBS, CLANG_VERSION,
 # DEBIAN_MIRROR, CACHE (what takes long to make, and outlives the checkout).
-# Functions: say, die, copy_checkout, unpack_from, mk, pg, names, our_clang, verdict.
+# Functions: say, die, copy_checkout, unpack_from, install_pinned, mk, pg, names, our_clang, verdict.
 # shellcheck shell=bash disable=SC2034
 set -euo pipefail
 umask 022 # what root builds, an unprivileged server reads
@@ -90,6 +90,9 @@ unpack_from() (
 	for package in ./*.deb; do dpkg -x "$package" "$dir" || return; done
 	rm -r "$dir/apt"
 )
+
+# install_pinned NAME OPTION…: the packages of tools/pinned/NAME, into the current directory
+install_pinned() { cp "$TOP/tools/pinned/$1"/*.json . && npm ci --prefix . --loglevel=error --prefer-offline --no-audit --no-fund --ignore-scripts "${@:2}" >&2; }
 
 # make without the outer make's flags (a jobserver that we are no part of), with the choices that matter
 mk() {

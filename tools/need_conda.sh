@@ -1,10 +1,9 @@
 #!/usr/bin/env bash
 # need_conda.sh: makes an environment from conda-forge with the current Python, Django and Celery, which Debian lacks, and
-# prints its bin directory. It is kept in QUEEN_CACHE/conda; delete that to get newer versions. Needs micromamba.
+# prints its bin directory. It has the versions of tools/pinned, and is kept in QUEEN_CACHE/conda. Needs micromamba.
 . "$(dirname "$0")/env.sh"
 
-packages=(python=3.13 psycopg=3 psycopg-c=3 psycopg-pool=3 psycopg2=2 django=6 celery=5 redis-py=6 hiredis sqlalchemy=2
-	greenlet=3 opentelemetry-api=1 opentelemetry-sdk=1 pytest=9 mypy=1.20 ruff=0.16 pip setuptools python-build)
+mapfile -t packages <"$TOP/tools/pinned/conda.txt"
 
 # An environment cannot be moved, so it is made in place, and counts only once it is marked as complete. Another list gets
 # another directory: a checkout of another commit may be using this one.

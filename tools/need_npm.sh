@@ -9,19 +9,19 @@ mkdir -p "$TOP/build/npm" "$TOP/build/node"
 cd "$TOP/build/npm"
 exec 9>lock && flock 9 # suites may run side by side
 
-packages=(pg@8 @types/pg@8 @types/node@18 typescript@5.9 eslint@9.39 @eslint/js@9.39 typescript-eslint@8.77
-	globals@15 hash-wasm@4 knex@3 @opentelemetry/api@1 @opentelemetry/sdk-trace-node@2)
-if printf '%s\n' v20.19 "$(node --version)" | sort -VC; then packages+=(prisma@7 @prisma/client@7 @prisma/adapter-pg@7); fi
+prisma=omit
+if printf '%s\n' v20.19 "$(node --version)" | sort -VC; then prisma=include; fi
+wanted="$prisma $(cat "$TOP"/tools/pinned/npm/* | sha256sum)"
 
-if [ "$(cat installed 2>/dev/null)" != "${packages[*]}" ]; then
-	rm -f node_modules/pg-queen
-	npm install --prefix . --silent --no-audit --ignore-scripts "${packages[@]}" || exit 3
-	if [[ ${packages[*]} == *prisma* ]]; then
+if [ "$(cat installed 2>/dev/null)" != "$wanted" ]; then
+	rm -f installed node_modules/pg-queen
+	install_pinned npm "--$prisma=dev" || exit 3
+	if [ "$prisma" = include ]; then
 		cp "$TOP/test/docs/frameworks/schema.prisma" .
 		# a client needs neither the engine for migrations, which Prisma would download, nor a check for updates
 		CHECKPOINT_DISABLE=1 PRISMA_SCHEMA_ENGINE_BINARY=/bin/true node_modules/.bin/prisma generate >/dev/null
 	fi
-	say "${packages[*]}" >installed
+	say "$wanted" >installed
 fi
 [ -L node_modules/pg-queen ] || ln -s ../../node node_modules/pg-queen
 

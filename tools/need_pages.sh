@@ -4,5 +4,7 @@
 
 mkdir -p "$TOP/build/npm-pages"
 cd "$TOP/build/npm-pages"
-! env -u NODE_PATH node -e 'require("playwright-core"), require("eslint"), require("@eslint/js"), require("globals")' 2>/dev/null || exit 0
-npm install --prefix . --silent --no-audit --ignore-scripts playwright-core@1 eslint@9 @eslint/js@9 globals@15
+exec 9>lock && flock 9 # suites may run side by side
+! cmp -s "$TOP/tools/pinned/npm-pages/package-lock.json" installed || exit 0
+install_pinned npm-pages
+cp package-lock.json installed
