@@ -1,13 +1,15 @@
 # Acknowledging under REPEATABLE READ and SERIALIZABLE: the row is the latest, however old the transaction's snapshot.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT queen.create_queue('q', options => jsonb_build_object('lease_time', '1 h'));
 	SELECT count(queen.push('q', to_jsonb(n))) FROM generate_series(1, 3) n;
 	CREATE TABLE work (what text);
 }
 setup { CREATE TABLE lease AS SELECT DISTINCT lease FROM queen.pop('q', 'g', 2); }
-teardown { DROP TABLE lease, work; DROP EXTENSION queen; }
+teardown { DROP TABLE lease, work; CALL queen_test_reset(); }
 
 session s1
 step rr		{ BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM work; }

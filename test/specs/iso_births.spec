@@ -1,12 +1,13 @@
 # Two sessions bring the same queue or partition to life: the second waits at its commit for the first's end, and then uses
 # what it made, or makes it itself.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
-	CREATE EXTENSION queen_test;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT count(queen.push('known', '0', partition => 'p'));
 }
-teardown { DROP EXTENSION queen_test; DROP EXTENSION queen; }
+teardown { CALL queen_test_reset(); }
 
 session gate
 step close	{ BEGIN; SELECT queen_test_close_gate(); }

@@ -1,11 +1,13 @@
 # Who has taken messages in a transaction that does not end is seen, with his pid: at the first contact of a group with a partition, and later.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT count(queen.push('q', to_jsonb(n), partition => 'p')) FROM generate_series(1, 3) n;
 	SELECT count(queen.enqueue('jobs', to_jsonb(n))) FROM generate_series(1, 5) n;
 }
-teardown { DROP EXTENSION queen; }
+teardown { CALL queen_test_reset(); }
 
 session s1
 step begin1	{ BEGIN; }

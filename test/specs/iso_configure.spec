@@ -1,10 +1,12 @@
 # Options that two sessions change: the second waits and merges into what the first left. Nobody else waits.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT count(queen.push('q', to_jsonb(n))) FROM generate_series(1, 3) n;
 }
-teardown { DROP EXTENSION queen; }
+teardown { CALL queen_test_reset(); }
 
 session s1
 step begin1	{ BEGIN; }

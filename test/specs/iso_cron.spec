@@ -1,14 +1,16 @@
 # Rules of recurring timers: whoever replaces or ends one against the fire and against each other. The fire waits for nobody's rule; who wants one
 # that the fire has is told at once; what was passed by is fired when its holder is gone.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT queen.create_queue('q');
 	SELECT s.verdict FROM queen.schedule_cron('q', 'due', '@every 1h', '"due"') s;
 	UPDATE queen.log_timers SET deliver_at = deliver_at - interval '61 min';
 	UPDATE queen.log_timer_rules SET next_at = next_at - interval '61 min', anchor_at = anchor_at - interval '61 min';
 }
-teardown { DROP EXTENSION queen; }
+teardown { CALL queen_test_reset(); }
 
 session fire
 step firebegin	{ BEGIN; SELECT queen.fire_timers() AS fired; }

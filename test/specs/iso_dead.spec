@@ -1,8 +1,10 @@
 # Dead letters: whoever redrives or purges one waits for another who does, and finds it gone or takes it. A redrive holds
 # its queue against a drop; what it rolls back is there again.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT queen.create_queue('q');
 }
 setup { SELECT count(queen.push('q', to_jsonb(i))) FROM generate_series(1, 3) i; }
@@ -15,7 +17,7 @@ setup
 		END LOOP;
 	END $$;
 }
-teardown { DROP EXTENSION queen; }
+teardown { CALL queen_test_reset(); }
 
 session s1
 step begin1		{ BEGIN; }

@@ -1,14 +1,15 @@
 # Two sessions and the same dedup_keys: one of them pushes, the other waits for it at its commit and then drops, raises, or
 # pushes where the first was rolled back.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
-	CREATE EXTENSION queen_test;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT queen.create_queue('q', options => jsonb_build_object('dedup_window', '1 h'));
 	SELECT queen.create_queue('e', options => jsonb_build_object('dedup', 'error', 'dedup_window', '1 h'));
 	SELECT count(queen.push(name, '0', dedup_key => 'old')) FROM (VALUES ('q'), ('e')) names(name);
 }
-teardown { DROP EXTENSION queen_test; DROP EXTENSION queen; }
+teardown { CALL queen_test_reset(); }
 
 session gate
 step close	{ BEGIN; SELECT queen_test_close_gate(); }

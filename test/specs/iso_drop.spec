@@ -1,13 +1,14 @@
 # drop_queue and purge_queue against pushes, pops and each other. A push that is in the log when the queue goes is waited
 # for and goes along; one that comes later goes to the queue that has the name then.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
-	CREATE EXTENSION queen_test;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT queen.subscribe('q', 'g');
 	SELECT count(queen.push('q', to_jsonb(p || '0'), partition => p)) FROM unnest(ARRAY['a', 'b']) p;
 }
-teardown { DROP EXTENSION queen_test; DROP EXTENSION queen; }
+teardown { CALL queen_test_reset(); }
 
 session gate
 step close	{ BEGIN; SELECT queen_test_close_gate(); }

@@ -1,7 +1,9 @@
 # The extension is dropped while another session has buffered pushes: the drop waits for that session's end. A session that
 # meets a drop waits for it in turn. Made again, names find the new one.
+# tier: quick
 setup
 {
+	DROP EXTENSION IF EXISTS queen;
 	CREATE EXTENSION queen;
 	SELECT count(queen.push('q', '0'));
 	CREATE TABLE work (what text);

@@ -1,9 +1,11 @@
 # Two calls of enqueue_many that have the same dedup keys in opposite orders do not deadlock. Both are held in the middle
 # of their keys by a third transaction.
+# tier: quick
 
 setup
 {
-	CREATE EXTENSION queen;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT queen.declare_queue('q', 'work');
 	CREATE FUNCTION add(VARIADIC keys text[]) RETURNS boolean[] LANGUAGE sql AS $$
 		SELECT array_agg(duplicate) FROM queen.enqueue_many('q', (SELECT jsonb_agg(jsonb_build_object('message', k, 'dedup_key', k)) FROM unnest(keys) k))
@@ -12,7 +14,7 @@ setup
 teardown
 {
 	DROP FUNCTION add;
-	DROP EXTENSION queen;
+	CALL queen_test_reset();
 }
 
 session holder

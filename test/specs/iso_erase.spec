@@ -1,12 +1,14 @@
 # queen.erase finds messages that move meanwhile, and others work correctly beside a segment that it is rewriting.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT queen.create_queue('q'), queen.subscribe('q', 'default'), queen.push_batch('q', '["x", "a"]');
 	SELECT queen.create_queue('w', 'work', jsonb_build_object('max_delivery_attempts', 1, 'visibility_timeout', '1 h')), queen.enqueue('w', '"x"') IS NOT NULL AS enqueued;
 }
 setup { SELECT count(*) FROM queen.push_batch('q', '["b", "x"]'); }
-teardown { DROP EXTENSION queen; }
+teardown { CALL queen_test_reset(); }
 
 session s1
 step begin1		{ BEGIN; }

@@ -1,8 +1,10 @@
 # First contact of consumers with a partition: one gets it, the others nothing, none waits;
 # when the first rolls back the next one does it.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	-- a preloaded queen counts a delivery that was rolled back
 	CREATE FUNCTION counted() RETURNS int RETURN (current_setting('shared_preload_libraries') ~ 'queen')::int;
 	DO $$ BEGIN PERFORM queen.create_queue('q', options => jsonb_build_object('retry_delay', 0, 'lease_time', '1 h')); END $$;
@@ -11,7 +13,7 @@ setup
 }
 # the group "known" has met partition x only
 setup { SELECT count(*) FROM queen.pop('q', 'known', partition => 'x', auto_ack => true); }
-teardown { DROP FUNCTION counted; DROP EXTENSION queen; }
+teardown { DROP FUNCTION counted; CALL queen_test_reset(); }
 
 session s1
 step begin1	{ BEGIN; }

@@ -1,13 +1,14 @@
 # A push that got a lower offset commits after one that got a higher: a reader delivers nothing behind the one that runs,
 # then both in order. When the lower one aborts, the reader steps over its hole.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
-	CREATE EXTENSION queen_test;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT count(queen.push('q', '0'));
 }
 setup { SELECT count(*) FROM queen.pop('q', 'late', auto_ack => true); }
-teardown { DROP EXTENSION queen_test; DROP EXTENSION queen; }
+teardown { CALL queen_test_reset(); }
 
 session gate
 step close	{ BEGIN; SELECT queen_test_close_gate(); }

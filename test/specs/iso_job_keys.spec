@@ -1,7 +1,9 @@
 # A producer of a dedup_key meets the consumer of the earlier job, and other producers.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT queen.create_queue('q', 'work', jsonb_build_object('retry_delay', 0));
 	CREATE TABLE held (LIKE queen.delivery);
 	CREATE FUNCTION take() RETURNS text LANGUAGE sql AS $$
@@ -15,7 +17,7 @@ setup
 		$$ SELECT count(*) FROM queen.enqueue_batch('q', to_jsonb(keys), dedup_keys => to_jsonb(keys)) $$;
 	SELECT put(1);
 }
-teardown { DROP FUNCTION take, put, put_all; DROP TABLE held; DROP EXTENSION queen; }
+teardown { DROP FUNCTION take, put, put_all; DROP TABLE held; CALL queen_test_reset(); }
 
 session worker
 step w_begin	{ BEGIN; }

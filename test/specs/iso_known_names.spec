@@ -1,8 +1,9 @@
 # A session remembers which partition a name stands for, and the options that its pushes need. What another session, or itself,
 # changes meanwhile counts from its commit on, also for a transaction that has already pushed. (What deletes a partition is done
 # by hand here, so nobody sends an invalidation of its row.)
-setup { CREATE EXTENSION queen; }
-teardown { DROP EXTENSION queen; }
+# tier: quick
+setup { CREATE EXTENSION IF NOT EXISTS queen; CREATE EXTENSION IF NOT EXISTS queen_test; }
+teardown { CALL queen_test_reset(); }
 
 session s1
 step begin1	{ BEGIN; }

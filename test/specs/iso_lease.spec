@@ -1,7 +1,9 @@
 # Acknowledgements that race the end of the lease, and a heartbeat.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT queen.create_queue('q', options => jsonb_build_object('lease_time', '1 h'));
 	SELECT count(queen.push('q', to_jsonb(n))) FROM generate_series(1, 3) n;
 	CREATE TABLE leases (name text PRIMARY KEY, lease uuid);
@@ -23,7 +25,7 @@ setup
 	EXCEPTION WHEN OTHERS THEN RETURN sqlstate;
 	END $$;
 }
-teardown { DROP FUNCTION take, try; DROP TABLE leases; DROP EXTENSION queen; }
+teardown { DROP FUNCTION take, try; DROP TABLE leases; CALL queen_test_reset(); }
 
 session s1
 step begin1	{ BEGIN; }

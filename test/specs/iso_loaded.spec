@@ -1,8 +1,9 @@
 # Segments that SQL writes, as a restore's COPY does, beside pushes: a push waits for them and goes behind them, and whoever
 # writes them waits for the pushes that run.
-setup { CREATE EXTENSION queen; }
+# tier: quick
+setup { CREATE EXTENSION IF NOT EXISTS queen; CREATE EXTENSION IF NOT EXISTS queen_test; }
 setup { SELECT count(*) FROM queen.push_batch('q', '[1, 2]'); }
-teardown { DROP EXTENSION queen; }
+teardown { CALL queen_test_reset(); }
 
 # The rows come once the gate is open, long after the statement began.
 session gate

@@ -1,8 +1,9 @@
 # A partition whose segments are deleted goes on behind what was deleted, also for a transaction whose snapshot is older
 # than the deletion. (What retention will do is done by hand here.)
-setup { CREATE EXTENSION queen; }
+# tier: quick
+setup { CREATE EXTENSION IF NOT EXISTS queen; CREATE EXTENSION IF NOT EXISTS queen_test; }
 setup { SELECT count(*) FROM queen.push_batch('q', '[1, 2, 3]'); }
-teardown { DROP EXTENSION queen; }
+teardown { CALL queen_test_reset(); }
 
 session s1
 step begin1	{ BEGIN; }

@@ -1,7 +1,9 @@
 # queen.dequeue_many deletes a job's row and inserts it again. Nobody takes the job for gone, at any point of that.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT queen.create_queue('q', 'work', jsonb_build_object('retry_delay', 0, 'dedup_until', 'done', 'visibility_timeout', '1 h'));
 	SELECT queen.enqueue('q', '1');
 	CREATE TABLE job AS SELECT queen.enqueue('q', '2', dedup_key => 'k') AS id;
@@ -17,9 +19,9 @@ setup
 		PERFORM pg_advisory_xact_lock_shared(1);
 		RETURN receipt;
 	END $$;
-	CREATE INDEX ON queen.messages (stop(receipt)) WHERE receipt IS NOT NULL;
+	CREATE INDEX stopping ON queen.messages (stop(receipt)) WHERE receipt IS NOT NULL;
 }
-teardown { DROP EXTENSION queen; DROP FUNCTION take, stop; DROP TABLE job, held; }
+teardown { DROP INDEX queen.stopping; CALL queen_test_reset(); DROP FUNCTION take, stop; DROP TABLE job, held; }
 
 session worker
 step w_begin	{ BEGIN; }

@@ -1,11 +1,12 @@
 # The lock of a partition orders its pushers, is given back before the commit, and is nobody else's business.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
-	CREATE EXTENSION queen_test;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT count(queen.push('q', '0', partition => p)) FROM unnest(ARRAY['a', 'b']) p;
 }
-teardown { DROP EXTENSION queen_test; DROP EXTENSION queen; }
+teardown { CALL queen_test_reset(); }
 
 session locker
 step locka	{ BEGIN; SELECT queen_test_lock_partition(partition_id) FROM queen.log_partitions WHERE name = 'a'; }

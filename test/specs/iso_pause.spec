@@ -1,13 +1,15 @@
 # A pause counts from its commit on; it waits for whoever changes the row, and no pop waits for it.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT queen.create_queue('q', options => jsonb_build_object('lease_time', '1 h'));
 	SELECT count(queen.push('q', to_jsonb(n))) FROM generate_series(0, 5) n;
 	CREATE TABLE leases (lease uuid);
 }
 setup { SELECT queen.subscribe('q', 'g'); }
-teardown { DROP TABLE leases; DROP EXTENSION queen; }
+teardown { DROP TABLE leases; CALL queen_test_reset(); }
 
 session s1
 step begin1	{ BEGIN; }

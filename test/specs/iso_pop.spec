@@ -1,8 +1,9 @@
 # Two consumers of a group at one partition, a pop that races a push, and several calls in one transaction.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
-	CREATE EXTENSION queen_test;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	-- a preloaded queen counts a delivery that was rolled back
 	CREATE FUNCTION counted() RETURNS int RETURN (current_setting('shared_preload_libraries') ~ 'queen')::int;
 	DO $$ BEGIN PERFORM queen.create_queue('q', options => jsonb_build_object('retry_delay', 0, 'lease_time', '1 h')); END $$;
@@ -10,7 +11,7 @@ setup
 }
 # the group and its cursor are there
 setup { SELECT count(*) FROM queen.pop('q', 'g', auto_ack => true); }
-teardown { DROP FUNCTION counted; DROP EXTENSION queen_test; DROP EXTENSION queen; }
+teardown { DROP FUNCTION counted; CALL queen_test_reset(); }
 
 session gate
 step close	{ BEGIN; SELECT queen_test_close_gate(); }

@@ -1,12 +1,13 @@
 # Pushers of the same two partitions, in opposite order, each in one transaction: nobody waits for anybody's end, nothing
 # is lost, and offsets follow the order of the commits' flushes, in every isolation level.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
-	CREATE EXTENSION queen_test;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT count(queen.push('q', '"first"', partition => p)) FROM unnest(ARRAY['a', 'b']) p;
 }
-teardown { DROP EXTENSION queen_test; DROP EXTENSION queen; }
+teardown { CALL queen_test_reset(); }
 
 session gate
 step close	{ BEGIN; SELECT queen_test_close_gate(); }

@@ -1,16 +1,17 @@
 # Deletion by age and by completion against pushes, groups, seeks and readers. Whoever deletes decides under the partition's
 # lock: it stops at a push that runs, and keeps what a group has not completed or is about to go back to.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
-	CREATE EXTENSION queen_test;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT queen.create_queue('q', options => jsonb_build_object('completed_retention', 0, 'lease_time', '1 h'));
 	SELECT queen.subscribe('q', 'g');
 }
 setup { SELECT queen.push('q', '0', partition => 'a') IS NOT NULL AS pushed; }
 setup { SELECT queen.push('q', '1', partition => 'a') IS NOT NULL AS pushed; }
 setup { SELECT queen.push('q', '2', partition => 'a') IS NOT NULL AS pushed; }
-teardown { DROP EXTENSION queen_test; DROP EXTENSION queen; }
+teardown { CALL queen_test_reset(); }
 
 session gate
 step close		{ BEGIN; SELECT queen_test_close_gate(); }

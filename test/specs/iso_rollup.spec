@@ -1,8 +1,9 @@
 # Counts of work queues: who is held up by whom. A commit waits behind the gate with its counts written, as one waits for its fsync.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
-	CREATE EXTENSION queen_test;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT queen.create_queue('q', 'work'), queen.create_queue('r', 'work');
 	CREATE FUNCTION put(n int, priority text DEFAULT 'medium') RETURNS bigint LANGUAGE sql AS
 		$$ SELECT count(*) FROM queen.enqueue_batch('q', to_jsonb(array_fill(1, ARRAY[n])), priority) $$;
@@ -11,7 +12,7 @@ setup
 		SELECT priority, sum(ready_count) AS ready, sum(in_flight_count) AS in_flight, (SELECT count(*) FROM queen.rollup_drift()) AS wrong
 		FROM queen.queue_priority_state_shard GROUP BY priority ORDER BY priority;
 }
-teardown { DROP VIEW counted; DROP FUNCTION put, take; DROP EXTENSION queen_test; DROP EXTENSION queen; }
+teardown { DROP VIEW counted; DROP FUNCTION put, take; CALL queen_test_reset(); }
 
 session gate
 step close	{ BEGIN; SELECT queen_test_close_gate(); }

@@ -1,6 +1,7 @@
 # What a rolled-back savepoint has pushed is never seen, whatever the nesting; the rest keeps its order.
-setup { CREATE EXTENSION queen; }
-teardown { DROP EXTENSION queen; }
+# tier: quick
+setup { CREATE EXTENSION IF NOT EXISTS queen; CREATE EXTENSION IF NOT EXISTS queen_test; }
+teardown { CALL queen_test_reset(); }
 
 session s1
 step begin	{ BEGIN; }

@@ -1,9 +1,10 @@
 # Seeks beside leases, births, acks and pushes that run: a seek waits for the row, drops the lease, and never passes what may
 # still become visible.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
-	CREATE EXTENSION queen_test;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT queen.create_queue('q', options => jsonb_build_object('lease_time', '1 h'));
 	SELECT count(queen.push('q', to_jsonb(n))) FROM generate_series(0, 2) n;
 	SELECT queen.subscribe('q', 'g');
@@ -15,7 +16,7 @@ setup
 	EXCEPTION WHEN OTHERS THEN RETURN sqlstate;
 	END $$;
 }
-teardown { DROP FUNCTION ack; DROP TABLE leases; DROP EXTENSION queen_test; DROP EXTENSION queen; }
+teardown { DROP FUNCTION ack; DROP TABLE leases; CALL queen_test_reset(); }
 
 session s1
 step begin1	{ BEGIN; }

@@ -1,12 +1,14 @@
 # queen.skip beside an open consumer, and which transactions queen.erase does not wait for.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT queen.subscribe('q', 'default') FROM queen.create_queue('q', options => jsonb_build_object('retry_delay', 0));
 	SELECT count(*) FROM queen.push_batch('q', '["x", "a", "b"]', 'a');
 }
 setup { SELECT count(*) FROM queen.push_batch('q', '["y", "z"]', 'b'); }
-teardown { DROP EXTENSION queen; }
+teardown { CALL queen_test_reset(); }
 
 session s1
 step begin1		{ BEGIN; }

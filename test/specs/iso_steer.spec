@@ -1,7 +1,9 @@
 # queen.cancel_job and run_job meet consumers, the firing of timers, producers, and each other.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT queen.create_queue('q', 'work', jsonb_build_object('retry_delay', 0, 'dedup_until', 'done'));
 	CREATE TABLE job AS SELECT queen.enqueue('q', '1') AS id;
 	CREATE TABLE held (LIKE queen.delivery);
@@ -20,7 +22,7 @@ setup
 		UPDATE job SET id = queen.enqueue('q', '1', delay => delay, dedup_key => dedup_key)
 	$$;
 }
-teardown { DROP FUNCTION take, rest, start_over; DROP TABLE job, held; DROP EXTENSION queen; }
+teardown { DROP FUNCTION take, rest, start_over; DROP TABLE job, held; CALL queen_test_reset(); }
 
 session worker
 step w_begin	{ BEGIN; }

@@ -1,12 +1,13 @@
 # Subscriptions beside pushes that run, beside each other, and beside pops of their group.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
-	CREATE EXTENSION queen_test;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT count(queen.push('q', to_jsonb(n))) FROM generate_series(0, 2) n;
 	CREATE TABLE times (at timestamptz);
 }
-teardown { DROP TABLE times; DROP EXTENSION queen_test; DROP EXTENSION queen; }
+teardown { DROP TABLE times; CALL queen_test_reset(); }
 
 session s1
 step begin1	{ BEGIN; }

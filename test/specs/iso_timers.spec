@@ -1,13 +1,15 @@
 # Timers: whoever takes one back or moves it against the fire and against each other. The fire waits for nobody's timer; who wants one that
 # the fire has is told at once; what was passed by is fired when its holder is gone.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT queen.create_queue('q');
 	SELECT s.verdict FROM queen.schedule('q', 'due', '"due"', delay => '-2 s', partition => 'a') s;
 	SELECT s.verdict FROM queen.schedule('q', 'due too', '"due too"', delay => '-1 s', partition => 'a') s;
 }
-teardown { DROP EXTENSION queen; }
+teardown { CALL queen_test_reset(); }
 
 session fire
 step last		{ SET queen.auto_create = off; UPDATE queen.log_timers SET queue = 'none', attempts = 4 WHERE timer_key = 'due'; }

@@ -1,8 +1,9 @@
 # A group is deleted while it is used: nothing is resurrected, nobody waits for nothing, and no cursor is left behind.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
-	CREATE EXTENSION queen_test;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT queen.create_queue('q', options => jsonb_build_object('lease_time', '1 h'));
 	SELECT count(queen.push('q', to_jsonb(n), 'a')) FROM generate_series(0, 2) n;
 	SELECT count(queen.push('q', to_jsonb(n), 'b')) FROM generate_series(0, 2) n;
@@ -23,7 +24,7 @@ setup
 	EXCEPTION WHEN OTHERS THEN RETURN sqlstate;
 	END $$;
 }
-teardown { DROP FUNCTION ack; DROP PROCEDURE clean; DROP TABLE leases; DROP EXTENSION queen_test; DROP EXTENSION queen; }
+teardown { DROP FUNCTION ack; DROP PROCEDURE clean; DROP TABLE leases; CALL queen_test_reset(); }
 
 session s1
 step begin1	{ BEGIN; }

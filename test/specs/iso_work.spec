@@ -1,7 +1,9 @@
 # Work queues: who gets a message, and what a receipt is good for.
+# tier: quick
 setup
 {
-	CREATE EXTENSION queen;
+	CREATE EXTENSION IF NOT EXISTS queen;
+	CREATE EXTENSION IF NOT EXISTS queen_test;
 	SELECT queen.create_queue('q', 'work', jsonb_build_object('max_delivery_attempts', 2, 'retry_delay', 0));
 	CREATE TABLE held (who text PRIMARY KEY, message_id uuid, receipt uuid);
 	CREATE FUNCTION take(who text, visibility interval DEFAULT '1 h', n int DEFAULT 1) RETURNS text LANGUAGE plpgsql AS $$
@@ -33,7 +35,7 @@ setup
 		END IF;
 	END $$;
 }
-teardown { DROP PROCEDURE take_expiring; DROP FUNCTION take, put, ack; DROP TABLE held; DROP EXTENSION queen; }
+teardown { DROP PROCEDURE take_expiring; DROP FUNCTION take, put, ack; DROP TABLE held; CALL queen_test_reset(); }
 
 session s1
 step begin1	{ BEGIN; }

@@ -67,3 +67,36 @@ COMMENT ON FUNCTION queen_test_fast_path() IS
 CREATE FUNCTION queen_test_lwlocks(OUT tranche text, OUT address bigint, OUT exclusive boolean, OUT times bigint) RETURNS SETOF record LANGUAGE C VOLATILE AS '$libdir/queen', 'queen_lwlocks';
 COMMENT ON FUNCTION queen_test_lwlocks() IS
 'Stop counting, and list the LWLocks that queen''s own code has taken.';
+
+CREATE PROCEDURE queen_test_reset() LANGUAGE plpgsql AS $$
+DECLARE
+	relation regclass;
+	command text;
+	triggers text[] := ARRAY(
+		SELECT format('%s; ALTER TABLE queen.log_segments ENABLE ALWAYS TRIGGER %I', pg_get_triggerdef(oid), tgname)
+		FROM pg_trigger WHERE tgrelid = 'queen.log_segments'::regclass);
+	members regclass[] := ARRAY(
+		SELECT objid FROM pg_depend
+		WHERE refclassid = 'pg_namespace'::regclass AND refobjid = 'queen'::regnamespace AND classid = 'pg_class'::regclass);
+BEGIN
+	-- Shared memory and the sessions' caches know an installation by the oid of this table, so they start empty, too.
+	ALTER EXTENSION queen DROP TABLE queen.log_segments;
+	ALTER TABLE queen.log_segments SET SCHEMA public;
+	CREATE TABLE queen.log_segments (LIKE public.log_segments INCLUDING ALL);
+	DROP TABLE public.log_segments;
+	ALTER EXTENSION queen ADD TABLE queen.log_segments;
+	FOREACH command IN ARRAY triggers LOOP
+		EXECUTE command;
+	END LOOP;
+
+	-- queen.messages comes last, because its trigger subtracts the counts that it finds.
+	FOR relation IN SELECT oid FROM pg_class WHERE oid = ANY (members) AND relkind = 'r' ORDER BY relname = 'messages' LOOP
+		CONTINUE WHEN pg_relation_size(relation) = 0;
+		EXECUTE format('TRUNCATE %s', relation);
+	END LOOP;
+	PERFORM setval(seqrelid, seqstart, false) FROM pg_sequence
+	WHERE seqrelid = ANY (members) AND seqrelid <> 'queen.channel_secret'::regclass;
+END
+$$;
+COMMENT ON PROCEDURE queen_test_reset() IS
+'Make queen an empty, new installation, much faster than dropping and creating it. What a test has added to its tables stays.';
