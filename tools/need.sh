@@ -42,7 +42,7 @@ for set in "$@"; do
 		build) parts+=("${build[@]}") ;;
 		cli) parts+=("${cli[@]}") ;;
 		npm) parts+=(npm) ;;
-		browser) parts+=(chromium npm) ;;
+		browser) parts+=(chromium-headless-shell npm) ;;
 		test) parts+=("${build[@]}" "${test[@]}") ;;
 		sanitizers) parts+=("${build[@]}" "${sanitizers[@]}") ;;
 		lint) parts+=("${build[@]}" "${lint[@]}") ;;
@@ -105,7 +105,8 @@ fuzzes() {
 }
 works() {
 	case $1 in
-		make | clang-format | clang-tidy | perl | git | shellcheck | lintian | bison | flex | pkgconf | bzip2 | valgrind | pkg-config | chromium | node) runs "$1" ;;
+		make | clang-format | clang-tidy | perl | git | shellcheck | lintian | bison | flex | pkgconf | bzip2 | valgrind | pkg-config | node) runs "$1" ;;
+		chromium-headless-shell) runs "$1" || { [ ! -e /etc/debian_version ] && runs chromium; } ;;
 		npm) runs node npm ;;
 		compiler) includes ranges && links ;;
 		server) runs "$(pg --bindir)"/{postgres,initdb,pg_ctl,pgbench} ;;

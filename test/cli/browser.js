@@ -109,8 +109,9 @@ class Trial {
 }
 
 function launch() {
-  const executablePath = process.env.PATH.split(path.delimiter)
-    .flatMap((directory) => ['chromium', 'chromium-browser'].map((name) => path.join(directory, name)))
+  // The shell has the same engine, but does not start a browser's own windows for each visitor.
+  const executablePath = ['chromium-headless-shell', 'chromium', 'chromium-browser']
+    .flatMap((name) => process.env.PATH.split(path.delimiter).map((directory) => path.join(directory, name)))
     .find((file) => fs.existsSync(file));
 
   assert.ok(executablePath, 'there is no chromium in PATH');
