@@ -1,4 +1,5 @@
 # The first pop of a group, in a transaction that stays open or fails: it holds up nobody, and what fails is counted from the first message on.
+# tier: quick
 use strict;
 use warnings;
 
@@ -54,7 +55,8 @@ CREATE FUNCTION linger() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0 A
 CREATE TRIGGER linger AFTER INSERT ON queen.log_groups FOR EACH ROW EXECUTE FUNCTION linger();
 SQL
 $gate->query('SELECT pg_advisory_lock(1)');
-$load = load($node, '-c 1 -t 1', first => "SELECT count(*) FROM queen.pop('open', 'slow', auto_ack => true);\n");
+# it names a partition, so that the second one does not find it filling the ring
+$load = load($node, '-c 1 -t 1', first => "SELECT count(*) FROM queen.pop('open', 'slow', partition => 'p1', auto_ack => true);\n");
 $until_blocked->(1, $at_gate, 'the group to be half created');
 my $second = background($node);
 $second->query_until(qr/popping/, "\\echo popping\nSELECT count(*) AS got FROM queen.pop('open', 'slow', auto_ack => true) \\gset\n");
