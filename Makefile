@@ -7,7 +7,7 @@
 #                              after "make install-for-tests" and "make -C test/modules/queen_test install"
 #   make demo check bench soak on a private copy of the server, as root or not; install what is missing with apt first
 #   make psql                  psql on such a server, in a database that has the extension
-#   make check-all             check, and what developers run besides: unit tests, linters, sanitizers, fuzzing, second passes, the soak
+#   make check-all             check, and what developers run besides: the longer tests, linters, sanitizers, fuzzing, the soak
 #   make check-assert          regression, isolation and TAP tests on a server with assertions, which it builds once; VALGRIND=1
 #   make check-release         all versions of PostgreSQL, fresh systems, packages and upgrades; root only, takes hours
 #   make check-versions        check on PostgreSQL 15 to 19, each on a fresh system; root only (see tools/versions.sh)
@@ -225,7 +225,7 @@ $(pch): FORCE
 		printf '%s\n' "$$text" | cmp -s - $@ || printf '%s\n' "$$text" >$@
 
 $(pch).gch: $(pch) $(pch_inputs)
-	$(compile_server) -x c++-header -c -o $@ $<
+	$(compile_server) $(if $(queen_cxx_is_clang),-fpch-instantiate-templates) -x c++-header -c -o $@ $<
 
 build/obj/%.o: $(here)/src/%.cpp $(pch_inputs) | $(pch).gch
 	@mkdir -p $(@D)

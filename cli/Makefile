@@ -55,7 +55,7 @@ $(pch): FORCE
 		printf '%s\n' "$$text" | cmp -s - $@ || printf '%s\n' "$$text" >$@
 
 $(pch).gch: $(pch) $(BUILD)/flags
-	$(compile) -x c++-header -c -o $@ $<
+	$(compile) $(if $(findstring clang,$(CXX)),-fpch-instantiate-templates) -x c++-header -c -o $@ $<
 
 $(BUILD)/obj/%.o: src/%.cpp $(BUILD)/flags | $(pch).gch
 	@mkdir -p $(@D)

@@ -20,7 +20,7 @@ major=${PG_MAJOR:-}
 PG_MAJOR=$major # the caller's choice, not what this machine has
 cd "$TOP"
 
-passed=(CI PG_MAJOR SUITES WITHOUT TESTS FUZZ_SECONDS PROVE_JOBS SUITE_TIMEOUT LINT_SKIP WERROR CXX JOBS QUEEN_LOAD_SECONDS QUEEN_DUMPS
+passed=(CI PG_MAJOR SUITES WITHOUT TESTS FUZZ_SECONDS LANES PROVE_JOBS SUITE_TIMEOUT LINT_SKIP WERROR CXX JOBS QUEEN_LOAD_SECONDS QUEEN_DUMPS
 	CLI_SANITIZE http_proxy https_proxy NODE_EXTRA_CA_CERTS)
 
 user=root home=/root suite=bookworm limit=0 worktree='' objects='' srv='' carry='' online='' keep='' base='' possible='' goals=()

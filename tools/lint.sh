@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # lint.sh: the walls and bans that a compiler does not know. Prints "ok NAME" or "not ok NAME" with what was found.
 #
-# Rules of the C++ text are in lint_src.pl, of the SQL in lint_sql.pl; clang-tidy is a step of its own (tidy.sh).
+# Rules of the C++ text are in lint_src.pl, of the SQL in lint_sql.pl, of the tests in lint_tests.sh; clang-tidy is a step of its own (tidy.sh).
 # LINT_SKIP="format headers" leaves out the slow or the missing.
 . "$(dirname "$0")/env.sh"
 cd "$TOP"
@@ -37,24 +37,7 @@ verdict "no unfinished marks" "$(grep -rnIwE 'TO''DO|FIX''ME|X''XX' --exclude-di
 
 # ---- tests ----
 
-verdict "every test has what it expects, and is scheduled" "$(
-	for kind in sql:regress:sql specs:isolation:spec; do
-		IFS=: read -r dir schedule ext <<<"$kind"
-		for n in $(names test/"$dir"/*."$ext"); do
-			[ -e "expected/$n.out" ] || [ -e "expected/${n}_1.out" ] || say "test/$dir/$n.$ext: no expected/$n.out"
-			[ ! -e "test/$schedule.schedule" ] || grep -qE "^test:(.*[[:space:]])?$n([[:space:]]|\$)" "test/$schedule.schedule" ||
-				say "test/$dir/$n.$ext: not in test/$schedule.schedule"
-		done
-	done
-	for f in expected/*.out; do
-		n=$(basename "$f" .out)
-		[ ! -e "$f" ] || [ -e "test/sql/${n%_[0-9]}.sql" ] || [ -e "test/specs/${n%_[0-9]}.spec" ] ||
-			[ -e "test/sql/$n.sql" ] || [ -e "test/specs/$n.spec" ] || say "$f: no such test"
-	done
-	# pg_isolation_regress reads the same folder of expected files
-	{ names test/sql/*.sql && names test/specs/*.spec; } | sort | uniq -d | sed 's/$/: a name of both a regress and an isolation test/'
-	for f in test/t/*; do case $f in *.pl | *.pm | 'test/t/*') ;; *) say "$f: neither .pl nor .pm, nobody runs it" ;; esac; done
-)"
+tools/lint_tests.sh || failed=1
 
 verdict "an xxHash before 0.8 is refused" "$(
 	mkdir -p build/old-xxhash && say '#define XXH_VERSION_NUMBER 703' >build/old-xxhash/xxhash.h

@@ -2,7 +2,7 @@
 #
 #   part NAME COMMAND…   shows its output and counts its last line "N passed, N failed". A part without that line has failed.
 #                        PART_SECONDS replaces the time, for a part that has run in the background
-#   parts_report         prints the failures, a table, the skips and the total, and returns the verdict
+#   parts_report         prints the failures, a table of the parts and their suites, the skips and the total, and returns the verdict
 #   counted COMMAND…     for a command that prints "ok …" and "not ok …" lines: adds the last line
 #
 # The only skip that is no failure is a line with "SKIPPED, not available: WHAT", for what this machine cannot get.
@@ -18,7 +18,7 @@ part_faults() {
 }
 
 part() {
-	local name=$1 start=$SECONDS passed=0 failed=1 rc log result skips forbidden
+	local name=$1 start=$SECONDS passed=0 failed=1 rc log result skips forbidden suites
 	shift
 	log=$(mktemp)
 	echo "######## $name"
@@ -33,6 +33,8 @@ part() {
 
 	parts_passed=$((parts_passed + passed)) parts_failed=$((parts_failed + failed))
 	parts_table+=$(printf '%-34s %5d passed, %3d failed %6d s' "$name" "$passed" "$failed" "${PART_SECONDS:-$((SECONDS - start))}")$'\n'
+	suites=$(awk '/^[a-z_]+ +[0-9]+ passed, .* s of CPU$/ { printf "    %-30s%s\n", $1, substr($0, 21) }' "$log")
+	parts_table+=${suites:+$suites$'\n'}
 	[ -z "$skips" ] || parts_skips+=$skips$'\n'
 	[ "$failed" = 0 ] || parts_faults+=$name$'\n'${forbidden:+$forbidden$'\n'}$(part_faults "$log" | sed -n '1,60s/^/    /p')$'\n'
 	rm -f "$log"

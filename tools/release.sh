@@ -4,6 +4,7 @@
 #
 #   15 16 17 18 19   the suites that depend on the server; newer versions restore the dumps of older ones (tools/versions.sh)
 #   tidy             clang-tidy, with a deeper analysis than in CI
+#   repeats          the suites that CI leaves out, because they repeat others in another setting
 #   assert           make check-assert
 #   states           half-equipped machines (tools/states.sh)
 #   packages         the packages, upgrades, the archive and git (test/package/run.sh)
@@ -14,8 +15,9 @@
 cd "$TOP"
 . tools/parts.sh
 . tools/beside.sh
+. tools/check/suites.sh
 
-versions="15 16 17 18 19" others="assert packages readme states tidy"
+versions="15 16 17 18 19" others="assert packages readme states tidy repeats"
 known="$versions $others"
 for name in ${PARTS:-}; do [[ " $known " == *" $name "* ]] || die "no such part: $name; there are: $known"; done
 chosen=${PARTS:-$known}
@@ -27,8 +29,8 @@ rm -rf "$dumps"
 mkdir -p build
 [ "$(id -u)" != 0 ] || tools/need.sh versions all python lintian || true # now, so that the parts do not compete for apt
 
-# These take long and hardly depend on the server. CI runs them on Debian 12, and this script on Debian 13, which has PostgreSQL 17.
-once="unit pages clients_more clients_package conformance_more conformance_pooled monitoring"
+# These take long and hardly depend on the server. They run on Debian 12, in CI or as repeats, and on Debian 13, which has PostgreSQL 17.
+once="unit pages clients_more clients_package conformance_more conformance_pooled compatibility_more compatibility_all monitoring"
 
 on_version() {
 	local scope
@@ -46,6 +48,7 @@ run_chosen() {
 		[[ " $chosen " == *" $name "* ]] || continue
 		case $name in
 			tidy) part "clang-tidy" env SUITES=tidy tools/check.sh ;;
+			repeats) part "what CI leaves out" env CI=true WERROR=1 SUITES="build $repeated_suites" tools/check.sh ;;
 			assert) part "a server with assertions" make --no-print-directory check-assert ;;
 			states) part "half-equipped machines" tools/states.sh ;;
 			packages) part "packages, upgrades, archive, git" test/package/run.sh all ;;

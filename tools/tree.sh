@@ -9,6 +9,7 @@
 #
 # PG_PRIVATE=1: the server is there for the tests only, so the extension goes into it, and DIR has links to its directories. Some
 # builds, conda-forge's among them, find their files only where they were installed, so that a copy is of no use.
+# QUEEN_TEMPLATES=DIR: DIR/tree is such a tree, and up to date, so it is copied. tools/check.sh sets this.
 . "$(dirname "$0")/env.sh"
 
 dir=${1:-$TOP/build/pg$PG_MAJOR}
@@ -23,6 +24,12 @@ link_all() {
 }
 
 bin=$(pg --bindir) lib=$(pg --pkglibdir) share=$(pg --sharedir) include=$(pg --pkgincludedir)
+
+if [ -n "${QUEEN_TEMPLATES:-}" ]; then
+	cp -a "$QUEEN_TEMPLATES/tree/." "$dir"
+	say "$dir$bin"
+	exit
+fi
 
 if [ -n "${PG_PRIVATE:-}" ]; then
 	for d in "$bin" "$lib" "$share" "$include"; do

@@ -13,7 +13,7 @@
 cd "$TOP"
 . tools/parts.sh
 
-declare -A source_of=([15]=bookworm [16]=conda-forge [17]=trixie [18]=sid [19]=experimental)
+declare -A source_of=([15]=bookworm [16]=conda-forge [17]=trixie [18]=sid [19]=experimental) conda_version=([16]=16.14)
 build='' versions=(15 16 17 18 19)
 if [ "${1:-}" = --build ]; then build=1 versions=(16 17 18 19) && shift; fi
 [ $# = 0 ] || versions=("$@")
@@ -30,7 +30,7 @@ copy_checkout "$work/queen"
 fetch() {
 	"${@:2}" >"$work/log" 2>&1 </dev/null || { say "SKIPPED, not available: $1 ($(tail -n 1 "$work/log"))" && return 77; }
 }
-conda() { micromamba create -y -q -p "$work/$1" -c conda-forge "postgresql=$1" "libpq=$1" "${@:2}"; }
+conda() { micromamba create -y -q -p "$work/$1" --override-channels -c conda-forge {postgresql,libpq}="${conda_version[$1]}" "${@:2}"; }
 debian() { unpack_from "${source_of[$1]}" "$work/$1" '^libpq-dev$' "postgresql-server-dev-$1" libpq-dev && mv "$work/$1/usr/include" "$work/$1"; }
 
 headers() {
@@ -69,7 +69,7 @@ check() {
 	else
 		PG_MAJOR=$1 tools/fresh.sh --suite="${source_of[$1]}" --worktree --carry="$QUEEN_DUMPS" --limit="$limit" "tools/check.sh --all"
 	fi || return
-	[ -n "${TESTS:-}" ] || [[ " ${SUITES:-tap_more} " != *" tap_more "* ]] || [ -d "$QUEEN_DUMPS/$1" ] || { say "not ok PostgreSQL $1 has left no dump" && return 1; }
+	[ -n "${TESTS:-}" ] || [[ " ${SUITES:-tap} " != *" tap "* ]] || [ -d "$QUEEN_DUMPS/$1" ] || { say "not ok PostgreSQL $1 has left no dump" && return 1; }
 }
 
 if [ -n "$build" ]; then

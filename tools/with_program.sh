@@ -10,7 +10,9 @@ case ${CLI_CXXFLAGS:-} in
 	'') folder+=-quick ;;
 	*sanitize*) folder+=-sanitized ;;
 esac
+mkdir -p "$TOP/$folder"
+exec 9<"$TOP/$folder" && flock 9 # suites run side by side
 [ -e "$TOP/$folder/queen" ] || say "Compiling the program queen …" >&2
 CXX=${CLI_CXX:-${CXX:-g++}} mk -s -C "$TOP/cli" "BUILD=../$folder" "CLI_CXXFLAGS=${CLI_CXXFLAGS:--O0 -D_GLIBCXX_ASSERTIONS}" >&2
 export QUEEN_PROGRAM=$TOP/$folder/queen PATH=$TOP/$folder:$PATH
-exec "$@"
+exec "$@" 9<&-

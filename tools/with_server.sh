@@ -6,7 +6,7 @@
 # as the caller in the checkout's top directory. COMMAND finds the server through PGHOST, PGPORT, PGUSER, PGDATABASE,
 # its programs in PATH, its log as QUEEN_SERVER_LOG, its data directory as QUEEN_SERVER_DATA, the postmaster as
 # QUEEN_SERVER_PID. The first pg_config in PATH names directories of the copy, so COMMAND may install there. Everything is
-# gone afterwards; KEEP=1 keeps it.
+# gone afterwards; KEEP=1 keeps it. Within tools/check.sh, which has built already, the servers are copies of QUEEN_TEMPLATES.
 . "$(dirname "$0")/env.sh"
 
 settings=()
@@ -18,8 +18,10 @@ done
 cd "$TOP"
 case $1 in */*) [ -x "$1" ] || die "$1 is not there (yet), or not executable" ;; esac
 
-tools/need.sh build >&2
-mk -s >/dev/null
+if [ -z "${QUEEN_TEMPLATES:-}" ]; then
+	tools/need.sh build >&2
+	mk -s >/dev/null
+fi
 run=$(mktemp -d "${TMPDIR:-/tmp}/queen.XXXXXX")
 chmod 755 "$run"
 mkdir "$run/server"
@@ -38,8 +40,19 @@ trap finish EXIT
 trap 'exit 130' INT TERM
 
 server() { (cd "$run/server" && "$TOP/tools/as_user.sh" "$@"); }
-server initdb -D "$run/server/data" -U postgres --auth=trust --no-locale --encoding=UTF8 --no-instructions >"$run/initdb.log" 2>&1 ||
-	{ cat "$run/initdb.log"; die "initdb failed"; }
+init_data() {
+	server initdb -D "$run/server/data" -U postgres --auth=trust --no-locale --encoding=UTF8 --no-instructions "$@" >"$run/initdb.log" 2>&1 ||
+		{ cat "$run/initdb.log"; die "initdb failed"; }
+}
+copy_data() {
+	flock 9
+	if [ ! -d "$QUEEN_TEMPLATES/data" ]; then
+		init_data --no-sync
+		mv "$run/server/data" "$QUEEN_TEMPLATES/"
+	fi
+	cp -a "$QUEEN_TEMPLATES/data" "$run/server/"
+} 9<"$QUEEN_TEMPLATES"
+if [ -n "${QUEEN_TEMPLATES:-}" ]; then copy_data; else init_data; fi
 {
 	say "shared_preload_libraries = 'queen'"
 	say "listen_addresses = ''"

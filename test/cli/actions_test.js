@@ -1,4 +1,5 @@
 // Every action through the page /action: its count, its SQL, and its effect.
+// tier: more
 'use strict';
 
 const { test, main, assert, until } = require('./browser');

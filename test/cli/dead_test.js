@@ -1,4 +1,5 @@
 // The page of dead letters.
+// tier: more
 'use strict';
 
 const fs = require('node:fs');

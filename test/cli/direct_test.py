@@ -1,4 +1,5 @@
 """queen send and queen work on a proxy, from where they go straight to the nodes. The tests share one cluster."""
+# tier: more
 import contextlib
 import importlib.util
 import json

@@ -1,4 +1,5 @@
 """queen export and queen import: what arrives is what was there."""
+# tier: more
 import json
 import os
 import subprocess

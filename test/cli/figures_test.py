@@ -1,4 +1,5 @@
 """The overview and a queue's page where statistics are old, partial or missing."""
+# tier: more
 import contextlib
 import os
 import re

@@ -1,4 +1,5 @@
 // What queen.js and the stylesheet give every page: keys, themes, live regions, times and copying.
+// tier: more
 'use strict';
 
 const { assert, main, test, until } = require('./browser');

@@ -1,4 +1,5 @@
 """queen export and queen import: files, damage, second runs, rights and poolers."""
+# tier: more
 import bz2
 import gzip
 import json

@@ -1,4 +1,5 @@
 """queen ls, search, show, workers and throughput, and the three formats of all commands."""
+# tier: more
 import csv
 import fcntl
 import io

@@ -1,4 +1,5 @@
 // The pages messages and message.
+// tier: more
 'use strict';
 
 const fs = require('node:fs');

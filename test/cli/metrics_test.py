@@ -1,4 +1,5 @@
 """queen metrics. test/monitoring/live.py has a real Prometheus scrape it."""
+# tier: more
 import contextlib
 import os
 import pty

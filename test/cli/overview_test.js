@@ -1,4 +1,5 @@
 // The overview and the list of queues.
+// tier: more
 'use strict';
 
 const { assert, literal, main, test, until } = require('./browser');

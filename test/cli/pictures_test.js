@@ -1,5 +1,6 @@
 // Plays an hour of the demo's shop, and takes the pictures of the manual. They go to PICTURES, by default build/pictures.
 // Those in the manual have the font of the package fonts-inter.
+// tier: more
 'use strict';
 
 const { execFileSync, spawn } = require('node:child_process');

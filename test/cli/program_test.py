@@ -1,4 +1,5 @@
 """What all commands have in common: help, manual page, completion, connecting."""
+# tier: quick
 import os
 import re
 import subprocess

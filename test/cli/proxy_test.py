@@ -1,4 +1,5 @@
 """Looking, steering, pages and metrics on a proxy. The tests share a cluster of two nodes."""
+# tier: more
 import contextlib
 import importlib.util
 import json

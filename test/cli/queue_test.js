@@ -1,4 +1,5 @@
 // The page of one queue.
+// tier: more
 'use strict';
 
 const { assert, literal, main, test, until } = require('./browser');

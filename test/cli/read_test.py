@@ -1,4 +1,5 @@
 """How queen send reads files as people have them. --dry-run shows it, and needs no server."""
+# tier: more
 import bz2
 import codecs
 import contextlib

@@ -1,4 +1,5 @@
 // The page of cron rules and timers.
+// tier: more
 'use strict';
 
 const { test, main, assert, literal, until } = require('./browser');

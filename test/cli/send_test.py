@@ -1,4 +1,5 @@
 """queen send with a server: what arrives, what does not, and what it says."""
+# tier: more
 import json
 import signal
 import subprocess

@@ -1,4 +1,5 @@
 """queen status. The rules of each problem are tested in test/t/166_problems.pl."""
+# tier: more
 import os
 import tempfile
 

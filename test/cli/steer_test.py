@@ -1,4 +1,5 @@
 """The commands that change something: dead, cancel, run, skip, pause, resume, configure and limit."""
+# tier: more
 import csv
 import io
 import json

@@ -1,4 +1,5 @@
 """queen tail, and looking through a pooler."""
+# tier: more
 import contextlib
 import json
 import os

@@ -1,4 +1,5 @@
 """The page of queen ui that confirms an action."""
+# tier: quick
 import json
 
 from harness import Database, contains, equal, main, test

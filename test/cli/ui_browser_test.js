@@ -1,4 +1,5 @@
 // What of queen ui only a browser shows: logins, cookies, other origins, a proxy with TLS, and a server that goes away.
+// tier: more
 'use strict';
 
 const { execFileSync } = require('node:child_process');

@@ -1,4 +1,5 @@
 """Every page that links lead to, under the conditions in which parts of it cannot work."""
+# tier: more
 import contextlib
 import os
 import re

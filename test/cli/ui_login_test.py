@@ -1,4 +1,5 @@
 """queen ui where visitors log in as database roles. Roles outlast a test's database, so each test has its own."""
+# tier: more
 import os
 import tempfile
 from pathlib import Path

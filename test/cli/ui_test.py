@@ -1,4 +1,5 @@
 """queen ui with a token: who is served, the limits of a request, its connections, and how it stops."""
+# tier: more
 import contextlib
 import http.client
 import os

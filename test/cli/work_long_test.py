@@ -1,4 +1,5 @@
 """queen work while things go wrong: kills, restarts, crashes and long work. SEED=N repeats or varies the mix."""
+# tier: more
 import collections
 import contextlib
 import json

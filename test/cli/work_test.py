@@ -1,4 +1,5 @@
 """queen work with a program."""
+# tier: quick
 import contextlib
 import json
 import os

@@ -1,4 +1,5 @@
 """queen work with a URL."""
+# tier: more
 import base64
 import hmac
 import itertools

@@ -5,6 +5,7 @@
 #   package   the package from its wheel: queen:// needs no import, and a worker runs a task
 #
 # python.sh lints the transport with the rest of the package.
+# tier: more
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP"
 

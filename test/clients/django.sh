@@ -5,6 +5,7 @@
 #   package   the package from its wheel, in a new project outside the checkout
 #
 # python.sh lints the backend with the rest of the package.
+# tier: more
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP"
 

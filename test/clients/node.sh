@@ -4,6 +4,7 @@
 #   test      clients/node/test, and the examples of docs/node.md. TESTS="jobs logs" runs only these files
 #   lint      ESLint, and the compiler on test/types.ts, where wrong payloads must not compile
 #   package   the package from its file and from a git URL, each in an empty project outside the checkout
+# tier: more
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP"
 

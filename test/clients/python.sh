@@ -6,6 +6,7 @@
 #   cluster       its tests with several servers, which they start; further arguments are for pytest
 #   lint          ruff and mypy, also on the Celery transport and the Django backend
 #   package       installs the package into empty environments, from its file and from git, and runs the README's example
+# tier: quick
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP/clients/python"
 export RUFF_NO_CACHE=true

@@ -5,6 +5,7 @@
 #             The first run checks each call against the signatures in clients/ruby/sig
 #   lint      RuboCop, and rbs validate
 #   package   the gem from its file and from a git URL, in a new application outside the checkout
+# tier: more
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP"
 
@@ -101,6 +102,7 @@ case $action in
 	test) run_tests ;;
 	lint)
 		check RuboCop rubocop --cache false --format emacs "$gem"
+		check "RuboCop on test/compatibility" rubocop --cache false --format emacs --config "$gem/.rubocop.yml" test/compatibility
 		check "the signatures are valid" /usr/bin/ruby -e 'load Gem.bin_path("rbs", "rbs")' -- -I "$gem/sig" validate --silent
 		;;
 	package)

@@ -2,10 +2,11 @@
 """Drives every worker through the same scenarios: `queen work`, the libraries, and the plain SQL workers of examples/.
 Inside tools/with_program.sh and tools/with_server.sh; prints "ok …" and "not ok …". README.md says how it works.
 
-run.py [--pooled] [--only SCENARIO,…] [SUBJECT…]
+run.py [--pooled] [--only SCENARIO,…] [--tiers TIER,…] [SUBJECT…]
 run.py --has SUBJECT     whether what the subject needs is installed
 
 --pooled       through pgbouncer in transaction mode
+--tiers        only the subjects of these tiers
 MESSAGES=300   the length of the stream, for each subject and kind of queue; at least 100
 """
 import argparse
@@ -47,17 +48,20 @@ def play(trial: Trial, scenarios: list[str]) -> None:
 
 def parse_arguments() -> argparse.Namespace:
     scenarios = [*SCENARIOS, "stream"]
+    tiers = {subject.tier for subject in SUBJECTS.values()}
     usage = f"{__doc__}\nsubjects: {' '.join(SUBJECTS)}\nscenarios: {' '.join(scenarios)}"
     parser = argparse.ArgumentParser(usage=usage)
     parser.add_argument("--has", choices=SUBJECTS)
     parser.add_argument("--pooled", action="store_true")
     parser.add_argument("--only", type=lambda text: text.split(","), default=scenarios)
+    parser.add_argument("--tiers", type=lambda text: text.split(","), default=tiers)
     parser.add_argument("subjects", nargs="*", default=list(SUBJECTS))
     arguments = parser.parse_args()
-    if unknown := {*arguments.only} - {*scenarios} | {*arguments.subjects} - {*SUBJECTS}:
+    if unknown := {*arguments.only} - {*scenarios} | {*arguments.subjects} - {*SUBJECTS} | {*arguments.tiers} - tiers:
         parser.error(f"unknown: {' '.join(unknown)}")
     if not arguments.has and ("QUEEN_SERVER_DATA" not in os.environ or MESSAGES < 100):
         parser.error("it needs a server of its own, and at least 100 messages")
+    arguments.subjects = [name for name in arguments.subjects if SUBJECTS[name].tier in arguments.tiers]
     return arguments
 
 

@@ -2,6 +2,7 @@
 import os
 import shutil
 import subprocess
+import tempfile
 import threading
 import uuid
 from collections.abc import Mapping
@@ -10,7 +11,7 @@ from typing import NamedTuple
 from servers import TOP
 
 PROGRAMS = f"{TOP}/test/conformance/programs"
-BUILT = f"{TOP}/build/examples"
+BUILT = tempfile.TemporaryDirectory(prefix="queen.")    # its own, because several runs may share the checkout
 DEBIAN_PYTHON = "/usr/bin/python3"
 PYTHON = {"PYTHONPATH": f"{TOP}/clients/python/src:{PROGRAMS}"}
 
@@ -71,8 +72,8 @@ def need(what: str) -> str:
 class Subject:
     in_debian = True    # so CI has all that it needs, and may not skip it
 
-    def __init__(self, name: str, title: str) -> None:
-        self.name, self.title = name, title
+    def __init__(self, name: str, title: str, tier: str = "more") -> None:
+        self.name, self.title, self.tier = name, title, tier
 
     def has(self, ability: str) -> bool:
         return self.name not in LACKS[ability]
@@ -101,8 +102,8 @@ class Program(Subject):
 class Python(Subject):
     """On Debian's packages alone."""
 
-    def __init__(self, name: str, title: str, module: str) -> None:
-        super().__init__(name, title)
+    def __init__(self, name: str, title: str, module: str, tier: str) -> None:
+        super().__init__(name, title, tier)
         self.module = module
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
@@ -203,13 +204,13 @@ class Go(Subject):
 
     def build(self) -> None:
         """Debian's packages of Go libraries are found in GOPATH mode."""
-        subprocess.run([f"{self.root}/usr/bin/go", "build", "-o", f"{BUILT}/worker", "."], cwd=f"{TOP}/examples/go",
-                       check=True, env={**os.environ, "GO111MODULE": "off", "CGO_ENABLED": "0",
-                                        "GOFLAGS": "-buildvcs=false", "GOPATH": f"{self.root}/usr/share/gocode",
-                                        "GOCACHE": f"{self.root}/cache"})
+        subprocess.run([f"{self.root}/usr/bin/go", "build", "-o", f"{BUILT.name}/worker", "."],
+                       cwd=f"{TOP}/examples/go", check=True,
+                       env={**os.environ, "GO111MODULE": "off", "CGO_ENABLED": "0", "GOFLAGS": "-buildvcs=false",
+                            "GOPATH": f"{self.root}/usr/share/gocode", "GOCACHE": f"{self.root}/cache"})
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
-        return [f"{BUILT}/worker", *settings.work_queues], settings.variables()
+        return [f"{BUILT.name}/worker", *settings.work_queues], settings.variables()
 
 
 class Java(Subject):
@@ -219,12 +220,12 @@ class Java(Subject):
         return None if os.path.exists("/usr/bin/javac") and os.path.exists(self.driver) else "Java with JDBC"
 
     def build(self) -> None:
-        subprocess.run(["/usr/bin/javac", "-J-XX:TieredStopAtLevel=1", "-d", BUILT, f"{TOP}/examples/java/Worker.java"],
-                       check=True)
+        subprocess.run(["/usr/bin/javac", "-J-XX:TieredStopAtLevel=1", "-d", BUILT.name,
+                        f"{TOP}/examples/java/Worker.java"], check=True)
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
         url = "jdbc:postgresql://{PGHOST}:{PGPORT}/{PGDATABASE}?user={PGUSER}".format_map(environment)
-        return (["/usr/bin/java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", f"{self.driver}:{BUILT}",
+        return (["/usr/bin/java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", f"{self.driver}:{BUILT.name}",
                  "Worker", *settings.work_queues], settings.variables() | {"JDBC_URL": url})
 
 
@@ -237,16 +238,17 @@ class Php(Subject):
         return ["/usr/bin/php", f"{TOP}/examples/php/worker.php", *settings.work_queues], settings.variables()
 
 
+# The tier long has variants of other subjects, which the suite conformance_pooled leaves out.
 SUBJECTS = {subject.name: subject for subject in (
-    Program("program", "queen work"),
-    Python("python", "Python, threads", "python_threads"),
-    Python("asyncio", "Python, asyncio", "python_asyncio"),
-    Python("python_batch", "Python, batches", "python_batches"),
+    Program("program", "queen work", tier="quick"),
+    Python("python", "Python, threads", "python_threads", tier="quick"),
+    Python("asyncio", "Python, asyncio", "python_asyncio", tier="long"),
+    Python("python_batch", "Python, batches", "python_batches", tier="long"),
     Celery("celery", "Celery, processes"),
-    CondaCelery("celery_threads", "Celery, threads"),
+    CondaCelery("celery_threads", "Celery, threads", tier="long"),
     Django("django", "Django"),
     Node("node", "Node"),
-    Node("node_batch", "Node, batches"),
+    Node("node_batch", "Node, batches", tier="long"),
     ActiveJob("activejob", "Active Job"),
     Go("go", "Go"),
     Java("java", "Java"),

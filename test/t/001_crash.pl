@@ -1,4 +1,5 @@
 # The server is killed: between the flush of a push and its commit, with leases alive, and again and again under load.
+# tier: quick
 use strict;
 use warnings;
 

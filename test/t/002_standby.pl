@@ -1,4 +1,5 @@
 # A standby: what writes is refused with 25006, reading works by the same rule at gaps; after a promotion all goes on.
+# tier: quick
 use strict;
 use warnings;
 

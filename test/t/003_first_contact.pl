@@ -1,5 +1,6 @@
 # First contact of 50 consumers with 200 partitions at once: every message exactly once in effect, one live cursor each,
 # also when half of the transactions roll back.
+# tier: long
 use strict;
 use warnings;
 

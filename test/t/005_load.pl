@@ -1,6 +1,7 @@
 # Random load of everything on few partitions, with maintenance of the tables and with backends cancelled and terminated,
 # followed by checks against what the same transactions wrote into tables of the user's:
 #   no message lost or invented; order in each partition; each group exactly once in effect.
+# tier: long
 use strict;
 use warnings;
 

@@ -1,5 +1,6 @@
 # Other libraries' PRE_COMMIT callbacks that push, before and after ours, and one that fails after our flush. Ours comes before them when the
 # transaction has used queen before; else callbacks are called in the reverse order of their registration, that is of the loading.
+# tier: quick
 use strict;
 use warnings;
 

@@ -1,4 +1,5 @@
 # Cursors under a snapshot that is held: what is read stays right, and cheap, also after an ANALYZE.
+# tier: more
 use strict;
 use warnings;
 

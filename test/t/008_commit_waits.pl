@@ -1,6 +1,7 @@
 # What a commit with pushes waits for: always bounded by queen.flush_timeout, and told by its SQLSTATE; the client's own
 # limits do not count there. Locks on tables are taken at the push, where they do. And tables that cannot be found at the
 # commit are no silent loss, unless the transaction dropped them.
+# tier: more
 use strict;
 use warnings;
 

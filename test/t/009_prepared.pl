@@ -1,5 +1,6 @@
 # A prepared push holds its place: across a crash, on a standby and through its promotion a reader waits for it, and delivers
 # it in order or steps over its hole. The session that prepared it goes on with an empty buffer.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,5 +1,6 @@
 # A tenant that was pinned while the library was not loaded, and so unchecked, serves nobody instead of the nil tenant; and
 # a pin is not got rid of by what a session says before the library is loaded.
+# tier: more
 use strict;
 use warnings;
 

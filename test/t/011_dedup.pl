@@ -1,5 +1,6 @@
 # Many sessions bring the same dedup_keys in random orders, new and expired ones, some roll back: no deadlock, and each key
 # is pushed once a window.
+# tier: long
 use strict;
 use warnings;
 

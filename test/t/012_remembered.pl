@@ -1,6 +1,7 @@
 # What a server and its sessions remember for pushes: tails of partitions in shared memory, ids of names in each backend. None of it
 # outlives what it was read from: transactions that fail behind their births and inserts, partitions beyond its room, the
 # tables, the server.
+# tier: long
 use strict;
 use warnings;
 

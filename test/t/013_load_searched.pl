@@ -1,4 +1,5 @@
 # The random load once more on a server where queen is not preloaded: every append searches its partition's newest segment.
+# tier: long
 use strict;
 use warnings;
 

@@ -1,6 +1,7 @@
 # Groups under load: a subscription at latest skips nothing that its snapshot could not see; groups that are subscribed,
 # moved, paused and deleted by everybody at once, while they pop, leave nothing behind and fail for no other reason than
 # that somebody else has deleted or moved the group.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,5 +1,6 @@
 # Rights that queen.grant_producer() and its like gave, or a DBA by hand, go through a dump: a restored database has the same,
 # nothing more. And whoever restores need not be the one that made the original.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,5 +1,6 @@
 # queen.verify beside everything: pushes with savepoints and rollbacks, pops, dead letters, groups that come and go, queues
 # that are dropped and purged, retention and clean-up, a prepared transaction. It must find nothing, however often it looks.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,4 +1,5 @@
 # Tenant A uses all it can of what tenants share: B is still served, and the DBA sees who it is. Nothing is timed: the order of events is compared.
+# tier: more
 use strict;
 use warnings;
 

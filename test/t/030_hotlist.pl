@@ -1,6 +1,7 @@
 # The hot-list inside the server: what a transaction tells it and when, who gets what a long transaction does not hold, crashes, other
 # databases, settings, a pool that is too small, its views. What its answers are is tested by the regression and isolation tests, which
 # run with it and without; its inner life by test/unit.
+# tier: long
 use strict;
 use warnings;
 

@@ -1,5 +1,6 @@
 # Deliveries whose transaction rolls back are counted: a message that fails its worker inside a transaction ends in the dead letters, and
 # only it. What is counted is in shared memory, so this needs a server that has preloaded queen.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,6 +1,7 @@
 # The hot-list and what happens around it: pushes that meet a pop which has found its partition empty, leases that end by themselves, several
 # groups, a partition that is lost by force and found by a walk, databases that take the place of others, a standby that is promoted.
 # No walk but the first is made unless a test asks for one.
+# tier: quick
 use strict;
 use warnings;
 

@@ -1,5 +1,6 @@
 # The change feed: every partition that a committed push wrote to is named once to every reader of its database's tables, and named only
 # when it can be seen; whoever comes too late is told. It is in shared memory, so this needs a server that has preloaded queen.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,5 +1,6 @@
 # The reseed floor by one process for all rings: a partition that a ring has lost is found within the interval, also while the ring is busy, and
 # however many rings there are walks take no more than their share. Here a session does the steps; that the keeper does them is 040's matter.
+# tier: more
 use strict;
 use warnings;
 

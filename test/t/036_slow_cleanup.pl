@@ -1,4 +1,5 @@
 # The cleanup of dropped queues goes on although each step's time is over before its first row.
+# tier: quick
 use strict;
 use warnings;
 

@@ -1,5 +1,6 @@
 # Background workers and databases that have to be empty: whoever drops, copies, renames or moves one does not wait for them, and they
 # are back where they belong, commit or abort. And: a standby, its promotion, too few slots.
+# tier: long
 use strict;
 use warnings;
 

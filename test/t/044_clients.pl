@@ -1,4 +1,5 @@
 # Consumers whose client dies while they wait: they take nothing, and leave without being woken.
+# tier: quick
 use strict;
 use warnings;
 

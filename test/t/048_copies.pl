@@ -1,4 +1,5 @@
 # Copies of a database: one that is restored while the server runs, whose timers are overdue, and one that is to stay quiet.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,4 +1,5 @@
 # What makes room has to work when there is none: a drop, a purge and the clean-up take no page more than there is, in tables that nobody has written yet.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,4 +1,5 @@
 # Timers by the pulse: in time, exactly once whatever is killed, without waking anybody for nothing, and without waiting for anybody long.
+# tier: long
 use strict;
 use warnings;
 

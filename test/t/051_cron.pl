@@ -1,5 +1,6 @@
 # Recurring timers by the pulse: in time, each occurrence once whatever is killed, one message for what was missed, and on from where a dump has
 # stopped.
+# tier: long
 use strict;
 use warnings;
 

@@ -1,4 +1,5 @@
 # Timers and savepoints: what a rolled back one had held is fired at once, and what it had fired does not count. And what many timers cost a call.
+# tier: quick
 use strict;
 use warnings;
 

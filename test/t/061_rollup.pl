@@ -1,5 +1,6 @@
 # The counts of work queues agree with the messages: after load with rollbacks, savepoints, direct writes, expiry and a
 # kill; under logical replication; on a standby; and after a restore. The keeper repairs counts that failed a commit.
+# tier: long
 use strict;
 use warnings;
 

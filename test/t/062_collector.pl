@@ -1,5 +1,6 @@
 # The keeper collects the state of queues: at its interval, for each database, and after a crash. Also failures, lack of
 # room, a standby, and that the keeper's caches give the same results as a collection without them.
+# tier: long
 use strict;
 use warnings;
 

@@ -1,5 +1,6 @@
 # Event counts are exact under load with rollbacks and savepoints, belong to a database and its tables, and are reset by
 # a crash. A standby counts nothing. The storage view names what keeps dead rows.
+# tier: long
 use strict;
 use warnings;
 

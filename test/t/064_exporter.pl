@@ -1,5 +1,6 @@
 # monitoring/queen_exporter.yaml in Debian's prometheus-postgres-exporter: each metric appears with a conventional name,
 # its type, exactly its labels, and the right value. The test starts its own exporter.
+# tier: more
 use strict;
 use warnings;
 

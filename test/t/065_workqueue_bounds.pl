@@ -1,6 +1,7 @@
 # The cost of work queue calls with a large backlog, in index entries read: exhausted messages, expired messages under a
 # long lease, and a purged queue under a held snapshot. Also the memory that a long wait uses.
 # The wall clock is stopped, so leases end, and scans begin at the bottom, only when the test advances it.
+# tier: long
 use strict;
 use warnings;
 

@@ -1,4 +1,5 @@
 # Limits of the collector: more databases than slots, a wall clock that is set back, and jobs that are hidden for weeks.
+# tier: long
 use strict;
 use warnings;
 

@@ -1,4 +1,5 @@
 # Beside the caller's other work: ids after a crash, other servers' commits, settings that other libraries change, waits that are no long transactions.
+# tier: more
 use strict;
 use warnings;
 

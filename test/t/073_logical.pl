@@ -1,5 +1,6 @@
 # Logical replication of a whole database, between servers that both have queues: each keeps its own, and no other table waits for them. Then an
 # application moves with its messages.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,4 +1,5 @@
 # Several servers: see test/cluster/calls.py, which prints TAP.
+# tier: quick
 use strict;
 use warnings;
 

@@ -1,4 +1,5 @@
 # Several servers: see test/cluster/product.py, which prints TAP.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,4 +1,5 @@
 # Several servers: see test/cluster/outbox.py, which prints TAP.
+# tier: long
 use strict;
 use warnings;
 

@@ -2,6 +2,7 @@
 #
 # An append is stalled in its index insertion by an uncommitted row with the same key. Timeouts are off, except where a
 # wait can only end by one.
+# tier: quick
 use strict;
 use warnings;
 

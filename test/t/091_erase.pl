@@ -1,4 +1,5 @@
 # Erasing 300 of a log's 300,000 messages beside producers and consumers, and messages in all other places.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,5 +1,6 @@
 # Limits of queues: with open transactions, savepoints, killed consumers, a crash, a clock that jumps, and under load.
 # Turns of keys stay cheap.
+# tier: quick
 use strict;
 use warnings;
 

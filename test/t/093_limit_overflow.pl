@@ -1,4 +1,5 @@
 # Limits whose keys, leases and queues do not fit into queen.limits_size: they hold exactly, and stop nothing.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,5 +1,6 @@
 # Grants for single queues follow their role as the server's own do: into a server with other oids, and through RENAME, DROP OWNED,
 # REASSIGN OWNED and a new owner of the database.
+# tier: more
 use strict;
 use warnings;
 

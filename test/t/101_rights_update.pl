@@ -1,5 +1,6 @@
 # Rights through an update: grants keep their meaning, roles get the new functions, and nobody else does. The same for a dump of
 # an older version.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,4 +1,5 @@
 # An admin reads the statistics of its own tenant and queues, and no others.
+# tier: quick
 use strict;
 use warnings;
 

@@ -1,4 +1,5 @@
 # A dump fails if one of queen's tables is rewritten after its snapshot, and the update to 1.2 discards statistics on content.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,4 +1,5 @@
 # A dead letter that cannot take the header of a redrive stays, and the others are redriven. Needs about 1 GB of memory.
+# tier: long
 use strict;
 use warnings;
 

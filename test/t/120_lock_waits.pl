@@ -1,4 +1,5 @@
 # Waits for locks are the server's own, and a call that sleeps is in nobody's way.
+# tier: more
 use strict;
 use warnings;
 

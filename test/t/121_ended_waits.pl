@@ -1,4 +1,5 @@
 # A message waits only as long as its reason lasts, and partitions take turns.
+# tier: more
 use strict;
 use warnings;
 

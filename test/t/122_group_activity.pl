@@ -1,4 +1,5 @@
 # A group that is in use neither expires nor loses its messages, however its pops end.
+# tier: more
 use strict;
 use warnings;
 

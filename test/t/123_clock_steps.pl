@@ -1,4 +1,5 @@
 # The server's clock is set back or forward.
+# tier: quick
 use strict;
 use warnings;
 

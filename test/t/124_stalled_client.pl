@@ -1,4 +1,5 @@
 # A client takes messages in a transaction and stops reading. The manual names what ends its session.
+# tier: more
 use strict;
 use warnings;
 

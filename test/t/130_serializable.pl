@@ -1,5 +1,6 @@
 # SERIALIZABLE: transactions that share only a queue do not fail each other, but one that acts on what a function has
 # reported still conflicts with a change of that.
+# tier: quick
 use strict;
 use warnings;
 

@@ -1,5 +1,6 @@
 # Users' triggers on queen's tables: wherever their functions are, they fire, and as the role that the manual names. A trigger
 # on a table of a logical subscriber may push.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,4 +1,5 @@
 # What the views show on a standby, as the manual says.
+# tier: more
 use strict;
 use warnings;
 

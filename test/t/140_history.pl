@@ -1,5 +1,6 @@
 # An operation reads no more pages for having been done often to the same row or key, although the old versions stay.
 # The cases are those of test/history/cases.sql.
+# tier: quick
 use strict;
 use warnings;
 

@@ -1,5 +1,6 @@
 # Looking at jobs beside other sessions: open transactions, rollbacks, limits, absent workers, a standby, and the pages
 # that a call reads. The wall clock is stopped, so no lease or delay ends by itself.
+# tier: more
 use strict;
 use warnings;
 

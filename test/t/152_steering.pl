@@ -1,5 +1,6 @@
 # Cancelling and running jobs with limits, waiters, crashes, dumps, standbys, erasures and roles, and under a load.
 # queen.wait_poll_interval is so long that nobody polls.
+# tier: more
 use strict;
 use warnings;
 

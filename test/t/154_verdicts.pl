@@ -1,5 +1,6 @@
 # Delays that workers and the backoff ask for, with clocks that the test advances; and the history in the keeper and in a dump.
 # queen.wait_poll_interval is so long that nobody polls.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,6 +1,7 @@
 # Many queues on one connection: what wakes queen.wait_any and queen.dequeue_any, that no wake is lost with the session that
 # got it, and NOTIFY for work queues. Polling is stretched to an hour, so a session that is not woken sleeps until the test
 # gives up.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,4 +1,5 @@
 # list_messages, list_partitions and follow beside other transactions, after a restart and on a standby; what they cost.
+# tier: more
 use strict;
 use warnings;
 

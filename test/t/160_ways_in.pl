@@ -1,4 +1,5 @@
 # Options of cron rules across an update, a restore and an open transaction, and a large call of enqueue_many.
+# tier: more
 use strict;
 use warnings;
 

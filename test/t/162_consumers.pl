@@ -1,4 +1,5 @@
 # pg_stat_queen_consumers, and the columns that say what a queue's jobs and consumers are doing.
+# tier: quick
 use strict;
 use warnings;
 

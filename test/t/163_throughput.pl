@@ -1,4 +1,5 @@
 # queen.throughput(), with clocks that only the test moves.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,4 +1,5 @@
 # Limits of single keys: queen.configure_key and queen.list_key_limits.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,4 +1,5 @@
 # An application sets up its own queues: queen.declare_queue and queen.describe_queues.
+# tier: more
 use strict;
 use warnings;
 

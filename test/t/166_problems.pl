@@ -1,4 +1,5 @@
 # queen.list_problems() and the pages of statistics, with clocks that only the test moves.
+# tier: more
 use strict;
 use warnings;
 

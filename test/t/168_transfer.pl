@@ -1,5 +1,6 @@
 # queen.export_queue and queen.import_queue as SQL functions: their state between calls, other sessions, a standby, a
 # crash, and a server without preloading. test/cli has the tests of what arrives.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,4 +1,5 @@
 # Messages that push_many stored as text: after a crash, a restore and a promotion, and in other encodings than UTF-8.
+# tier: more
 use strict;
 use warnings;
 

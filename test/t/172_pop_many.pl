@@ -1,4 +1,5 @@
 # queen.pop_many after pushes and deliveries that fail. Needs about 1 GB of memory.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,5 +1,6 @@
 # The dedup_keys of batches, which are stored as runs and summarized in shared memory: they reject exactly what rows of
 # one key do, also after a crash or a promotion, and with too little memory or none.
+# tier: quick
 use strict;
 use warnings;
 

@@ -1,4 +1,5 @@
 # What a job spares at its enqueue: the entry in the index on expires_at, and the conversion to jsonb.
+# tier: more
 use strict;
 use warnings;
 

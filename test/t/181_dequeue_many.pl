@@ -1,4 +1,5 @@
 # queen.dequeue_many beside other sessions: moved rows, the walk over keys, and what both cost.
+# tier: more
 use strict;
 use warnings;
 

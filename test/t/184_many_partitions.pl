@@ -1,5 +1,6 @@
 # Queues of many partitions: what creating them, pushing to them and visiting all of them costs in descents of indexes, and that the
 # shortcuts give the same results as a search for each partition.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,6 +1,7 @@
 # The locks that a call takes in a session that has made it before, which decide how far a server with many cores gets.
 # PostgreSQL 15 has 16 fast-path slots for a transaction's relation locks; any further lock goes to a table that all share.
 # The wall clock is stopped, so no scan begins at the bottom.
+# tier: more
 use strict;
 use warnings;
 

@@ -1,6 +1,7 @@
 # A dequeue does not step over the rows of all other consumers. Sessions are stopped in the middle of their dequeues, or
 # after them, and one more call counts the index entries that it reads.
 # The wall clock is stopped, so no scan begins at the bottom, where it would find what a mark has wrongly passed.
+# tier: more
 use strict;
 use warnings;
 

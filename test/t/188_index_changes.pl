@@ -1,4 +1,5 @@
 # A session remembers the indexes of the tables that it writes. It must notice those that others build, rebuild and drop.
+# tier: more
 use strict;
 use warnings;
 

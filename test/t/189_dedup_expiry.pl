@@ -1,5 +1,6 @@
 # The keeper pauses between its passes over dedup_keys for fifty times as long as it has looked in vain. The time that it
 # takes to delete keys must not count, or under a high rate the table would grow without end.
+# tier: quick
 use strict;
 use warnings;
 

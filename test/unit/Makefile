@@ -8,7 +8,7 @@
 #   make -C test/unit corpus         writes the seeds of test/fuzz/corpus again
 #
 # Variables: CXX (g++ or clang++), BUILD (where everything goes; default build/unit), WERROR=1, FILTER (gtest's filter),
-# MODELS=no (without the tests against models, which take most of the time to compile and to run).
+# TIERS="quick more" (only the files of these tiers), MODELS=no (without the tier long, which has the tests against models).
 
 # relative, because make has no way to name a path with a blank in it: run it as "make -C test/unit"
 root := ../..
@@ -29,13 +29,11 @@ flags_tsan := -O1 -fsanitize=thread
 flags_fuzz := -O2 -fno-omit-frame-pointer -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=all
 
 core := $(patsubst $(root)/src/core/%,%,$(wildcard $(root)/src/core/*.cpp $(root)/src/core/*/*.cpp))
-tests := $(notdir $(wildcard $(root)/test/unit/*.cpp))
 
-program := unit
-ifeq ($(MODELS),no)
-tests := $(filter-out hotlist_model_% %_model_test.cpp,$(tests))
-program := unit-without-models
-endif
+# A file without a tier supports the tests of all.
+TIERS ?= quick more $(if $(filter no,$(MODELS)),,long)
+tests := $(sort $(shell grep -L '^// tier: ' *.cpp; grep -lx $(foreach tier,$(TIERS),-e '// tier: $(tier)') *.cpp))
+program := $(subst $() ,-,$(strip unit $(TIERS)))
 
 # ThreadSanitizer has nothing to say of a test without threads.
 ifeq ($(kind),tsan)

@@ -1,6 +1,7 @@
 /*
  * cron_property_test.cpp: recurring timers' rules against oracles: random rules in random zones, and what they cost.
  */
+// tier: more
 #include <cstdlib>
 
 #include "gtest/gtest.h"

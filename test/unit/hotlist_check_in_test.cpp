@@ -1,6 +1,7 @@
 /*
  * hotlist_check_in_test.cpp: taking, and what becomes of what is given back: the second table of src/core/hotlist/README.md.
  */
+// tier: more
 #include "hotlist_fixture.h"
 
 #include <algorithm>

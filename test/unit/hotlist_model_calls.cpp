@@ -1,6 +1,7 @@
 /*
  * hotlist_model_calls.cpp: the calls of the list that sessions make, each compared with the contract.
  */
+// tier: long
 #include "hotlist_model.h"
 
 #include <algorithm>

@@ -1,6 +1,7 @@
 /*
  * hotlist_model_checks.cpp: what must hold: after every step, now and then, and when nobody pushes any more.
  */
+// tier: long
 #include "hotlist_model.h"
 
 #include <algorithm>

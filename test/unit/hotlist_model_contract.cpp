@@ -3,6 +3,7 @@
  *
  * Each function returns how many candidates became ready, which the listener must have been told.
  */
+// tier: long
 #include "hotlist_model.h"
 
 #include <algorithm>

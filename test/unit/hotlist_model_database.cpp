@@ -1,6 +1,7 @@
 /*
  * hotlist_model_database.cpp: the oracle: logs, cursors and leases, what is visible to whom, and what a claim finds.
  */
+// tier: long
 #include "hotlist_model.h"
 
 #include <algorithm>

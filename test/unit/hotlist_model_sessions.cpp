@@ -2,6 +2,7 @@
  * hotlist_model_sessions.cpp: what sessions choose to do, as plans of steps. What a backend does at once, under the locks of its own
  * rows, is done when it is chosen.
  */
+// tier: long
 #include "hotlist_model.h"
 
 #include <algorithm>

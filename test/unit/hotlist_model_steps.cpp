@@ -2,6 +2,7 @@
  * hotlist_model_steps.cpp: the steps of sessions, one call of the list at most each, as src/hotlist/README.md has it for backends; and
  * what happens beside them.
  */
+// tier: long
 #include "hotlist_model.h"
 
 #include <algorithm>

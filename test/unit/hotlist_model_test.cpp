@@ -5,6 +5,7 @@
  *   QUEEN_MODEL_SEED=n     the first seed; with QUEEN_MODEL_STEPS=1 that run alone
  *   QUEEN_MODEL_JUDGE=database   do not compare with the contract: what does the database alone notice?
  */
+// tier: long
 #include <cstdlib>
 #include <string>
 

@@ -1,6 +1,7 @@
 /*
  * hotlist_pool_test.cpp: how the memory is divided, the wheel, what is counted, and how long a lock is held.
  */
+// tier: more
 #include "hotlist_fixture.h"
 
 #include <algorithm>

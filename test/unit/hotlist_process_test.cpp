@@ -5,6 +5,7 @@
  *
  * A process that is killed is killed between two calls: within one, the server would begin anew with all of its memory.
  */
+// tier: more
 #include <algorithm>
 #include <atomic>
 #include <cstdlib>

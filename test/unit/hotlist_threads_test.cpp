@@ -3,6 +3,7 @@
  * is owed for: no walk hides that the ring lost something, and nothing that was produced may be left when it holds nothing. Also for a thread
  * sanitizer; processes that share a pool are in hotlist_process_test.cpp.
  */
+// tier: more
 #include "hotlist_fixture.h"
 
 #include <algorithm>

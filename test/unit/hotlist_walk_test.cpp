@@ -1,6 +1,7 @@
 /*
  * hotlist_walk_test.cpp: what rings owe, and walks that pay it.
  */
+// tier: more
 #include "hotlist_fixture.h"
 
 namespace queen::test

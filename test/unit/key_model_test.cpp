@@ -2,6 +2,7 @@
  * key_model_test.cpp: a seeded model of the protocol of dedup keys (src/log/push/README.md), around the real summaries
  * and runs. Transactions, the cleanup, evictions and crashes interleave step by step, and the history is then checked.
  */
+// tier: long
 #include <algorithm>
 #include <cstring>
 #include <list>

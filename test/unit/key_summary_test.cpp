@@ -1,6 +1,7 @@
 /*
  * key_summary_test.cpp: runs of dedup keys, and the memory that their summaries take.
  */
+// tier: quick
 #include <algorithm>
 #include <memory>
 #include <random>

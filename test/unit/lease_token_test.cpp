@@ -1,6 +1,7 @@
 /*
  * lease_token_test.cpp: what is packed comes out again, at the edges of every field too.
  */
+// tier: quick
 #include <random>
 
 #include <gtest/gtest.h>

@@ -1,6 +1,7 @@
 /*
  * ledger_overrides_test.cpp: keys that have limits of their own. The models of ledger_test.cpp have some, too.
  */
+// tier: quick
 #include "ledger_fixture.h"
 
 #include <optional>

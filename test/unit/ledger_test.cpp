@@ -1,6 +1,7 @@
 /*
  * ledger_test.cpp: the ordered map against std::map, and the ledger against a model of transactions and their rows.
  */
+// tier: quick
 #include "ledger_fixture.h"
 
 #include <algorithm>

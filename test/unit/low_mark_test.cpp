@@ -1,6 +1,7 @@
 /*
  * low_mark_test.cpp: below which key nothing is to be found: the rule's cases, and random histories against a set of keys.
  */
+// tier: quick
 #include "core/low_mark.h"
 
 #include <algorithm>

@@ -1,6 +1,7 @@
 /*
  * segment_test.cpp: what is encoded comes out again; sizes, limits, skipping, ids.
  */
+// tier: more
 #include <algorithm>
 
 #include <gtest/gtest.h>

@@ -1,6 +1,7 @@
 /*
  * segment_threads_test.cpp: the codec keeps no state of its own.
  */
+// tier: more
 #include <thread>
 
 #include <gtest/gtest.h>

@@ -1,0 +1,91 @@
+# select.sh: which suites and test files a run of tools/check.sh has; to be sourced after suites.sh.
+# shellcheck shell=bash disable=SC2154 # the files of this folder share their variables
+
+# of_tiers "TIER…" FILE…: the files whose line "tier: NAME" names one of these
+of_tiers() { grep -lE "^(#|//) tier: (${1// /|})\$" "${@:2}" || [ $? = 1 ]; }
+
+# A file without a tier would never run, and nobody would notice.
+require_tiers() {
+	local files
+	files=$(grep -cE '^(#|//) tier: (quick|more|long)$' test/{specs/*.spec,t/*.pl,unit/*_test.cpp,cli/*_test.{py,js},clients/*.sh} |
+		sed '/:1$/d; s/:[0-9]*$//')
+	[ -z "$files" ] || die "these tests need one comment \"tier: quick\", \"tier: more\" or \"tier: long\":"$'\n'"$files"
+}
+
+# files_of SUITE: its tests, if they can be chosen by name
+files_of() {
+	case $1 in
+		regress*) printf '%s\n' test/sql/*.sql ;;
+		isolation) printf '%s\n' test/specs/*.spec ;;
+		isolation_hotlist) of_tiers "$CHECK_TIERS" test/specs/*.spec ;;
+		tap*) of_tiers "${suite_tier[$1]}" test/t/*.pl ;;
+	esac
+}
+
+# selects WORD NAME: does this word of TESTS mean that test?
+selects() {
+	local word=${1##*/}
+	[[ ${word%.*} == "$2" || ($word == [0-9][0-9][0-9] && $2 == "$word"_*) ]]
+}
+
+# tests_of SUITE…: the names of their tests that TESTS asks for
+tests_of() {
+	local suite name word
+	for suite; do
+		# shellcheck disable=SC2046 # a list
+		for name in $(names $(files_of "$suite")); do
+			for word in ${TESTS:-$name}; do
+				! selects "$word" "$name" || { say "$name" && break; }
+			done
+		done
+	done
+}
+
+is_among() { [[ " ${*:2} " == *" $1 "* ]]; }
+
+# The names that version 1.1 had for the conformance suites go on working.
+current_names() { sed -E 's/\bexamples_pooled\b/conformance_pooled/; s/\bexamples\b/conformance conformance_more/' <<<"$1"; }
+
+# has_chosen_tier SUITE: two suites have files of several tiers
+has_chosen_tier() {
+	case $1 in
+		build) ;;
+		isolation_hotlist) [ -n "$(files_of "$1")" ] ;;
+		unit) [ -n "$(of_tiers "${CHECK_TIERS% long}" test/unit/*_test.cpp)" ] ;;
+		*) is_among "${suite_tier[$1]}" "$CHECK_TIERS" ;;
+	esac
+}
+
+# select_suites OPTION: sets suites, in the order of suites.sh, and CHECK_TIERS
+select_suites() {
+	local suite word wanted without
+	case $1 in
+		'') CHECK_TIERS=quick ;;
+		--rest) CHECK_TIERS="more long" ;;
+		--all) CHECK_TIERS="quick more long" ;;
+		*) die "usage: tools/check.sh [--all | --rest | --list]" ;;
+	esac
+	[ -z "${SUITES:-}${TESTS:-}" ] || CHECK_TIERS="quick more long"
+	export CHECK_TIERS
+	require_tiers
+
+	wanted=$(current_names "${SUITES:-}") without=$(current_names "${WITHOUT:-}")
+	for suite in $wanted; do is_among "$suite" "${all_suites[@]}" || die "no such suite: $suite; tools/check.sh --list prints them"; done
+	suites=()
+	for suite in "${all_suites[@]}"; do
+		if [ -n "$wanted" ]; then
+			is_among "$suite" "$wanted" || continue
+		elif [ -n "${TESTS:-}" ]; then
+			[ "$suite" = build ] || [ -n "$(tests_of "$suite")" ] || continue
+		elif ! has_chosen_tier "$suite" || is_among "$suite" "$without"; then
+			continue
+		fi
+		suites+=("$suite")
+	done
+	[ ${#suites[@]} -gt 0 ] || die "no suite is chosen"
+
+	for word in ${TESTS:-}; do
+		[ -n "$(TESTS=$word tests_of "${suites[@]}")" ] ||
+			die "TESTS: \"$word\" names no test in test/sql, test/specs or test/t that belongs to the chosen suites"
+	done
+}

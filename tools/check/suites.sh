@@ -1,0 +1,131 @@
+# suites.sh: the suites of tools/check.sh, and the command of each; to be sourced.
+# shellcheck shell=bash disable=SC2034,SC2154 # the files of this folder share their variables
+
+all_suites=()
+declare -A suite_tier suite_servers suite_format suite_needs suite_about
+
+# define NAME TIER FORMAT NEEDS ABOUT: FORMAT is that of its output (report.sh), NEEDS are sets of tools/need.sh
+define() {
+	all_suites+=("$1")
+	suite_tier[$1]=$2 suite_format[$1]=$3 suite_needs[$1]=${4//,/ } suite_about[$1]=$5 suite_servers[$1]=$servers
+}
+
+servers=no
+define build              quick lines   build      "the extension"
+define unit               quick gtest   test       "the parts that need no server"
+define lint               more  lines   lint       "rules of the sources' text"
+define python             more  lines   lint       "linter and type checker of the Python files"
+define javascript         more  lines   npm        "linter of the pages' script and tests"
+define clients_lint       more  lines   gem,npm    "linters and type checkers of the libraries"
+define symbols            more  lines   build      "what the library exports and needs"
+define clang              more  lines   sanitizers "the extension built by clang++"
+define model              long  gtest   test       "the hot-list and dedup keys against their models"
+define asan               long  gtest   sanitizers "unit tests and models, with the sanitizers of addresses and undefined behaviour"
+define tsan               long  gtest   sanitizers "the unit tests that have threads, with their sanitizer"
+define fuzz               long  lines   sanitizers "the reader of segments, fed with damaged ones"
+define tidy               long  lines   lint       "clang-tidy"
+
+# They start in this order: the longest come first, so that none of them is left alone at the end.
+servers=yes libraries=test,python,celery,gem,npm
+define tap_long           long  prove   test,network "load, clusters, and what else takes its time"
+define clients_more       more  lines   $libraries "the libraries for Node and Rails, Celery, Django, and the newest Python"
+define tap_more           more  prove   test       "what tap tests, in more detail"
+define cli_more           more  lines   test,sanitizers "all commands of the program"
+define pages              more  lines   test,sanitizers,browser "the pages of queen ui, in Chromium"
+define conformance_more   more  lines   $libraries,examples "all workers but queen work and Python's, killed and disconnected"
+define compatibility_all  long  lines   $libraries "compatibility_more, with all tests of the released libraries"
+define tap                quick prove   test       "crashes, standbys, timers, limits, dumps, updates, a cluster"
+define cli                quick lines   test       "the program queen: working, and acting through its pages"
+define regress_hotlist    quick regress build      "every SQL function, with queen preloaded"
+define regress            more  regress build      "every SQL function, without preloading"
+define monitoring         more  lines   test,lint  "dashboard and alerts, asked of a real Prometheus"
+define conformance_pooled more  lines   $libraries,examples "the workers, through a pooler"
+define clients_package    more  lines   $libraries "the libraries' packages, installed into empty projects"
+define compatibility_more more  lines   $libraries "names and stored jobs of the released libraries, and their main tests on this server"
+define docs               quick lines   docs       "the examples of the manual"
+define docs_pooled        quick lines   docs       "the examples of the manual, through a pooler"
+define clients            quick lines   docs,python "the library for Python"
+define isolation_hotlist  quick regress build      "sessions that meet, in each order, with queen preloaded"
+define isolation          more  regress build      "sessions that meet, in each order, without preloading"
+define soak               long  lines   soak       "random load with crashes, checked against a model"
+define conformance        quick lines   docs       "queen work and Python's worker, killed and disconnected"
+define compatibility      quick lines   test       "commands, output, addresses and exports of the released program"
+
+# These only repeat other suites in another setting, so CI leaves them to "make check-release".
+repeated_suites="clang asan tsan conformance_pooled compatibility_all"
+
+has_servers() { [ "${suite_servers[$1]}" = yes ]; }
+list_suites() { for suite in "${all_suites[@]}"; do printf '%-20s %-6s %s\n' "$suite" "${suite_tier[$suite]}" "${suite_about[$suite]}"; done; }
+
+# CI installs the languages of all examples, whereas a user's machine tests those that it has.
+needs_of() { if [[ -n ${CI:-} && $1 == docs* ]]; then say "${suite_needs[$1]} examples"; else say "${suite_needs[$1]}"; fi; }
+
+# ---- the commands: each prints, and returns zero if all is well ----
+
+suite_build() { mk -s && say "ok $(head -c 60 build/flags | cut -d' ' -f1) builds for PostgreSQL $PG_MAJOR"; }
+suite_lint() { tools/lint.sh; }
+suite_python() { tools/lint_python.sh; }
+suite_javascript() { tools/lint_javascript.sh; }
+suite_symbols() { tools/symbols.sh; }
+suite_tidy() { tools/tidy.sh; }
+# in a folder of its own, because other suites use the usual objects meanwhile
+suite_clang() { mkdir -p build/clang && CXX=clang++ mk -s -C build/clang -f ../../Makefile "${unoptimized[@]}" && say "ok clang++ builds"; }
+
+unit() { mk -s -C test/unit "$@"; }
+suite_unit() { unit check "TIERS=${CHECK_TIERS% long}"; }
+suite_model() { unit check TIERS=long; }
+suite_asan() { unit check-asan; }
+# The thread sanitizer of clang 14 cannot map its shadow where the kernel randomises more bits than it knows.
+suite_tsan() { if setarch -R true 2>/dev/null; then MK_WRAP="setarch -R" unit check-tsan; else unit check-tsan; fi; }
+suite_fuzz() { unit fuzz "SECONDS=${FUZZ_SECONDS:-20}" && say "ok fuzz"; }
+
+suite_regress() { run_pg_regress regress/pg_regress; }
+suite_regress_hotlist() { run_pg_regress regress/pg_regress hotlist.conf; }
+suite_isolation() { run_pg_regress isolation/pg_isolation_regress; }
+suite_isolation_hotlist() { run_pg_regress isolation/pg_isolation_regress hotlist.conf; }
+suite_tap() { run_prove; }
+suite_tap_more() { run_prove; }
+suite_tap_long() { run_prove; }
+
+# shellcheck disable=SC2046 # a list
+cli() { test/cli/run.sh $(names "$@" | sed 's/_test$//'); }
+# A finding ends the program with a status that no test expects.
+sanitized() {
+	[ "${CLI_SANITIZE:-}" = no ] || export CLI_CXX=clang++ CLI_CXXFLAGS='-O0 -gline-tables-only -fsanitize=address,undefined -fno-sanitize-recover=all'
+	ASAN_OPTIONS=exitcode=99 UBSAN_OPTIONS=exitcode=99 cli "$@"
+}
+# shellcheck disable=SC2046 # a list
+suite_cli() { cli $(of_tiers quick test/cli/*_test.py); }
+suite_cli_more() { sanitized test/cli/*_test.py; }
+suite_pages() { tools/need_pages.sh && sanitized test/cli/*_test.js; }
+
+served() { tools/with_program.sh tools/with_server.sh "$@"; }
+suite_docs() { served test/docs/run.sh; }
+suite_docs_pooled() { served test/docs/run.sh --pooled; }
+suite_monitoring() { served -c queen.collect_interval=1s test/monitoring/live.py; }
+suite_soak() { SOAK_SECONDS=${SOAK_SECONDS:-30} tools/soak.sh; }
+
+suite_conformance() { served test/conformance/run.py --tiers quick; }
+suite_conformance_more() { served test/conformance/run.py --tiers more,long; }
+suite_conformance_pooled() { served test/conformance/run.py --tiers quick,more --pooled; }
+
+suite_compatibility() { served test/compatibility/run.sh program; }
+suite_compatibility_more() { served test/compatibility/run.sh libraries; }
+suite_compatibility_all() { served test/compatibility/run.sh libraries-all; }
+
+# clients ACTION "TIER…": each library with a server of its own; one that fails does not keep the others from running
+clients() {
+	local script
+	for script in $(of_tiers "$2" test/clients/*.sh); do served "$script" "$1" || failed=1; done
+	return "$failed"
+}
+suite_clients() { clients test quick; }
+suite_clients_more() {
+	for action in test-current cluster; do served test/clients/python.sh "$action" || failed=1; done
+	clients test "more long"
+}
+suite_clients_package() { clients package "quick more long"; }
+suite_clients_lint() {
+	for library in python node ruby; do "test/clients/$library.sh" lint || failed=1; done
+	return "$failed"
+}
