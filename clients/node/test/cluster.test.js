@@ -425,6 +425,10 @@ for (const [node, how] of [[0, 'a new connection'], [1, 'a list of hosts'], [0, 
     const addNode = (connection) => admin('SELECT queen_cluster.add_node($1, $2)', node, connection);
     if (how === 'a list of hosts') {
       await addNode(`host=${host},${host} port=${standby},${ports[node]} dbname=app target_session_attrs=read-write`);
+      // Not even the first call goes to the standby.
+      const { map } = createCluster(t);
+      await map.load();
+      await map.members[node].execute('SELECT pg_current_wal_lsn()', []);
     }
     const [cluster, queue, running, release] = [createCluster(t), (await names())[node], gate(), gate()];
     const worker = clusterWorker(t).work(queue, () => running.open() ?? release, { queueOptions });

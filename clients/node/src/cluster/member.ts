@@ -26,6 +26,8 @@ export class Member {
   /** Why this client cannot use it, whatever the proxy says. */
   private trouble?: string;
   private probing?: { done: Promise<void>; links: Link[] };
+  /** The probe is to find out which of several hosts the node is. */
+  private isChoosing = false;
 
   constructor(
     readonly number: number,
@@ -60,13 +62,14 @@ export class Member {
       this.renew();
       this.settle(this.config, this.trouble);
     }
-    if (this.hosts.length > 1 || !this.isUp) void this.probe();
+    this.isChoosing = this.hosts.length > 1;
+    if (this.isChoosing || !this.isUp) void this.probe();
   }
 
-  readonly execute: Execute = (text, values) => this.watch(this.open().execute(text, values));
+  readonly execute: Execute = (text, values) => this.call((link) => link.execute(text, values));
 
   connect(): Promise<PoolClient> {
-    return this.watch(this.open().connect());
+    return this.call((link) => link.connect());
   }
 
   /** While the call is slow, and if it breaks, finds out whether the node still answers. */
@@ -135,6 +138,7 @@ export class Member {
   private endProbe(): void {
     for (const link of this.probing?.links ?? []) link.close();
     this.probing = undefined;
+    this.isChoosing = false;
   }
 
   private settle(config: ServerConfig, trouble: string | undefined): void {
@@ -147,8 +151,10 @@ export class Member {
     queueMicrotask(this.onChange);
   }
 
-  private open(): Link {
+  private async call<T>(work: (link: Link) => Promise<T>): Promise<T> {
+    // A call to the wrong host would be cut off, and its caller could not know whether it has committed.
+    while (this.isUp && this.isChoosing) await this.probe();
     if (!this.isUp) throw new Unsent(this.absence, '08001');
-    return this.link ??= new Link(this.name, this.config);
+    return this.watch(work(this.link ??= new Link(this.name, this.config)));
   }
 }
