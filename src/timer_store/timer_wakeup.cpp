@@ -33,7 +33,7 @@ constinit WakeupSlot *slots = nullptr;
 constinit int own_slot = -1; /* where this database's slot was last found */
 constinit bool attending = false;
 
-/* The earliest time that a subtransaction has noted. */
+/* The earliest time that a running subtransaction has noted. */
 struct WakeupNote
 {
 	SubTransactionId sub;
@@ -41,7 +41,7 @@ struct WakeupNote
 };
 
 constinit KeptArray<WakeupNote, 64> notes = {};
-constinit TimestampTz earliest = DT_NOEND; /* of the whole transaction */
+constinit TimestampTz earliest = DT_NOEND; /* of the top-level transaction */
 
 void
 lay_out(void *memory)
@@ -112,11 +112,33 @@ ended(bool committed)
 	kept_array_clear(&notes);
 }
 
+/* There must be room for a note. */
+void
+remember(SubTransactionId sub, TimestampTz at)
+{
+	if (sub == TopSubTransactionId)
+	{
+		earliest = Min(earliest, at);
+		return;
+	}
+	if (const WakeupNote *note = kept_array_take(&notes, sub))
+		at = Min(at, note->at);
+	Assert(notes.count < notes.room);
+	notes.items[notes.count++] = {sub, at};
+}
+
+void
+sub_committed(SubTransactionId self, SubTransactionId parent)
+{
+	if (const WakeupNote *note = kept_array_take(&notes, self))
+		remember(parent, note->at);
+}
+
 /* Its row locks are released now, however long the enclosing transaction lasts. */
 void
 sub_aborted(SubTransactionId self)
 {
-	while (const WakeupNote *note = kept_array_take(&notes, self))
+	if (const WakeupNote *note = kept_array_take(&notes, self))
 		tell(note->at);
 }
 
@@ -133,7 +155,7 @@ leave(int code, Datum arg)
 } // namespace
 
 const TransactionParticipant timer_wakeup_participant = {
-	.ended = ended, .sub_committed = kept_array_sub_committed<notes>, .sub_aborted = sub_aborted};
+	.ended = ended, .sub_committed = sub_committed, .sub_aborted = sub_aborted};
 
 void
 timer_wakeup_init()
@@ -147,16 +169,14 @@ timer_wakeup_init()
 void
 timer_wakeup_note(TimestampTz at)
 {
-	const SubTransactionId self = GetCurrentSubTransactionId();
+	const TimestampTz before = earliest;
 
-	/* first, so that the transaction's end reports it even if there is no memory for a note */
+	/* if there is no memory for a note, the transaction's end reports the time */
 	earliest = Min(earliest, at);
-	if (self == TopSubTransactionId)
-		return;
-	while (const WakeupNote *note = kept_array_take(&notes, self))
-		at = Min(at, note->at);
-	kept_array_reserve(&notes, 1);
-	notes.items[notes.count++] = {self, at};
+	if (IsSubTransaction())
+		kept_array_reserve(&notes, 1);
+	earliest = before;
+	remember(GetCurrentSubTransactionId(), at);
 }
 
 bool

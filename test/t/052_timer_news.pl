@@ -29,7 +29,7 @@ my @undone = (
 	[ 'one inside of it, released', "SAVEPOINT s; SAVEPOINT t; SELECT queen.cancel('QUEUE', 'k'); RELEASE t", 'ROLLBACK TO s' ],
 	[ 'one beside it, rolled back', "SAVEPOINT s; SELECT queen.cancel('QUEUE', 'k'); SAVEPOINT t; SELECT queen.schedule('far', 't', '1', delay => '1 day'); ROLLBACK TO t", 'ROLLBACK TO s' ],
 	[ 'a block of PL/pgSQL', "DO \$\$ BEGIN PERFORM queen.cancel('QUEUE', 'k'), pg_advisory_xact_lock(1); RAISE 'undone'; EXCEPTION WHEN raise_exception THEN NULL; END \$\$", '' ],
-	[ 'more than are told apart', $nested->(1, 80) . "SELECT queen.cancel('QUEUE', 'k'); " . $nested->(81, 90), 'ROLLBACK TO s80' ],
+	[ 'deeply nested ones', $nested->(1, 80) . "SELECT queen.cancel('QUEUE', 'k'); " . $nested->(81, 90), 'ROLLBACK TO s80' ],
 	[ 'a prefix', "SAVEPOINT s; SELECT queen.cancel_prefix('QUEUE', 'k')", 'ROLLBACK TO s' ],
 	[ 'another time', "SAVEPOINT s; SELECT queen.schedule('QUEUE', 'k', '1', delay => '1 day')", 'ROLLBACK TO s' ]);
 foreach my $i (0 .. $#undone)
