@@ -64,6 +64,15 @@ class SharedCache
 			key, [](Set *) -> Entry * { return nullptr; }, [&](Entry &entry, uint64) { visit(entry); });
 	}
 
+	/* The key's value, or null, without a lock. Only for hints: at any time it may be zeroed, or become another key's. */
+	static const volatile Value *
+	peek(const CacheKey &key)
+	{
+		const Entry *entry = exists() ? entry_of(set_of(key), key) : nullptr;
+
+		return entry != nullptr ? &entry->value : nullptr;
+	}
+
 	/*
 	 * Call visit(entry, serial), inserting a zeroed entry if necessary. serial is 0 for an existing entry, and
 	 * otherwise a number that no earlier entry of the key had. In a full set, the entry with the least worth(value) is
@@ -156,6 +165,24 @@ class SharedCache
 			SpinLockInit(&set.lock);
 	}
 
+	static Set *
+	set_of(const CacheKey &key)
+	{
+		const uint32 hash = hash_combine(murmurhash32((uint32) key.id), murmurhash32((uint32) key.sub_id));
+
+		return &memory->sets[hash_combine(hash, hash_combine(key.install_id, MyDatabaseId)) % set_count];
+	}
+
+	static Entry *
+	entry_of(Set *set, const CacheKey &key)
+	{
+		for (Entry &entry : set->entries)
+			if (entry.id == key.id && entry.sub_id == key.sub_id && entry.install_id == key.install_id &&
+				entry.database == MyDatabaseId)
+				return &entry;
+		return nullptr;
+	}
+
 	template <typename Worth>
 	static Entry *
 	make_room(Set *set, Worth worth, int64 most)
@@ -183,22 +210,15 @@ class SharedCache
 	static bool
 	access(const CacheKey &key, Room room, Visit visit)
 	{
-		const uint32 hash = hash_combine(murmurhash32((uint32) key.id), murmurhash32((uint32) key.sub_id));
-		Entry *found = nullptr;
+		Entry *found;
 		uint64 serial = 0;
 		Set *set;
 
 		if (!exists())
 			return false;
-		set = &memory->sets[hash_combine(hash, hash_combine(key.install_id, MyDatabaseId)) % set_count];
+		set = set_of(key);
 		SpinLockAcquire(&set->lock);
-		for (Entry &entry : set->entries)
-			if (entry.id == key.id && entry.sub_id == key.sub_id && entry.install_id == key.install_id &&
-				entry.database == MyDatabaseId)
-			{
-				found = &entry;
-				break;
-			}
+		found = entry_of(set, key);
 		if (found == nullptr && (found = room(set)) != nullptr)
 		{
 			*found = {MyDatabaseId, key.install_id, key.id, key.sub_id, {}};

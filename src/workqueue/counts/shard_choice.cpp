@@ -1,7 +1,7 @@
 /*
  * shard_choice.cpp: how many shards counts are spread over. See shard_choice.h.
  *
- * Never raises. Locks: a spinlock of the cache, briefly. Laid out in the postmaster; runs in every process.
+ * Never raises. Locks: a spinlock of the cache, to widen. Laid out in the postmaster; runs in every process.
  */
 #include "workqueue/counts/shard_choice.h"
 
@@ -36,13 +36,12 @@ shard_choice_init()
 int16
 shard_choice_width(Oid install_id, int64 log_id)
 {
-	Spread spread = {1};
+	/* Any width is correct, and a lock here would be taken by every call on the queue. */
+	const volatile Spread *spread =
+		Spreads::exists() ? Spreads::peek({install_id, log_id, 0}) : own_spreads.find(log_id, install_id);
+	const int16 shards = spread != nullptr ? spread->shards : (int16) 0;
 
-	if (Spreads::exists())
-		Spreads::find({install_id, log_id, 0}, [&](const Spreads::Entry &entry) { spread = entry.value; });
-	else if (const Spread *own = own_spreads.find(log_id, install_id))
-		spread = *own;
-	return spread.shards;
+	return Max(shards, (int16) 1);
 }
 
 int16
