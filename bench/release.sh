@@ -59,7 +59,7 @@ rounds() (
 	dir=$samples note "$1" "$(quotient "$((scripts * $3 * 1000000))" "$server_us")"
 )
 
-head_row queue synchronous_commit batch "messages a processor second" "$release" ratio range
+head_row queue synchronous_commit batch "messages a processor second" "${release:0:8}" ratio range
 for sync in $syncs; do
 	for name in ${CASES:-jobs_1 jobs_100 keyed_1 log_1 log_100}; do
 		forget

@@ -28,7 +28,7 @@ for library in python django node ruby; do name_facts "$library" | write "${libr
 
 new_database
 sql -f "$here/program/queues.sql"
-for queue in mail orders stopped; do queen export "$queue" >"$records/$queue.ndjson"; done
+for queue in mail orders stopped trimmed; do queen export "$queue" >"$records/$queue.ndjson"; done
 
 for framework in celery django rails; do
 	new_database

@@ -59,7 +59,8 @@ check_libraries() {
 		check "$name" "$name runs the jobs of $version before the update" holds "${name}_jobs" job_facts "$name" "$version"
 		check "$name" "$name runs the jobs of $version after the update" holds "${name}_jobs" job_facts "$name" "$version" 'ALTER EXTENSION queen UPDATE'
 	done
-	if ! unpack_release "$version" "$scratch/$version" clients 2>/dev/null; then
+	if ! unpack_release "$version" "$scratch/$version" clients; then
+		[ -z "${CI:-}" ] || die "git's history lacks release $version"
 		say "ok compatibility: the libraries of $version # SKIP not available: the commit of release $version"
 		return
 	fi

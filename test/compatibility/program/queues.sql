@@ -16,6 +16,8 @@ SELECT queen.schedule('mail', 'reminder', '{"is": "job_timer"}', deliver_at => '
 SELECT queen.declare_cron('mail', 'yearly', '@every 365d', '{"is": "job_cron"}', headers => '{"h": 1}', options => '{"skip_while": "waiting"}');
 
 SELECT queen.create_queue('orders', 'log', '{"completed_retention": "off", "dead_retention": "off", "lease_time": "1 h", "dedup_window": "1 day"}');
+SELECT queen.push('orders', '{"is": "log_deleted"}', 'west');
+SELECT queen.purge_queue('orders');
 SELECT queen.subscribe('orders', 'audit', '2001-01-01Z', '3650 days');
 SELECT queen.pause('orders', 'audit');
 SELECT queen.push('orders', '{"is": "log_dead"}', 'north', headers => '{"h": 1}', dedup_key => 'dead');
@@ -28,6 +30,14 @@ CALL queen.erase('orders', containing => '{"is": "log_erased"}');
 SELECT queen.schedule_bytes('orders', 'reminder', '\x0001', deliver_at => '2999-01-01Z');
 SELECT queen.declare_cron('orders', 'yearly', '@every 365d', payload => '\x0001');
 
-SELECT queen.create_queue('stopped', 'work');
+SELECT queen.create_queue('trimmed', 'log', '{"completed_retention": "0"}');
+SELECT queen.push('trimmed', '{"is": "log_deleted"}');
+SELECT queen.push('trimmed', '{"is": "log_kept"}');
+SELECT queen.pop('trimmed', auto_ack => true);
+CALL queen.maintain();
+
+SELECT queen.create_queue('stopped', 'work', '{"message_ttl": "off"}');
+SELECT queen.enqueue('stopped', '{"is": "job_running"}');
+SELECT queen.dequeue('stopped', 1, '1 h');
 SELECT queen.pause('stopped');
 SELECT queen.collect();

@@ -9,6 +9,8 @@ OF_THE_FILE = {"export_id", "exported_at", "created_at", "version"}
 
 
 def is_within(old, new):
+    if old.get("state") == "running":  # it is delivered again
+        old = {name: value for name, value in old.items() if name not in ("state", "attempts", "started_at")}
     return all(name in new and (is_within(value, new[name]) if name == "counts" else value == new[name])
                for name, value in old.items() if old.get("type") != "queue" or name not in OF_THE_FILE)
 
