@@ -72,8 +72,9 @@ tools/need.sh "${sets[@]}"
 await
 if [ "${suites[0]}" = build ] && ! has_succeeded build; then
 	suites=(build)
+elif [ ${#with_servers[@]} -gt 0 ] && ! make_templates; then
+	say "the servers cannot be set up, so no suite has run"
 else
-	[ ${#with_servers[@]} = 0 ] || make_templates
 	start 0 "${LANES:-2}" "${with_servers[@]}"
 	start 10 1 "${without_servers[@]}"
 	await

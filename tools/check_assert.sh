@@ -15,7 +15,7 @@ copy_checkout "$copy"
 [ -n "${SUITES:-}${TESTS:-}" ] || export SUITES="build regress isolation regress_hotlist isolation_hotlist tap tap_more tap_long"
 if [ -n "${VALGRIND:-}" ]; then
 	export PG_TEST_TIMEOUT_DEFAULT=${PG_TEST_TIMEOUT_DEFAULT:-1800} SUITE_TIMEOUT=${SUITE_TIMEOUT:-86400} PROVE_JOBS=${PROVE_JOBS:-$JOBS}
-	export PGCTLTIMEOUT=$PG_TEST_TIMEOUT_DEFAULT PGISOLATIONTIMEOUT=$PG_TEST_TIMEOUT_DEFAULT
+	export PGCTLTIMEOUT=$PG_TEST_TIMEOUT_DEFAULT PGISOLATIONTIMEOUT=$PG_TEST_TIMEOUT_DEFAULT LANES=${LANES:-1}
 fi
 export PG_CXXFLAGS=-O1 # compiles in two thirds of the time, and gives better backtraces
 say "check_assert.sh: paths below are those in build/assert"

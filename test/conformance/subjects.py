@@ -73,6 +73,7 @@ class Subject:
     in_debian = True    # so CI has all that it needs, and may not skip it
 
     def __init__(self, name: str, title: str, tier: str = "more") -> None:
+        assert tier in ("quick", "more", "long"), f"no suite runs the tier {tier}"
         self.name, self.title, self.tier = name, title, tier
 
     def has(self, ability: str) -> bool:

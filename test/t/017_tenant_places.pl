@@ -1,6 +1,6 @@
 # Whose queues does code of tenant A reach in a session of somebody else? Every routine that a role can be granted is called in every place where
 # PostgreSQL runs code, and must reach one tenant only: A where the code runs as its owner, otherwise the session's. The log of the test is the table.
-# tier: more
+# tier: long
 use strict;
 use warnings;
 

@@ -1,6 +1,6 @@
 # A constraint that a user adds to any of queen's tables fails the call with its own error. It is not taken for a row that
 # exists already, which the call would try to find and insert for ever.
-# tier: more
+# tier: long
 use strict;
 use warnings;
 

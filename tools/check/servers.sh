@@ -22,11 +22,9 @@ make_run_directory() {
 
 # What every server would otherwise make for itself.
 make_templates() {
-	QUEEN_TEMPLATES='' tools/tree.sh "$run/templates/tree" >/dev/null
 	export QUEEN_TEMPLATES=$run/templates
-	mkdir "$run/src"
-	cp -RL test docs "$run/src/"
-	chmod -R a+rX "$run/src"
+	QUEEN_TEMPLATES='' tools/tree.sh "$run/templates/tree" >/dev/null &&
+		mkdir "$run/src" && cp -RL test docs "$run/src/" && chmod -R a+rX "$run/src"
 }
 
 # Stops the servers that a test has left, and copies their logs and diffs to build/check.

@@ -72,9 +72,13 @@ CREATE PROCEDURE queen_test_reset() LANGUAGE plpgsql AS $$
 DECLARE
 	relation regclass;
 	command text;
-	triggers text[] := ARRAY(
+	not_copied text[] := ARRAY(
 		SELECT format('%s; ALTER TABLE queen.log_segments ENABLE ALWAYS TRIGGER %I', pg_get_triggerdef(oid), tgname)
-		FROM pg_trigger WHERE tgrelid = 'queen.log_segments'::regclass);
+		FROM pg_trigger WHERE tgrelid = 'queen.log_segments'::regclass
+		UNION ALL
+		SELECT format('ALTER TABLE queen.log_segments SET (%s, toast.%s), ALTER blob SET STATISTICS 0',
+			array_to_string(heap.reloptions, ', '), array_to_string(toast.reloptions, ', toast.'))
+		FROM pg_class heap JOIN pg_class toast ON toast.oid = heap.reltoastrelid WHERE heap.oid = 'queen.log_segments'::regclass);
 	members regclass[] := ARRAY(
 		SELECT objid FROM pg_depend
 		WHERE refclassid = 'pg_namespace'::regclass AND refobjid = 'queen'::regnamespace AND classid = 'pg_class'::regclass);
@@ -85,7 +89,7 @@ BEGIN
 	CREATE TABLE queen.log_segments (LIKE public.log_segments INCLUDING ALL);
 	DROP TABLE public.log_segments;
 	ALTER EXTENSION queen ADD TABLE queen.log_segments;
-	FOREACH command IN ARRAY triggers LOOP
+	FOREACH command IN ARRAY not_copied LOOP
 		EXECUTE command;
 	END LOOP;
 
@@ -99,4 +103,4 @@ BEGIN
 END
 $$;
 COMMENT ON PROCEDURE queen_test_reset() IS
-'Make queen an empty, new installation, much faster than dropping and creating it. What a test has added to its tables stays.';
+'Make queen an empty, new installation, much faster than dropping and creating it. What a test has added to its tables stays, and a dump would lack queen.log_segments.';
