@@ -1,4 +1,10 @@
--- A work queue and a log with something in every state. Nothing here falls due, or expires, while a test runs.
+-- Work queues and logs with something in every state. Nothing here falls due, or expires, while a test runs.
+SELECT queen.create_queue('trimmed', 'log', '{"completed_retention": "0"}');
+SELECT queen.push('trimmed', '{"is": "log_deleted"}');
+SELECT queen.push('trimmed', '{"is": "log_kept"}');
+SELECT queen.pop('trimmed', auto_ack => true);
+CALL queen.maintain();
+
 SELECT queen.create_queue('mail', 'work', '{"message_ttl": "off", "keep_finished": "3650 days", "dead_retention": "off", "max_in_flight": 50}');
 SELECT queen.declare_queue('mail', 'work', '{"visibility_timeout": "1 h"}');
 SELECT queen.configure_key('mail', 'ann', '{"max_in_flight_per_key": 2, "rate_limit_per_key": 100, "rate_interval_per_key": "1 min"}');
@@ -29,12 +35,6 @@ SELECT queen.push_bytes('orders', '\x0001', 'south');
 CALL queen.erase('orders', containing => '{"is": "log_erased"}');
 SELECT queen.schedule_bytes('orders', 'reminder', '\x0001', deliver_at => '2999-01-01Z');
 SELECT queen.declare_cron('orders', 'yearly', '@every 365d', payload => '\x0001');
-
-SELECT queen.create_queue('trimmed', 'log', '{"completed_retention": "0"}');
-SELECT queen.push('trimmed', '{"is": "log_deleted"}');
-SELECT queen.push('trimmed', '{"is": "log_kept"}');
-SELECT queen.pop('trimmed', auto_ack => true);
-CALL queen.maintain();
 
 SELECT queen.create_queue('stopped', 'work', '{"message_ttl": "off"}');
 SELECT queen.enqueue('stopped', '{"is": "job_running"}');
