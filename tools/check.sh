@@ -29,6 +29,10 @@ cd "$TOP"
 . tools/check/report.sh
 
 [ "${1:-}" != --list ] || { list_suites && exit; }
+for setting in LANES PROVE_JOBS; do
+	[[ ${!setting:-1} =~ ^[1-9][0-9]*$ ]] || die "$setting must be a positive number, not \"${!setting}\""
+done
+[[ ${SUITE_TIMEOUT:-0} =~ ^[0-9.]+[smhd]?$ ]] || die "SUITE_TIMEOUT must be a number of seconds, not \"$SUITE_TIMEOUT\""
 select_suites "${1:-}"
 with_servers=() without_servers=() sets=(build)
 for suite in "${suites[@]}"; do
@@ -42,6 +46,9 @@ export CHECK_ALONE=$((${#with_servers[@]} + ${#without_servers[@]} <= 1))
 if [ "$(id -u)" = 0 ] || sudo -n true 2>/dev/null; then tools/need.sh build; else tools/need.sh "${sets[@]}"; fi
 started=$SECONDS
 
+# No child inherits the lock, since one that lingers would block the next run.
+mkdir -p build && exec {lock}>"$out.lock"
+flock -n "$lock" || die "tests are already running in this checkout"
 rm -rf "$out"
 mkdir -p "$out"
 make_run_directory
@@ -58,7 +65,7 @@ trap 'exit 130' INT TERM HUP
 # start NICENESS COUNT SUITE…: runs COUNT of them at a time, in a process group of their own, to be stopped as one
 start() {
 	set -m
-	nice -n "$1" xargs -r -n 1 -P "$2" tools/check/run_suite.sh <<<"${*:3}" &
+	nice -n "$1" xargs -r -n 1 -P "$2" tools/check/run_suite.sh <<<"${*:3}" {lock}>&- &
 	lanes+=($!)
 	set +m
 }
@@ -68,7 +75,7 @@ await() {
 }
 
 [ "${suites[0]}" != build ] || start 0 1 build
-tools/need.sh "${sets[@]}"
+tools/need.sh "${sets[@]}" {lock}>&-
 await
 if [ "${suites[0]}" = build ] && ! has_succeeded build; then
 	suites=(build)

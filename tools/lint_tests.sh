@@ -9,15 +9,12 @@ verdict "every test has what it expects, and is scheduled" "$(
 	for n in $(names test/sql/*.sql test/specs/*.spec); do
 		[ -e "expected/$n.out" ] || [ -e "expected/${n}_1.out" ] || say "$n: no expected/$n.out"
 	done
-	for n in $(names test/sql/*.sql); do
-		grep -qE "^test:(.*[[:space:]])?$n([[:space:]]|\$)" test/regress.schedule || say "test/sql/$n.sql: not in test/regress.schedule"
-	done
 	for n in $(names expected/*.out); do
 		[ -n "$(names test/sql/{"$n","${n%_[0-9]}"}.sql test/specs/{"$n","${n%_[0-9]}"}.spec)" ] || say "expected/$n.out: no such test"
 	done
 	# pg_isolation_regress reads the same folder of expected files
 	names test/sql/*.sql test/specs/*.spec | sort | uniq -d | sed 's/$/: a name of both a regress and an isolation test/'
-	for f in test/t/*; do case $f in *.pl | *.pm) ;; *) say "$f: neither .pl nor .pm, nobody runs it" ;; esac; done
+	list_stray_tests || true
 )"
 
 quick=$(

@@ -14,6 +14,7 @@ run_file() {
 	local file=test/cli/$1_test.py program=(/usr/bin/python3 -B) output rc=0
 	[ -e "$file" ] || file=test/cli/$1_test.js program=(node)
 	output=$(tools/with_server.sh -c fsync=off -c queen.collect_interval=1s "${program[@]}" "$file" 2>&1) || rc=1
+	[ -n "${ONLY:-}" ] || grep -qE '^(not )?ok ' <<<"$output" || rc=1 output+=$'\n'"no test has run"
 	[ "$rc" = 0 ] || grep -q '^not ok ' <<<"$output" || output+=$'\n'"not ok $file"
 	echo "$output"
 	return "$rc"

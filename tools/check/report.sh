@@ -46,7 +46,7 @@ broken() {
 			sed -nE 's/^t\/(.*)\.pl +\(Wstat: .*/\1/p' "$log" |
 				while read -r name; do
 					say "$name: build/check/$suite/tmp_check/log/regress_log_$name"
-					grep -E -m 8 -A 4 '#   Failed test|died|Bail out|^error running SQL|timed out| at .* line [0-9]+\.$' "$out/$suite/tmp_check/log/regress_log_$name" 2>/dev/null || true
+					grep -E -m 8 -A 4 '#   Failed test|died|Bail out|^error running SQL|timed out| at .* line [0-9]+[.,]' "$out/$suite/tmp_check/log/regress_log_$name" 2>/dev/null || true
 				done
 			;;
 		gtest) sed -nE 's/^\[  FAILED  \] ([A-Za-z0-9_]+\.[A-Za-z0-9_\/]+)( \(.*)?$/\1/p' "$log" | sort -u ;;
@@ -57,12 +57,19 @@ broken() {
 	esac
 }
 
+# overdue SUITE SECONDS: prove has had no time for its summary
+overdue() {
+	say "stopped after $2 seconds (SUITE_TIMEOUT)"
+	grep -saLE '(^| )1\.\.[0-9]+' "$out/$1"/tmp_check/log/regress_log_* | sed 's/.*regress_log_/unfinished: /'
+	grep -salE 'not ok [0-9]' "$out/$1"/tmp_check/log/regress_log_* | sed 's/.*regress_log_/failed: /'
+}
+
 # skipped LOG SUITE: the reason of each skip, after the test's name
 skipped() {
 	case ${suite_format[$2]} in
 		prove)
 			sed -nE 's|^.* t/([^ ]*)\.pl \.* skipped: |\1: |p' "$1" # a file that is skipped whole may have no log
-			(cd "$out/$2/tmp_check/log" && grep -aHiE 'ok [0-9]+ # skip' regress_log_*) 2>/dev/null
+			(cd "$out/$2/tmp_check/log" && grep -aHiE 'ok [0-9]+ (# skip|.*# TODO)' regress_log_*) 2>/dev/null
 			;;
 		*) grep -aE '^ok .* # SKIP|^\[  SKIPPED \] [A-Za-z]' "$1" ;;
 	esac | sed -E 's/^regress_log_([^:]*):.*# skip */\1: /I; s/^ok (.*) # SKIP */\1: /' | sort -u || true
@@ -78,7 +85,7 @@ record() {
 has_succeeded() { grep -qs '^0 ' "$out/$1.end"; }
 
 judge_suite() {
-	local log=$out/$1.log rc=1 seconds=0 cpu=0 p f skip
+	local log=$out/$1.log rc=1 seconds=0 cpu=0 p f skip details
 	touch "$log"
 	[ ! -s "$out/$1.end" ] || read -r rc seconds cpu <"$out/$1.end"
 	read -r p f < <(set +e; count "$log" "$1")
@@ -91,7 +98,11 @@ judge_suite() {
 		esac
 	done < <(skipped "$log" "$1")
 	record "$1" "$p" "$f" "$seconds" "$cpu"
-	[ "$f" = 0 ] || faults+="$1: build/check/$1.log"$'\n'$(broken "$log" "$1" | cut -c 1-200 | sed -n '1,40s/^/    /p' || true)$'\n'
+	[ "$f" != 0 ] || return 0
+	details=$(set +e
+		! grep -q '^timeout: sending signal' "$log" || overdue "$1" "$seconds"
+		broken "$log" "$1" | grep . || grep -m 8 'error: ' "$log" || tail -n 8 "$log")
+	faults+="$1: build/check/$1.log"$'\n'$(cut -c 1-200 <<<"$details" | sed -n '1,40s/^/    /p')$'\n'
 }
 
 # A client may notice nothing of a crash, so the servers' own logs decide.

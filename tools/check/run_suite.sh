@@ -30,6 +30,7 @@ pid=$!
 set +m
 stop() {
 	kill "$pid"
+	kill -QUIT "$(head -n 1 "$run/out/$suite/instance/data/postmaster.pid")" || true # it would wait for its queries
 	while kill -0 -- "-$pid"; do sleep 0.1; done
 	exit 130
 } 2>/dev/null

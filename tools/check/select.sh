@@ -4,12 +4,18 @@
 # of_tiers "TIER…" FILE…: the files whose line "tier: NAME" names one of these
 of_tiers() { grep -lE "^(#|//) tier: (${1// /|})\$" "${@:2}" || [ $? = 1 ]; }
 
-# A file without a tier would never run, and nobody would notice.
-require_tiers() {
-	local files
-	files=$(grep -cE '^(#|//) tier: (quick|more|long)$' test/{specs/*.spec,t/*.pl,unit/*_test.cpp,cli/*_test.{py,js},clients/*.sh} |
-		sed '/:1$/d; s/:[0-9]*$//')
-	[ -z "$files" ] || die "these tests need one comment \"tier: quick\", \"tier: more\" or \"tier: long\":"$'\n'"$files"
+# Prints the files that no suite would run, which nobody would notice.
+list_stray_tests() {
+	local name tiered=(test/{specs/*.spec,t/*.pl,unit/*_test.cpp,cli/*_test.{py,js},clients/*.sh})
+	grep -cE '^(#|//) tier: (quick|more|long)$' "${tiered[@]}" |
+		sed '/:1$/d; s/:[0-9]*$/: needs one comment "tier: quick", "tier: more" or "tier: long"/'
+	{ grep -sIlE '^(#|//) tier: ' test/{unit,cli,clients}/*; printf '%s\n' test/{sql,specs,t}/*; } | grep -v '[~#]$' |
+		grep -vxFf <(printf '%s\n' "${tiered[@]}" test/sql/*.sql test/t/*.pm) | sed 's/$/: is not named like the tests beside it/'
+	of_tiers quick test/cli/*_test.js | sed 's/$/: needs a browser, so it cannot be quick/'
+	names test/cli/*_test.{py,js} | sort | uniq -d | sed 's|.*|test/cli/&.js: has the name of a Python test|'
+	for name in $(names test/sql/*.sql); do
+		grep -qE "^test:(.*[[:space:]])?$name([[:space:]]|\$)" test/regress.schedule || say "test/sql/$name.sql: is not in test/regress.schedule"
+	done
 }
 
 # files_of SUITE: its tests, if they can be chosen by name
@@ -58,7 +64,8 @@ has_chosen_tier() {
 
 # select_suites OPTION: sets suites, in the order of suites.sh, and CHECK_TIERS
 select_suites() {
-	local suite word wanted without
+	local suite word wanted without stray
+	SUITES=$(xargs <<<"${SUITES:-}") TESTS=$(xargs <<<"${TESTS:-}") WITHOUT=$(xargs <<<"${WITHOUT:-}")
 	case $1 in
 		'') CHECK_TIERS=quick ;;
 		--rest) CHECK_TIERS="more long" ;;
@@ -67,10 +74,11 @@ select_suites() {
 	esac
 	[ -z "${SUITES:-}${TESTS:-}" ] || CHECK_TIERS="quick more long"
 	export CHECK_TIERS
-	require_tiers
+	stray=$(list_stray_tests || true)
+	[ -z "$stray" ] || die "these tests would never run:"$'\n'"$stray"
 
 	wanted=$(current_names "${SUITES:-}") without=$(current_names "${WITHOUT:-}")
-	for suite in $wanted; do is_among "$suite" "${all_suites[@]}" || die "no such suite: $suite; tools/check.sh --list prints them"; done
+	for suite in $wanted $without; do is_among "$suite" "${all_suites[@]}" || die "no such suite: $suite; tools/check.sh --list prints them"; done
 	suites=()
 	for suite in "${all_suites[@]}"; do
 		if [ -n "$wanted" ]; then

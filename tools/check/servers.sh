@@ -105,7 +105,7 @@ run_prove() {
 		export QUEEN_DUMPS=$dir/dumps
 	fi
 	tests=("${tests[@]/#/t/}")
-	as_server_user "$run/src/test" prove -j"${PROVE_JOBS:-4}" --timer -I "$perl" -I "$run/src/test/t" "${tests[@]/%/.pl}" || rc=$?
+	TMPDIR=$run/out as_server_user "$run/src/test" prove -j"${PROVE_JOBS:-4}" --timer -I "$perl" -I "$run/src/test/t" "${tests[@]/%/.pl}" || rc=$?
 	[ ! -d "$dir/dumps/$PG_MAJOR" ] || cp -R "$dir/dumps/$PG_MAJOR" "$dumps/"
 	[ "$rc" = 0 ] || for file in "$dir"/tmp_check/log/regress_log_*; do
 		if grep -qE 'not ok |# Looks like|Bail out' "$file"; then say "==== ${file##*/}" && tail -n 100 "$file"; fi
