@@ -1,5 +1,5 @@
 /*
- * take.cpp: the steps of a dequeue, in their order. See take.h and README.md.
+ * take.cpp: the steps of a dequeue, which take_in_order lists. See take.h and README.md.
  *
  * Raises. Locks: the rows that are taken, without waiting, to the end of the transaction. Runs in backends.
  */
@@ -61,6 +61,28 @@ first_unsearched(const Take *take, int16 *priority)
 	return false;
 }
 
+/* One step of the search among the keys that were skipped. Returns its cost in lookups. */
+int64
+take_of_skipped_keys(Take *take)
+{
+	int64 lookups = 0;
+	int16 priority;
+
+	while (!is_done(take) && first_unsearched(take, &priority))
+	{
+		const int64 lacking = take->max_messages - take->taken.count;
+		const int64 patience = Max(lacking * lookups_of_message, take->taken.count == 0 ? lookups_of_step : 0);
+
+		/* so that it does not meet the retries that it has taken */
+		message_table_flush(&take->messages);
+		/* no step is free, or the search might never end */
+		lookups += Max(take_of_priority(take, priority, patience), 1);
+		if (take->unsearched[priority - priority_low])
+			break; /* out of patience */
+	}
+	return lookups;
+}
+
 /* The keys that were skipped come after all other work, so that they alone pay for not fitting into memory. */
 void
 take_by_priority(Take *take)
@@ -72,17 +94,7 @@ take_by_priority(Take *take)
 	{
 		for (priority = priority_high; priority >= priority_low; priority--)
 			lookups += take_of_priority(take, priority);
-		while (!is_done(take) && first_unsearched(take, &priority))
-		{
-			const int64 lacking = take->max_messages - take->taken.count;
-			const int64 patience = Max(lacking * lookups_of_message, take->taken.count == 0 ? lookups_of_step : 0);
-
-			/* so that it does not meet the retries that it has taken */
-			message_table_flush(&take->messages);
-			lookups += Max(take_of_priority(take, priority, patience), 1);
-			if (take->unsearched[priority - priority_low])
-				break;
-		}
+		lookups += take_of_skipped_keys(take);
 		take->now = GetCurrentTimestamp();
 	} while (take->taken.count == 0 && !is_done(take) && first_unsearched(take, &priority) && lookups < max_lookups);
 	if (!is_done(take) && first_unsearched(take, &priority))
@@ -121,6 +133,7 @@ take_in_order(Take *take)
 	if (take_marks_show_none(own_install_id(), take->queue->log_id, &take->taken.until))
 		return;
 	take_open(take);
+	/* at a limit of the whole queue, the take is done, and the other steps do nothing */
 	if (!limits_refuse(take))
 		take_passed_by(take);
 	take_by_priority(take);
