@@ -10,7 +10,7 @@ list_stray_tests() {
 	grep -cE '^(#|//) tier: (quick|more|long)$' "${tiered[@]}" |
 		sed '/:1$/d; s/:[0-9]*$/: needs one comment "tier: quick", "tier: more" or "tier: long"/'
 	{ grep -sIlE '^(#|//) tier: ' test/{unit,cli,clients}/*; printf '%s\n' test/{sql,specs,t}/*; } | grep -v '[~#]$' |
-		grep -vxFf <(printf '%s\n' "${tiered[@]}" test/sql/*.sql test/t/*.pm) | sed 's/$/: is not named like the tests beside it/'
+		grep -vxFf <(printf '%s\n' "${tiered[@]}" test/{sql/*.{sql,inc},t/*.pm,unit/hotlist_model_*.cpp}) | sed 's/$/: is not named like the tests beside it/'
 	of_tiers quick test/cli/*_test.js | sed 's/$/: needs a browser, so it cannot be quick/'
 	names test/cli/*_test.{py,js} | sort | uniq -d | sed 's|.*|test/cli/&.js: has the name of a Python test|'
 	for name in $(names test/sql/*.sql); do
