@@ -69,7 +69,7 @@ skipped() {
 	case ${suite_format[$2]} in
 		prove)
 			sed -nE 's|^.* t/([^ ]*)\.pl \.* skipped: |\1: |p' "$1" # a file that is skipped whole may have no log
-			(cd "$out/$2/tmp_check/log" && grep -aHiE 'ok [0-9]+ (# skip|.*# TODO)' regress_log_*) 2>/dev/null
+			(cd "$out/$2/tmp_check/log" && grep -aHiE 'ok [0-9]+ (# skip|.*# todo)' regress_log_*) 2>/dev/null
 			;;
 		*) grep -aE '^ok .* # SKIP|^\[  SKIPPED \] [A-Za-z]' "$1" ;;
 	esac | sed -E 's/^regress_log_([^:]*):.*# skip */\1: /I; s/^ok (.*) # SKIP */\1: /' | sort -u || true

@@ -7,10 +7,11 @@ of_tiers() { grep -lE "^(#|//) tier: (${1// /|})\$" "${@:2}" || [ $? = 1 ]; }
 # Prints the files that no suite would run, which nobody would notice.
 list_stray_tests() {
 	local name tiered=(test/{specs/*.spec,t/*.pl,unit/*_test.cpp,cli/*_test.{py,js},clients/*.sh})
+	mapfile -t -O ${#tiered[@]} tiered < <(grep -l --exclude='*_test.cpp' '^// tier: ' test/unit/*.cpp)
 	grep -cE '^(#|//) tier: (quick|more|long)$' "${tiered[@]}" |
 		sed '/:1$/d; s/:[0-9]*$/: needs one comment "tier: quick", "tier: more" or "tier: long"/'
 	{ grep -sIlE '^(#|//) tier: ' test/{unit,cli,clients}/*; printf '%s\n' test/{sql,specs,t}/*; } | grep -v '[~#]$' |
-		grep -vxFf <(printf '%s\n' "${tiered[@]}" test/{sql/*.{sql,inc},t/*.pm,unit/hotlist_model_*.cpp}) | sed 's/$/: is not named like the tests beside it/'
+		grep -vxFf <(printf '%s\n' "${tiered[@]}" test/{sql/*.{sql,inc},t/*.pm}) | sed 's/$/: is not named like the tests beside it/'
 	of_tiers quick test/cli/*_test.js | sed 's/$/: needs a browser, so it cannot be quick/'
 	names test/cli/*_test.{py,js} | sort | uniq -d | sed 's|.*|test/cli/&.js: has the name of a Python test|'
 	for name in $(names test/sql/*.sql); do
