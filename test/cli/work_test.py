@@ -1,5 +1,5 @@
 """queen work with a program."""
-# tier: quick
+# tier: more
 import contextlib
 import json
 import os

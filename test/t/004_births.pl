@@ -1,6 +1,6 @@
 # A hundred sessions make their first push to new names at once: they wait side by side for the first of them, not in a
 # chain, nothing is lost, no name is there twice. Also when the first rolls back.
-# tier: quick
+# tier: more
 use strict;
 use warnings;
 

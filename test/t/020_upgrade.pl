@@ -3,7 +3,7 @@
 #
 # The released versions come from sql/released, which "make install" installs. Beside them an older version is made here
 # from today's script, to test the test, and a newer one, which the library must refuse.
-# tier: quick
+# tier: long
 use strict;
 use warnings;
 

@@ -1,7 +1,7 @@
 # Waiting: what wakes who waits, how many wake, what a waiter holds meanwhile, and that a wake is never lost with the one who got it.
 # queen.wait_poll_interval is stretched so far that nobody looks by himself: who is not told waits until the test gives up. The pulse is
 # there only where a test says so.
-# tier: quick
+# tier: more
 use strict;
 use warnings;
 

@@ -1,5 +1,5 @@
 # Consumers whose client dies while they wait: they take nothing, and leave without being woken.
-# tier: quick
+# tier: more
 use strict;
 use warnings;
 

@@ -1,5 +1,5 @@
 # The first pop of a group, in a transaction that stays open or fails: it holds up nobody, and what fails is counted from the first message on.
-# tier: quick
+# tier: more
 use strict;
 use warnings;
 

@@ -1,5 +1,5 @@
 # What queen.status() says when timers, cleaning or the hot-list are switched off, or stand still for want of worker slots.
-# tier: quick
+# tier: more
 use strict;
 use warnings;
 

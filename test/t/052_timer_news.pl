@@ -1,5 +1,5 @@
 # Timers and savepoints: what a rolled back one had held is fired at once, and what it had fired does not count. And what many timers cost a call.
-# tier: quick
+# tier: more
 use strict;
 use warnings;
 

@@ -1,7 +1,7 @@
 # Work queues where shared memory is there: deliveries that roll back, marks, waiting, the cleaner, a crash.
 # queen.wait_poll_interval is so long that nobody polls: a consumer that is not woken waits until the test gives up.
 # The wall clock is stopped, so leases and delays end, and scans begin at the bottom, only when the test advances it.
-# tier: quick
+# tier: more
 use strict;
 use warnings;
 

@@ -1,6 +1,6 @@
 # pg_repack copies a table and follows it by a trigger and a log while others write: queen's writes must reach it. Skipped where it is not installed;
 # test/sql/added.sql has a trigger like its own. QUEEN_REPACKS=20 repacks every table twenty times, instead of the busiest ones once.
-# tier: quick
+# tier: long
 use strict;
 use warnings;
 

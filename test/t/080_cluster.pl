@@ -1,5 +1,5 @@
 # Several servers: see test/cluster/calls.py, which prints TAP.
-# tier: quick
+# tier: long
 use strict;
 use warnings;
 

@@ -27,15 +27,15 @@ define tidy               long  lines   lint       "clang-tidy"
 
 # They start in this order: the longest come first, so that none of them is left alone at the end.
 servers=yes libraries=test,python,celery,gem,npm
-define tap_long           long  prove   test,network "load, clusters, and what else takes its time"
+define tap_long           long  prove   test,network "load, clusters, updates, and what else takes its time"
 define clients_more       more  lines   $libraries "the libraries for Node and Rails, Celery, Django, and the newest Python"
 define tap_more           more  prove   test       "what tap tests, in more detail"
 define cli_more           more  lines   test,sanitizers "all commands of the program"
 define pages              more  lines   test,sanitizers,browser "the pages of queen ui, in Chromium"
 define conformance_more   more  lines   $libraries,examples "all workers but queen work and Python's, killed and disconnected"
 define compatibility_all  long  lines   $libraries "compatibility_more, with all tests of the released libraries"
-define tap                quick prove   test       "crashes, standbys, timers, limits, dumps, updates, a cluster"
-define cli                quick lines   test       "the program queen: working, and acting through its pages"
+define tap                quick prove   test       "crashes, standbys, the hot-list, limits, dumps"
+define cli                quick lines   test       "the program queen, and acting through its pages"
 define regress_hotlist    quick regress build      "every SQL function, with queen preloaded"
 define regress            more  regress build      "every SQL function, without preloading"
 define monitoring         more  lines   test,lint  "dashboard and alerts, asked of a real Prometheus"
