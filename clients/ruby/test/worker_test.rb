@@ -54,6 +54,35 @@ class WorkerTest < QueenTest
     assert_equal([["ready", 0]] * 3, jobs("gates").map { |job| job.values_at("state", "attempts") })
   end
 
+  test "a job that ignores the stop timeout is ended by force, and given back unused" do
+    seen = @seen
+    script do
+      (seen << :begun) && sleep
+    rescue Queen::Interrupt
+      sleep
+    end
+    ScriptJob.perform_later
+    start_worker(stop_timeout: 0)
+    next_seen
+    stop_worker
+    assert_equal([["ready", 0]], jobs.map { |job| job.values_at("state", "attempts") })
+  end
+
+  test "the stop timeout does not end a thread before it has reported its lease" do
+    gate = Thread::Queue.new
+    pool = Queen::Worker::ThreadPool.new(1) do |lease|
+      @seen << Thread.current
+      gate.pop
+      @seen << lease.outcome
+    end
+    pool << Struct.new(:deliveries, :outcome).new([], :done)
+    thread = next_seen
+    pool.interrupt(0)
+    gate.close
+    assert thread.join(PATIENCE)
+    assert_equal [:done], all_seen
+  end
+
   test "a running job learns that it is cancelled" do
     seen = @seen
     script do

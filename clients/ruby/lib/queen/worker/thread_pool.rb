@@ -51,8 +51,8 @@ module Queen
       def spawn_thread(index)
         Thread.new do
           Thread.current.name = "queen-#{index + 1}"
-          Thread.handle_interrupt(Interrupt => :never) do
-            while (lease = @waiting.pop)
+          Thread.handle_interrupt(Object => :never) do
+            while (lease = killable(:on_blocking) { @waiting.pop })
               hold(index, lease)
             end
           end
@@ -62,9 +62,14 @@ module Queen
         end
       end
 
+      # A thread must not be killed on its way to report a lease, since the dispatcher waits for each.
+      def killable(timing, &)
+        Thread.handle_interrupt(Object => timing, Interrupt => :never, &)
+      end
+
       def hold(index, lease)
         @running[index] = lease
-        work(lease) unless @waiting.closed?
+        killable(:immediate) { work(lease) } unless @waiting.closed?
       ensure
         @running[index] = nil
         finish(lease)
