@@ -10,6 +10,7 @@ import time
 import psycopg
 from celery import Celery, signals
 from celery.exceptions import Ignore, Reject
+from celery.worker.control import control_command
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
 
@@ -144,6 +145,11 @@ def make_app(url="queen://", **settings):
         return trace.get_current_span().get_span_context().trace_id
 
     return app
+
+
+@control_command()
+def send_from_main_thread(state, **options):
+    state.app.send_task("add", [1, 2], ignore_result=True, **options)
 
 
 @signals.worker_ready.connect

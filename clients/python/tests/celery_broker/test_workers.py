@@ -11,7 +11,7 @@ from kombu import Connection
 from shop import NEWS, make_app, routed_queues, sql
 from workers import PATIENCE, Process, Worker, create_queue, dead_letter, job_of, jobs, open_gate, runs, unique, until
 
-from pg_queen.celery import ConnectionLost, _calls
+from pg_queen.celery import ConnectionLost, _calls, using
 
 
 def states(queue):
@@ -107,6 +107,24 @@ def test_sigquit_gives_back_tasks_with_acks_late_and_buries_the_others(app, queu
         worker.wait()
     assert job_of(queue, early)["state"] == "dead"
     assert (job_of(queue, late)["state"], job_of(queue, late)["attempts"]) == ("ready", 0)
+
+
+@pytest.mark.any_celery
+def test_sigquit_stops_a_worker_that_is_in_the_middle_of_a_send(app, queue):
+    token, options = unique(), {"queue": create_queue(), "dedup_key": "one"}
+    app.send_task("hold", [token], queue=queue)
+    blocked = "SELECT 1 FROM pg_stat_activity WHERE application_name ^@ %s AND wait_event_type = 'Lock'"
+    with Worker(queue, pool="prefork") as worker:
+        until(lambda: runs(token))
+        until(lambda: app.control.inspect([worker.node], timeout=PATIENCE).active()[worker.node])
+        with psycopg.connect() as conn, using(conn):
+            app.send_task("add", [1, 2], ignore_result=True, **options)
+            app.control.broadcast("send_from_main_thread", options, [worker.node])
+            until(lambda: sql(blocked, worker.node))
+            worker.process.send_signal(signal.SIGQUIT)
+            until(lambda: "\nworker: " in worker.log())
+        worker.wait()
+    assert states(queue) == ["dead"]
 
 
 @pytest.mark.any_celery

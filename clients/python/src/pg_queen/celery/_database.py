@@ -41,9 +41,10 @@ class Database:
         self._start()
 
     def _start(self) -> None:
-        self._free = threading.Condition(threading.Lock())
+        self._free = threading.Condition()
         self._idle: list[psycopg.Connection[Any]] = []
-        self._busy = 0
+        # The thread that has each of the other connections.
+        self._holders: list[int] = []
         self._limit = _PRODUCER_CONNECTIONS
         # Replies that were fetched, but not yet handed out, by addressee. Any kombu connection may ask for them.
         self.replies: dict[str, deque[Any]] = {}
@@ -78,15 +79,17 @@ class Database:
             self._trim()
 
     def _trim(self) -> None:
-        while self._idle and (not self._users or len(self._idle) + self._busy > self._limit):
+        while self._idle and (not self._users or len(self._idle) + len(self._holders) > self._limit):
             self._idle.pop().close()
 
     @contextmanager
     def _connection(self) -> Iterator[psycopg.Connection[Any]]:
+        thread = threading.get_ident()
         with self._free:
-            while self._busy >= self._limit:
+            # Celery sends from signal handlers, which must not wait for the connection of the code they interrupt.
+            while len(self._holders) >= self._limit and thread not in self._holders:
                 self._free.wait()
-            self._busy += 1
+            self._holders.append(thread)
             conn = self._idle.pop() if self._idle else None
         try:
             conn = conn or self.connect()
@@ -94,14 +97,14 @@ class Database:
         finally:
             usable = conn is not None and conn.pgconn.transaction_status == TransactionStatus.IDLE
             with self._free:
-                self._busy -= 1
+                self._holders.remove(thread)
                 if conn is not None:
                     self._idle.append(conn)
                 # After a restart of the server the others are broken, too, and would each use up a retry.
                 while self._idle and not usable:
                     self._idle.pop().close()
                 self._trim()
-                self._free.notify()
+                self._free.notify_all()
 
     def execute(self, call: Call[T]) -> T:
         with self._connection() as conn:
