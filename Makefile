@@ -147,6 +147,7 @@ SQL_FILES = sql/00_header.sql \
 	sql/50_pop.sql \
 	sql/52_browse.sql \
 	sql/55_wait.sql \
+	sql/56_worker.sql \
 	sql/60_ack.sql \
 	sql/65_dead.sql \
 	sql/67_transfer.sql \

@@ -126,6 +126,7 @@ CREATE TABLE queen.log_groups (
 	paused          boolean     NOT NULL,
 	active_at       timestamptz NOT NULL,   -- its last pop, to the minute
 	expires         bigint,                 -- the group is deleted after this many microseconds without a pop; null: never
+	library_defaults jsonb,                 -- how its workers' library retries, where the queue's options do not say
 	CONSTRAINT log_groups_queue_id_name_key UNIQUE (queue_id, name)
 );
 -- All updates are HOT, 99 % at fillfactor 100.
@@ -165,6 +166,7 @@ CREATE TABLE queen.log_cursors (
 	delivered_to    bigint      NOT NULL,   -- offsets up to here were delivered once in a batch that was not completed
 	blocked_until   timestamptz,            -- a nacked head waits until then
 	last_error      text        COLLATE "C",
+	delivery_tag    uuid,                   -- src/message/delivery_tag.h
 	PRIMARY KEY (partition_id, group_id, era)
 );
 -- 97 % of updates are HOT, 94 % at fillfactor 100. A vacuum takes 52 ms, with a cost delay 194; the threshold is 0.5 MB.
@@ -294,6 +296,7 @@ CREATE TABLE queen.messages (
 	message_text    json,                   -- in place of message, from queen.enqueue_array
 	ttl_chosen      boolean,                -- expires_at is not the default; null if it was enqueued before version 1.2
 	expires_by_id   boolean,                -- true: the default ttl after the time in its id; false: never; null: see messages_expires_at_idx
+	delivery_tag    uuid,                   -- src/message/delivery_tag.h
 	CONSTRAINT messages_priority_check CHECK (priority BETWEEN 1 AND 3),
 	CONSTRAINT messages_shard_check CHECK (shard BETWEEN 0 AND 31),
 	CONSTRAINT messages_content_check CHECK (num_nonnulls(message, payload, message_text) = 1 AND jsonb_typeof(headers) = 'object'),

@@ -19,9 +19,15 @@ Waits up to queen.flush_timeout for a transaction that creates the same queue (Q
 CREATE FUNCTION queen.configure(queue text, options jsonb)
 RETURNS jsonb LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_configure';
 COMMENT ON FUNCTION queen.configure(text, jsonb) IS
-'Merges options into those of a queue and returns all options in force. The result includes defaults; passing it back sets message_ttl, so that on_expiry applies. A null value restores the default, or the value from queen.declare_queue. A duration is an interval as a string, or a number of seconds.
+'Merges options into those of a queue and returns all options in force. If you pass all options, as when you write back what you have read, only those that differ count as chosen. A null value restores the default, or the value from queen.declare_queue. A duration is an interval as a string, or a number of seconds.
 
 Waits for a transaction that changes the same queue. Errors: 42704 for an unknown queue, 22023 for an unknown option or a value out of range.';
+
+CREATE FUNCTION queen.list_options(queue text, consumer_group text DEFAULT NULL, options jsonb DEFAULT NULL,
+	OUT name text, OUT value jsonb, OUT source text, OUT application_value jsonb, OUT library_value jsonb, OUT server_value jsonb)
+RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 25 AS 'MODULE_PATHNAME', 'queen_list_options';
+COMMENT ON FUNCTION queen.list_options(text, text, jsonb) IS
+'Returns each option of a queue with the value in force, and who chose it. "source" is the first of these that has a value: "admin" (queen.configure, queen.create_queue), "application" (queen.declare_queue, or options in a worker''s code), "library" (the retry defaults of its workers) and "server". The last three columns have the values of the lower layers. In a log queue, a library''s defaults hold for its own consumer group, so name one to see them. "options" is reserved.';
 
 CREATE FUNCTION queen.list_queues(
 	OUT queue text, OUT kind text, OUT partitions bigint, OUT options jsonb, OUT created_at timestamptz)

@@ -58,6 +58,11 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('list_jobs', 'consumer'),
 		('count_jobs', 'consumer'),
 		('describe_queues', 'consumer'),
+		('list_options', 'consumer'),
+		('worker_declare', 'consumer'),
+		('worker_take', 'consumer'),
+		('worker_wait', 'consumer'),
+		('worker_report', 'consumer'),
 		('subscribe', 'consumer'),
 		('unsubscribe', 'consumer'),
 		('lag', 'consumer'),
@@ -134,6 +139,7 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('stat_queue_states', 'owner'),
 		('stat_group_states', 'owner'),
 		('stat_consumers', 'owner'),
+		('stat_app_workers', 'owner'),
 		('throughput', 'owner'),
 		('list_problems', 'owner'),
 		('list_queue_stats', 'owner'),
@@ -337,9 +343,9 @@ DECLARE
 	routines CONSTANT regprocedure[] := '{queen.stat_queues(), queen.stat_groups(), queen.stat_blocked(), queen.stat_limits(),
 		queen.stat_queue_states(), queen.stat_group_states(text), queen.stat_consumers(text), "queen.throughput(text, text, interval, interval, timestamptz, uuid)",
 		"queen.list_problems(text, integer, uuid)", "queen.list_queue_stats(text, text, text, boolean, text, integer)", queen.sum_queue_stats(),
-		"queen.list_blocked(text, integer)", "queen.list_limit_stats(text, integer)"}';
+		"queen.list_blocked(text, integer)", "queen.list_limit_stats(text, integer)", queen.stat_app_workers()}';
 	views CONSTANT text := 'queen.pg_stat_queen_queues, queen.pg_stat_queen_groups, queen.pg_stat_queen_blocked, queen.pg_stat_queen_limits,
-		queen.pg_stat_queen_consumers';
+		queen.pg_stat_queen_consumers, queen.pg_stat_queen_app_workers';
 	is_marked boolean := EXISTS (
 		SELECT FROM pg_type t, aclexplode(t.typacl || '{}'::aclitem[]) a WHERE t.oid = 'queen.own_statistics'::regtype AND a.grantee = role_id);
 BEGIN

@@ -60,7 +60,9 @@ GRANT EXECUTE ON FUNCTION queen.list_queue_stats(text, text, text, boolean, text
 GRANT EXECUTE ON FUNCTION queen.sum_queue_stats() TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.list_blocked(text, integer) TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.list_limit_stats(text, integer) TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen.stat_app_workers() TO pg_monitor;
 GRANT SELECT ON queen.pg_stat_queen_aborted TO pg_monitor;
+GRANT SELECT ON queen.pg_stat_queen_app_workers TO pg_monitor;
 GRANT SELECT ON queen.pg_stat_queen_blocked TO pg_monitor;
 GRANT SELECT ON queen.pg_stat_queen_events TO pg_monitor;
 GRANT SELECT ON queen.pg_stat_queen_collector TO pg_monitor;

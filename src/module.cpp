@@ -4,6 +4,7 @@
 #include "bgworker/events.h"
 #include "bgworker/launcher.h"
 #include "bgworker/registry.h"
+#include "consumer/roster.h"
 #include "hotlist/pool.h"
 #include "hotlist/xact_notes.h"
 #include "limits/admission.h"
@@ -62,6 +63,7 @@ _PG_init(void)
 	queen::push_feed_init();
 	queen::event_counts_init();
 	queen::consumers_init();
+	queen::roster_init();
 	queen::shard_choice_init();
 	queen::repair_requests_init();
 	queen::published_init();

@@ -5,8 +5,8 @@
 
 BEGIN {
 	while ((getline line <install) > 0) {
-		if (line ~ /^CREATE FUNCTION queen\./) {
-			name = substr(line, 23)
+		if (line ~ /^CREATE (FUNCTION|PROCEDURE) queen\./) {
+			name = substr(line, index(line, ".") + 1)
 			sub(/\(.*/, "", name)
 			body[name] = ""
 			in_body = 1

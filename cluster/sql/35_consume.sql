@@ -188,3 +188,37 @@ BEGIN
 END
 $$;
 
+CREATE FUNCTION queen_cluster.worker_declare(worker uuid, declaration jsonb, options jsonb DEFAULT NULL)
+RETURNS json LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	problems json[] := '{}';
+	done boolean := true;
+	item record;
+BEGIN
+	FOR item IN
+		SELECT s.queue, CASE WHEN s.group IS NULL THEN 'work' ELSE 'log' END AS kind, s.group,
+			CASE WHEN coalesce(s.repeat, (options ->> 'repeat')::boolean) IS NOT TRUE THEN s.start END AS start
+		FROM jsonb_to_recordset(nullif(declaration -> 'sources', 'null')) s (queue text, "group" text, start text, any_kind boolean, repeat boolean)
+		WHERE s.any_kind IS NOT TRUE
+		UNION ALL
+		SELECT r.queue, CASE WHEN r.key IS NOT NULL OR r.options <> '{}' THEN 'work' ELSE 'log' END, NULL, NULL
+		FROM jsonb_to_recordset(declaration #> '{cron, rules}') r (queue text, key text, options jsonb)
+	LOOP
+		BEGIN
+			-- this leaves a queue of the other kind as it is, and one that the role may not create
+			PERFORM queen_proxy.spread_kind(item.queue, item.kind, 'declare_queue');
+			PERFORM queen_cluster.subscribe(item.queue, item.group, coalesce(item.start, 'earliest')) WHERE item.group IS NOT NULL;
+		EXCEPTION
+			WHEN undefined_object OR wrong_object_type THEN
+				NULL; -- the nodes report what is wrong with it
+			WHEN insufficient_privilege OR configuration_limit_exceeded OR connection_exception OR object_not_in_prerequisite_state
+				OR lock_not_available OR SQLSTATE 'QN002' THEN
+				problems := problems || json_build_object('queue', item.queue, 'sqlstate', SQLSTATE, 'error', SQLERRM);
+				done := done AND SQLSTATE = '42501';
+		END;
+	END LOOP;
+	RETURN json_build_object('problems', problems, 'removed', '[]'::json, 'done', done);
+END
+$$;
+COMMENT ON FUNCTION queen_cluster.worker_declare(uuid, jsonb, jsonb) IS
+'Creates the queues and consumer groups of a declaration on all nodes. The worker then calls queen.worker_declare on each node, with the option on_node.';

@@ -156,6 +156,8 @@ BEGIN
 			('{list_partitions}', 'read', all_rows || ' ORDER BY r.partition COLLATE "C" LIMIT greatest(max_rows, 1)'),
 			('{list_key_limits}', 'read', $$
 				SELECT DISTINCT ON (r.key COLLATE "C") %s FROM %s ORDER BY r.key COLLATE "C", changed_at DESC LIMIT greatest(max_rows, 1)$$),
+			-- a node that no worker has reached yet lacks the library's layer
+			('{list_options}', 'read', $$SELECT DISTINCT ON (r.name) %s FROM %s ORDER BY r.name, r.source = 'server', node$$),
 			('{count_jobs}', 'read', $$
 				SELECT r.state, sum(count)::bigint FROM queen_proxy.all_count_jobs(%4$s) WITH ORDINALITY r GROUP BY 1 ORDER BY min(ordinality)$$),
 			('{describe_queues}', 'read', $$
@@ -180,10 +182,11 @@ BEGIN
 				FROM %2$s GROUP BY priority ORDER BY array_position('{high, medium, low}', priority)$$),
 			('{export_queue}', 'refuse', 'Call queen.export_queue() on each node, while no buckets are moving.'),
 			('{import_queue}', 'refuse', 'Import into the first node before it joins the cluster.'),
+			('{worker_take, worker_wait, worker_report}', 'refuse', 'A worker connects to each node, so that the node notices when it dies.'),
 			('{maintain}', 'refuse', 'Call queen.maintain() on each node.'),
 			('{notify_channel}', 'refuse', 'Use queen_cluster.wait(), or call queen.notify_channel() and LISTEN on each node.'),
-			-- the waits are in 35_consume.sql, push_many is in 36_push.sql, erase is in 75_erase.sql, and idempotency_key is above
-			('{wait, wait_any, push_many, erase, idempotency_key, list_rights}', 'none', NULL)
+			-- the waits and worker_declare are in 35_consume.sql, push_many is in 36_push.sql, erase is in 75_erase.sql, and idempotency_key is above
+			('{wait, wait_any, worker_declare, push_many, erase, idempotency_key, list_rights}', 'none', NULL)
 		) r (names, route, how) ON l.routine = ANY (r.names)
 		-- what the node calls, where that is not the function with the same arguments
 		LEFT JOIN (VALUES

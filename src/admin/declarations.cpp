@@ -27,38 +27,10 @@ constexpr const char *deleting_options[] = {"message_ttl",	"on_expiry",	  "reten
 /* Each is checked against the other, so an admin that sets one decides both. */
 constexpr const char *paired_options[] = {"retry_delay_base", "retry_delay_max"};
 
-struct StoredOption
-{
-	const char *name;
-	int storage;
-};
-
-constexpr int in_jsonb = -1;
-constexpr StoredOption stored_options[] = {
-#define OPTION(name, kinds, type, initial, least, most, storage, meaning) {#name, storage},
-#include "queue/queue_options.inc"
-#undef OPTION
-};
-
 bool
 is_among(const char *name, std::span<const char *const> names)
 {
 	return std::ranges::any_of(names, [&](const char *other) { return strcmp(name, other) == 0; });
-}
-
-/* Has anybody set the option, even to its default? */
-bool
-is_set(const QueueRow *row, const char *name)
-{
-	for (const StoredOption &option : stored_options)
-		if (option.storage != in_jsonb && strcmp(option.name, name) == 0)
-			return !row->nulls[queue_col_first_option + option.storage];
-
-	const JsonbValue *member = row->nulls[queue_col_more_options]
-								   ? nullptr
-								   : jsonb_member(DatumGetJsonbP(row->values[queue_col_more_options]), name);
-
-	return member != nullptr && member->type != jbvNull;
 }
 
 Jsonb *
@@ -83,7 +55,7 @@ bool
 is_configured(const QueueRow *row, const char *name)
 {
 	return jsonb_member(queue_extra(row, configured_extra), name) != nullptr ||
-		   (is_set(row, name) && jsonb_member(queue_extra(row, declared_extra), name) == nullptr);
+		   (queue_option_is_set(row, name) && jsonb_member(queue_extra(row, declared_extra), name) == nullptr);
 }
 
 bool
@@ -111,6 +83,7 @@ values_of(const QueueRow *row, Jsonb *options)
 
 	std::fill(alone.nulls + queue_col_first_option, alone.nulls + queue_col_paused, true);
 	alone.nulls[queue_col_more_options] = true;
+	(void) set_extra(&alone, library_extra, extra_or_empty(row, library_extra));
 	if (JB_ROOT_IS_OBJECT(options))
 		options = DatumGetJsonbP(DirectFunctionCall2(jsonb_concat, JsonbPGetDatum(extra_or_empty(row, declared_extra)),
 													 JsonbPGetDatum(options)));
@@ -227,6 +200,24 @@ declaration_overruled(const QueueRow *row)
 			overruled = jsonb_with(overruled, name, json_of(value));
 	});
 	return overruled;
+}
+
+bool
+declaration_set_defaults(QueueRow *row, Jsonb *defaults)
+{
+	const bool changed = set_extra(row, library_extra, defaults);
+
+	Assert(row->kind == QueueKind::work);
+	queue_options_read(row);
+	return changed;
+}
+
+const char *
+declaration_source(const QueueRow *row, const char *name)
+{
+	if (is_configured(row, name))
+		return "admin";
+	return queue_option_is_set(row, name) ? "application" : nullptr;
 }
 
 void

@@ -27,6 +27,12 @@ void declaration_overrule(QueueRow *row, Jsonb *options);
 /* The options that are an admin's, with their values. */
 Jsonb *declaration_overruled(const QueueRow *row);
 
+/* Put a library's defaults, in their stored form, into a work queue's row. Returns whether that has changed it. */
+bool declaration_set_defaults(QueueRow *row, Jsonb *defaults);
+
+/* Who has set an option: "admin", "application", or null for neither. */
+const char *declaration_source(const QueueRow *row, const char *name);
+
 /* Write a locked row whose options have changed, and tell those who wait. */
 void queue_write_options(QueueTable *queues, QueueRow *row);
 

@@ -1,12 +1,14 @@
 /*
- * queue_admin.cpp: queen.create_queue, declare_queue, configure, list_queues.
+ * queue_admin.cpp: queen.create_queue, declare_queue, configure, list_queues, list_options.
  *
  * Raises. Locks: a queue's row while its options change. Runs in backends.
  */
 #include "admin/declarations.h"
+#include "log/catalog/groups.h"
 #include "log/catalog/partitions.h"
 #include "queue/queues.h"
 #include "server/calls/errors.h"
+#include "server/calls/json.h"
 #include "server/calls/result_rows.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
@@ -46,7 +48,7 @@ configure(QueueTable *queues, Name name, Jsonb *options, QueueRow *row)
 {
 	if (!queue_lock(queues, setting_tenant(), name, row))
 		raise_unknown_queue(name);
-	declaration_overrule(row, options);
+	declaration_overrule(row, queue_options_edited(row, options));
 	queue_write_options(queues, row);
 }
 
@@ -72,6 +74,7 @@ declare(QueueTable *queues, Name name, QueueKind kind, Jsonb *options, Oid consu
 	const bool existed = queue_find(queues, setting_tenant(), name, &row);
 
 	ensure_kind(queues, name, kind, setting_auto_create, &row);
+	options = queue_options_edited(&row, options);
 
 	const int64 queue_id = row.queue_id;
 	const bool is_new = !existed && row.own && OidIsValid(consumer);
@@ -96,6 +99,7 @@ QUEEN_FUNCTION(queen_declare_queue)
 QUEEN_FUNCTION(queen_node_settle_kind)
 QUEEN_FUNCTION(queen_configure)
 QUEEN_FUNCTION(queen_list_queues)
+QUEEN_FUNCTION(queen_list_options)
 
 /* queen.create_queue(queue, kind, options jsonb) returns void */
 Datum
@@ -223,6 +227,53 @@ queen_list_queues(PG_FUNCTION_ARGS)
 	partition_table_close(&partitions);
 	queue_table_close(&queues);
 	UnregisterSnapshot(snapshot);
+	return (Datum) 0;
+}
+
+/* queen.list_options(queue, consumer_group, options) returns setof (name, value, source, application, library, server) */
+Datum
+queen_list_options(PG_FUNCTION_ARGS)
+{
+	const Name group_name = PG_ARGISNULL(1) ? Name{} : name_argument(fcinfo, 1, "consumer_group");
+	const Name name = queue_argument(fcinfo, Right::consumer, PG_ARGISNULL(1) ? nullptr : &group_name);
+	GroupRow group = {};
+	QueueRow row;
+
+	if (!PG_ARGISNULL(2) && !is_empty(PG_GETARG_JSONB_P(2)))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("queen.list_options() has no options"),
+						errhint("Leave out the argument options.")));
+	queue_get(setting_tenant(), name, &row);
+	if (!PG_ARGISNULL(1))
+	{
+		queue_check_kind(&row, QueueKind::log, hint_for_groups);
+		if (!group_find(row.queue_id, group_name, &group))
+			raise_unknown_group(row.name, group_name);
+		queue_options_add_defaults(&row, group.library_defaults);
+	}
+
+	const QueueRow untouched = {.kind = row.kind};
+	Jsonb *server = DatumGetJsonbP(queue_options_jsonb(&untouched));
+	Jsonb *library =
+		library_defaults_print(PG_ARGISNULL(1) ? queue_extra(&row, library_extra) : group.library_defaults);
+	Jsonb *declared = queue_extra(&row, declared_extra);
+	const auto cell = [](JsonbValue *value) {
+		return value == nullptr ? Cell(nullptr) : datum_cell(JsonbPGetDatum(JsonbValueToJsonb(value)));
+	};
+
+	InitMaterializedSRF(fcinfo, 0);
+	jsonb_each_member(DatumGetJsonbP(queue_options_jsonb(&row)), [&](const char *option, JsonbValue *value) {
+		const auto comes_from = [&](Jsonb *layer) {
+			return jsonb_member(layer, option) != nullptr &&
+				   strcmp(json_of(jsonb_member(layer, option)), json_of(value)) == 0;
+		};
+		const char *source = declaration_source(&row, option);
+
+		/* a library's delay may have been adjusted to the other end of the range */
+		if (source == nullptr)
+			source = comes_from(library) || !comes_from(server) ? "library" : "server";
+		put_row(fcinfo, {option, cell(value), source, cell(jsonb_member(declared, option)),
+						 cell(jsonb_member(library, option)), cell(jsonb_member(server, option))});
+	});
 	return (Datum) 0;
 }
 

@@ -60,35 +60,6 @@ correction_arguments(FunctionCallInfo fcinfo)
 	return correction;
 }
 
-/* Call visit(name) for each header whose name begins with "queen_". */
-template <typename Visit>
-void
-each_own_header(Jsonb *headers, Visit visit)
-{
-	JsonbIterator *members = headers != nullptr ? JsonbIteratorInit(&headers->root) : nullptr;
-	JsonbValue name;
-
-	for (JsonbIteratorToken token; (token = JsonbIteratorNext(&members, &name, true)) != WJB_DONE;)
-		if (token == WJB_KEY && std::string_view(name.val.string.val, (Size) name.val.string.len).starts_with("queen_"))
-			visit(pnstrdup(name.val.string.val, (Size) name.val.string.len));
-}
-
-/* Our own headers hold such things as the job's key, which a correction must neither drop nor change. */
-Jsonb *
-corrected_headers(Jsonb *before, Jsonb *given)
-{
-	Jsonb *headers = given;
-
-	each_own_header(given, [&](const char *name) {
-		headers = DatumGetJsonbP(DirectFunctionCall2(jsonb_delete, JsonbPGetDatum(headers), CStringGetTextDatum(name)));
-	});
-	each_own_header(before, [&](const char *name) {
-		headers =
-			jsonb_with(headers, name, JsonbToCString(nullptr, &JsonbValueToJsonb(jsonb_member(before, name))->root, 0));
-	});
-	return headers;
-}
-
 WorkMessage
 corrected(const Run *run, const Job *job)
 {
@@ -105,7 +76,7 @@ corrected(const Run *run, const Job *job)
 		message.raw = job->message == 0 && !message.is_text;
 		message.content = message.is_text ? job->message_text : message.raw ? job->payload : job->message;
 	}
-	message.headers = correction->headers != nullptr ? corrected_headers(headers, correction->headers) : headers;
+	message.headers = correction->headers != nullptr ? headers_replace(headers, correction->headers) : headers;
 	/* the original producer does not answer for what somebody else has written */
 	if (correction->content != 0 || correction->headers != nullptr)
 		message.headers = headers_with_producer(message.headers, run->target.queue.options.record_producer);

@@ -4,6 +4,8 @@
  * Raises in tasks. Locks: see the files that the tasks call. Runs in keepers.
  */
 #include "bgworker/process.h"
+#include "consumer/roster.h"
+#include "consumer/worker_leases.h"
 #include "hotlist/sweep.h"
 #include "limits/rate_rows.h"
 #include "log/catalog/groups.h"
@@ -247,6 +249,7 @@ constexpr Task tasks[] = {
 	{"state", TaskNeeds::tables, true, nullptr, collect_state},
 	{"throughput", TaskNeeds::tables, false, nullptr, sample_throughput},
 	{"stand-in", TaskNeeds::tables, false, pulse_has_no_slot, stand_in},
+	{"leases", TaskNeeds::tables, false, roster_take_news, worker_leases_sweep},
 };
 
 } // namespace

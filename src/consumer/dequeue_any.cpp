@@ -3,17 +3,12 @@
  *
  * Raises. Locks: see workqueue/take/take.cpp; completing waits for rows, as queen.acknowledge does. Runs in backends.
  */
-#include <algorithm>
-#include <tuple>
-
+#include "consumer/laps.h"
 #include "consumer/queue_list.h"
-#include "message/failed_deliveries.h"
 #include "queue/consumers.h"
 #include "server/calls/result_rows.h"
 #include "server/rights/guards.h"
 #include "workqueue/end/verdicts.h"
-#include "workqueue/rows/queue_turns.h"
-#include "workqueue/take/take.h"
 
 namespace queen
 {
@@ -23,34 +18,12 @@ namespace hot = core::hotlist;
 namespace
 {
 
-/* A queue that may have work. */
-struct Contender
-{
-	SetMember *member;
-	int64 turn;	 /* the least comes first */
-	uint32 draw; /* among equal turns */
-};
-
-/* The state of a call. */
-struct DequeueAny
+struct DequeueAny : Laps
 {
 	FunctionCallInfo fcinfo;
-	QueueSet *set;
-	int64 most;
 	int64 visibility; /* 0: each queue's */
-	bool in_order;
 	MemoryContext per_take;
-	LocalArray<Contender> contenders;
-	int64 count;
-	bool must_commit;
-	bool alone; /* nothing more may be taken */
 };
-
-bool
-is_done(const DequeueAny *call)
-{
-	return call->alone || call->count == call->most;
-}
 
 /* Errors come before the first delivery, because its rollback would count as a failed attempt. */
 void
@@ -74,91 +47,25 @@ find_contenders(DequeueAny *call)
 		}
 		if (member->work_log == 0)
 			member_set_idle(set, member, hot::never);
-		if (member_is_idle(set, member))
-			continue;
-		/* a failing delivery, of whichever queue, would undo an uncommitted burial */
-		if (failed_delivery_message_buried(set->install_id, member->work_log))
-			call->alone = call->must_commit = true;
-		if (!call->in_order)
-			queue_turn(set->install_id, member->queue_id, &member->turn);
-		call->contenders.append(
-			{member, call->in_order ? call->contenders.count : member->turn, pg_prng_uint32(&pg_global_prng_state)});
+		if (!member_is_idle(set, member))
+			laps_enter(call, member);
 	}
 }
 
-/* A queue that had to skip a message, to deliver it alone, comes first in the next call. */
-void
-note_turn(const DequeueAny *call, SetMember *member, bool again)
-{
-	/* distinct, even if the clock is coarse */
-	static constinit int64 last = 0;
-
-	last = Max(last + 1, monotonic_now());
-	member->turn = again ? 0 : last;
-	queue_turn_note(call->set->install_id, member->queue_id, member->turn);
-}
-
-/* Take up to share messages. Returns true if the queue may have more. */
 bool
-take_from(DequeueAny *call, SetMember *member, int64 share)
+take_from(Laps *laps, SetMember *member, int64 share)
 {
-	const bool after_others = call->count > 0;
+	const auto *call = static_cast<DequeueAny *>(laps);
+	const TakeMode mode = call->count > 0 ? TakeMode::after_others : TakeMode::plain;
 	QueueRow queue;
 
 	MemoryContextReset(call->per_take);
-	(void) member_find(call->set, member, &queue);
-	/* paused, dropped or replaced a moment ago */
-	if (member->work_log == 0)
-	{
-		member->known = Known::nothing;
+	if (!laps_find_work_queue(laps, member, &queue))
 		return false;
-	}
 
 	const int64 visibility = call->visibility != 0 ? call->visibility : queue.options.visibility_timeout;
-	const TakeResult taken =
-		take_messages(call->fcinfo, &queue, share, visibility, after_others ? TakeMode::after_others : TakeMode::plain);
 
-	call->count += taken.count;
-	call->must_commit |= taken.must_commit;
-	call->alone = taken.alone;
-	if (taken.count == 0 && !taken.must_commit && !taken.passed)
-		member_set_idle(call->set, member, monotonic_time(taken.until));
-	else if (!call->in_order)
-		note_turn(call, member, taken.passed && after_others);
-	if (board_held() == member->work && (taken.count > 0 || member->known == Known::idle))
-		board_pass_on(0);
-	/* so that a second take does not meet these messages */
-	CommandCounterIncrement();
-	return taken.count == share && !taken.passed && !taken.must_commit;
-}
-
-/* Each queue gets an equal share of what is lacking. What some leave goes to the others, in further laps. */
-void
-take_in_laps(DequeueAny *call)
-{
-	const auto is_later = [](const Contender &a, const Contender &b) {
-		return std::tie(a.turn, a.draw) > std::tie(b.turn, b.draw);
-	};
-	Contender *const first = call->contenders.begin();
-	Contender *end = call->contenders.end();
-
-	while (end > first && !is_done(call))
-	{
-		const int64 share = call->in_order ? call->most : Max((call->most - call->count) / (end - first), 1);
-
-		/* a heap, since a call may need only one of thousands */
-		for (Contender *last = first; last < end; last++)
-			std::push_heap(first, last + 1, is_later);
-		for (int64 left = end - first; left > 0 && !is_done(call); left--)
-		{
-			SetMember *&member = first[left - 1].member;
-
-			std::pop_heap(first, first + left, is_later);
-			if (!take_from(call, member, Min(share, call->most - call->count)))
-				member = nullptr;
-		}
-		end = std::remove_if(first, end, [](const Contender &contender) { return contender.member == nullptr; });
-	}
+	return laps_note_jobs(laps, member, take_messages(call->fcinfo, &queue, share, visibility, mode), share);
 }
 
 WaitLook
@@ -169,7 +76,7 @@ look(void *arg)
 
 	(void) queue_set_check_install(call->set);
 	find_contenders(call);
-	take_in_laps(call);
+	laps_run(call);
 	MemoryContextSwitchTo(caller);
 	return {call->count > 0 || call->must_commit};
 }
@@ -185,13 +92,13 @@ QUEEN_FUNCTION(queen_dequeue_any)
 Datum
 queen_dequeue_any(PG_FUNCTION_ARGS)
 {
-	DequeueAny call = {fcinfo};
+	DequeueAny call = {{.take = take_from}, fcinfo};
 	QueueList *list = nullptr;
 	int64 wait = 0;
 
 	check_before_wait(fcinfo, 3, [&] {
 		guard_take("queen.dequeue_any()", "queen.acknowledge() and queen.reject()");
-		list = queue_list_open(fcinfo, false);
+		list = queue_list_open(fcinfo, ListUse::dequeue);
 		call.most = count_argument(fcinfo, 1, "max_messages", 1, max_dequeue_messages);
 		if (!PG_ARGISNULL(2))
 			call.visibility = interval_in_range(PG_GETARG_INTERVAL_P(2), "visibility", min_visibility, max_visibility);

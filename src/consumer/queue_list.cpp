@@ -1,5 +1,5 @@
 /*
- * queue_list.cpp: the arguments of wait_any and dequeue_any that name queues. See queue_list.h.
+ * queue_list.cpp: the arguments that name many queues. See queue_list.h.
  *
  * Raises. Locks: those of rights.cpp. Runs in backends.
  */
@@ -34,9 +34,8 @@ QueueList *
 recall(const QueueList *wanted)
 {
 	QueueList **place = std::find_if(std::begin(remembered), std::end(remembered), [&](const QueueList *list) {
-		return list != nullptr && list->has_groups == wanted->has_groups &&
-			   memcmp(&list->tenant, &wanted->tenant, UUID_LEN) == 0 && is_same(list->queues, wanted->queues) &&
-			   is_same(list->groups, wanted->groups);
+		return list != nullptr && list->use == wanted->use && memcmp(&list->tenant, &wanted->tenant, UUID_LEN) == 0 &&
+			   is_same(list->queues, wanted->queues) && is_same(list->groups, wanted->groups);
 	});
 
 	if (place == std::end(remembered))
@@ -89,6 +88,14 @@ find_repeated(const Elements &queues)
 	return repeated;
 }
 
+WantedKind
+wanted_kind(ListUse use, bool has_group)
+{
+	if (use == ListUse::worker)
+		return has_group ? WantedKind::log : WantedKind::work;
+	return use == ListUse::worker_of_any_kind ? WantedKind::any : WantedKind::no_worker;
+}
+
 QueueList *
 create(const QueueList *wanted)
 {
@@ -110,7 +117,7 @@ create(const QueueList *wanted)
 						errhint("Give the group of each queue, in the same order; null stands for \"default\".")));
 
 	/* a repeated queue would get several shares of a dequeue */
-	const bool *repeated = list->has_groups ? nullptr : find_repeated(queues);
+	const bool *repeated = list->use != ListUse::dequeue ? nullptr : find_repeated(queues);
 
 	set->members.reserve(queues.count);
 	for (int i = 0; i < queues.count; i++)
@@ -124,16 +131,42 @@ create(const QueueList *wanted)
 			continue;
 		queue_set_add(set, &list->tenant, name_from_text(DatumGetTextPP(queues.values[i]), "queue"),
 					  has_group ? name_from_text(DatumGetTextPP(groups.values[i]), "consumer_group")
-								: name_from_cstring("default"));
+								: name_from_cstring("default"),
+					  wanted_kind(list->use, has_group));
 	}
 	return list;
 }
 
-/* Rights may have changed since the last call, and so may the role. */
-void
-check_rights(FunctionCallInfo fcinfo, QueueList *list)
+/* Returns whether the member needs a new look. */
+bool
+check_member(FunctionCallInfo fcinfo, const QueueList *list, SetMember *member)
 {
-	const bool all_queues = may_use_queue(fcinfo, Right::consumer, {"", 0});
+	const Name *group = list->use == ListUse::dequeue || member->wanted == WantedKind::work ? nullptr : &member->group;
+	const bool was_logs_only = member->logs_only;
+
+	member->logs_only = !may_use_queue(fcinfo, Right::consumer, member->queue);
+	if (member->wanted == WantedKind::no_worker)
+	{
+		if (member->logs_only)
+			check_queue_right(fcinfo, Right::consumer, member->queue, group);
+		/* it may be a work queue no longer; if it is, the look raises */
+		return member->logs_only && member->work_log != 0;
+	}
+
+	const bool is_denied = member->logs_only && !may_use_queue(fcinfo, Right::consumer, member->queue, group);
+
+	if (is_denied == (member->problem == MemberProblem::denied))
+		return member->logs_only != was_logs_only;
+	member->problem = is_denied ? MemberProblem::denied : MemberProblem::none;
+	return true;
+}
+
+} // namespace
+
+void
+queue_list_check_rights(FunctionCallInfo fcinfo, QueueList *list)
+{
+	const bool all_queues = may_use_all_queues(fcinfo, Right::consumer);
 
 	if (all_queues && !list->is_limited)
 		return;
@@ -141,35 +174,32 @@ check_rights(FunctionCallInfo fcinfo, QueueList *list)
 	for (SetMember &member : list->set->members)
 	{
 		CHECK_FOR_INTERRUPTS();
-		member.logs_only = !may_use_queue(fcinfo, Right::consumer, member.queue);
-		if (!member.logs_only)
+		if (!check_member(fcinfo, list, &member))
 			continue;
-		check_queue_right(fcinfo, Right::consumer, member.queue, list->has_groups ? &member.group : nullptr);
-		/* it may be a work queue no longer: the next update has it looked up, and the look raises */
-		if (member.work_log != 0)
-		{
-			member.known = Known::nothing;
-			list->set->until = 0;
-		}
+		member.known = Known::nothing;
+		list->set->until = 0;
 	}
 }
 
-} // namespace
-
 QueueList *
-queue_list_open(FunctionCallInfo fcinfo, bool has_groups)
+queue_list_open(FunctionCallInfo fcinfo, ListUse use, int argno)
 {
-	if (PG_ARGISNULL(0))
+	if (PG_ARGISNULL(argno))
 		raise_null_argument("queues");
 
-	const QueueList wanted = {
-		nullptr, *setting_tenant(),		   has_groups,
-		false,	 PG_GETARG_ARRAYTYPE_P(0), has_groups && !PG_ARGISNULL(1) ? PG_GETARG_ARRAYTYPE_P(1) : nullptr};
+	const bool has_groups = use != ListUse::dequeue && !PG_ARGISNULL(argno + 1);
+	const QueueList wanted = {nullptr,
+							  *setting_tenant(),
+							  use,
+							  false,
+							  PG_GETARG_ARRAYTYPE_P(argno),
+							  has_groups ? PG_GETARG_ARRAYTYPE_P(argno + 1) : nullptr};
 	QueueList *list = recall(&wanted);
 
 	if (list == nullptr)
 		list = create(&wanted);
-	check_rights(fcinfo, list);
+	/* they may have changed since the last call, and so may the role */
+	queue_list_check_rights(fcinfo, list);
 	return list;
 }
 

@@ -1,5 +1,5 @@
 /*
- * queue_list.h: the arguments of wait_any and dequeue_any that name queues. Raises.
+ * queue_list.h: the arguments that name many queues. Raises.
  *
  * A session remembers the sets of its last few lists, so that a call with the same arrays starts from what the last one
  * knew.
@@ -12,21 +12,32 @@
 namespace queen
 {
 
+enum class ListUse
+{
+	dequeue, /* it has no groups */
+	wait,
+	worker, /* a queue with a group must be a log, and any other a work queue */
+	worker_of_any_kind,
+};
+
 struct QueueList
 {
 	QueueSet *set; /* holds this struct */
 	pg_uuid_t tenant;
-	bool has_groups;
+	ListUse use;
 	bool is_limited; /* the role of the last call could use only some queues */
 	ArrayType *queues;
 	ArrayType *groups; /* null: the default group for all */
 };
 
 /*
- * Check the argument queues, which is the first, the role's rights, and with has_groups the second argument,
- * consumer_groups. The list then belongs to the current memory context, so an error frees it.
+ * Check the argument queues, the argument consumer_groups after it, and the role's rights. The list then belongs to the
+ * current memory context, so an error frees it.
  */
-QueueList *queue_list_open(FunctionCallInfo fcinfo, bool has_groups);
+QueueList *queue_list_open(FunctionCallInfo fcinfo, ListUse use, int argno = 0);
+
+/* Check the rights again. For a worker, a missing one is its member's problem, and no error. */
+void queue_list_check_rights(FunctionCallInfo fcinfo, QueueList *list);
 
 /* Remember the list for later calls. */
 void queue_list_close(QueueList *list);

@@ -154,22 +154,33 @@ report_consumer(QueueSet *set, bool sleeps)
 	if (now < next_report(set, sleeps))
 		return false;
 	for (const SetMember &member : set->members)
+	{
+		if (member.problem != MemberProblem::none)
+			continue;
 		if (member.queue_id != 0)
 			consumer_note(member.queue_id, member.group_id);
 		else
 			consumer_note_missing(member.queue);
+	}
 	set->reported_at = now;
 	set->report_took = monotonic_now() - now;
 	return true;
 }
 
+bool
+is_called_off(const WaitCalls *calls)
+{
+	return calls->is_called_off != nullptr && calls->is_called_off();
+}
+
 /* Sleep until news arrives or the time until has come, but stay deaf until the time rest. */
 void
-sleep_for_news(QueueSet *set, hot::Micros until, hot::Micros rest)
+sleep_for_news(QueueSet *set, const WaitCalls *calls, hot::Micros until, hot::Micros rest)
 {
 	static constinit uint32 sleep_event = 0;
-	const auto sleep_until = [](hot::Micros end) {
-		for (hot::Micros now = monotonic_now(); now < end && !board_told(); now = monotonic_now())
+	const auto sleep_until = [&](hot::Micros end) {
+		for (hot::Micros now = monotonic_now(); now < end && !board_told() && !is_called_off(calls);
+			 now = monotonic_now())
 			client_sleep((long) ((end - now + 999) / 1000), named_wait_event("QueenWait", &sleep_event));
 	};
 
@@ -222,7 +233,7 @@ queue_set_create()
 }
 
 void
-queue_set_add(QueueSet *set, const pg_uuid_t *tenant, Name queue, Name group)
+queue_set_add(QueueSet *set, const pg_uuid_t *tenant, Name queue, Name group, WantedKind wanted)
 {
 	SetMember member = {};
 
@@ -231,6 +242,7 @@ queue_set_add(QueueSet *set, const pg_uuid_t *tenant, Name queue, Name group)
 	member.tenant = tenant;
 	member.queue = queue;
 	member.group = group;
+	member.wanted = wanted;
 	set->members.append(member);
 }
 
@@ -355,14 +367,15 @@ queue_set_wait(QueueSet *set, const WaitCalls *calls, int64 timeout)
 	if (timeout > 0)
 		consumer_wait_begin();
 	ready = look();
-	while (!ready && monotonic_now() < deadline && !(calls->in_transaction && tables_are_awaited()))
+	while (!ready && monotonic_now() < deadline && !is_called_off(calls) &&
+		   !(calls->in_transaction && tables_are_awaited()))
 	{
 		board_pass_on(0);
 		reported = reported || report_consumer(set, true);
 
 		const hot::Micros poll = Min(next_poll(monotonic_now(), delay), reported ? hot::never : next_report(set, true));
 
-		sleep_for_news(set, Min(poll, deadline), Min(rest, deadline));
+		sleep_for_news(set, calls, Min(poll, deadline), Min(rest, deadline));
 		delay = Min(2 * delay, max_delay);
 
 		const hot::Micros began = monotonic_now();

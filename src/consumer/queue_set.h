@@ -23,6 +23,25 @@ enum class Known : uint8
 	idle,	 /* there is no work before news arrives, or the time until */
 };
 
+/* What a worker expects a queue to be. */
+enum class WantedKind : uint8
+{
+	no_worker, /* in other calls, a member's problem is an error or none at all */
+	any,
+	work,
+	log,
+};
+
+/* Why a worker cannot take from a member. The others are served all the same. */
+enum class MemberProblem : uint8
+{
+	none,
+	denied, /* known without a look */
+	only_group,
+	wrong_kind,
+	no_group,
+};
+
 /* A queue, or a consumer group of one. */
 struct SetMember
 {
@@ -32,6 +51,8 @@ struct SetMember
 	uint32 event_count;
 	core::hotlist::Micros until;
 	Known known;
+	WantedKind wanted;
+	MemberProblem problem;
 	bool limited;	/* its ring's candidates may be refused */
 	bool logs_only; /* the role may use the queue only as this group */
 	uint8 no_group; /* how often in a row it was ready although its group is missing, up to 2 */
@@ -72,7 +93,8 @@ struct QueueSet
 QueueSet *queue_set_create();
 
 /* The names must live as long as the set. */
-void queue_set_add(QueueSet *set, const pg_uuid_t *tenant, Name queue, Name group = {});
+void queue_set_add(QueueSet *set, const pg_uuid_t *tenant, Name queue, Name group = {},
+				   WantedKind wanted = WantedKind::no_worker);
 
 /* Read the board, and list the members that need a look. */
 void queue_set_update(QueueSet *set);

@@ -182,17 +182,6 @@ state_of_idle(const JobReader *reader, Job *job)
 									  : JobState::dead;
 }
 
-/* Nobody has reported an error for a delivery that timed out, so the row still has that of an earlier one, or 0. */
-Datum
-timeout_error(Datum earlier)
-{
-	constexpr const char *error = "timed out before its worker answered";
-
-	if (earlier == 0)
-		return CStringGetTextDatum(error);
-	return CStringGetTextDatum(psprintf("%s; last error: %s", error, TextDatumGetCString(earlier)));
-}
-
 bool
 read_message(const JobReader *reader, Job *job)
 {
@@ -225,7 +214,7 @@ read_message(const JobReader *reader, Job *job)
 		job->state = state_of_idle(reader, job);
 		/* every verdict removes the receipt */
 		if (!row->nulls[message_col_receipt])
-			job->last_error = timeout_error(job->last_error);
+			job->last_error = job_timeout_error(row);
 	}
 	return true;
 }

@@ -54,4 +54,22 @@ headers_with_producer(Jsonb *headers, bool record_producer)
 	return headers;
 }
 
+Jsonb *
+headers_replace(Jsonb *before, Jsonb *given)
+{
+	const auto is_own = [](const char *name) { return strncmp(name, "queen_", strlen("queen_")) == 0; };
+	Jsonb *headers = given;
+
+	jsonb_each_member(given, [&](const char *name, JsonbValue *) {
+		if (is_own(name))
+			headers = jsonb_without(headers, name);
+	});
+	if (before != nullptr)
+		jsonb_each_member(before, [&](const char *name, JsonbValue *value) {
+			if (is_own(name))
+				headers = jsonb_with(headers, name, json_of(value));
+		});
+	return headers;
+}
+
 } // namespace queen

@@ -83,10 +83,26 @@ needs_version_1_2(const Option &option)
 	return std::string_view(option.name) == "keep_finished";
 }
 
+bool
+needs_version_1_3(const Option &option)
+{
+	return std::string_view(option.name) == "worker_timeout" || std::string_view(option.name) == "time_limit";
+}
+
+/* The options for which a worker's library may have defaults of its own. */
+bool
+concerns_retries(const Option &option)
+{
+	return std::string_view(option.name).starts_with("retry_") ||
+		   std::string_view(option.name).starts_with("max_deliver");
+}
+
 /* Not all options, while the tables are those of an older version. */
 bool
 can_store(const Option &option)
 {
+	if (needs_version_1_3(option))
+		return !tables_are_before_1_3();
 	if (needs_version_1_2(option))
 		return !tables_are_before_1_2();
 	return option.storage != in_jsonb || known_column_count(Table::queues) > queue_col_more_options;
@@ -321,6 +337,35 @@ more_options(const QueueRow *row)
 	return row->nulls[queue_col_more_options] ? nullptr : DatumGetJsonbP(row->values[queue_col_more_options]);
 }
 
+/* Read an option from more_options, or from a library's defaults. Returns false if it is not there. */
+bool
+read_member(Jsonb *object, const Option &option, int64 *value)
+{
+	const JsonbValue *member = jsonb_member(object, option.name);
+
+	if (member == nullptr || member->type != jbvNumeric)
+		return false;
+	*value = DatumGetInt64(DirectFunctionCall1(numeric_int8, NumericGetDatum(member->val.numeric)));
+	return true;
+}
+
+bool
+is_set(const QueueRow *row, Jsonb *more, const Option &option)
+{
+	if (option.storage != in_jsonb && !row->nulls[queue_col_first_option + option.storage])
+		return true;
+
+	const JsonbValue *member = jsonb_member(more, option.name);
+
+	return member != nullptr && member->type != jbvNull;
+}
+
+constexpr const Option &
+option_named(std::string_view name)
+{
+	return *std::ranges::find_if(all_options, [&](const Option &option) { return name == option.name; });
+}
+
 const Option &
 find_option(const char *name, QueueKind kind)
 {
@@ -356,12 +401,17 @@ store(QueueRow *row, const Option &option, const JsonbValue *given)
 
 		row->values[queue_col_first_option + option.storage] = to_column(option, value);
 		row->nulls[queue_col_first_option + option.storage] = null || implied;
+		/* the column cannot show that somebody has chosen such a value */
+		if (!tables_are_before_1_3() && ((implied && !null) || jsonb_member(more_options(row), option.name) != nullptr))
+			queue_set_extra(row, option.name, implied && !null ? "true" : nullptr);
 		return;
 	}
 	if (!can_store(option))
 		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 						errmsg("option \"%s\" needs version %s of the extension", option.name,
-							   needs_version_1_2(option) ? "1.2" : "1.1"),
+							   needs_version_1_3(option)   ? "1.3"
+							   : needs_version_1_2(option) ? "1.2"
+														   : "1.1"),
 						errhint("Run ALTER EXTENSION queen UPDATE.")));
 	row->values[queue_col_more_options] =
 		JsonbPGetDatum(jsonb_with(more_options(row), option.name, null ? "null" : psprintf("%lld", (long long) value)));
@@ -397,14 +447,92 @@ queue_options_read(QueueRow *row)
 	for (const Option &option : all_options)
 	{
 		const int column = queue_col_first_option + option.storage;
-		const JsonbValue *member = option.storage == in_jsonb ? jsonb_member(more, option.name) : nullptr;
+		int64 value;
 
 		if (option.storage != in_jsonb && !row->nulls[column])
 			option.set(&row->options, from_column(option, row->values[column]));
-		else if (member != nullptr && member->type == jbvNumeric)
-			option.set(&row->options,
-					   DatumGetInt64(DirectFunctionCall1(numeric_int8, NumericGetDatum(member->val.numeric))));
+		else if (option.storage == in_jsonb && read_member(more, option, &value))
+			option.set(&row->options, value);
 	}
+	queue_options_add_defaults(row, queue_extra(row, library_extra));
+}
+
+void
+queue_options_add_defaults(QueueRow *row, Jsonb *defaults)
+{
+	if (defaults == nullptr)
+		return;
+
+	constexpr const Option &delay = option_named("retry_delay");
+	constexpr const Option &base = option_named("retry_delay_base");
+	constexpr const Option &max = option_named("retry_delay_max");
+	QueueOptions *options = &row->options;
+	Jsonb *more = more_options(row);
+	const bool has_base = is_set(row, more, base);
+	const bool has_max = is_set(row, more, max);
+
+	for (const Option &option : all_options)
+		/* a fixed delay would put a range that somebody has chosen out of use */
+		if (int64 value; concerns_retries(option) && read_member(defaults, option, &value) &&
+						 !is_set(row, more, option) && (&option != &delay || !(has_base || has_max)))
+			option.set(options, value);
+	if (!has_base)
+		options->retry_delay_base = Min(options->retry_delay_base, options->retry_delay_max);
+	else if (!has_max)
+		options->retry_delay_max = Max(options->retry_delay_base, options->retry_delay_max);
+}
+
+Jsonb *
+library_defaults_parse(QueueKind kind, Jsonb *given)
+{
+	Jsonb *stored = DatumGetJsonbP(jsonb_parse("{}"));
+	QueueRow alone = {.kind = kind};
+
+	memset(alone.nulls, true, sizeof(alone.nulls));
+	queue_options_merge(&alone, given);
+	jsonb_each_member(given, [&](const char *name, const JsonbValue *) {
+		const Option &option = option_named(name);
+
+		if (!concerns_retries(option))
+			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+							errmsg("a library cannot have a default for option \"%s\"", name),
+							errhint("It can for the number of attempts and the delays between them.")));
+		stored = jsonb_with(stored, name, psprintf("%lld", (long long) option.get(&alone.options)));
+	});
+	return stored;
+}
+
+Jsonb *
+library_defaults_print(Jsonb *stored)
+{
+	Jsonb *printed = nullptr;
+
+	for (const Option &option : all_options)
+		if (int64 value; read_member(stored, option, &value))
+			printed = jsonb_with(printed, option.name, to_json(option, value));
+	return printed;
+}
+
+Jsonb *
+queue_options_edited(const QueueRow *row, Jsonb *options)
+{
+	Jsonb *edited = options;
+
+	for (const Option &option : all_options)
+		if (applies(option, row->kind) && !needs_version_1_3(option) && jsonb_member(options, option.name) == nullptr)
+			return options;
+	for (const Option &option : all_options)
+		if (const JsonbValue *given = jsonb_member(options, option.name);
+			given != nullptr && given->type != jbvNull && applies(option, row->kind) &&
+			parse(option, given) == option.get(&row->options))
+			edited = jsonb_without(edited, option.name);
+	return edited;
+}
+
+bool
+queue_option_is_set(const QueueRow *row, const char *name)
+{
+	return is_set(row, more_options(row), option_named(name));
 }
 
 void
@@ -445,9 +573,7 @@ queue_options_jsonb(const QueueRow *row)
 bool
 queue_has_message_ttl(const QueueRow *row)
 {
-	constexpr int storage = std::ranges::find_if(all_options, [](const Option &option) {
-								return std::string_view(option.name) == "message_ttl";
-							})->storage;
+	constexpr int storage = option_named("message_ttl").storage;
 
 	return !row->nulls[queue_col_first_option + storage];
 }

@@ -88,6 +88,22 @@ void queue_options_merge(QueueRow *row, Jsonb *changes);
 /* All options of the queue's kind, as a JSON object. */
 Datum queue_options_jsonb(const QueueRow *row);
 
+/* If the object has all options, as when it was read and is written back, those that differ; otherwise the object. */
+Jsonb *queue_options_edited(const QueueRow *row, Jsonb *options);
+
+/* Has an admin or the application set this option, which exists, even to its default? */
+bool queue_option_is_set(const QueueRow *row, const char *name);
+
+/* Convert a library's defaults to their stored form (22023), and back. Nothing prints as null. */
+Jsonb *library_defaults_parse(QueueKind kind, Jsonb *given);
+Jsonb *library_defaults_print(Jsonb *stored);
+
+/*
+ * Apply stored defaults, which may be null, to those of row->options that nobody has set. queue_options_read does so for
+ * a work queue; those of a log belong to each consumer group.
+ */
+void queue_options_add_defaults(QueueRow *row, Jsonb *defaults);
+
 /* Was message_ttl set, even to its default? */
 bool queue_has_message_ttl(const QueueRow *row);
 

@@ -21,6 +21,10 @@ OPTION(lease_time, log, duration, 30 * USECS_PER_SEC, min_lease_time, max_lease_
 	   "how long a lease lasts, unless pop says otherwise")
 OPTION(max_deliveries, log, integer, 5, 1, 1000, 1,
 	   "deliveries of a message to a group before it becomes a dead letter")
+OPTION(worker_timeout, both, duration, 5 * USECS_PER_MINUTE, 0, max_visibility, in_jsonb,
+	   "how long a worker that is silent, but not known to be dead, keeps its messages; at least visibility_timeout or lease_time")
+OPTION(time_limit, both, age, option_off, USECS_PER_SEC / 1000, 24 * USECS_PER_DAY, in_jsonb,
+	   "how long a worker lets a handler run before the attempt fails, unless the handler has a limit of its own")
 OPTION(retry_delay, both, backoff, retry_exponential, 0, max_fixed_retry_delay, 2,
 	   "the wait after a failed delivery; exponential starts at retry_delay_base and doubles up to retry_delay_max")
 OPTION(retry_delay_base, both, duration, USECS_PER_SEC, USECS_PER_SEC / 1000, max_message_delay, in_jsonb,

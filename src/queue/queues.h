@@ -133,6 +133,9 @@ void queue_set_extra(QueueRow *row, const char *name, const char *json);
 /* The extra with the options from queen.declare_queue, and their values. */
 inline constexpr const char *declared_extra = "declared";
 
+/* The extra of a work queue with the defaults of its workers' library. */
+inline constexpr const char *library_extra = "library";
+
 /* Pause or resume a queue, waiting for its row's lock. Returns whether that changed anything; 42704 if it is missing. */
 bool queue_set_paused(QueueTable *queues, const pg_uuid_t *tenant, Name name, bool paused);
 

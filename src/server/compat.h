@@ -342,6 +342,13 @@ buffile_read_exact(BufFile *file, void *data, Size size)
 #endif
 }
 
+/* What pg_b64_encode reads. */
+#if PG_VERSION_NUM >= 180000
+using Base64Byte = uint8;
+#else
+using Base64Byte = char;
+#endif
+
 } // namespace queen
 
 #endif

@@ -179,6 +179,8 @@ queue_line(const Export *out)
 	line.set(queue_line_created_at, TimestampTzGetDatum(queue->created_at));
 	line.set(queue_line_options, JsonbPGetDatum(declaration_overruled(queue)));
 	line.set(queue_line_declared, JsonbPGetDatum(declared), declared == nullptr || JB_ROOT_COUNT(declared) == 0);
+	if (Jsonb *defaults = library_defaults_print(queue_extra(queue, library_extra)))
+		line.set(queue_line_library_defaults, JsonbPGetDatum(defaults));
 	line.set(queue_line_paused, BoolGetDatum(queue->paused));
 	(void) look_up(out, Table::log_starts, {start_col_partition_id + 1}, {log_start_of_new(queue->log_id)},
 				   [&](TupleTableSlot *slot) {
@@ -194,6 +196,8 @@ group_line(const GroupRow *group)
 
 	line.set(group_line_name, CStringGetTextDatum(group->name));
 	line.set(group_line_start_at, TimestampTzGetDatum(group->start_at), !group->has_start);
+	if (Jsonb *defaults = library_defaults_print(group->library_defaults))
+		line.set(group_line_library_defaults, JsonbPGetDatum(defaults));
 	line.set(group_line_paused, BoolGetDatum(group->paused));
 	line.set(group_line_expires, Int64GetDatum(group->expires), group->expires == 0);
 	return line;

@@ -47,6 +47,7 @@ constexpr Field queue_fields[] = {
 	{"declared", queue_line_declared, object},
 	{"paused", queue_line_paused, boolean},
 	{"first_offset", queue_line_first_offset, bigint, optional, 0, max_offset},
+	{"library_defaults", queue_line_library_defaults, object},
 };
 
 constexpr Field group_fields[] = {
@@ -54,6 +55,7 @@ constexpr Field group_fields[] = {
 	{"start_at", group_line_start_at, far_time},
 	{"paused", group_line_paused, boolean},
 	{"expires", group_line_expires, seconds, optional, USECS_PER_MINUTE, max_retention},
+	{"library_defaults", group_line_library_defaults, object},
 };
 
 constexpr Field key_limit_fields[] = {

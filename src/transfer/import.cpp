@@ -199,6 +199,9 @@ close_tables(Import *in)
 void
 take_settings(QueueRow *queue, const Line *line)
 {
+	if (line->has(queue_line_library_defaults) && queue->kind == QueueKind::work)
+		(void) declaration_set_defaults(queue,
+										library_defaults_parse(queue->kind, line->jsonb(queue_line_library_defaults)));
 	if (line->has(queue_line_declared))
 		(void) declaration_merge(queue, line->jsonb(queue_line_declared), true, false);
 	if (line->has(queue_line_options))

@@ -195,6 +195,8 @@ import_group(Import *in, const Line *line)
 		group_subscribe(&queue->tenant, queue->queue_id, name, line->has(group_line_start_at) ? &start_at : nullptr,
 						line->int8(group_line_expires), &group);
 
+	if (line->has(group_line_library_defaults) && (is_new || !in->state->adds))
+		group_set_defaults(&group, library_defaults_parse(queue->kind, line->jsonb(group_line_library_defaults)));
 	if (line->is_true(group_line_paused) && (is_new || !in->state->adds))
 		(void) group_set_paused(queue->name, queue->queue_id, name, true);
 }

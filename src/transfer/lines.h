@@ -48,6 +48,7 @@ enum QueueLine : int
 	queue_line_options,
 	queue_line_declared,
 	queue_line_paused,
+	queue_line_library_defaults,
 	queue_line_first_offset,
 };
 
@@ -56,6 +57,7 @@ enum GroupLine : int
 	group_line_name,
 	group_line_start_at,
 	group_line_paused,
+	group_line_library_defaults,
 	group_line_expires,
 };
 

@@ -43,6 +43,7 @@ struct WaitCalls
 	Name queue;			  /* for the trace */
 	bool in_transaction;  /* it sleeps in its caller's transaction, and must make way for DDL */
 	RingNews (*ring_news)(core::hotlist::RingRef ring); /* required if a look returns a ring */
+	bool (*is_called_off)(); /* for a set of queues: asked whenever the latch is set; may be null */
 };
 
 /*

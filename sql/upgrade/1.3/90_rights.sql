@@ -5,6 +5,7 @@ SET LOCAL search_path = pg_catalog, pg_temp;
 
 -- as installed: list_rights
 -- as installed: name_rights
+-- as installed: change_statistics_right
 
 -- All that this script has created belongs to the owner of the extension, not to the superuser that updates it, and is neither for PUBLIC
 -- nor for the roles that ALTER DEFAULT PRIVILEGES names. pg_monitor keeps the statistics.

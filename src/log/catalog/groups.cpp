@@ -33,6 +33,7 @@ enum GroupColumn : int
 	col_paused,
 	col_active_at,
 	col_expires,
+	col_library_defaults,
 	group_cols,
 };
 
@@ -60,19 +61,21 @@ with_groups(By by, LOCKMODE mode, Use use)
 void
 row_from_slot(TupleTableSlot *slot, GroupRow *row)
 {
-	slot_getallattrs(slot);
-	row->group_id = DatumGetInt64(slot->tts_values[col_group_id]);
-	row->tenant = *DatumGetUUIDP(slot->tts_values[col_tenant]);
-	row->queue_id = DatumGetInt64(slot->tts_values[col_queue_id]);
-	row->name = TextDatumGetCString(slot->tts_values[col_name]);
-	row->created_at = DatumGetTimestampTz(slot->tts_values[col_created_at]);
-	row->has_start = !slot->tts_isnull[col_start_at];
-	row->start_at = row->has_start ? DatumGetTimestampTz(slot->tts_values[col_start_at]) : DT_NOBEGIN;
-	row->paused = DatumGetBool(slot->tts_values[col_paused]);
-	row->active_at = DatumGetTimestampTz(slot->tts_values[col_active_at]);
-	row->expires = known_column_count(Table::log_groups) > col_expires && !slot->tts_isnull[col_expires]
-					   ? DatumGetInt64(slot->tts_values[col_expires])
-					   : 0;
+	Datum values[group_cols];
+	bool nulls[group_cols];
+
+	read_known_columns(Table::log_groups, slot, group_cols, values, nulls);
+	row->group_id = DatumGetInt64(values[col_group_id]);
+	row->tenant = *DatumGetUUIDP(values[col_tenant]);
+	row->queue_id = DatumGetInt64(values[col_queue_id]);
+	row->name = TextDatumGetCString(values[col_name]);
+	row->created_at = DatumGetTimestampTz(values[col_created_at]);
+	row->has_start = !nulls[col_start_at];
+	row->start_at = row->has_start ? DatumGetTimestampTz(values[col_start_at]) : DT_NOBEGIN;
+	row->paused = DatumGetBool(values[col_paused]);
+	row->active_at = DatumGetTimestampTz(values[col_active_at]);
+	row->expires = nulls[col_expires] ? 0 : DatumGetInt64(values[col_expires]);
+	row->library_defaults = nulls[col_library_defaults] ? nullptr : DatumGetJsonbPCopy(values[col_library_defaults]);
 	row->own = row_is_own(slot);
 }
 
@@ -132,6 +135,7 @@ insert_group(Relation table, const pg_uuid_t *tenant, int64 queue_id, Name name,
 	values[col_paused] = BoolGetDatum(false);
 	values[col_expires] = Int64GetDatum(expires);
 	nulls[col_expires] = expires == 0;
+	nulls[col_library_defaults] = true;
 	created = insert_row_unless_exists(table, known_column_count(Table::log_groups), values, nulls);
 	if (created)
 	{
@@ -180,6 +184,8 @@ copy_row(TupleTableSlot *slot, LockedGroup *locked)
 	row_from_slot(slot, &locked->row);
 	locked->tid = slot->tts_tid;
 	copy_columns(slot, known_column_count(Table::log_groups), locked->values, locked->nulls);
+	locked->values[col_library_defaults] = PointerGetDatum(locked->row.library_defaults);
+	locked->nulls[col_library_defaults] = locked->row.library_defaults == nullptr;
 }
 
 /* Find a group and lock its row, waiting if necessary. Returns false if there is none. */
@@ -195,6 +201,7 @@ update_locked(Relation table, LockedGroup *locked, GroupColumn column, Datum val
 {
 	Assert(CheckRelationLockedByMe(table, RowExclusiveLock, true));
 	locked->values[column] = value;
+	locked->nulls[column] = false;
 	update_row(table, locked->tid, known_column_count(Table::log_groups), locked->values, locked->nulls);
 }
 
@@ -385,6 +392,22 @@ group_set_paused(const char *queue, int64 queue_id, Name name, bool paused)
 		queue_tell(queue_id);
 		update_locked(table, &locked, col_paused, BoolGetDatum(paused));
 		return true;
+	});
+}
+
+void
+group_set_defaults(const GroupRow *group, Jsonb *defaults)
+{
+	if (group->library_defaults != nullptr &&
+		compareJsonbContainers(&group->library_defaults->root, &defaults->root) == 0)
+		return;
+	(void) with_groups(By::name, RowExclusiveLock, [&](Relation table, Relation index) {
+		LockedGroup locked;
+		const bool found = lock_by_name(table, index, group->queue_id, name_from_cstring(group->name), &locked);
+
+		if (found)
+			update_locked(table, &locked, col_library_defaults, JsonbPGetDatum(defaults));
+		return found;
 	});
 }
 

@@ -23,8 +23,9 @@ struct GroupRow
 	TimestampTz start_at; /* applies to partitions where it has no cursor; see group_start_in */
 	bool paused;
 	TimestampTz active_at;
-	int64 expires; /* it is deleted after this many idle microseconds; 0: never */
-	bool own;	   /* this transaction wrote it, and may still be rolled back */
+	int64 expires;			 /* it is deleted after this many idle microseconds; 0: never */
+	bool own;				 /* this transaction wrote it, and may still be rolled back */
+	Jsonb *library_defaults; /* for queue_options_add_defaults; palloc'ed, or null */
 };
 
 enum class GroupFind
@@ -69,6 +70,9 @@ void group_save_activity(const GroupRow *group, TimestampTz now);
  */
 bool group_set_paused(const char *queue, int64 queue_id, Name name, bool paused);
 bool group_delete(int64 queue_id, Name name, GroupRow *row);
+
+/* Store the defaults of the group's library. If they are new, this waits for the row's lock. */
+void group_set_defaults(const GroupRow *group, Jsonb *defaults);
 
 /* Has the group expired? Allows an extra minute, since active_at may lag by that much. */
 bool group_has_expired(const GroupRow *group, TimestampTz now);

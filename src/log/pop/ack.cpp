@@ -41,38 +41,10 @@ int64
 complete(const pg_uuid_t *lease, bool all, int64 up_to)
 {
 	HeldLease held;
-	Cursor *cursor = &held.cursor;
 	int64 count = 0;
 
 	if (lease_open(&held, lease) == LeaseState::held)
-	{
-		if (all)
-			up_to = cursor->batch_end;
-		if (up_to > cursor->batch_end)
-			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-							errmsg("up_to %lld is beyond the last message of the lease", (long long) up_to),
-							errdetail("The last message has offset %lld.", (long long) cursor->batch_end),
-							errhint("Pass the msg_offset of a message that the lease came with.")));
-		if (up_to > cursor->committed)
-		{
-			const int64 left = up_to < cursor->batch_end ? count_left(&held, up_to) : 0;
-			const bool was_retry = cursor->attempts > 1;
-
-			/* what was deleted counts as completed with the first ack, so that it is counted once */
-			count = cursor->batch_count - left;
-			cursor->batch_count = (int32) left;
-			cursor_advance(cursor, left > 0 ? up_to : cursor->batch_end);
-			if (left == 0)
-				cursor_complete_lease(cursor);
-			if (left == 0 && was_retry)
-				lease_end_window(&held);
-			Assert(cursor->leased ? cursor->committed < cursor->batch_end : cursor->committed == cursor->batch_end);
-			lease_store(&held);
-			lease_tell(&held, left == 0 ? LeaseNews::acknowledged : LeaseNews::changed);
-			event_note_group(own_install_id(), held.group.queue_id, held.group.group_id, Event::completed,
-							 (uint64) count);
-		}
-	}
+		count = lease_acknowledge(&held, all ? held.cursor.batch_end : up_to);
 	lease_close(&held);
 	return count;
 }
@@ -167,35 +139,87 @@ each_held(const LocalArray<ListedLease> &leases, Use use)
 bool
 extend(FunctionCallInfo fcinfo, HeldLease *held)
 {
-	const TimestampTz was = held->cursor.lease_until;
-	Admission admission = {};
 	QueueRow queue = {};
 	int64 time;
 
-	if (queue_find_by_id(held->group.queue_id, &queue))
-		group_admission_open(&admission, &queue, held->group.group_id);
+	(void) queue_find_by_id(held->group.queue_id, &queue);
 	time = PG_ARGISNULL(1) ? queue.options.lease_time
 						   : interval_in_range(PG_GETARG_INTERVAL_P(1), "lease_time", min_lease_time, max_lease_time);
-	held->cursor.lease_until = Max(was, GetCurrentTimestamp() + time);
+	return lease_move_end(held, &queue, Max(held->cursor.lease_until, GetCurrentTimestamp() + time));
+}
+
+} // namespace
+
+int64
+lease_acknowledge(HeldLease *held, int64 up_to)
+{
+	Cursor *cursor = &held->cursor;
+	int64 count = 0;
+
+	if (up_to > cursor->batch_end)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("up_to %lld is beyond the last message of the lease", (long long) up_to),
+						errdetail("The last message has offset %lld.", (long long) cursor->batch_end),
+						errhint("Pass the msg_offset of a message that the lease came with.")));
+	if (up_to > cursor->committed)
+	{
+		const int64 left = up_to < cursor->batch_end ? count_left(held, up_to) : 0;
+		const bool was_retry = cursor->attempts > 1;
+
+		/* what was deleted counts as completed with the first ack, so that it is counted once */
+		count = cursor->batch_count - left;
+		cursor->batch_count = (int32) left;
+		cursor_advance(cursor, left > 0 ? up_to : cursor->batch_end);
+		if (left == 0)
+			cursor_complete_lease(cursor);
+		if (left == 0 && was_retry)
+			lease_end_window(held);
+		Assert(cursor->leased ? cursor->committed < cursor->batch_end : cursor->committed == cursor->batch_end);
+		lease_store(held);
+		lease_tell(held, left == 0 ? LeaseNews::acknowledged : LeaseNews::changed);
+		event_note_group(own_install_id(), held->group.queue_id, held->group.group_id, Event::completed,
+						 (uint64) count);
+	}
+	return count;
+}
+
+bool
+lease_move_end(HeldLease *held, const QueueRow *queue, TimestampTz until)
+{
+	const TimestampTz was = held->cursor.lease_until;
+	Admission admission = {};
+
+	if (queue->queue_id != 0)
+		group_admission_open(&admission, queue, held->group.group_id);
+	held->cursor.lease_until = until;
 	if (!admission_extend(&admission, held->partition_id, ledger::no_key, row_is_own(held->cursors.scan.slot), was,
-						  held->cursor.lease_until))
+						  until))
 		return false;
 	lease_store(held);
-	lease_tell(held, LeaseNews::changed);
+	lease_tell(held, until < was ? LeaseNews::shortened : LeaseNews::changed);
 	return true;
 }
 
 void
-release(HeldLease *held)
+lease_release(HeldLease *held, int64 delay, text *reason)
 {
-	cursor_uncount_delivery(&held->cursor);
-	held->cursor.leased = false;
-	lease_end_window(held);
+	Cursor *cursor = &held->cursor;
+
+	cursor_uncount_delivery(cursor);
+	cursor->leased = false;
+	if (delay == 0)
+		lease_end_window(held);
+	else
+	{
+		/* the delay and its reason belong to the new head, and end if that is deleted */
+		cursor->attempt_offset = Max(cursor->attempt_offset, cursor->committed + 1);
+		cursor->blocked = true;
+		cursor->blocked_until = GetCurrentTimestamp() + delay;
+		cursor_set_error(cursor, reason);
+	}
 	lease_store(held);
 	lease_tell(held, LeaseNews::pending);
 }
-
-} // namespace
 
 int64
 ack_leases(FunctionCallInfo fcinfo, int argno, const char *what, LocalArray<core::LeaseToken> *completed)
@@ -292,7 +316,7 @@ queen_release(PG_FUNCTION_ARGS)
 	guard_write("queen.release()");
 	released = lease_open(&held, lease_argument(fcinfo, 0)) == LeaseState::held;
 	if (released)
-		release(&held);
+		lease_release(&held);
 	lease_close(&held);
 	return BoolGetDatum(released);
 }
@@ -305,7 +329,7 @@ queen_release_all(PG_FUNCTION_ARGS)
 
 	guard_write("queen.release_all()");
 	each_held(leases_argument(fcinfo), [&](HeldLease *held, const ListedLease &) {
-		release(held);
+		lease_release(held);
 		released++;
 	});
 	return Int32GetDatum(released);

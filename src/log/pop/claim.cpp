@@ -464,6 +464,8 @@ take(Claim *claim, int64 budget, const PopSink *sink)
 	const ClaimRequest *request = claim->request;
 	Candidate *candidate = claim->candidate;
 	Cursor *cursor = &claim->cursor;
+	WorkerDeliveries *worker = sink->arrays != nullptr ? sink->arrays->worker : nullptr;
+	const int32 crashes = cursor_crashes(cursor, claim->head);
 	MessageOrigin origin = {};
 	core::Uuid lease = {};
 	int64 last;
@@ -519,6 +521,7 @@ take(Claim *claim, int64 budget, const PopSink *sink)
 		cursor->lease_until = origin.lease_until;
 		cursor->attempt_offset = claim->head;
 		cursor->attempts = origin.attempt;
+		cursor->tag = new_delivery_tag(worker, crashes);
 		if (!candidate->alone)
 			cursor->delivered_to = last;
 	}
@@ -531,6 +534,9 @@ take(Claim *claim, int64 budget, const PopSink *sink)
 		note_event(claim, Event::redelivered, candidate->messages);
 	if (request->auto_ack)
 		note_event(claim, Event::completed, candidate->messages);
+	if (worker != nullptr)
+		worker_delivery_begin(worker, request->queue, &lease, origin.attempt, request->queue->options.max_deliveries,
+							  crashes);
 	if (sink->arrays != nullptr)
 		lease_arrays_put(sink->arrays, &origin);
 }

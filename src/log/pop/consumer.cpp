@@ -102,7 +102,10 @@ consumer_find(const Consumer *consumer, ConsumerState *state)
 		consumer_note(state->queue.queue_id, state->find == ConsumerFind::there ? state->group.group_id : 0);
 	state->admission = {};
 	if (state->find == ConsumerFind::there)
+	{
+		queue_options_add_defaults(&state->queue, state->group.library_defaults);
 		group_admission_open(&state->admission, &state->queue, state->group.group_id);
+	}
 	state->at_limit = admission_check(&state->admission) != Refusal::none;
 }
 

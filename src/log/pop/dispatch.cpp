@@ -102,9 +102,12 @@ report(const Candidate *candidate)
 void
 try_candidate(Serving *serving, Candidate *candidate)
 {
+	const LeaseArrays *arrays = serving->sink->arrays;
+
 	Assert(!serving->done);
-	claim_partition(&serving->tables, serving->request, serving->budget, serving->partitions == 0, candidate,
-					serving->sink);
+	claim_partition(&serving->tables, serving->request,
+					arrays != nullptr ? Min(serving->budget, arrays->max_messages) : serving->budget,
+					serving->partitions == 0, candidate, serving->sink);
 	serving->looked_at++;
 	serving->until = Min(serving->until, candidate_until(candidate));
 	if (candidate->verdict == Verdict::took && (candidate->messages > 0 || candidate->alone))
@@ -114,7 +117,7 @@ try_candidate(Serving *serving, Candidate *candidate)
 		serving->done = candidate->alone || serving->budget == 0 || serving->partitions == serving->limits->partitions;
 	}
 	Assert(serving->budget >= 0 && serving->partitions <= serving->limits->partitions);
-	serving->done |= candidate->refused;
+	serving->done |= candidate->refused || (arrays != nullptr && worker_deliveries_are_full(arrays->worker));
 	serving->passed |= candidate->verdict == Verdict::took && candidate->messages == 0;
 	report(candidate);
 	CHECK_FOR_INTERRUPTS();

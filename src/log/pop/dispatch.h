@@ -10,6 +10,9 @@
 namespace queen
 {
 
+inline constexpr int64 max_pop_messages = 100000;
+inline constexpr int64 max_pop_partitions = 1000;
+
 /* What a pop may take. */
 struct ServeLimits
 {

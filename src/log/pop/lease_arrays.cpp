@@ -9,6 +9,8 @@
 #include "log/pop/lease_arrays.h"
 
 #include "message/arrays.h"
+#include "message/redriven.h"
+#include "server/calls/json.h"
 #include "server/calls/result_rows.h"
 #include "server/calls/uuids.h"
 #include "server/memory/kept_memory.h"
@@ -219,6 +221,60 @@ array_cell(const GrowingArray *array, int length, Oid element_type)
 	return datum_cell(PointerGetDatum(result));
 }
 
+/* Write a JSON array, with put(index, bytes) for each element that is not null; nothing if all of them are. */
+template <typename Put>
+void
+write_values(JsonWriter *out, const char *key, const GrowingArray *array, int length, Put put)
+{
+	if (array->count == 0)
+		return;
+
+	const char *element = array->bytes.data + array_header;
+
+	out->open(key, '[');
+	for (int i = 0; i < length; i++)
+		if ((array->present[i / 8] & 1 << i % 8) == 0)
+			out->raw(nullptr, "null");
+		else
+		{
+			put(i, varlena_bytes(PointerGetDatum(element)));
+			element += INTALIGN(VARSIZE(element));
+		}
+	out->close(']');
+}
+
+/* Finish the delivery that the claim has begun. */
+void
+put_for_worker(WorkerDeliveries *worker, const LeaseRow *row, const MessageOrigin *origin)
+{
+	const auto *ids = (const core::Uuid *) (row->ids.bytes.data + array_header);
+	const auto put_json = [&](int, std::string_view json) { worker_delivery_json(worker, nullptr, json); };
+	JsonWriter *out = worker->out;
+
+	worker->log_messages += row->count;
+	worker->has_redelivery |= origin->attempt > 1;
+	out->string("group", origin->consumer_group);
+	out->string("partition", origin->partition);
+	out->integer("offset", row->first_offset);
+	worker_delivery_time(worker, "enqueued_at", row->first_enqueued_at);
+	out->open("ids", '[');
+	for (int i = 0; i < row->count; i++)
+		out->uuid(nullptr, &ids[i]);
+	out->close(']');
+	write_values(out, "messages", &row->messages, row->count, put_json);
+	write_values(out, "payloads", &row->payloads, row->count,
+				 [&](int, std::string_view bytes) { out->base64(nullptr, bytes); });
+	write_values(out, "headers", &row->headers, row->count, put_json);
+	if (std::string_view(row->headers.bytes.data, (Size) row->headers.bytes.len).find(redriven_header, array_header) !=
+		std::string_view::npos)
+		write_values(out, "idempotency_keys", &row->headers, row->count, [&](int i, std::string_view json) {
+			const core::Uuid key = earlier_ids(ids[i], jsonb_parse(pnstrdup(json.data(), json.size()))).first;
+
+			out->uuid(nullptr, &key);
+		});
+	out->close('}');
+}
+
 } // namespace
 
 void
@@ -226,7 +282,14 @@ lease_arrays_open(LeaseArrays *arrays, FunctionCallInfo fcinfo, int max_messages
 {
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
 	check_result_type(fcinfo, "queen.message_batch", batch_columns);
-	*arrays = {fcinfo, max_messages};
+	lease_arrays_open(arrays, (WorkerDeliveries *) nullptr, max_messages);
+	arrays->fcinfo = fcinfo;
+}
+
+void
+lease_arrays_open(LeaseArrays *arrays, WorkerDeliveries *worker, int max_messages)
+{
+	*arrays = {nullptr, worker, max_messages};
 	arrays->per_row = AllocSetContextCreate(CurrentMemoryContext, "queen lease", ALLOCSET_DEFAULT_SIZES);
 	arrays->per_value = AllocSetContextCreate(CurrentMemoryContext, "queen message", ALLOCSET_DEFAULT_SIZES);
 }
@@ -278,12 +341,16 @@ lease_arrays_put(LeaseArrays *arrays, const MessageOrigin *origin)
 	Assert(row->count > 0);
 	/* several copies of a row exist while it is sent */
 	keep_memory_for(4 * row_bytes(row));
-	put_row(arrays->fcinfo,
-			{origin->queue, origin->partition, row->first_offset, row->first_offset + row->count - 1,
-			 array_cell(&row->ids, row->count, UUIDOID), array_cell(&row->messages, row->count, JSONOID),
-			 array_cell(&row->payloads, row->count, BYTEAOID), array_cell(&row->headers, row->count, JSONOID),
-			 row->first_enqueued_at, row->last_enqueued_at, origin->attempt, origin->consumer_group,
-			 datum_cell(leased ? uuid_to_datum(*origin->lease) : 0, !leased), null_if(!leased, origin->lease_until)});
+	if (arrays->worker != nullptr)
+		put_for_worker(arrays->worker, row, origin);
+	else
+		put_row(arrays->fcinfo,
+				{origin->queue, origin->partition, row->first_offset, row->first_offset + row->count - 1,
+				 array_cell(&row->ids, row->count, UUIDOID), array_cell(&row->messages, row->count, JSONOID),
+				 array_cell(&row->payloads, row->count, BYTEAOID), array_cell(&row->headers, row->count, JSONOID),
+				 row->first_enqueued_at, row->last_enqueued_at, origin->attempt, origin->consumer_group,
+				 datum_cell(leased ? uuid_to_datum(*origin->lease) : 0, !leased),
+				 null_if(!leased, origin->lease_until)});
 	MemoryContextSwitchTo(caller);
 	MemoryContextReset(arrays->per_row);
 	*row = {};

@@ -7,6 +7,7 @@
 #define QUEEN_LOG_POP_LEASE_ARRAYS_H
 
 #include "log/segments/messages.h"
+#include "message/worker_deliveries.h"
 
 namespace queen
 {
@@ -36,13 +37,15 @@ struct LeaseRow
 struct LeaseArrays
 {
 	FunctionCallInfo fcinfo;
-	int max_messages;
+	WorkerDeliveries *worker; /* gets the rows in place of fcinfo */
+	int max_messages;		  /* of a row */
 	MemoryContext per_row;
 	MemoryContext per_value;
 	LeaseRow row;
 };
 
 void lease_arrays_open(LeaseArrays *arrays, FunctionCallInfo fcinfo, int max_messages);
+void lease_arrays_open(LeaseArrays *arrays, WorkerDeliveries *worker, int max_messages);
 
 /*
  * Add a message to the current row. Returns false if the lease must end before it, because its offset does not follow

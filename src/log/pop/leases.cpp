@@ -118,7 +118,7 @@ lease_unpack(const pg_uuid_t *lease)
 /* Find the lease's cursor and call lock(), whose result is as that of era_lock. Starts over if the row has changed. */
 template <typename Lock>
 static LeaseState
-find_lease(HeldLease *held, const pg_uuid_t *lease, Lock lock)
+find_lease(HeldLease *held, const pg_uuid_t *lease, const pg_uuid_t *tenant, Lock lock)
 {
 	const core::Uuid uuid = uuid_from_datum(UUIDPGetDatum(lease));
 	const core::LeaseToken token = lease_unpack(lease);
@@ -130,7 +130,7 @@ find_lease(HeldLease *held, const pg_uuid_t *lease, Lock lock)
 	held->lost = nullptr;
 	era_open(&held->cursors, &cursor_table);
 	if (!group_find_by_id((int64) token.group_id, &held->group) ||
-		memcmp(&held->group.tenant, setting_tenant(), sizeof(pg_uuid_t)) != 0)
+		memcmp(&held->group.tenant, tenant != nullptr ? tenant : setting_tenant(), sizeof(pg_uuid_t)) != 0)
 		return LeaseState::lost;
 
 	for (int tries = 0;; tries++)
@@ -157,7 +157,7 @@ find_lease(HeldLease *held, const pg_uuid_t *lease, Lock lock)
 					return LeaseState::held;
 				case EraLock::locked:
 					held->lost = taken_over;
-					return LeaseState::lost;
+					return LeaseState::locked;
 				case EraLock::changed:
 					break;
 			}
@@ -174,7 +174,7 @@ LeaseState
 lease_open(HeldLease *held, const pg_uuid_t *lease)
 {
 	/* the row's holder may be extending or completing the lease, or taking it over */
-	const LeaseState state = find_lease(held, lease, [&] {
+	const LeaseState state = find_lease(held, lease, nullptr, [&] {
 		EraLock result = era_lock(&held->cursors, false);
 		const int left = result == EraLock::locked ? time_left(held, DT_NOEND) : 0;
 
@@ -183,7 +183,7 @@ lease_open(HeldLease *held, const pg_uuid_t *lease)
 		return result;
 	});
 
-	if (state == LeaseState::lost && held->lost != nullptr)
+	if (held->lost != nullptr)
 		raise_lost(lease, held->lost);
 	if (state == LeaseState::lost)
 		raise_unknown(lease);
@@ -191,9 +191,9 @@ lease_open(HeldLease *held, const pg_uuid_t *lease)
 }
 
 LeaseState
-lease_try(HeldLease *held, const pg_uuid_t *lease, TimestampTz until)
+lease_try(HeldLease *held, const pg_uuid_t *lease, TimestampTz until, const pg_uuid_t *tenant)
 {
-	return find_lease(held, lease, [&] {
+	return find_lease(held, lease, tenant, [&] {
 		EraLock result = era_lock(&held->cursors, false);
 
 		while (result == EraLock::locked && await_holder(held, until))
@@ -208,7 +208,7 @@ lease_await(const pg_uuid_t *lease, TimestampTz until, TimestampTz *at_risk)
 	bool is_locked = false;
 	HeldLease held;
 
-	(void) find_lease(&held, lease, [&] {
+	(void) find_lease(&held, lease, nullptr, [&] {
 		TupleTableSlot *row = held.cursors.scan.slot;
 
 		if (time_left(&held, DT_NOEND) == 0 || row_is_own(row))
@@ -249,13 +249,14 @@ lease_tell(const HeldLease *held, LeaseNews news)
 	const int64 queue_id = held->group.queue_id;
 	const int64 group_id = held->group.group_id;
 
-	Assert(held->cursor.leased == (news == LeaseNews::changed));
+	Assert(held->cursor.leased == (news >= LeaseNews::changed));
 	switch (news)
 	{
 		case LeaseNews::acknowledged:
 			xact_notes_acknowledged(own_install_id(), queue_id, group_id, held->partition_id, held->number);
 			break;
 		case LeaseNews::pending:
+		case LeaseNews::shortened:
 			xact_notes_pending(own_install_id(), queue_id, group_id, held->partition_id);
 			break;
 		case LeaseNews::changed:

@@ -34,7 +34,8 @@ enum class LeaseState
 {
 	held,	   /* the row is locked; write it with lease_store */
 	completed, /* this very lease was completed last: nothing is locked */
-	lost,	   /* only from lease_try */
+	lost,	   /* this and the next one are never from lease_open */
+	locked,
 };
 
 /*
@@ -43,8 +44,8 @@ enum class LeaseState
  */
 LeaseState lease_open(HeldLease *held, const pg_uuid_t *lease);
 
-/* The same, but does not raise for a lost lease. One that is still locked at `until` counts as lost. */
-LeaseState lease_try(HeldLease *held, const pg_uuid_t *lease, TimestampTz until);
+/* The same, but does not raise for a lost lease. It waits until `until` at most. A null tenant is the session's. */
+LeaseState lease_try(HeldLease *held, const pg_uuid_t *lease, TimestampTz until, const pg_uuid_t *tenant = nullptr);
 
 /*
  * Has another transaction locked this lease, which has not expired? If so, wait for it as lease_try does, but lock
@@ -64,6 +65,7 @@ enum class LeaseNews
 	acknowledged, /* all of its messages are completed */
 	pending,	  /* it is given back: the partition can be claimed, at once or later */
 	changed,	  /* it continues, extended or with fewer messages */
+	shortened,	  /* it continues, but ends before the time that the ring knows */
 };
 void lease_tell(const HeldLease *held, LeaseNews news);
 

@@ -4,6 +4,7 @@
  * Raises. Locks: the cursor row of the lease. Runs in backends, in every isolation level.
  */
 #include "log/catalog/partitions.h"
+#include "log/pop/ack.h"
 #include "log/pop/bury.h"
 #include "log/pop/leases.h"
 #include "log/segments/log_reader.h"
@@ -20,18 +21,6 @@ namespace queen
 namespace
 {
 
-constexpr int max_error_bytes = 1000; /* of an error kept in the cursor; a dead letter keeps all of it */
-
-struct NackArguments
-{
-	bool first; /* no offset given */
-	int64 offset;
-	bool own_delay;
-	int64 delay;
-	text *error; /* may be null */
-	bool dead;
-};
-
 void
 nack_arguments(FunctionCallInfo fcinfo, NackArguments *args)
 {
@@ -43,19 +32,6 @@ nack_arguments(FunctionCallInfo fcinfo, NackArguments *args)
 	if (PG_ARGISNULL(4))
 		raise_null_argument("dead");
 	args->dead = PG_GETARG_BOOL(4);
-}
-
-text *
-shortened(text *error)
-{
-	int size;
-
-	if (error == nullptr)
-		return nullptr;
-	size = (int) VARSIZE_ANY_EXHDR(error);
-	if (size <= max_error_bytes)
-		return error;
-	return cstring_to_text_with_len(VARDATA_ANY(error), pg_mbcliplen(VARDATA_ANY(error), size, max_error_bytes));
 }
 
 /* A lease begins at its original head, or after what was acknowledged. */
@@ -121,13 +97,6 @@ bury(const HeldLease *held, const QueueRow *queue, const LogReader *reader, int6
 	log_bury(&letter, reader);
 }
 
-enum class NackOutcome
-{
-	retry,
-	dead,
-	gone, /* erased, or deleted by retention */
-};
-
 constexpr const char *outcome_names[] = {"retry", "dead", "gone"};
 
 /* completed: messages below the one that failed. */
@@ -143,9 +112,10 @@ note_events(const HeldLease *held, NackOutcome outcome, int64 completed)
 	event_note_group(install_id, queue_id, group_id, Event::dead, outcome == NackOutcome::dead ? 1 : 0);
 }
 
-/* The message failed: the lease ends. */
+} // namespace
+
 NackOutcome
-fail(HeldLease *held, const pg_uuid_t *lease, const NackArguments *args)
+lease_fail(HeldLease *held, const pg_uuid_t *lease, const NackArguments *args)
 {
 	Cursor *cursor = &held->cursor;
 	NackOutcome outcome = NackOutcome::retry;
@@ -157,6 +127,7 @@ fail(HeldLease *held, const pg_uuid_t *lease, const NackArguments *args)
 
 	if (!queue_find_by_id(held->group.queue_id, &queue))
 		raise_lost(lease, "Its queue was dropped.");
+	queue_options_add_defaults(&queue, held->group.library_defaults);
 	segment_table_open(&segments);
 	if (!find_message(held, args, &reader, &segments, &offset))
 		outcome = NackOutcome::gone;
@@ -176,8 +147,7 @@ fail(HeldLease *held, const pg_uuid_t *lease, const NackArguments *args)
 		cursor->leased = false;
 		cursor->blocked = delay > 0;
 		cursor->blocked_until = GetCurrentTimestamp() + delay;
-		if (args->error != nullptr)
-			cursor->last_error = shortened(args->error);
+		cursor_set_error(cursor, args->error);
 	}
 	else
 	{
@@ -193,8 +163,6 @@ fail(HeldLease *held, const pg_uuid_t *lease, const NackArguments *args)
 	segment_table_close(&segments);
 	return outcome;
 }
-
-} // namespace
 
 QUEEN_FUNCTION(queen_nack)
 
@@ -212,7 +180,7 @@ queen_nack(PG_FUNCTION_ARGS)
 	nack_arguments(fcinfo, &args);
 	if (lease_open(&held, lease) == LeaseState::completed)
 		raise_completed(lease);
-	outcome = fail(&held, lease, &args);
+	outcome = lease_fail(&held, lease, &args);
 	lease_close(&held);
 	return CStringGetTextDatum(outcome_names[(int) outcome]);
 }

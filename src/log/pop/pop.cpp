@@ -21,9 +21,6 @@ namespace queen
 namespace
 {
 
-constexpr int64 max_messages = 100000;
-constexpr int64 max_partitions = 1000;
-
 /* A call of queen.pop or queen.pop_many. */
 struct Pop
 {
@@ -45,13 +42,13 @@ pop_arguments(FunctionCallInfo fcinfo, Pop *pop)
 	pop->consumer.takes = true;
 	pop->consumer.group = name_argument(fcinfo, 1, "consumer_group");
 	pop->consumer.queue = queue_argument(fcinfo, Right::consumer, &pop->consumer.group);
-	pop->limits.messages = count_argument(fcinfo, 2, "max_messages", 1, max_messages);
+	pop->limits.messages = count_argument(fcinfo, 2, "max_messages", 1, max_pop_messages);
 	if (!PG_ARGISNULL(3))
 	{
 		pop->partition = name_argument(fcinfo, 3, "partition");
 		pop->consumer.partition = pop->limits.partition = &pop->partition;
 	}
-	pop->limits.partitions = count_argument(fcinfo, 4, "max_partitions", 1, max_partitions);
+	pop->limits.partitions = count_argument(fcinfo, 4, "max_partitions", 1, max_pop_partitions);
 	if (PG_ARGISNULL(6))
 		raise_null_argument("auto_ack");
 	pop->auto_ack = PG_GETARG_BOOL(6);
@@ -207,7 +204,7 @@ queen_peek(PG_FUNCTION_ARGS)
 	Name queue_name = queue_argument(fcinfo, Right::consumer);
 	Name partition_name = name_argument(fcinfo, 1, "partition");
 	int64 from = PG_ARGISNULL(2) ? 0 : PG_GETARG_INT64(2);
-	int64 left = count_argument(fcinfo, 3, "max_messages", 1, max_messages);
+	int64 left = count_argument(fcinfo, 3, "max_messages", 1, max_pop_messages);
 	MessageSink sink;
 	QueueRow queue;
 	PartitionTable partitions;

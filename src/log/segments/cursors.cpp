@@ -36,6 +36,7 @@ enum CursorColumn : int
 	col_delivered_to,
 	col_blocked_until,
 	col_last_error,
+	col_delivery_tag,
 	cursor_cols,
 };
 static_assert(cursor_cols <= era_max_columns);
@@ -68,6 +69,7 @@ read_columns(const Datum *v, const bool *n, Cursor *cursor)
 		cursor->blocked_until = DatumGetTimestampTz(v[col_blocked_until]);
 	if (!n[col_last_error])
 		cursor->last_error = DatumGetTextPP(v[col_last_error]);
+	cursor->tag = delivery_tag_read(v[col_delivery_tag], n[col_delivery_tag], cursor->leased);
 }
 
 void
@@ -79,8 +81,11 @@ cursor_read(const EraHandle *handle, Cursor *cursor)
 void
 cursor_read_slot(TupleTableSlot *slot, int64 *keys, Cursor *cursor)
 {
-	slot_getallattrs(slot);
-	cursor_read_columns(slot->tts_values, slot->tts_isnull, keys, cursor);
+	Datum values[cursor_cols];
+	bool nulls[cursor_cols];
+
+	read_known_columns(Table::log_cursors, slot, cursor_cols, values, nulls);
+	cursor_read_columns(values, nulls, keys, cursor);
 }
 
 int64
@@ -127,6 +132,7 @@ cursor_store(EraHandle *handle, const Cursor *cursor)
 	n[col_last_error] = cursor->last_error == nullptr;
 	if (cursor->last_error != nullptr)
 		v[col_last_error] = PointerGetDatum(cursor->last_error);
+	delivery_tag_store(cursor->tag, cursor->leased, &v[col_delivery_tag], &n[col_delivery_tag]);
 }
 
 void
@@ -179,6 +185,15 @@ cursor_deliveries(const Cursor *cursor, int64 offset)
 	return offset <= cursor->delivered_to ? 1 : 0;
 }
 
+int32
+cursor_crashes(const Cursor *cursor, int64 offset)
+{
+	const int32 deliveries = cursor_deliveries(cursor, offset);
+
+	/* a verdict would have uncounted the messages after the head */
+	return cursor->attempt_offset == offset ? Min(cursor->tag.unreported, deliveries) : deliveries;
+}
+
 bool
 cursor_awaits_retry(const Cursor *cursor, int64 partition_id, TimestampTz now)
 {
@@ -206,7 +221,7 @@ cursor_advance(Cursor *cursor, int64 offset)
 	cursor->blocked = false;
 	if (cursor->attempt_offset <= offset)
 	{
-		cursor->attempts = 0;
+		cursor->attempts = cursor->tag.unreported = 0;
 		cursor->last_error = nullptr;
 	}
 }
@@ -224,6 +239,17 @@ cursor_fail(Cursor *cursor, int64 offset)
 	cursor_advance(cursor, offset - 1);
 	cursor->attempt_offset = offset;
 	cursor->attempts = deliveries;
+	cursor->tag = {};
+}
+
+void
+cursor_set_error(Cursor *cursor, text *error)
+{
+	constexpr int max_bytes = 1000;
+
+	if (error != nullptr)
+		cursor->last_error = cstring_to_text_with_len(
+			VARDATA_ANY(error), pg_mbcliplen(VARDATA_ANY(error), (int) VARSIZE_ANY_EXHDR(error), max_bytes));
 }
 
 void
@@ -232,6 +258,7 @@ cursor_uncount_delivery(Cursor *cursor)
 	const bool head_is_left = cursor->attempt_offset > cursor->committed;
 
 	Assert(cursor->leased);
+	cursor->tag.unreported--;
 	if (head_is_left && cursor->attempts > 1)
 	{
 		cursor->attempts--;

@@ -7,6 +7,7 @@
 #define QUEEN_LOG_SEGMENTS_CURSORS_H
 
 #include "core/lease_token.h"
+#include "message/delivery_tag.h"
 #include "server/tables/era_table.h"
 
 namespace queen
@@ -30,6 +31,7 @@ struct Cursor
 	bool blocked = false;
 	TimestampTz blocked_until = 0;
 	text *last_error = nullptr; /* may point into the handle's row */
+	DeliveryTag tag{};			/* of the lease, and of the message at attempt_offset */
 };
 
 /* The row that the last era_seek found. */
@@ -74,6 +76,9 @@ void cursor_move(Cursor *cursor, int64 offset);
 /* How often the message at offset, the first that is not completed, was delivered and not completed. */
 int32 cursor_deliveries(const Cursor *cursor, int64 offset);
 
+/* How many of the last of those deliveries have ended without a verdict. */
+int32 cursor_crashes(const Cursor *cursor, int64 offset);
+
 /* Is the cursor in a retry delay? That ends when retention deletes the message that failed. Raises. */
 bool cursor_awaits_retry(const Cursor *cursor, int64 partition_id, TimestampTz now);
 
@@ -85,6 +90,9 @@ void cursor_advance(Cursor *cursor, int64 offset);
 
 /* The leased message at offset failed: complete those before it, and uncount the delivery of those after it. */
 void cursor_fail(Cursor *cursor, int64 offset);
+
+/* Keep the beginning of an error, unless that is null. A dead letter keeps all of it. */
+void cursor_set_error(Cursor *cursor, text *error);
 
 /* The lease is given back: its delivery does not count. */
 void cursor_uncount_delivery(Cursor *cursor);

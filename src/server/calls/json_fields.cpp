@@ -19,6 +19,9 @@ hint_for(Oid type)
 {
 	switch (type)
 	{
+		case BOOLOID:
+			return "Give true or false.";
+		case INT8OID:
 		case INT4OID:
 			return "Give an integer.";
 		case INTERVALOID:
@@ -39,6 +42,8 @@ from_string(std::string_view string, Oid type)
 
 	if (type == TEXTOID)
 		return as_text();
+	if (type == UUIDOID)
+		return DirectFunctionCall1(uuid_in, CStringGetDatum(pnstrdup(string.data(), string.size())));
 	/* to_jsonb writes a bytea in hex format, and base64 has no backslash */
 	if (type == BYTEAOID && !string.starts_with("\\x"))
 		return DirectFunctionCall2(binary_decode, as_text(), CStringGetTextDatum("base64"));
@@ -52,7 +57,11 @@ from_string(std::string_view string, Oid type)
 Datum
 convert(JsonbValue *value, Oid type)
 {
-	if (value->type == jbvString && type != INT4OID)
+	if (value->type == jbvBool && type == BOOLOID)
+		return BoolGetDatum(value->val.boolean);
+	if (value->type == jbvNumeric && type == INT8OID)
+		return DirectFunctionCall1(numeric_int8, NumericGetDatum(value->val.numeric));
+	if (value->type == jbvString && type != INT4OID && type != INT8OID && type != BOOLOID)
 		return from_string({value->val.string.val, (Size) value->val.string.len}, type);
 	if (value->type == jbvNumeric && (type == INTERVALOID || type == INT4OID))
 	{
@@ -118,6 +127,39 @@ json_fields_read(JsonbContainer *object, std::span<const JsonField> fields, Null
 		else if (value.type != jbvNull)
 			amend_errors([&] { *result = {convert(&value, field->type), false}; }, name_field);
 	}
+}
+
+void
+json_object_read(Jsonb *object, const char *name, std::span<const JsonField> fields, NullableDatum *values,
+				 const char *what)
+{
+	if (object == nullptr)
+		std::fill_n(values, fields.size(), NullableDatum{0, true});
+	else if (JB_ROOT_IS_OBJECT(object))
+		json_fields_read(&object->root, fields, values, what);
+	else
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s must be a JSON object", name)));
+}
+
+std::span<Jsonb *>
+json_array_read(Jsonb *array, const char *name)
+{
+	if (array == nullptr)
+		return {};
+	if (!JB_ROOT_IS_ARRAY(array) || JB_ROOT_IS_SCALAR(array))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s must be a JSON array", name)));
+
+	const std::span elements((Jsonb **) palloc(sizeof(Jsonb *) * JB_ROOT_COUNT(array)), JB_ROOT_COUNT(array));
+	JsonbIterator *iterator = JsonbIteratorInit(&array->root);
+	JsonbValue value;
+
+	(void) JsonbIteratorNext(&iterator, &value, true);
+	for (Jsonb *&element : elements)
+	{
+		(void) JsonbIteratorNext(&iterator, &value, true);
+		element = JsonbValueToJsonb(&value);
+	}
+	return elements;
 }
 
 } // namespace queen

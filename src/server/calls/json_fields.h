@@ -4,6 +4,7 @@
 #ifndef QUEEN_SERVER_CALLS_JSON_FIELDS_H
 #define QUEEN_SERVER_CALLS_JSON_FIELDS_H
 
+#include "server/calls/errors.h"
 #include "server/pg.h"
 
 namespace queen
@@ -12,7 +13,7 @@ namespace queen
 struct JsonField
 {
 	const char *name;
-	Oid type; /* jsonb, text, integer, interval, timestamptz or bytea */
+	Oid type; /* jsonb, text, boolean, integer, bigint, uuid, interval, timestamptz or bytea */
 };
 
 /*
@@ -21,6 +22,29 @@ struct JsonField
  */
 void json_fields_read(JsonbContainer *object, std::span<const JsonField> fields, NullableDatum *values,
 					  const char *what);
+
+/* The same for a value, called name, that must be an object. A null pointer counts as an empty one. */
+void json_object_read(Jsonb *object, const char *name, std::span<const JsonField> fields, NullableDatum *values,
+					  const char *what = "field");
+
+/* The elements of a value that must be an array (22023), or a null pointer. */
+std::span<Jsonb *> json_array_read(Jsonb *array, const char *name);
+
+/* A field of type jsonb; null if it is missing. */
+inline Jsonb *
+json_field_jsonb(NullableDatum field)
+{
+	return field.isnull ? nullptr : DatumGetJsonbP(field.value);
+}
+
+/* A field of type text, with the checks of name_argument. */
+inline Name
+json_field_name(NullableDatum field, const char *what)
+{
+	if (field.isnull)
+		raise_null_argument(what);
+	return name_from_text(DatumGetTextPP(field.value), what);
+}
 
 /* Run fn. If it rejects a value, let amend(error) say which one: many drivers do not show an error's context. */
 template <typename Fn, typename Amend>

@@ -277,9 +277,9 @@ check_queue_right(FunctionCallInfo fcinfo, Right right, Name queue, const Name *
 }
 
 bool
-may_use_queue(FunctionCallInfo fcinfo, Right right, Name queue)
+may_use_queue(FunctionCallInfo fcinfo, Right right, Name queue, const Name *group)
 {
-	return covers(current_call(fcinfo, right), queue, nullptr);
+	return covers(current_call(fcinfo, right), queue, group);
 }
 
 bool

@@ -35,7 +35,7 @@ Name queue_argument(FunctionCallInfo fcinfo, Right right, const Name *group = nu
 void check_queue_right(FunctionCallInfo fcinfo, Right right, Name queue, const Name *group);
 
 /* May the current role use the queue in that way? */
-bool may_use_queue(FunctionCallInfo fcinfo, Right right, Name queue);
+bool may_use_queue(FunctionCallInfo fcinfo, Right right, Name queue, const Name *group = nullptr);
 
 /* The same for all queues, including future ones. */
 bool may_use_all_queues(FunctionCallInfo fcinfo, Right right);

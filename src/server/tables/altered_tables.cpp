@@ -155,7 +155,8 @@ altered_open(Relation table, EState *estate, ResultRelInfo *rri, int columns)
 	altered->estate = estate;
 	altered->rri = rri;
 	altered->columns = columns;
-	altered->late = late_columns(table);
+	/* a caller that passes all columns has them in the table's order */
+	altered->late = columns < RelationGetDescr(table)->natts ? late_columns(table) : LateColumns{};
 	filter_triggers(altered, is_table(table, Table::dead_letters) && columns == 0 && !transaction_flushing());
 	if (columns > 0)
 		find_defaults(altered);

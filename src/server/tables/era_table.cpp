@@ -153,9 +153,7 @@ seek(EraHandle *handle, const int64 *keys, Snapshot snapshot)
 	if (!find_newest(handle))
 		return look_for_identity(handle);
 
-	slot_getallattrs(handle->scan.slot);
-	memcpy(handle->values, handle->scan.slot->tts_values, sizeof(Datum) * (size_t) def->columns);
-	memcpy(handle->nulls, handle->scan.slot->tts_isnull, sizeof(bool) * (size_t) def->columns);
+	read_known_columns(def->state, handle->scan.slot, def->columns, handle->values, handle->nulls);
 	handle->tid = handle->scan.slot->tts_tid;
 	return EraSeek::found;
 }
@@ -188,7 +186,11 @@ era_each(EraHandle *handle, Snapshot snapshot, void (*fn)(const Datum *values, c
 		slot_getallattrs(slot);
 		if (!seeks)
 		{
-			fn(slot->tts_values, slot->tts_isnull, arg);
+			Datum values[era_max_columns];
+			bool nulls[era_max_columns];
+
+			read_known_columns(handle->def->state, slot, handle->def->columns, values, nulls);
+			fn(values, nulls, arg);
 			continue;
 		}
 		for (int i = 0; i < handle->def->nkeys; i++)
@@ -261,7 +263,7 @@ state_writer(EraHandle *handle)
 {
 	if (!handle->writer_open)
 	{
-		table_writer_open_to_update(&handle->writer, handle->state, handle->def->columns);
+		table_writer_open_to_update(&handle->writer, handle->state, known_column_count(handle->def->state));
 		handle->writer_open = true;
 	}
 	return &handle->writer;

@@ -50,8 +50,16 @@ constexpr const char *const names[name_count] = {
 	"message_orders",
 };
 
-/* columns that this library knows, in the order of enum class Table; more may follow, see check_columns */
+/* the columns of version 1.2, in the order of enum class Table; more may follow, see check_columns */
 constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 5, 9, 4, 3, 15, 19, 17, 20, 20, 4, 7, 4, 7, 16, 11, 7};
+
+/* version 1.3 has added one more to each of these */
+constexpr struct
+{
+	Table table;
+	const char *name;
+} columns_of_1_3[] = {
+	{Table::log_groups, "library_defaults"}, {Table::log_cursors, "delivery_tag"}, {Table::messages, "delivery_tag"}};
 
 constexpr int rule_columns_of_1_2 = 6;
 constexpr int message_columns_of_1_2 = 3;
@@ -81,8 +89,9 @@ constinit bool version_1_0 = false;
 constinit bool before_1_2 = false;
 constinit bool has_message_text = false;
 constinit bool has_key_runs = false;
-constinit int last_rule_column = 0; /* the number of the last that version 1.2 added; 0: none */
-constinit uint64 loads = 0;			/* of the oids */
+constinit int last_rule_column = 0;			   /* the number of the last that version 1.2 added; 0: none */
+constinit int number_of_1_3[table_count] = {}; /* 0: the table has no such column */
+constinit uint64 loads = 0;					   /* of the oids */
 constinit uint64 invalidations = 0;
 constinit uint64 names_changed = 1;
 
@@ -133,6 +142,8 @@ load_oids()
 		has_key_runs =
 			!before_1_2 && get_attnum(oids[(int) Table::log_txns], "blob") == known_columns[(int) Table::log_txns];
 		last_rule_column = get_attnum(oids[(int) Table::log_timer_rules], "last_skipped_at");
+		for (const auto &column : columns_of_1_3)
+			number_of_1_3[(int) column.table] = get_attnum(oids[(int) column.table], column.name);
 		/* an invalidation may concern a relation that we had already looked up */
 	} while (seen != invalidations);
 	memset(altered, 0, sizeof(altered));
@@ -144,6 +155,8 @@ load_oids()
 int
 columns_of(int table)
 {
+	if (number_of_1_3[table] == known_columns[table] + 1)
+		return number_of_1_3[table];
 	if (version_1_0 && table == (int) Table::log_dropped)
 		return known_columns[table] - 2;
 	if (table == (int) Table::log_timer_rules && last_rule_column != known_columns[table])
@@ -378,6 +391,13 @@ tables_are_before_1_2()
 	return before_1_2;
 }
 
+bool
+tables_are_before_1_3()
+{
+	require_oids();
+	return number_of_1_3[(int) Table::messages] == 0;
+}
+
 int
 known_column_count(Table table)
 {
@@ -387,9 +407,32 @@ known_column_count(Table table)
 LateColumns
 late_columns(Relation rel)
 {
+	for (const auto &column : columns_of_1_3)
+		if (const int table = (int) column.table;
+			is_table(rel, column.table) && number_of_1_3[table] > columns_of(table))
+			return {number_of_1_3[table] - 1, 1, known_columns[table]};
 	if (!is_table(rel, Table::log_timer_rules) || last_rule_column <= known_columns[(int) Table::log_timer_rules])
 		return {};
-	return {last_rule_column - rule_columns_of_1_2, rule_columns_of_1_2};
+	return {last_rule_column - rule_columns_of_1_2, rule_columns_of_1_2, columns_of((int) Table::log_timer_rules)};
+}
+
+void
+read_known_columns(Table table, TupleTableSlot *slot, int count, Datum *values, bool *nulls)
+{
+	const int columns = columns_of((int) table);
+	const int late = number_of_1_3[(int) table] - 1;
+
+	Assert(columns <= count);
+	slot_getallattrs(slot);
+	memcpy(values, slot->tts_values, sizeof(Datum) * (Size) columns);
+	memcpy(nulls, slot->tts_isnull, (Size) columns);
+	memset(values + columns, 0, sizeof(Datum) * (Size) (count - columns));
+	memset(nulls + columns, true, (Size) (count - columns));
+	if (late >= columns)
+	{
+		values[count - 1] = slot->tts_values[late];
+		nulls[count - 1] = slot->tts_isnull[late];
+	}
 }
 
 char *

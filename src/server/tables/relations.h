@@ -62,23 +62,28 @@ bool table_is_open_to_write(Relation rel);
 /* The library also serves the tables of version 1.0, until ALTER EXTENSION queen UPDATE. */
 bool tables_are_of_1_0();
 
-/* Those of version 1.0 or 1.1. */
+/* Those of any earlier version. */
 bool tables_are_before_1_2();
+bool tables_are_before_1_3();
 
 /* How many of an open table's columns are the extension's. Never raises. */
 int known_column_count(Table table);
 
 bool is_table(Relation rel, Table table);
 
-/* Columns of the library that an update has added after those of users. Callers keep them right after its others. */
+/* Columns of the library that an update has added after those of users. */
 struct LateColumns
 {
 	int first; /* in the table, from 0 */
 	int count;
+	int kept_at; /* the first in callers' arrays */
 };
 
-/* Only queen.log_timer_rules can have any; known_column_count leaves them out. Never raises. */
+/* known_column_count leaves them out. Never raises. */
 LateColumns late_columns(Relation rel);
+
+/* Fill arrays of all count columns of this version from a row of any version. The datums point into the slot. */
+void read_known_columns(Table table, TupleTableSlot *slot, int count, Datum *values, bool *nulls);
 
 /* Have users added triggers, foreign keys, checks or columns to one of our tables? Cached. */
 bool table_is_altered(Relation rel);

@@ -191,8 +191,8 @@ fill_slot(const TableWriter *writer, TupleTableSlot *slot, const Datum *values, 
 	}
 	for (int i = 0; writer->altered != nullptr && i < writer->altered->late.count; i++)
 	{
-		slot->tts_values[writer->altered->late.first + i] = values[writer->columns + i];
-		slot->tts_isnull[writer->altered->late.first + i] = nulls[writer->columns + i];
+		slot->tts_values[writer->altered->late.first + i] = values[writer->altered->late.kept_at + i];
+		slot->tts_isnull[writer->altered->late.first + i] = nulls[writer->altered->late.kept_at + i];
 	}
 	ExecStoreVirtualTuple(slot);
 }

@@ -27,35 +27,6 @@ uuid_argument(FunctionCallInfo fcinfo, int argno, const char *what)
 	return PG_GETARG_UUID_P(argno);
 }
 
-/* A heartbeat is how a worker learns that its job was cancelled. The row is locked. */
-bool
-end_if_cancelled(ReceiptReader *reader)
-{
-	MessageRow row = reader->row;
-
-	if (job_note_claim(reader->messages.table, reader->scan.slot) != JobClaim::cancelled)
-		return false;
-	row.nulls[message_col_receipt] = true;
-	message_delete(&reader->messages, &reader->row, reader->queue.queue_id);
-	history_add_cancelled(&reader->queue, &row);
-	job_end(&reader->messages, &reader->queue, &row, JobEnd::cancelled, row.attempts);
-	return true;
-}
-
-/* A receipt that has just expired, or was revived by a clock set back, may have lost its permit. */
-bool
-keep_permit(ReceiptReader *reader, TimestampTz until)
-{
-	Admission admission;
-
-	work_admission_open(&admission, &reader->queue);
-	if (admission_extend(&admission, reader->row.order, reader->row.key_hash, row_is_own(reader->scan.slot),
-						 reader->row.visible_at, until))
-		return true;
-	message_leave(&reader->messages, &reader->row, reader->queue.queue_id);
-	return false;
-}
-
 /* A result or an error; 0 if it is null. It may be a TOAST pointer, which only the writer of a row follows. */
 Datum
 detail_argument(FunctionCallInfo fcinfo, int argno)
@@ -79,7 +50,7 @@ for_one(FunctionCallInfo fcinfo, DeliveryEnd end, Datum detail = 0, int64 delay 
 
 	check_receipt_right(fcinfo);
 	deliveries_end({&verdict, 1});
-	return BoolGetDatum(verdict.accepted);
+	return BoolGetDatum(verdict.accepted());
 }
 
 Datum
@@ -89,7 +60,7 @@ for_batch(FunctionCallInfo fcinfo, std::span<JobVerdict> verdicts)
 	check_receipt_right(fcinfo);
 	deliveries_end(verdicts);
 	for (const JobVerdict &verdict : verdicts)
-		put_row(fcinfo, {verdict.accepted});
+		put_row(fcinfo, {verdict.accepted()});
 	return (Datum) 0;
 }
 
@@ -158,15 +129,15 @@ queen_change_visibility(PG_FUNCTION_ARGS)
 	visibility = interval_in_range(PG_GETARG_INTERVAL_P(2), "visibility", 0, max_visibility);
 	check_receipt_right(fcinfo);
 	receipt_reader_open(&reader);
-	found = receipt_lock(&reader, message_id, receipt) && !end_if_cancelled(&reader);
+	found = receipt_lock(&reader, message_id, receipt) && !delivery_end_if_cancelled(&reader);
 	if (found)
 	{
-		MessageRow row = reader.row;
+		DeliveryTag tag = reader.row.tag;
 
-		row.visible_at = until = message_hidden_until(&row, visibility);
-		found = visibility == 0 || keep_permit(&reader, until);
-		if (found)
-			message_update(&reader.messages, &reader.row, &row, reader.queue.queue_id, visibility == 0);
+		if (visibility == 0 || tag.phase == DeliveryPhase::given_back)
+			tag.phase = visibility == 0 ? DeliveryPhase::given_back : DeliveryPhase::running;
+		until = message_hidden_until(&reader.row, visibility);
+		found = delivery_move_end(&reader, until, tag);
 	}
 	receipt_reader_close(&reader);
 	if (!found)

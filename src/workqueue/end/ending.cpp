@@ -56,6 +56,11 @@ insert_letter(const QueueRow *queue, const MessageRow *row, JobEnd end, int32 at
 	put(dead_col_queue, CStringGetTextDatum(queue->name));
 	put(dead_col_kind, CStringGetTextDatum("work"));
 	put(dead_col_attempts, Int32GetDatum(attempts));
+	if (row->tag.worker != 0 && !row->nulls[message_col_receipt])
+		put(dead_col_error, job_timeout_error(row));
+	/* a letter that is run again starts with no attempts */
+	if (!nulls[dead_col_headers] && jsonb_member(DatumGetJsonbP(values[dead_col_headers]), retries_header) != nullptr)
+		put(dead_col_headers, JsonbPGetDatum(jsonb_without(DatumGetJsonbP(values[dead_col_headers]), retries_header)));
 	if (end == JobEnd::expired)
 	{
 		const char *error = "expired before it was completed";
@@ -79,28 +84,39 @@ state_of(JobEnd end)
 } // namespace
 
 int32
+job_header_count(Jsonb *headers, const char *name)
+{
+	JsonbValue *value = jsonb_member(headers, name);
+	double number = 0;
+
+	if (value != nullptr && value->type == jbvNumeric)
+		number = DatumGetFloat8(DirectFunctionCall1(numeric_float8_no_overflow, NumericGetDatum(value->val.numeric)));
+	/* a caller may count millions of jobs */
+	if (value != nullptr)
+		pfree(value);
+	return number >= 1 && number == std::floor(number) ? (int32) Min(number, max_attempts_limit) : 0;
+}
+
+int32
 job_max_attempts(int32 of_queue, Datum headers)
 {
 	if (headers == 0)
 		return of_queue;
 
 	Jsonb *object = DatumGetJsonbP(headers);
-	JsonbValue *own = jsonb_member(object, max_attempts_header);
-	double number = 0;
+	const int32 own = job_header_count(object, max_attempts_header);
+	const int32 allowed = (own != 0 ? own : of_queue) + job_header_count(object, retries_header);
 
-	if (own != nullptr && own->type == jbvNumeric)
-		number = DatumGetFloat8(DirectFunctionCall1(numeric_float8_no_overflow, NumericGetDatum(own->val.numeric)));
-	/* a caller may count millions of jobs */
-	if (own != nullptr)
-		pfree(own);
 	if (JsonbPGetDatum(object) != headers)
 		pfree(object);
-	return number >= 1 && number == std::floor(number) ? (int32) Min(number, max_attempts_limit) : of_queue;
+	return Min(allowed, max_attempts_limit);
 }
 
 int32
 job_max_attempts(const QueueRow *queue, const MessageRow *row)
 {
+	if (row->tag.phase == DeliveryPhase::once && !row->nulls[message_col_receipt])
+		return row->attempts;
 	return job_max_attempts(queue->options.max_delivery_attempts,
 							row->nulls[message_col_headers] ? 0 : row->values[message_col_headers]);
 }
@@ -141,6 +157,32 @@ job_may_vanish(const QueueRow *queue, const MessageRow *row)
 {
 	return queue->options.on_expiry == OnExpiry::remove && expiry_of_row(queue, row).chosen &&
 		   !job_note_exists(row->log_id, uuid_from_datum(row->values[message_col_id]), JobNote::wanted);
+}
+
+Datum
+job_timeout_error(const MessageRow *row)
+{
+	const char *error = row->tag.phase == DeliveryPhase::once
+							? "timed out before its worker answered; it had started, and must not run twice"
+							: "timed out before its worker answered";
+
+	if (row->nulls[message_col_last_error])
+		return CStringGetTextDatum(error);
+
+	const char *earlier = TextDatumGetCString(row->values[message_col_last_error]);
+
+	if (strncmp(earlier, error, strlen(error)) == 0)
+		return row->values[message_col_last_error];
+	return CStringGetTextDatum(psprintf("%s; last error: %s", error, earlier));
+}
+
+void
+job_record_timeout(MessageRow *row)
+{
+	if (row->tag.worker == 0 || row->nulls[message_col_receipt])
+		return;
+	row->values[message_col_last_error] = job_timeout_error(row);
+	row->nulls[message_col_last_error] = false;
 }
 
 bool

@@ -26,7 +26,13 @@ enum class JobEnd
 /* The header with which a job overrides its queue's max_delivery_attempts. */
 inline constexpr const char *max_attempts_header = "queen_max_attempts";
 
-/* The header's value, capped, if it is a positive integer; otherwise of_queue. headers is a jsonb, or 0. */
+/* The header that counts the retries that a job's framework has decided on. Each adds one to the attempts allowed. */
+inline constexpr const char *retries_header = "queen_retries";
+
+/* The value of such a header, capped, if it is a positive integer, or else 0. headers may be null. */
+int32 job_header_count(Jsonb *headers, const char *name);
+
+/* How many attempts those headers allow. headers is a jsonb, or 0. */
 int32 job_max_attempts(int32 of_queue, Datum headers);
 int32 job_max_attempts(const QueueRow *queue, const MessageRow *row);
 
@@ -58,6 +64,12 @@ void job_store_rollbacks(MessageTable *messages, const QueueRow *queue, const Me
 
 /* Has everybody who wants the job done agreed that it is deleted when it expires? Otherwise it becomes a dead letter. */
 bool job_may_vanish(const QueueRow *queue, const MessageRow *row);
+
+/* The error of a row that still has an expired receipt. It includes that of an earlier attempt. */
+Datum job_timeout_error(const MessageRow *row);
+
+/* Make that the row's last error, if the receipt is a worker's. */
+void job_record_timeout(MessageRow *row);
 
 /* Is the row's last error that of job_store_rollbacks? */
 bool job_was_rolled_back(const MessageRow *row);

@@ -8,13 +8,18 @@
 
 #include <algorithm>
 
+#include "message/arguments.h"
+#include "message/headers.h"
 #include "queue/event_counts.h"
 #include "server/calls/errors.h"
+#include "server/calls/json.h"
+#include "server/calls/uuids.h"
 #include "server/memory/local_cache.h"
 #include "server/rights/rights.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/end/history.h"
 #include "workqueue/rows/delivery_rows.h"
+#include "workqueue/rows/message_content.h"
 #include "workqueue/rows/receipts.h"
 
 namespace queen
@@ -63,67 +68,125 @@ complete(ReceiptReader *reader, const JobVerdict *verdict, CompletedJobs *comple
 
 /* How a job that its consumer gives back must end. One that has expired is left to the cleaner. */
 JobEnd
-end_of(ReceiptReader *reader, const MessageRow *row, bool failed_for_good)
+end_of(const QueueRow *queue, const MessageRow *row, JobClaim claim, DeliveryEnd verdict)
 {
-	const JobClaim claim = job_note_claim(reader->messages.table, reader->scan.slot);
+	if (verdict == DeliveryEnd::replace && claim == JobClaim::none)
+		return JobEnd::replaced;
+
 	/* an open producer may be replacing it, so leave the decision to a dequeue */
 	const JobEnd end =
-		claim == JobClaim::held ? JobEnd::none : job_due_end(&reader->queue, row, claim, row->attempts, DT_NOBEGIN);
+		claim == JobClaim::held ? JobEnd::none : job_due_end(queue, row, claim, row->attempts, DT_NOBEGIN);
 
-	return end == JobEnd::none && failed_for_good ? JobEnd::failed : end;
+	return end == JobEnd::none && verdict == DeliveryEnd::fail ? JobEnd::failed : end;
 }
 
 int64
 delay_of(const QueueRow *queue, const MessageRow *row, const JobVerdict *verdict)
 {
 	/* after the last attempt, only a burial follows */
-	if (verdict->end == DeliveryEnd::requeue || job_is_exhausted(queue, row, row->attempts))
+	if (job_is_exhausted(queue, row, row->attempts))
 		return 0;
-	return verdict->delay != delay_of_queue ? verdict->delay : retry_delay_of(&queue->options, row->attempts);
+	if (verdict->delay != delay_of_queue)
+		return verdict->delay;
+	return verdict->end == DeliveryEnd::retry ? retry_delay_of(&queue->options, row->attempts) : 0;
 }
 
-bool
-give_back(ReceiptReader *reader, const JobVerdict *verdict)
+Jsonb *
+headers_of(const MessageRow *row)
 {
-	if (!receipt_lock(reader, verdict->message_id, verdict->receipt))
-		return false;
+	return row->nulls[message_col_headers] ? nullptr : DatumGetJsonbP(row->values[message_col_headers]);
+}
 
+/* People choose a single attempt for work that must not be repeated. */
+bool
+may_start_again(const QueueRow *queue, const MessageRow *row)
+{
+	const int32 own = job_header_count(headers_of(row), max_attempts_header);
+
+	return row->tag.phase != DeliveryPhase::once && (own != 0 ? own : queue->options.max_delivery_attempts) > 1;
+}
+
+void
+revise(const QueueRow *queue, MessageRow *row, const JobRevision *revision)
+{
+	const Datum content = revision->message != 0 ? revision->message : revision->payload;
+	Jsonb *headers = headers_of(row);
+
+	/* other consumers trust a job as much as its producer */
+	if (!OidIsValid(grantee_for("enqueue_many", Right::producer, name_from_cstring(queue->name))))
+		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+						errmsg("permission denied to change a job of queue \"%s\"", queue->name),
+						errhint("Give the worker's role the right of queen.grant_producer().")));
+	if (revision->headers != nullptr)
+		headers = headers_replace(headers, revision->headers);
+	if (content != 0 || revision->headers != nullptr)
+		headers = headers_with_producer(headers, queue->options.record_producer);
+	/* a framework may retry forever, so the count stands still at its maximum */
+	if (revision->extra_attempt && row->attempts >= max_attempts_limit - 1)
+		row->attempts--;
+	else if (revision->extra_attempt)
+		headers = jsonb_with(headers, retries_header, psprintf("%d", job_header_count(headers, retries_header) + 1));
+	if (content != 0)
+		message_set_content(row, revision->message != 0 ? message_col_message : message_col_payload, content);
+	for (MessageColumn column : {message_col_message, message_col_payload, message_col_message_text})
+		if (!row->nulls[column])
+			message_check_size(toast_raw_datum_size(row->values[column]) - VARHDRSZ, headers);
+	row->values[message_col_headers] = PointerGetDatum(headers);
+	row->nulls[message_col_headers] = headers == nullptr;
+	if (revision->priority != 0)
+		row->priority = revision->priority;
+}
+
+/* Write the row of a job that goes on. Returns its delay. */
+int64
+put_back(ReceiptReader *reader, MessageRow *row, const JobVerdict *verdict)
+{
 	const QueueRow *queue = &reader->queue;
-	MessageRow row = reader->row;
+	const JobRevision *revision = verdict->revision;
+	const int64 delay = delay_of(queue, row, verdict);
 
-	if (verdict->end == DeliveryEnd::retry || verdict->end == DeliveryEnd::fail)
-	{
-		event_note_work(reader->messages.install_id, queue->queue_id, row.priority, Event::rejected, 1);
-		history_add_failure(queue, &row, verdict->detail);
-		if (verdict->detail != 0)
-		{
-			row.values[message_col_last_error] = verdict->detail;
-			row.nulls[message_col_last_error] = false;
-		}
-	}
-	else
-		row.attempts--;
-	row.nulls[message_col_receipt] = true;
-	if (const JobEnd end = end_of(reader, &row, verdict->end == DeliveryEnd::fail); end != JobEnd::none)
-	{
-		message_delete(&reader->messages, &reader->row, queue->queue_id);
-		job_end(&reader->messages, queue, &row, end, row.attempts);
-		return true;
-	}
-
-	const int64 delay = delay_of(queue, &row, verdict);
-
-	message_put_off(queue, &row, delay);
-	if (verdict->end == DeliveryEnd::postpone)
-		row.nulls[message_col_delivered_at] = true;
-	else if (row.attempts == 0)
+	message_put_off(queue, row, delay);
+	/* to a framework, a retry is sent anew, and does not expire while it waits */
+	if (revision != nullptr && (revision->ttl != 0 || (revision->extra_attempt && queue_has_message_ttl(queue))))
+		message_set_expiry(row, expiry_of_new(queue, revision->ttl, row->visible_at));
+	if (verdict->end == DeliveryEnd::postpone || (verdict->end != DeliveryEnd::retry && delay > 0))
+		row->nulls[message_col_delivered_at] = true;
+	else if (row->attempts == 0)
 	{
 		/* it keeps its position among the new messages */
-		row.in_flight = false;
-		row.nulls[message_col_last_error] = true;
+		row->in_flight = false;
+		row->nulls[message_col_last_error] = true;
 	}
-	message_update(&reader->messages, &reader->row, &row, queue->queue_id, delay == 0);
-	return true;
+	if (row->priority != reader->row.priority)
+		message_revise(&reader->messages, &reader->row, row, queue->queue_id);
+	else
+		message_update(&reader->messages, &reader->row, row, queue->queue_id, delay == 0);
+	return delay;
+}
+
+ReportAnswer
+extend(ReceiptReader *reader, const JobVerdict *verdict, const Lessee *worker)
+{
+	const int64 time = lessee_lease_time(worker, &reader->queue);
+	const TimestampTz until = message_hidden_until(&reader->row, time);
+	DeliveryTag tag = reader->row.tag;
+
+	if (delivery_end_if_cancelled(reader))
+		return {ReportStatus::cancelled};
+	delivery_tag_renew(&tag, worker->key, verdict->phase);
+	return {delivery_move_end(reader, Max(until, reader->row.visible_at), tag) ? ReportStatus::held
+																			   : ReportStatus::lost,
+			time};
+}
+
+ReportAnswer
+apply(ReceiptReader *reader, const JobVerdict *verdict, const Lessee *worker, CompletedJobs *completed)
+{
+	if (verdict->end == DeliveryEnd::complete && complete(reader, verdict, completed))
+		return {ReportStatus::done};
+	if (verdict->end == DeliveryEnd::complete || !receipt_lock(reader, verdict->message_id, verdict->receipt))
+		return {reader->met_lock ? ReportStatus::locked : ReportStatus::lost};
+	return verdict->end == DeliveryEnd::extend ? extend(reader, verdict, worker) : delivery_give_back(reader, verdict);
 }
 
 int
@@ -143,8 +206,96 @@ uuids_argument(FunctionCallInfo fcinfo, int argno, const char *what, Datum **ele
 
 } // namespace
 
+ReportAnswer
+delivery_give_back(ReceiptReader *reader, const JobVerdict *verdict)
+{
+	const QueueRow *queue = &reader->queue;
+	const JobClaim claim = job_note_claim(reader->messages.table, reader->scan.slot);
+	MessageRow row = reader->row;
+	DeliveryEnd said = verdict->end;
+
+	/* whether it may have a successor depends on how that transaction ends */
+	if (said == DeliveryEnd::replace && claim == JobClaim::held)
+	{
+		message_leave(&reader->messages, &row, queue->queue_id);
+		return {ReportStatus::locked};
+	}
+	if (said == DeliveryEnd::interrupt)
+		said = may_start_again(queue, &row) && verdict->phase != DeliveryPhase::once ? DeliveryEnd::requeue
+																					 : DeliveryEnd::fail;
+	if (said == DeliveryEnd::requeue || said == DeliveryEnd::postpone)
+		row.attempts--;
+	else
+	{
+		event_note_work(reader->messages.install_id, queue->queue_id, row.priority, Event::rejected, 1);
+		history_add_failure(queue, &row, verdict->detail);
+	}
+	if (verdict->detail != 0 && (said != DeliveryEnd::requeue || verdict->delay > 0))
+	{
+		row.values[message_col_last_error] = verdict->detail;
+		row.nulls[message_col_last_error] = false;
+	}
+	/* any other verdict shows that the job does not kill its worker */
+	row.tag = {.unreported = said == DeliveryEnd::requeue ? row.tag.unreported - 1 : 0};
+	row.nulls[message_col_receipt] = true;
+	if (verdict->revision != nullptr)
+		revise(queue, &row, verdict->revision);
+
+	const JobEnd end = end_of(queue, &row, claim, said);
+
+	if (end == JobEnd::none)
+		return {said == DeliveryEnd::retry ? ReportStatus::retrying : ReportStatus::done,
+				put_back(reader, &row, verdict)};
+	message_delete(&reader->messages, &reader->row, queue->queue_id);
+	job_end(&reader->messages, queue, &row, end, row.attempts);
+	if (claim == JobClaim::cancelled || claim == JobClaim::replaced)
+		return {ReportStatus::cancelled};
+	if (end != JobEnd::replaced)
+		return {ReportStatus::dead};
+	/* its successor must not be dropped as its duplicate */
+	job_note_add(row.log_id, uuid_from_datum(row.values[message_col_id]), JobNote::lost);
+	return {ReportStatus::done};
+}
+
+bool
+delivery_end_if_cancelled(ReceiptReader *reader)
+{
+	MessageRow row = reader->row;
+
+	if (job_note_claim(reader->messages.table, reader->scan.slot) != JobClaim::cancelled)
+		return false;
+	row.nulls[message_col_receipt] = true;
+	message_delete(&reader->messages, &reader->row, reader->queue.queue_id);
+	history_add_cancelled(&reader->queue, &row);
+	job_end(&reader->messages, &reader->queue, &row, JobEnd::cancelled, row.attempts);
+	return true;
+}
+
+bool
+delivery_move_end(ReceiptReader *reader, TimestampTz until, DeliveryTag tag)
+{
+	const bool given_back = tag.phase == DeliveryPhase::given_back;
+	MessageRow row = reader->row;
+	Admission admission;
+
+	if (!given_back)
+	{
+		work_admission_open(&admission, &reader->queue);
+		if (!admission_extend(&admission, row.order, row.key_hash, row_is_own(reader->scan.slot), row.visible_at,
+							  until))
+		{
+			message_leave(&reader->messages, &row, reader->queue.queue_id);
+			return false;
+		}
+	}
+	row.visible_at = until;
+	row.tag = tag;
+	message_update(&reader->messages, &reader->row, &row, reader->queue.queue_id, given_back);
+	return true;
+}
+
 void
-deliveries_end(std::span<JobVerdict> verdicts)
+deliveries_end(std::span<JobVerdict> verdicts, const Lessee *worker)
 {
 	const std::span sorted((JobVerdict **) palloc(sizeof(JobVerdict *) * verdicts.size()), verdicts.size());
 	const pg_uuid_t *gone = nullptr;
@@ -159,16 +310,20 @@ deliveries_end(std::span<JobVerdict> verdicts)
 
 		return order != 0 ? order < 0 : a < b;
 	});
-	receipt_reader_open(&reader);
+	receipt_reader_open(&reader, worker != nullptr);
 	for (JobVerdict *verdict : sorted)
 	{
 		/* skip a message that this call has changed, since its snapshot may still see it */
 		if (gone != nullptr && memcmp(gone, verdict->message_id, UUID_LEN) == 0)
 			continue;
-		verdict->accepted = verdict->end == DeliveryEnd::complete ? complete(&reader, verdict, &completed)
-																  : give_back(&reader, verdict);
-		if (verdict->accepted)
-			gone = verdict->message_id;
+		verdict->answer = apply(&reader, verdict, worker, &completed);
+		/* the batch may also have the job's end */
+		if (verdict->answer.status == ReportStatus::held)
+			receipt_reader_refresh(&reader);
+		if (!verdict->accepted() || verdict->answer.status == ReportStatus::held)
+			continue;
+		verdict->answer.queue_id = reader.queue.queue_id;
+		gone = verdict->message_id;
 	}
 	history_close_completed(&completed);
 	receipt_reader_close(&reader);
@@ -226,7 +381,7 @@ complete_before_take(FunctionCallInfo fcinfo, int argno)
 	check_receipt_right(fcinfo);
 	deliveries_end(verdicts);
 	for (const JobVerdict &verdict : verdicts)
-		if (!verdict.accepted)
+		if (!verdict.accepted())
 			put_lost_delivery(fcinfo, verdict.message_id);
 	return true;
 }

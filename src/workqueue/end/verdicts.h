@@ -4,21 +4,22 @@
 #ifndef QUEEN_WORKQUEUE_END_VERDICTS_H
 #define QUEEN_WORKQUEUE_END_VERDICTS_H
 
-#include "server/pg.h"
+#include "message/worker_deliveries.h"
+#include "workqueue/rows/receipts.h"
 
 namespace queen
 {
 
-enum class DeliveryEnd
+/* How a framework changes a job that it gives back. Members that are 0 stay as they are. */
+struct JobRevision
 {
-	complete,
-	retry,	  /* the attempt has failed */
-	fail,	  /* and no other is to follow */
-	requeue,  /* the delivery is undone */
-	postpone, /* the same, and the job waits for the delay */
+	Datum message; /* jsonb */
+	Datum payload;
+	Jsonb *headers;
+	int16 priority;
+	int64 ttl;
+	bool extra_attempt; /* the framework counts this retry itself */
 };
-
-inline constexpr int64 delay_of_queue = -1;
 
 /* What a worker says about a delivery. */
 struct JobVerdict
@@ -26,16 +27,36 @@ struct JobVerdict
 	const pg_uuid_t *message_id;
 	const pg_uuid_t *receipt;
 	DeliveryEnd end;
-	Datum detail = 0; /* the result (jsonb) of complete, the error (text) of retry and fail; 0: none */
+	Datum detail = 0; /* the result (jsonb) of complete, the error or reason (text) of the others; 0: none */
 	int64 delay = delay_of_queue;
-	bool accepted = false; /* set by deliveries_end: the receipt was valid */
+	const JobRevision *revision = nullptr;
+	DeliveryPhase phase = DeliveryPhase::running; /* as the worker says */
+	ReportAnswer answer = {};					  /* set by deliveries_end */
+
+	/* Was the receipt valid? */
+	bool
+	accepted() const
+	{
+		return answer.status >= ReportStatus::cancelled;
+	}
 };
 
 /*
- * Apply the verdicts whose receipts are valid. Waits for their rows, in the order of the ids. The caller has checked
- * the right to use receipts.
+ * Apply the verdicts whose receipts are valid. Waits for their rows, in the order of the ids, unless they come from a
+ * worker. The caller has checked the right to use receipts.
  */
-void deliveries_end(std::span<JobVerdict> verdicts);
+void deliveries_end(std::span<JobVerdict> verdicts, const Lessee *worker = nullptr);
+
+/* These three act on the row that receipt_lock has locked. */
+
+/* Apply any verdict but complete and extend. */
+ReportAnswer delivery_give_back(ReceiptReader *reader, const JobVerdict *verdict);
+
+/* A heartbeat is how a worker learns that its job was cancelled. */
+bool delivery_end_if_cancelled(ReceiptReader *reader);
+
+/* Returns false if the receipt had expired, or was revived by a clock set back, and has lost its permit. */
+bool delivery_move_end(ReceiptReader *reader, TimestampTz until, DeliveryTag tag);
 
 /* One verdict for each pair from the uuid[] arguments argno and argno + 1. Raises 22004 or 22023. */
 std::span<JobVerdict> verdicts_argument(FunctionCallInfo fcinfo, int argno, DeliveryEnd end);

@@ -183,11 +183,14 @@ put_close(PutTarget *target)
 int16
 priority_argument(FunctionCallInfo fcinfo, int argno)
 {
-	const char *given;
-
 	if (PG_ARGISNULL(argno))
 		raise_null_argument("priority");
-	given = text_to_cstring(PG_GETARG_TEXT_PP(argno));
+	return priority_named(text_to_cstring(PG_GETARG_TEXT_PP(argno)));
+}
+
+int16
+priority_named(const char *given)
+{
 	for (int16 priority = priority_low; priority <= priority_high; priority++)
 		if (strcmp(given, priority_text(priority)) == 0)
 			return priority;

@@ -63,6 +63,7 @@ int64 put_next_order(PutTarget *target);
 
 /* A priority as text: high, medium or low (22004, 22023). */
 int16 priority_argument(FunctionCallInfo fcinfo, int argno);
+int16 priority_named(const char *given);
 
 /* A time to live in microseconds; 0 when it is null. 22023. */
 int64 ttl_argument(FunctionCallInfo fcinfo, int argno);

@@ -5,7 +5,9 @@
  */
 #include "workqueue/rows/delivery_rows.h"
 
+#include "message/redriven.h"
 #include "server/calls/result_rows.h"
+#include "server/calls/uuids.h"
 #include "workqueue/rows/message_content.h"
 
 namespace queen
@@ -41,6 +43,35 @@ put_delivery(FunctionCallInfo fcinfo, const QueueRow *queue, const MessageRow *r
 				{queue->name, cell(message_col_id), cell(message_col_receipt), message, cell(message_col_payload),
 				 cell(message_col_headers), priority_text(row->priority), row->attempts, cell(message_col_enqueued_at),
 				 cell(message_col_expires_at), cell(message_col_visible_at)});
+	message_json_free(row, json);
+}
+
+void
+put_worker_delivery(WorkerDeliveries *worker, const QueueRow *queue, const MessageRow *row, int32 max_attempts)
+{
+	const core::Uuid id = uuid_from_datum(row->values[message_col_id]);
+	const Datum json = message_json(row);
+	JsonWriter *out = worker->out;
+
+	worker_delivery_begin(worker, queue, DatumGetPointer(row->values[message_col_receipt]), row->attempts, max_attempts,
+						  row->tag.unreported - 1);
+	out->uuid("id", &id);
+	out->string("priority", priority_text(row->priority));
+	worker_delivery_time(worker, "enqueued_at", DatumGetTimestampTz(row->values[message_col_enqueued_at]));
+	if (json != 0)
+		worker_delivery_json(worker, "message", varlena_bytes(json));
+	else if (!row->nulls[message_col_payload])
+		out->base64("payload", varlena_bytes(row->values[message_col_payload]));
+	if (!row->nulls[message_col_headers])
+	{
+		Jsonb *headers = DatumGetJsonbP(row->values[message_col_headers]);
+		const core::Uuid key = earlier_ids(id, JsonbPGetDatum(headers)).first;
+
+		worker_delivery_json(worker, "headers", JsonbToCString(nullptr, &headers->root, (int) VARSIZE(headers)));
+		if (!(key == id))
+			out->uuid("idempotency_key", &key);
+	}
+	out->close('}');
 	message_json_free(row, json);
 }
 

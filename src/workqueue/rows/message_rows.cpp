@@ -144,6 +144,9 @@ fill_state(MessageTable *messages, MessageRow *row)
 	if (!row->in_flight)
 		row->nulls[message_col_delivered_at] = row->nulls[message_col_receipt] = true;
 	row->values[message_col_attempts] = Int16GetDatum((int16) Min(row->attempts, PG_INT16_MAX));
+	row->tag.unreported = Min(row->tag.unreported, row->attempts);
+	delivery_tag_store(row->tag, !row->nulls[message_col_receipt], &row->values[message_col_delivery_tag],
+					   &row->nulls[message_col_delivery_tag]);
 }
 
 void
@@ -215,13 +218,10 @@ work_admission_open(Admission *admission, const QueueRow *queue)
 void
 message_row_read(TupleTableSlot *slot, MessageRow *row)
 {
-	const Size columns = (Size) known_column_count(Table::messages);
-
-	memset(row->nulls + columns, true, message_cols - columns);
-	slot_getallattrs(slot);
+	read_known_columns(Table::messages, slot, message_cols, row->values, row->nulls);
 	row->tid = slot->tts_tid;
-	memcpy(row->values, slot->tts_values, sizeof(Datum) * columns);
-	memcpy(row->nulls, slot->tts_isnull, sizeof(bool) * columns);
+	row->tag = delivery_tag_read(row->values[message_col_delivery_tag], row->nulls[message_col_delivery_tag],
+								 !row->nulls[message_col_receipt]);
 	row->key_hash = row->nulls[message_col_key_hash] ? 0 : DatumGetInt64(row->values[message_col_key_hash]);
 	row->log_id = DatumGetInt64(row->values[message_col_log_id]);
 	row->order = DatumGetInt64(row->values[message_col_order]);
@@ -406,6 +406,8 @@ message_revise(MessageTable *messages, const MessageRow *before, MessageRow *row
 	table_writer_update(writer_of(messages), &row->tid, row->values, row->nulls);
 	note_there(messages, row, queue_id, 1);
 	scan_mark_note_inserted(&expiry, row->expires_at, 0, 0);
+	if (!before->nulls[message_col_receipt] && row->nulls[message_col_receipt])
+		note_lease_ended(messages, before, queue_id);
 	if (row->priority == before->priority && row->in_flight == before->in_flight)
 		return;
 	count_delete(messages, before);

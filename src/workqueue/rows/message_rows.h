@@ -8,6 +8,7 @@
 
 #include "core/types.h"
 #include "limits/admission.h"
+#include "message/delivery_tag.h"
 #include "queue/priorities.h"
 #include "server/pg.h"
 #include "server/tables/relations.h"
@@ -40,6 +41,7 @@ enum MessageColumn : int
 	message_col_message_text, /* this and the following ones since version 1.2; see message_content.h */
 	message_col_ttl_chosen,
 	message_col_expires_by_id,
+	message_col_delivery_tag, /* since version 1.3 */
 	message_cols,
 };
 
@@ -77,6 +79,7 @@ struct MessageRow
 	bool in_flight;
 	TimestampTz expires_at;
 	TimestampTz visible_at; /* 0 unless it is in flight */
+	DeliveryTag tag;
 	Datum values[message_cols];
 	bool nulls[message_cols];
 };
@@ -151,7 +154,7 @@ bool message_moves_begin(MessageTable *messages, void (*placed)(TupleTableSlot *
 bool message_move_unless_locked(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id);
 void message_moves_flush(MessageTable *messages);
 
-/* Replace a locked row, which no consumer has, by one with another priority, expiry, state or content. */
+/* Replace a locked row by one that no consumer has, with another priority, expiry, state or content. */
 void message_revise(MessageTable *messages, const MessageRow *before, MessageRow *row, int64 queue_id);
 
 /*

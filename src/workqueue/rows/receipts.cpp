@@ -94,10 +94,18 @@ fetch_by_place(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid
 }
 
 static bool
-is_valid(const MessageRow *row, const pg_uuid_t *receipt)
+is_valid(const ReceiptReader *reader, const pg_uuid_t *receipt)
 {
-	return message_is_leased(row, GetCurrentTimestamp()) &&
-		   memcmp(DatumGetUUIDP(row->values[message_col_receipt]), receipt, UUID_LEN) == 0;
+	const MessageRow *row = &reader->row;
+
+	if (row->nulls[message_col_receipt] ||
+		memcmp(DatumGetUUIDP(row->values[message_col_receipt]), receipt, UUID_LEN) != 0)
+		return false;
+	if (message_is_leased(row, GetCurrentTimestamp()))
+		return true;
+	/* nobody else can have had a row that this transaction has written; older tables cannot say that it was given back */
+	return row->tag.phase != DeliveryPhase::given_back &&
+		   (reader->for_worker || (row_is_own(reader->scan.slot) && !tables_are_before_1_3()));
 }
 
 /* Find the message's queue. Returns false if it is gone or belongs to another tenant. */
@@ -106,12 +114,14 @@ find_queue(ReceiptReader *reader)
 {
 	if (!reader->has_queue || reader->queue.log_id != reader->row.log_id)
 		reader->has_queue = queue_find_by_log(reader->row.log_id, &reader->queue);
-	return reader->has_queue && memcmp(&reader->queue.tenant, setting_tenant(), UUID_LEN) == 0;
+	return reader->has_queue && memcmp(&reader->queue.tenant, reader->tenant, UUID_LEN) == 0;
 }
 
 void
-receipt_reader_open(ReceiptReader *reader)
+receipt_reader_open(ReceiptReader *reader, bool for_worker, const pg_uuid_t *tenant)
 {
+	reader->for_worker = for_worker;
+	reader->tenant = tenant;
 	message_table_open(&reader->messages, RowExclusiveLock);
 	reader->snapshot = register_latest_snapshot();
 	reader->blocks = 0;
@@ -127,34 +137,48 @@ receipt_reader_close(ReceiptReader *reader)
 	message_table_close(&reader->messages);
 }
 
+void
+receipt_reader_refresh(ReceiptReader *reader)
+{
+	Snapshot old = reader->snapshot;
+
+	/* also see this command's own changes, such as those made by SQL */
+	CommandCounterIncrement();
+	reader->snapshot = register_latest_snapshot();
+	index_scan_set_snapshot(&reader->scan, reader->snapshot);
+	UnregisterSnapshot(old);
+}
+
 bool
 receipt_find(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t *receipt)
 {
+	reader->met_lock = false;
 	if (!fetch_by_place(reader, message_id, receipt) && !index_scan_first(&reader->scan, {message_id}))
 		return false;
 	message_row_read(reader->scan.slot, &reader->row);
-	return is_valid(&reader->row, receipt) && find_queue(reader);
+	return is_valid(reader, receipt) && find_queue(reader);
 }
 
 bool
 receipt_lock(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t *receipt)
 {
-	for (;;)
+	for (int tries = 0;; tries++)
 	{
-		Snapshot old = reader->snapshot;
-
 		CHECK_FOR_INTERRUPTS();
-		/* also see this command's own changes, such as those made by SQL */
-		CommandCounterIncrement();
-		reader->snapshot = register_latest_snapshot();
-		index_scan_set_snapshot(&reader->scan, reader->snapshot);
-		UnregisterSnapshot(old);
+		receipt_reader_refresh(reader);
 		if (!receipt_find(reader, message_id, receipt))
 			return false;
-		if (!message_lock(&reader->messages, &reader->row, reader->snapshot, reader->queue.queue_id))
+		if (!message_lock(&reader->messages, &reader->row, reader->snapshot, reader->queue.queue_id,
+						  !reader->for_worker))
+		{
+			/* at the first try, it may just have been changed */
+			reader->met_lock = reader->for_worker && tries > 0;
+			if (reader->met_lock)
+				return false;
 			continue;
+		}
 		/* the receipt may have expired during the wait, in which case we hold the lock for nothing */
-		if (is_valid(&reader->row, receipt))
+		if (is_valid(reader, receipt))
 			return true;
 		message_leave(&reader->messages, &reader->row, reader->queue.queue_id);
 		return false;

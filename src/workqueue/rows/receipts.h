@@ -5,6 +5,7 @@
 #define QUEEN_WORKQUEUE_ROWS_RECEIPTS_H
 
 #include "queue/queues.h"
+#include "server/settings.h"
 #include "workqueue/rows/message_rows.h"
 
 namespace queen
@@ -29,14 +30,20 @@ struct ReceiptReader
 	Snapshot snapshot;
 	IndexScan scan;
 	BlockNumber blocks; /* of the table; 0 until it is needed */
+	const pg_uuid_t *tenant;
+	bool for_worker; /* it waits for no row, and accepts an expired receipt that the row still has */
+	bool met_lock;	 /* that is why the last receipt_lock has failed */
 	bool has_queue;
 	QueueRow queue; /* the message's queue, cached for the next lookup */
 	MessageRow row; /* valid until the next lookup */
 };
 
 /* All of these raise. They read the latest row version at any isolation level. */
-void receipt_reader_open(ReceiptReader *reader);
+void receipt_reader_open(ReceiptReader *reader, bool for_worker = false, const pg_uuid_t *tenant = setting_tenant());
 void receipt_reader_close(ReceiptReader *reader);
+
+/* Take a new snapshot. */
+void receipt_reader_refresh(ReceiptReader *reader);
 
 /* Is the receipt valid in the reader's snapshot, and for this tenant? If so, sets reader->row and reader->queue. */
 bool receipt_find(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t *receipt);

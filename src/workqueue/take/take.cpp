@@ -129,7 +129,7 @@ take_close(Take *take)
 void
 take_in_order(Take *take)
 {
-	Assert(take->look_only == (take->fcinfo == nullptr));
+	Assert(take->look_only == (take->fcinfo == nullptr && take->worker == nullptr));
 	if (take_marks_show_none(own_install_id(), take->queue->log_id, &take->taken.until))
 		return;
 	take_open(take);
@@ -140,6 +140,24 @@ take_in_order(Take *take)
 	take_close(take);
 }
 
+TakeResult
+deliver(Take *take)
+{
+	const QueueRow *queue = take->queue;
+
+	node_check_current();
+	Assert(take->max_messages > 0);
+	Assert(!IsolationUsesXactSnapshot());
+	take->shard = shard_choice_draw(own_install_id(), queue->log_id);
+	/* a failing delivery would undo an uncommitted burial */
+	take->taken.must_commit = failed_delivery_message_buried(own_install_id(), queue->log_id);
+	if (!take->taken.must_commit)
+		take_in_order(take);
+	if (take->taken.count > 0)
+		consumer_note(queue->queue_id, 0, take->taken.count);
+	return take->taken;
+}
+
 } // namespace
 
 TakeResult
@@ -147,17 +165,15 @@ take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 max_messages
 {
 	Take take = {fcinfo, queue, max_messages, visibility, mode};
 
-	node_check_current();
-	Assert(max_messages > 0);
-	Assert(!IsolationUsesXactSnapshot());
-	take.shard = shard_choice_draw(own_install_id(), queue->log_id);
-	/* a failing delivery would undo an uncommitted burial */
-	take.taken.must_commit = failed_delivery_message_buried(own_install_id(), queue->log_id);
-	if (!take.taken.must_commit)
-		take_in_order(&take);
-	if (take.taken.count > 0)
-		consumer_note(queue->queue_id, 0, take.taken.count);
-	return take.taken;
+	return deliver(&take);
+}
+
+TakeResult
+take_for_worker(WorkerDeliveries *worker, const QueueRow *queue, int64 max_messages)
+{
+	Take take = {nullptr, queue, max_messages, lessee_lease_time(worker->lessee, queue), TakeMode::bulk, false, worker};
+
+	return deliver(&take);
 }
 
 bool

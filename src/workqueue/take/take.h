@@ -4,6 +4,7 @@
 #ifndef QUEEN_WORKQUEUE_TAKE_TAKE_H
 #define QUEEN_WORKQUEUE_TAKE_TAKE_H
 
+#include "message/worker_deliveries.h"
 #include "queue/queues.h"
 #include "workqueue/rows/message_rows.h"
 
@@ -35,6 +36,9 @@ enum class TakeMode
  */
 TakeResult take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 max_messages, int64 visibility,
 						 TakeMode mode = TakeMode::plain);
+
+/* The same for the workers' protocol, in bulk. */
+TakeResult take_for_worker(WorkerDeliveries *worker, const QueueRow *queue, int64 max_messages);
 
 /* Would take_messages take or bury anything? If not, sets *until as in TakeResult. */
 bool take_has_work(const QueueRow *queue, TimestampTz *until);

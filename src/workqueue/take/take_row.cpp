@@ -156,12 +156,15 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 		return bury(take, &before, end, deliveries, claim != JobClaim::none ? 0 : aborted, snapshot);
 	/* deliver it alone after a rollback and on its last attempt, so that it cannot fail other messages */
 	alone = deliveries > 0 && (aborted > 0 || deliveries + 1 >= limit || job_was_rolled_back(&before));
+	alone |= take->worker != nullptr && delivery_runs_alone(before.tag.unreported, deliveries + 1 >= limit);
 	if (alone && has_delivered(take))
 		return pass_by(take, &before);
 	if (!limits_admit(take, &before))
 		return RowOutcome::refused;
 
 	row = before;
+	job_record_timeout(&row);
+	row.tag = new_delivery_tag(take->worker, before.tag.unreported);
 	receipt_mint(&receipt);
 	row.in_flight = true;
 	row.attempts = deliveries + 1;
@@ -183,7 +186,10 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	event_note_work(take->messages.install_id, take->queue->queue_id, row.priority, Event::delivered, 1);
 	if (deliveries > 0)
 		event_note_work(take->messages.install_id, take->queue->queue_id, row.priority, Event::redelivered, 1);
-	put_delivery(take->fcinfo, take->queue, &row);
+	if (take->worker != nullptr)
+		put_worker_delivery(take->worker, take->queue, &row, limit);
+	else
+		put_delivery(take->fcinfo, take->queue, &row);
 	take->taken.count++;
 	take->taken.alone = alone;
 	Assert(!alone || take->taken.count == 1);
@@ -214,6 +220,7 @@ line_up(Take *take, TupleTableSlot *slot)
 
 	MessageRow row = before;
 
+	job_record_timeout(&row);
 	row.in_flight = false;
 	if (message_update_unless_locked(&take->messages, &before, &row, take->queue->queue_id))
 		history_add_unreported(take->queue, &before, before.attempts);

@@ -17,7 +17,8 @@ struct Take
 	int64 max_messages;
 	int64 visibility;
 	TakeMode mode;
-	bool look_only; /* it only finds out whether there is work: it writes no row, and has no fcinfo */
+	bool look_only;			  /* it only finds out whether there is work: it writes no row, and has no fcinfo */
+	WorkerDeliveries *worker; /* receives the deliveries in place of fcinfo */
 	int64 turn_length = 1;
 	bool walks; /* one walk may serve the turns of many keys */
 	bool moves; /* first deliveries are written as moves */
@@ -37,13 +38,15 @@ struct Take
 inline bool
 is_done(const Take *take)
 {
-	return take->taken.alone || take->at_limit || take->taken.count == take->max_messages;
+	return take->taken.alone || take->at_limit || take->taken.count == take->max_messages ||
+		   worker_deliveries_are_full(take->worker);
 }
 
 inline bool
 has_delivered(const Take *take)
 {
-	return take->mode == TakeMode::after_others || take->taken.count > 0;
+	return take->mode == TakeMode::after_others || take->taken.count > 0 ||
+		   (take->worker != nullptr && take->worker->count > 0);
 }
 
 /* There may be work at this time, even if nobody wakes the caller. */

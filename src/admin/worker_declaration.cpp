@@ -1,0 +1,332 @@
+/*
+ * worker_declaration.cpp: queen.worker_declare. See worker_declaration.h and README.md.
+ *
+ * Raises. Locks: the rows of the queues and groups that it changes, without waiting. Runs in backends.
+ */
+#include "admin/worker_declaration.h"
+
+#include "admin/declarations.h"
+#include "log/catalog/groups.h"
+#include "server/calls/json.h"
+#include "server/calls/json_fields.h"
+#include "server/calls/sql_call.h"
+#include "server/rights/guards.h"
+#include "server/rights/rights.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* A job's last attempt comes after about nine days. In a log the whole partition waits, so the delays stay short. */
+constexpr const char *standard_defaults = R"({
+	"work": {"max_delivery_attempts": 25, "retry_delay_base": 2, "retry_delay_max": 86400, "retry_jitter": 20},
+	"log": {"max_deliveries": 1000, "retry_delay_base": 1, "retry_delay_max": 300, "retry_jitter": 20}})";
+
+/* How soon a worker that has left its cron rules to another release looks whether that is still there. */
+constexpr int64 deferral = 5 * USECS_PER_SEC;
+
+/* A queue that the worker consumes. */
+struct Source
+{
+	Name queue;
+	Name group; /* empty for a work queue */
+	bool any_kind;
+	bool is_repeat;
+	Datum start;
+	Jsonb *options;
+	Jsonb *const *defaults; /* stored, by QueueKind */
+};
+
+void
+read_defaults(Jsonb *given, Jsonb **defaults)
+{
+	constexpr JsonField kinds[] = {{"log", JSONBOID}, {"work", JSONBOID}};
+	NullableDatum fields[lengthof(kinds)];
+
+	if (given != nullptr && strcmp(JsonbToCString(nullptr, &given->root, 0), "\"standard\"") == 0)
+		given = DatumGetJsonbP(jsonb_parse(standard_defaults));
+	json_object_read(given, "defaults other than \"standard\"", kinds, fields);
+	for (const QueueKind kind : {QueueKind::log, QueueKind::work})
+		if (Jsonb *of_kind = json_field_jsonb(fields[(int) kind]))
+			defaults[(int) kind] = library_defaults_parse(kind, of_kind);
+}
+
+Source
+read_source(const Declaration *declaration, Jsonb *given, Jsonb *const *defaults)
+{
+	constexpr JsonField source_fields[] = {{"queue", TEXTOID},	  {"group", TEXTOID},	 {"start", TEXTOID},
+										   {"options", JSONBOID}, {"any_kind", BOOLOID}, {"repeat", BOOLOID}};
+	NullableDatum fields[lengthof(source_fields)];
+	const auto &[queue, group, start, options, any_kind, repeat] = fields;
+
+	json_object_read(given, "an element of sources", source_fields, fields);
+	if (!options.isnull && !JB_ROOT_IS_OBJECT(json_field_jsonb(options)))
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("the options of a source must be a JSON object")));
+	return {json_field_name(queue, "queue"),
+			group.isnull ? Name{} : json_field_name(group, "group"),
+			DatumGetBool(any_kind.value),
+			repeat.isnull ? declaration->is_repeat : DatumGetBool(repeat.value),
+			start.value,
+			json_field_jsonb(options),
+			defaults};
+}
+
+void
+declare_queue(const Source *source, QueueKind kind, Jsonb *options)
+{
+	(void) sql_call("SELECT queen.declare_queue($1, $2, $3)",
+					{{TEXTOID, name_datum(source->queue)},
+					 {TEXTOID, CStringGetTextDatum(kind == QueueKind::work ? "work" : "log")},
+					 {JSONBOID, options != nullptr ? JsonbPGetDatum(options) : jsonb_parse("{}")}});
+}
+
+/* A group that is missing at a repeat has a queue that is younger than the worker, so all its messages are new. */
+void
+subscribe(const Source *source)
+{
+	const Datum start = source->start != 0 && !source->is_repeat ? source->start : CStringGetTextDatum("earliest");
+
+	(void) sql_call("SELECT queen.subscribe($1, $2, $3)",
+					{{TEXTOID, name_datum(source->queue)}, {TEXTOID, name_datum(source->group)}, {TEXTOID, start}});
+}
+
+/* Returns false if the queue is missing. A role that may not create it waits for its first message. */
+bool
+find_or_create(FunctionCallInfo fcinfo, const Declaration *declaration, const Source *source, QueueRow *row)
+{
+	const QueueKind kind = source->group.size > 0 ? QueueKind::log : QueueKind::work;
+
+	check_queue_right(fcinfo, Right::consumer, source->queue, kind == QueueKind::log ? &source->group : nullptr);
+	if (!queue_find(setting_tenant(), source->queue, row))
+	{
+		if (source->any_kind || declaration->on_node || !setting_auto_create)
+			return false;
+		if (OidIsValid(grantee_for("declare_queue", Right::producer, source->queue)))
+			declare_queue(source, kind, nullptr);
+		else if (kind == QueueKind::log)
+			subscribe(source);
+		else
+			return false;
+		queue_get(setting_tenant(), source->queue, row);
+	}
+	if (!source->any_kind)
+		queue_check_kind(row, kind, "A queue's kind cannot be changed: drop it, or use another name.");
+	else if (row->kind == QueueKind::work)
+		check_queue_right(fcinfo, Right::consumer, source->queue, nullptr);
+	return true;
+}
+
+void
+set_work_defaults(const Source *source, QueueRow row)
+{
+	Jsonb *defaults = source->defaults[(int) QueueKind::work];
+	QueueTable queues;
+
+	if (defaults == nullptr || !declaration_set_defaults(&row, defaults))
+		return;
+	queue_table_open(&queues, RowExclusiveLock);
+	if (queue_lock(&queues, setting_tenant(), source->queue, &row) && row.kind == QueueKind::work &&
+		declaration_set_defaults(&row, defaults))
+		queue_write_options(&queues, &row);
+	queue_table_close(&queues);
+}
+
+void
+set_up_group(const Declaration *declaration, const Source *source, const QueueRow *row)
+{
+	Jsonb *defaults = source->defaults[(int) QueueKind::log];
+	GroupRow group;
+
+	if (!declaration->on_node && !group_find(row->queue_id, source->group, &group))
+		subscribe(source);
+	if (defaults != nullptr && group_find(row->queue_id, source->group, &group))
+		group_set_defaults(&group, defaults);
+}
+
+/* One end of the range of delays may lie beyond the server's other end. The library's is then declared with it. */
+Jsonb *
+with_whole_range(const QueueRow *row, Jsonb *options, Jsonb *defaults)
+{
+	QueueRow alone = {.kind = row->kind};
+	const QueueOptions server;
+
+	memset(alone.nulls, true, sizeof(alone.nulls));
+	queue_set_extra(&alone, library_extra, defaults != nullptr ? JsonbToCString(nullptr, &defaults->root, 0) : "{}");
+	queue_options_merge(&alone, options);
+	if (alone.options.retry_delay_base > server.retry_delay_max ||
+		alone.options.retry_delay_max < server.retry_delay_base)
+		for (const char *name : {"retry_delay_base", "retry_delay_max"})
+			options =
+				jsonb_with(options, name, json_of(jsonb_member(DatumGetJsonbP(queue_options_jsonb(&alone)), name)));
+	return options;
+}
+
+/* A repeat only fills gaps, as after the queue was dropped. */
+void
+declare_options(const Source *source, const QueueRow *row)
+{
+	Jsonb *declared = queue_extra(row, declared_extra);
+	Jsonb *options = source->options;
+
+	if (row->kind == QueueKind::log)
+		options = with_whole_range(row, options, source->defaults[(int) QueueKind::log]);
+	jsonb_each_member(options, [&](const char *name, const JsonbValue *value) {
+		if (jsonb_member(declared, name) != nullptr ? source->is_repeat : value->type == jbvNull)
+			options = jsonb_without(options, name);
+	});
+	if (JB_ROOT_COUNT(options) > 0)
+		declare_queue(source, row->kind, options);
+}
+
+void
+declare_source(FunctionCallInfo fcinfo, Declaration *declaration, const Source *source)
+{
+	bool exists = false;
+	QueueRow row;
+	const bool is_served = declaration_try(declaration, {source->queue}, [&] {
+		exists = find_or_create(fcinfo, declaration, source, &row);
+		if (exists && row.kind == QueueKind::work)
+			set_work_defaults(source, row);
+		else if (exists && source->group.size > 0)
+			set_up_group(declaration, source, &row);
+	});
+
+	if (is_served && exists && source->options != nullptr)
+		(void) declaration_try(declaration, {source->queue}, [&] { declare_options(source, &row); });
+}
+
+void
+copy_text(std::span<char> to, NullableDatum field)
+{
+	const char *text = field.isnull ? "" : TextDatumGetCString(field.value);
+
+	strlcpy(to.data(), text, (Size) pg_mbcliplen(text, (int) strlen(text), (int) to.size() - 1) + 1);
+}
+
+void
+list_queues(WorkerProfile *profile, const LocalArray<Name> &queues)
+{
+	char *to = (char *) memset(profile->queues, 0, sizeof(profile->queues));
+
+	profile->queue_count = queues.count;
+	for (const Name queue : queues)
+		if (queue.size + 1 < std::end(profile->queues) - to)
+			to = (char *) memcpy(to, queue.data, (Size) queue.size) + queue.size + 1;
+}
+
+void
+declare(FunctionCallInfo fcinfo, Declaration *declaration, Jsonb *given)
+{
+	constexpr JsonField declaration_fields[] = {{"name", TEXTOID},	   {"host", TEXTOID},	   {"pid", INT4OID},
+												{"library", TEXTOID},  {"version", TEXTOID},   {"slots", INT4OID},
+												{"sources", JSONBOID}, {"defaults", JSONBOID}, {"cron", JSONBOID}};
+	NullableDatum fields[lengthof(declaration_fields)];
+	const auto &[name, host, pid, library, version, slots, sources, given_defaults, cron] = fields;
+	WorkerProfile *profile = &declaration->worker.profile;
+	LocalArray<Name> queues = {};
+	Jsonb *defaults[2] = {};
+
+	json_object_read(given, "declaration", declaration_fields, fields);
+	copy_text(profile->name, name);
+	copy_text(profile->host, host);
+	copy_text(profile->library, library);
+	copy_text(profile->version, version);
+	profile->pid = DatumGetInt32(pid.value);
+	profile->slots = DatumGetInt32(slots.value);
+	read_defaults(json_field_jsonb(given_defaults), defaults);
+	for (Size kind = 0; kind < lengthof(defaults); kind++)
+		profile->has_defaults[kind] = defaults[kind] != nullptr && JB_ROOT_COUNT(defaults[kind]) > 0;
+	for (Jsonb *element : json_array_read(json_field_jsonb(sources), "sources"))
+	{
+		const Source source = read_source(declaration, element, defaults);
+
+		queues.append(source.queue);
+		if (source.group.size == 0)
+			declaration->work_queues.append(source.queue);
+		declaration->worker.uses_logs |= source.group.size > 0;
+		declare_source(fcinfo, declaration, &source);
+	}
+	list_queues(profile, queues);
+	if (!cron.isnull)
+		declaration_set_rules(declaration, json_field_jsonb(cron));
+}
+
+void
+write_rule_name(JsonWriter *out, RuleName rule)
+{
+	out->open(nullptr, '{');
+	out->string("queue", {rule.queue.data, (Size) rule.queue.size});
+	if (rule.name.size > 0)
+		out->string("rule", {rule.name.data, (Size) rule.name.size});
+}
+
+} // namespace
+
+void
+declaration_note_error(Declaration *declaration, RuleName where, ErrorData *error)
+{
+	if (ERRCODE_TO_CATEGORY(error->sqlerrcode) == ERRCODE_DATA_EXCEPTION)
+	{
+		error->message = psprintf("queue \"%s\": %s", name_to_cstring(where.queue), error->message);
+		if (where.name.size > 0)
+			error->message = psprintf("cron rule \"%s\" of %s", name_to_cstring(where.name), error->message);
+		ReThrowError(error);
+	}
+	declaration->is_unfinished |= error_is_passing(error);
+	write_rule_name(&declaration->out, where);
+	declaration->out.error(error);
+	declaration->out.close('}');
+}
+
+QUEEN_FUNCTION(queen_worker_declare)
+
+/* queen.worker_declare(worker, declaration, options) returns json */
+Datum
+queen_worker_declare(PG_FUNCTION_ARGS)
+{
+	constexpr JsonField option_fields[] = {{"repeat", BOOLOID}, {"uptime", INTERVALOID}, {"on_node", BOOLOID}};
+	NullableDatum options[lengthof(option_fields)];
+	const auto &[repeat, uptime, on_node] = options;
+	const TimestampTz now = GetCurrentTimestamp();
+	Declaration declaration = {};
+	RosterEntry *worker = &declaration.worker;
+	JsonWriter *out = &declaration.out;
+	bool is_new;
+
+	guard_write("queen.worker_declare()");
+	if (PG_ARGISNULL(1))
+		raise_null_argument("declaration");
+	json_object_read(PG_ARGISNULL(2) ? nullptr : PG_GETARG_JSONB_P(2), "options", option_fields, options, "option");
+	declaration.is_repeat = DatumGetBool(repeat.value);
+	declaration.on_node = DatumGetBool(on_node.value);
+	if (const WorkerNews news = {PG_ARGISNULL(0) ? nullptr : PG_GETARG_UUID_P(0)}; news.id != nullptr)
+		*worker = roster_enter(&news, &is_new);
+	if (worker->profile.started_at == 0)
+		worker->profile.started_at =
+			now - (uptime.isnull ? 0 : interval_in_range(DatumGetIntervalP(uptime.value), "uptime", 0, max_retention));
+	out->begin();
+	out->open("problems", '[');
+	declare(fcinfo, &declaration, PG_GETARG_JSONB_P(1));
+	out->close(']');
+	out->open("removed", '[');
+	for (const RuleName rule : declaration.removed)
+	{
+		write_rule_name(out, rule);
+		out->close('}');
+	}
+	out->close(']');
+	out->flag("done", !declaration.is_unfinished);
+	out->close('}');
+	roster_change(worker->key, [&](RosterEntry *entry) {
+		entry->profile = worker->profile;
+		entry->uses_logs |= worker->uses_logs;
+		entry->declared_at = now;
+		entry->declare_at = declaration.is_unfinished ? now : declaration.has_deferred ? now + deferral : 0;
+	});
+	return out->finish();
+}
+
+} // namespace queen

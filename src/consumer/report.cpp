@@ -1,0 +1,336 @@
+/*
+ * report.cpp: a worker's reports. See report.h and README.md.
+ *
+ * Raises only for the whole argument, or a cancel. Locks: the rows of the deliveries, without waiting, and what their
+ * sends lock. Runs in backends.
+ */
+#include "consumer/report.h"
+
+#include <algorithm>
+
+#include "log/pop/lease_reports.h"
+#include "log/pop/leases.h"
+#include "server/calls/json.h"
+#include "server/calls/json_escapes.h"
+#include "server/calls/json_fields.h"
+#include "server/calls/sql_call.h"
+#include "server/rights/rights.h"
+#include "server/transactions/timed_wait.h"
+#include "workqueue/end/verdicts.h"
+#include "workqueue/put/put.h"
+
+namespace queen
+{
+
+namespace
+{
+
+enum ReportField : int
+{
+	field_id,
+	field_lease,
+	field_outcome,
+	field_offset,
+	field_once, /* the last of those that a refused report keeps */
+	field_error,
+	field_delay,
+	field_started,
+	field_send,
+	field_result, /* this and the following ones are for jobs */
+	field_message,
+	field_payload,
+	field_headers,
+	field_priority,
+	field_ttl,
+	field_extra_attempt,
+	field_count,
+};
+
+/* JSON comes as text, so that a value that cannot be parsed fails only its own report. */
+constexpr JsonField report_fields[field_count] = {
+	{"id", UUIDOID},	  {"lease", UUIDOID},	 {"outcome", TEXTOID},	 {"offset", INT8OID},
+	{"once", BOOLOID},	  {"error", TEXTOID},	 {"delay", INTERVALOID}, {"started", BOOLOID},
+	{"send", TEXTOID},	  {"result", TEXTOID},	 {"message", TEXTOID},	 {"payload", BYTEAOID},
+	{"headers", TEXTOID}, {"priority", TEXTOID}, {"ttl", INTERVALOID},	 {"extra_attempt", BOOLOID}};
+
+/* In the order of their enums. */
+constexpr std::string_view outcome_words[] = {"complete", "retry",	   "fail",	  "requeue",
+											  "postpone", "interrupt", "replace", "extend"};
+constexpr const char *status_words[] = {"lost", "locked", "invalid", "cancelled", "held", "done", "retrying", "dead"};
+
+struct Report
+{
+	Jsonb *given;
+	JobVerdict verdict; /* without a message_id, it is about a partition */
+	int64 offset;
+	std::span<Jsonb *> sends;
+	const ErrorData *refusal;
+};
+
+[[noreturn]] void
+raise_bad_report(const char *message, const char *hint = nullptr)
+{
+	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s", message),
+					hint != nullptr ? errhint("%s", hint) : 0));
+	pg_unreachable();
+}
+
+Jsonb *
+json_in_text(const NullableDatum *fields, ReportField field)
+{
+	Jsonb *parsed = nullptr;
+
+	if (!fields[field].isnull)
+		amend_errors([&] { parsed = DatumGetJsonbP(jsonb_parse(TextDatumGetCString(fields[field].value))); },
+					 [&](ErrorData *error) {
+						 error->message =
+							 psprintf("invalid field \"%s\": %s", report_fields[field].name, error->message);
+					 });
+	return parsed;
+}
+
+DeliveryEnd
+outcome_of(NullableDatum field)
+{
+	if (field.isnull)
+		raise_null_argument("outcome");
+
+	const auto *word = std::ranges::find(outcome_words, varlena_bytes(field.value));
+
+	if (word == std::end(outcome_words))
+		raise_bad_report(
+			psprintf("invalid outcome \"%s\"", name_to_cstring(json_field_name(field, "outcome"))),
+			"Valid outcomes are complete, retry, fail, postpone, requeue, interrupt, replace, and extend.");
+	return (DeliveryEnd) (word - outcome_words);
+}
+
+bool
+has_any_from(const NullableDatum *fields, ReportField first)
+{
+	return std::any_of(fields + first, fields + field_count, [](NullableDatum field) { return !field.isnull; });
+}
+
+const JobRevision *
+revision_of(const NullableDatum *fields, DeliveryEnd end)
+{
+	auto *revision = (JobRevision *) palloc0(sizeof(JobRevision));
+
+	if (end == DeliveryEnd::complete || end == DeliveryEnd::extend)
+		raise_bad_report("only a job that is given back can be changed");
+	if (!fields[field_message].isnull && !fields[field_payload].isnull)
+		raise_bad_report("both message and payload are given", "A job holds either JSON or bytes.");
+	revision->message = PointerGetDatum(json_in_text(fields, field_message));
+	revision->payload = fields[field_payload].value;
+	revision->headers = json_in_text(fields, field_headers);
+	if (revision->headers != nullptr && !JB_ROOT_IS_OBJECT(revision->headers))
+		raise_bad_report("headers must be a JSON object");
+	if (!fields[field_priority].isnull)
+		revision->priority = priority_named(TextDatumGetCString(fields[field_priority].value));
+	if (!fields[field_ttl].isnull)
+		revision->ttl = interval_in_range(DatumGetIntervalP(fields[field_ttl].value), "ttl", min_ttl, max_ttl);
+	revision->extra_attempt = DatumGetBool(fields[field_extra_attempt].value) && end == DeliveryEnd::retry;
+	return revision;
+}
+
+void
+parse(Report *report)
+{
+	JobVerdict *verdict = &report->verdict;
+	NullableDatum fields[field_count];
+
+	json_object_read(report->given, "a report", report_fields, fields);
+	if (fields[field_lease].isnull)
+		raise_null_argument("lease");
+	*verdict = {DatumGetUUIDP(fields[field_id].value), DatumGetUUIDP(fields[field_lease].value),
+				outcome_of(fields[field_outcome]), fields[field_error].value};
+	report->offset = fields[field_offset].isnull ? -1 : DatumGetInt64(fields[field_offset].value);
+	report->sends = json_array_read(json_in_text(fields, field_send), "send");
+	if (!fields[field_offset].isnull && (report->offset < 0 || verdict->message_id != nullptr))
+		raise_bad_report("offset must be that of a log's message");
+	if (verdict->message_id == nullptr &&
+		(has_any_from(fields, field_result) || !fields[field_once].isnull || verdict->end == DeliveryEnd::replace))
+		raise_bad_report("this report is valid only for a job", "A report on a job needs its id.");
+	if (verdict->end == DeliveryEnd::replace && report->sends.empty() && report->refusal == nullptr)
+		raise_bad_report("outcome replace needs a job to send");
+	if (verdict->end == DeliveryEnd::extend && !report->sends.empty())
+		raise_bad_report("only the end of a delivery can send messages");
+	if (!fields[field_delay].isnull)
+		verdict->delay = interval_in_range(DatumGetIntervalP(fields[field_delay].value), "delay", 0, max_message_delay);
+	if (DatumGetBool(fields[field_once].value))
+		verdict->phase = DeliveryPhase::once;
+	else if (!fields[field_started].isnull && !DatumGetBool(fields[field_started].value))
+		verdict->phase = DeliveryPhase::unstarted;
+	if (has_any_from(fields, field_message))
+		verdict->revision = revision_of(fields, verdict->end);
+	if (verdict->end == DeliveryEnd::complete)
+		verdict->detail = PointerGetDatum(json_in_text(fields, field_result));
+	else if (verdict->end == DeliveryEnd::postpone && verdict->detail != 0)
+		verdict->detail = CStringGetTextDatum(psprintf("postponed: %s", TextDatumGetCString(verdict->detail)));
+	else if (verdict->end == DeliveryEnd::interrupt && verdict->detail == 0)
+		verdict->detail = CStringGetTextDatum("its worker stopped while it was running");
+}
+
+/* Repeating a refused report would not help, and dropping it would hide the reason. So the attempt fails with that. */
+void
+parse_as_failure(Report *report)
+{
+	JobVerdict *verdict = &report->verdict;
+	const JsonbValue *error = jsonb_member(report->given, "error");
+	const char *reason = psprintf("the worker's report was refused: %s", report->refusal->message);
+	Jsonb *kept = DatumGetJsonbP(jsonb_parse("{}"));
+
+	for (const JsonField &field : std::span(report_fields, field_once + 1))
+		if (JsonbValue *value = jsonb_member(report->given, field.name))
+			kept = jsonb_with(kept, field.name, json_of(value));
+	report->given = kept;
+	parse(report);
+	if (verdict->end == DeliveryEnd::extend)
+		raise_bad_report(report->refusal->message);
+	if (error != nullptr && error->type == jbvString)
+		reason = psprintf("%s; its error: %.*s", reason, error->val.string.len, error->val.string.val);
+	verdict->detail = CStringGetTextDatum(reason);
+	if (verdict->end != DeliveryEnd::fail)
+		verdict->end = verdict->phase == DeliveryPhase::once ? DeliveryEnd::fail : DeliveryEnd::retry;
+}
+
+/* A push is written at the commit, when it is too late to refuse one report. So it can have no dedup_key. */
+void
+push(Jsonb *message)
+{
+	constexpr JsonField push_fields[] = {{"queue", TEXTOID},
+										 {"partition", TEXTOID},
+										 {"headers", JSONBOID},
+										 {"message", JSONBOID},
+										 {"payload", BYTEAOID}};
+	NullableDatum fields[lengthof(push_fields)];
+	const auto &[queue, partition, headers, json, payload] = fields;
+
+	json_object_read(message, "an element of send", push_fields, fields);
+	(void) sql_call(payload.isnull ? "SELECT queen.push($1, $2, $3, $4)" : "SELECT queen.push_bytes($1, $2, $3, $4)",
+					{{TEXTOID, queue.value},
+					 payload.isnull ? SqlArgument{JSONBOID, json.isnull ? jsonb_parse("null") : json.value}
+									: SqlArgument{BYTEAOID, payload.value},
+					 {TEXTOID, partition.value},
+					 {JSONBOID, headers.value}});
+}
+
+void
+send(Jsonb *message)
+{
+	const JsonbValue *queue = jsonb_member(message, "queue");
+
+	if (queue == nullptr || queue->type != jbvString)
+		raise_bad_report("each element of send must be an object with the name of a queue");
+	if (jsonb_member(message, "partition") != nullptr)
+		return push(message);
+	(void) sql_call("SELECT queen.enqueue_many($1, pg_catalog.jsonb_build_array($2))",
+					{{TEXTOID, name_datum({queue->val.string.val, queue->val.string.len})},
+					 {JSONBOID, JsonbPGetDatum(jsonb_without(message, "queue"))}});
+}
+
+/* Sends come last, because they may reuse the dedup_key of the job that has ended. */
+void
+apply(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *worker)
+{
+	LocalArray<JobVerdict> jobs = {};
+	int next = 0;
+
+	for (Report &report : reports)
+	{
+		CHECK_FOR_INTERRUPTS();
+		(report.refusal == nullptr ? parse : parse_as_failure)(&report);
+		if (report.verdict.message_id != nullptr)
+			jobs.append(report.verdict);
+	}
+	if (jobs.count > 0)
+	{
+		check_receipt_right(fcinfo);
+		deliveries_end({jobs.items, (Size) jobs.count}, worker);
+	}
+	for (Report &report : reports)
+	{
+		JobVerdict *verdict = &report.verdict;
+		const LeaseReport of_log = {verdict->receipt, verdict->end,
+									report.offset,	  (text *) DatumGetPointer(verdict->detail),
+									verdict->delay,	  verdict->phase};
+
+		verdict->answer = verdict->message_id != nullptr ? jobs.items[next++].answer : lease_report(&of_log, worker);
+		if (verdict->answer.status >= ReportStatus::done)
+			std::ranges::for_each(report.sends, send);
+	}
+}
+
+/* Halving finds the reports that fail in few subtransactions. */
+void
+apply_apart(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *worker)
+{
+	const ErrorData *error = try_without_waiting([&] { apply(fcinfo, reports, worker); });
+	Report *report = reports.data();
+
+	if (error != nullptr && reports.size() > 1)
+	{
+		apply_apart(fcinfo, reports.first(reports.size() / 2), worker);
+		apply_apart(fcinfo, reports.subspan(reports.size() / 2), worker);
+	}
+	else if (error != nullptr)
+	{
+		report->verdict.answer = {error_is_passing(error) ? ReportStatus::locked : ReportStatus::invalid};
+		if (report->refusal != nullptr)
+			return;
+		report->refusal = error;
+		if (!error_is_passing(error))
+			apply_apart(fcinfo, reports, worker);
+	}
+}
+
+void
+write_answer(JsonWriter *out, const Report *report)
+{
+	const ReportAnswer *answer = &report->verdict.answer;
+
+	out->open(nullptr, '{');
+	out->string("status", status_words[(int) answer->status]);
+	if (answer->status == ReportStatus::held || answer->status == ReportStatus::retrying)
+		out->integer(answer->status == ReportStatus::held ? "lease_ms" : "delay_ms", answer->time / 1000);
+	if (report->refusal != nullptr)
+		out->error(report->refusal);
+	out->close('}');
+}
+
+} // namespace
+
+Reported
+reports_apply(FunctionCallInfo fcinfo, int argno, const Lessee *worker, JsonWriter *out)
+{
+	LocalArray<Report> reports = {};
+	Reported reported = {};
+
+	if (!PG_ARGISNULL(argno))
+		for (Jsonb *given : json_array_read(json_to_jsonb_leniently(PG_GETARG_DATUM(argno)), "reports"))
+			reports.append({given});
+	if (reports.count > 0)
+	{
+		/* wait for VACUUM FULL and its like once, and not a little for each report */
+		const bool is_job = jsonb_member(reports.items[0].given, "id") != nullptr;
+
+		table_close(open_table(is_job ? Table::messages : Table::log_cursors, RowExclusiveLock), NoLock);
+		apply_apart(fcinfo, {reports.items, (Size) reports.count}, worker);
+	}
+	out->open("answers", '[');
+	for (const Report &report : reports)
+	{
+		const ReportAnswer *answer = &report.verdict.answer;
+
+		write_answer(out, &report);
+		reported.has_news |= answer->status != ReportStatus::done && answer->status != ReportStatus::held;
+		if (answer->queue_id != 0)
+			reported.queues.append(answer->queue_id);
+		if (answer->queue_id != 0 && report.verdict.message_id == nullptr)
+			reported.leases.append(lease_unpack(report.verdict.receipt));
+	}
+	out->close(']');
+	std::ranges::sort(reported.queues);
+	return reported;
+}
+
+} // namespace queen

@@ -1,0 +1,127 @@
+/*
+ * roster.h: the workers that use the protocol, in shared memory. README.md says what each part is for.
+ *
+ * It only helps: an entry may be evicted, and all are lost in a restart, which at worst makes a lease last its full time.
+ * Without preloading there is none, and these functions do nothing. They raise for memory only.
+ */
+#ifndef QUEEN_CONSUMER_ROSTER_H
+#define QUEEN_CONSUMER_ROSTER_H
+
+#include "server/calls/errors.h"
+#include "server/memory/containers.h"
+
+namespace queen
+{
+
+/* A worker only goes forward through these. */
+enum class WorkerStage : uint8
+{
+	working,
+	stopping, /* it takes nothing more */
+	stopped,
+};
+
+/* A Bloom filter of the names of queues. */
+struct QueueFilter
+{
+	uint8 bits[128];
+
+	void add(Name queue);
+	bool may_have(Name queue) const;
+};
+
+/* What a worker has declared. Text is cut to fit. */
+struct WorkerProfile
+{
+	char name[NAMEDATALEN];
+	char host[NAMEDATALEN];
+	char library[32];
+	char version[32];
+	char queues[2 * (max_name_bytes + 1)]; /* the first few, each with its terminator, and then an empty one */
+	int32 queue_count;
+	int32 pid;
+	int32 slots;
+	TimestampTz started_at;
+	bool has_defaults[2]; /* by QueueKind */
+	uint64 cron_owner;	  /* hashes; 0: it looks after no cron rules */
+	uint64 cron_release;
+	TimestampTz released_at; /* when that set of rules first appeared */
+	QueueFilter cron_queues;
+};
+
+/* A time of 0 means never. */
+struct RosterEntry
+{
+	uint64 key; /* from the id, the role and the tenant, so that nobody can speak for another's worker; 0: free */
+	Oid database;
+	Oid install_id;
+	Oid role;
+	pg_uuid_t id;
+	pg_uuid_t tenant;
+	WorkerStage stage;
+	bool pooled;
+	bool uses_logs;
+	bool woken;	  /* its wait is to end, or its next one */
+	int32 waiter; /* the number of the process that waits for it, plus one */
+	TimestampTz first_call;
+	TimestampTz last_call;
+	TimestampTz declared_at;
+	TimestampTz declare_at; /* when it is asked to declare again */
+	TimestampTz gone_at;
+	uint32 unanswered[8]; /* takes whose deliveries have not reached it, the latest first */
+	TimestampTz sweep_at; /* when the keeper next looks at its leases */
+	int32 sweeps;		  /* since the last reason for one */
+	WorkerProfile profile;
+
+	/* A worker calls at least every half minute. */
+	bool
+	is_alive(TimestampTz now) const
+	{
+		return gone_at == 0 && (waiter != 0 || last_call > now - USECS_PER_MINUTE);
+	}
+};
+
+/* What a worker says about itself in any call. */
+struct WorkerNews
+{
+	const pg_uuid_t *id;
+	int32 backend_pid; /* as its driver knows it; 0: not given */
+	WorkerStage stage;
+	bool wake;
+	LocalArray<uint32> unanswered;
+};
+
+/* Called once by _PG_init. */
+void roster_init();
+
+/*
+ * Note a call, and return a copy of the worker's entry; without a roster, only key and stage are set. If this session's socket
+ * now breaks, the worker is gone. *is_new says whether the entry had to be made.
+ */
+RosterEntry roster_enter(const WorkerNews *news, bool *is_new);
+
+/* Call change(entry) under the roster's lock, if there is such an entry. It must not raise. */
+void roster_change(uint64 key, void (*change)(RosterEntry *entry, void *arg), void *arg);
+
+template <typename Change>
+void
+roster_change(uint64 key, Change change)
+{
+	roster_change(
+		key, [](RosterEntry *entry, void *arg) { (*(Change *) arg)(entry); }, &change);
+}
+
+/* This session waits for the worker of the last roster_enter. An earlier wait for that worker ends. These never raise. */
+void roster_wait_begin();
+bool roster_wait_is_called_off();
+void roster_wait_end();
+
+/* Copies of the entries of this database's installation. */
+LocalArray<RosterEntry> roster_read();
+
+/* Has a sweep been asked for, in any database, since the last call in this process? Never raises. */
+bool roster_take_news();
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,341 @@
+/*
+ * worker_calls.cpp: queen.worker_report, queen.worker_take and CALL queen.worker_wait().
+ *
+ * Raises. Locks: see report.cpp and take.cpp. The procedure commits before it sleeps. Runs in backends.
+ */
+#include "consumer/list_wait.h"
+#include "consumer/queue_list.h"
+#include "consumer/roster.h"
+#include "consumer/take.h"
+#include "log/pop/dispatch.h"
+#include "server/calls/json.h"
+#include "server/calls/json_fields.h"
+#include "server/calls/result_rows.h"
+#include "server/processes/keeper_presence.h"
+#include "server/rights/guards.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* Of worker_take and worker_wait. */
+enum Argument : int
+{
+	arg_queues = 1,
+	arg_slots = 3,
+	arg_reports,
+	arg_timeout,
+};
+
+enum Option : int
+{
+	option_backend_pid,
+	option_state,
+	option_wake,
+	option_unanswered,
+	option_take, /* this and the following ones are not for worker_report */
+	option_batch_size,
+	option_max_messages,
+	option_in_order,
+	option_any_kind,
+	option_inline,
+	option_count,
+};
+
+constexpr JsonField option_fields[option_count] = {
+	{"backend_pid", INT8OID}, {"state", TEXTOID},	   {"wake", BOOLOID},		  {"unanswered", JSONBOID},
+	{"take", INT4OID},		  {"batch_size", INT4OID}, {"max_messages", INT4OID}, {"in_order", BOOLOID},
+	{"any_kind", BOOLOID},	  {"inline", BOOLOID}};
+
+/* A wait that keeps something from going on lasts only this long: a pooler's other clients, or a declaration. */
+constexpr int64 short_wait = USECS_PER_SEC;
+
+/* The state of a call. */
+struct WorkerCall
+{
+	NullableDatum options[option_count];
+	RosterEntry worker;
+	bool is_new;
+	bool pooled;
+	Lessee lessee;
+	JsonWriter out;
+	QueueList *list;
+	WorkerTake take;
+};
+
+int64
+count_option(const WorkerCall *call, Option option, int64 most, int64 otherwise)
+{
+	const int32 value = DatumGetInt32(call->options[option].value);
+
+	if (call->options[option].isnull)
+		return otherwise;
+	if (value < 1 || value > most)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("option \"%s\" value %d is out of range", option_fields[option].name, value),
+						errhint("The value must be between 1 and %lld.", (long long) most)));
+	return value;
+}
+
+WorkerStage
+stage_option(NullableDatum option)
+{
+	const char *word = option.isnull ? "working" : TextDatumGetCString(option.value);
+	int stage = 0;
+
+	for (const char *valid : {"working", "stopping", "stopped"})
+	{
+		if (strcmp(word, valid) == 0)
+			return (WorkerStage) stage;
+		stage++;
+	}
+	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid value \"%s\" for option \"state\"", word),
+					errhint("Valid values are \"working\", \"stopping\", and \"stopped\".")));
+	pg_unreachable();
+}
+
+/* Read the first so many options, and note the call in the roster. */
+void
+begin(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno, int options)
+{
+	json_object_read(PG_ARGISNULL(options_argno) ? nullptr : PG_GETARG_JSONB_P(options_argno), "options",
+					 std::span(option_fields, (Size) options), call->options, "option");
+
+	const NullableDatum pid = call->options[option_backend_pid];
+	WorkerNews news = {PG_ARGISNULL(0) ? nullptr : PG_GETARG_UUID_P(0),
+					   pid.isnull ? 0 : (int32) DatumGetInt64(pid.value), stage_option(call->options[option_state]),
+					   DatumGetBool(call->options[option_wake].value)};
+
+	for (Jsonb *take : json_array_read(json_field_jsonb(call->options[option_unanswered]), "unanswered"))
+		news.unanswered.append((uint32) pg_strtoint32(JsonbToCString(nullptr, &take->root, 0)));
+	if (news.id != nullptr)
+		call->worker = roster_enter(&news, &call->is_new);
+	call->pooled = news.backend_pid != 0 && news.backend_pid != MyProcPid;
+	call->lessee = {call->worker.key, 0, news.id != nullptr && keeper_is_present()};
+	call->out.begin();
+}
+
+/* Check the arguments of a take, and apply the reports. */
+void
+begin_take(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno)
+{
+	WorkerTake *take = &call->take;
+
+	take->most = count_argument(fcinfo, arg_slots, "slots", 0, max_dequeue_messages);
+	begin(call, fcinfo, options_argno, option_count);
+	if (call->worker.stage != WorkerStage::working)
+		take->most = 0;
+	call->lessee.take = (uint32) count_option(call, option_take, PG_INT32_MAX, 0);
+	take->batch_size = count_option(call, option_batch_size, max_pop_messages, 1);
+	take->max_messages = count_option(call, option_max_messages, max_pop_messages, max_pop_messages);
+	take->in_order = DatumGetBool(call->options[option_in_order].value);
+	take->deliveries = {&call->lessee, &call->out, DatumGetBool(call->options[option_inline].value)};
+	call->list = queue_list_open(
+		fcinfo, DatumGetBool(call->options[option_any_kind].value) ? ListUse::worker_of_any_kind : ListUse::worker,
+		arg_queues);
+	take->set = call->list->set;
+	take->reported = reports_apply(fcinfo, arg_reports, &call->lessee, &call->out);
+	call->out.open("deliveries", '[');
+}
+
+bool
+is_due_to_declare(const WorkerCall *call)
+{
+	const RosterEntry *worker = &call->worker;
+	const TimestampTz now = GetCurrentTimestamp();
+	bool is_due = worker->declare_at != 0 && worker->declare_at <= now;
+
+	/* the queue was created after the declaration */
+	for (const QueueKind kind : {QueueKind::log, QueueKind::work})
+		is_due |= call->take.lacks_defaults[(int) kind] && worker->profile.has_defaults[(int) kind];
+	if (call->list != nullptr)
+		for (const SetMember &member : call->list->set->members)
+			is_due |= member.problem == MemberProblem::no_group;
+	return is_due;
+}
+
+void
+write_member(JsonWriter *out, const SetMember *member)
+{
+	out->open(nullptr, '{');
+	out->string("queue", {member->queue.data, (Size) member->queue.size});
+	if (member->wanted != WantedKind::work)
+		out->string("group", {member->group.data, (Size) member->group.size});
+}
+
+void
+write_problem(JsonWriter *out, const SetMember *member)
+{
+	const char *queue = name_to_cstring(member->queue);
+	ErrorData error = {};
+
+	if (member->problem == MemberProblem::no_group)
+	{
+		error.sqlerrcode = ERRCODE_UNDEFINED_OBJECT;
+		error.message = psprintf("queue \"%s\" has no consumer group \"%s\"", queue, name_to_cstring(member->group));
+	}
+	else if (member->problem == MemberProblem::wrong_kind)
+	{
+		error.sqlerrcode = ERRCODE_WRONG_OBJECT_TYPE;
+		error.message =
+			psprintf("queue \"%s\" is a %s queue", queue, member->wanted == WantedKind::log ? "work" : "log");
+	}
+	else
+	{
+		error.sqlerrcode = ERRCODE_INSUFFICIENT_PRIVILEGE;
+		error.message = psprintf("permission denied for queue \"%s\"", queue);
+	}
+	write_member(out, member);
+	out->error(&error);
+	out->close('}');
+}
+
+Datum
+finish(WorkerCall *call)
+{
+	call->out.flag("declare", is_due_to_declare(call));
+	call->out.flag("pooled", call->pooled);
+	call->out.close('}');
+	if (call->list != nullptr)
+		queue_list_close(call->list);
+	return call->out.finish();
+}
+
+void
+finish_take(WorkerCall *call)
+{
+	call->out.close(']');
+	call->out.flag("more", worker_take_left_more(&call->take));
+	call->out.open("problems", '[');
+	for (const SetMember &member : call->list->set->members)
+		if (member.problem != MemberProblem::none)
+			write_problem(&call->out, &member);
+	call->out.close(']');
+	if (call->take.deliveries.log_messages > 0 && !call->worker.uses_logs)
+		roster_change(call->worker.key, [](RosterEntry *entry) { entry->uses_logs = true; });
+}
+
+int64
+bounded_timeout(const WorkerCall *call, int64 timeout)
+{
+	if (call->is_new || call->take.reported.has_news || call->worker.stage == WorkerStage::stopped)
+		return 0;
+	if (call->pooled || is_due_to_declare(call))
+		timeout = Min(timeout, short_wait);
+	else if (call->worker.declare_at != 0)
+		timeout = Min(timeout, Max(call->worker.declare_at - GetCurrentTimestamp(), short_wait));
+	return StatementTimeout > 0 ? Min(timeout, (int64) StatementTimeout * 1000 / 2) : timeout;
+}
+
+/* Returns the members that are ready, if the call takes nothing. */
+LocalArray<const SetMember *>
+wait_and_take(WorkerCall *call, FunctionCallInfo fcinfo, int64 timeout)
+{
+	constexpr int64 rest_step = 5000;
+	constexpr int64 max_rest = 100000;
+	const int64 deadline = monotonic_now() + timeout;
+	WorkerTake *take = &call->take;
+	ListWait wait = {
+		take->set, "queen.worker_wait()", timeout, false, 0, timeout > 0 ? roster_wait_is_called_off : nullptr};
+
+	if (take->most == 0)
+		return list_wait(&wait);
+	for (int64 vain = 0;; vain++)
+	{
+		PushActiveSnapshot(GetTransactionSnapshot());
+		worker_take(take);
+		PopActiveSnapshot();
+		wait.timeout = deadline - monotonic_now();
+		if (take->count > 0 || worker_take_left_more(take) || wait.timeout <= 0 ||
+			(timeout > short_wait && is_due_to_declare(call)))
+			return {};
+		/* others may be quicker once or twice, but what keeps looking ready and cannot be taken must not make us spin */
+		wait.rest = Min(Max(vain - 2, 0) * rest_step, max_rest);
+
+		const LocalArray<const SetMember *> ready = list_wait(&wait);
+
+		if (ready.count == 0 || ready.items[0]->problem != MemberProblem::none || roster_wait_is_called_off())
+			return {};
+		pfree(ready.items);
+		guard_take(wait.routine);
+		/* a right may have been revoked, and the keeper started, during the sleep */
+		queue_list_check_rights(fcinfo, call->list);
+		call->lessee.is_watched = keeper_is_present();
+	}
+}
+
+} // namespace
+
+QUEEN_FUNCTION(queen_worker_report)
+QUEEN_FUNCTION(queen_worker_take)
+QUEEN_FUNCTION(queen_worker_wait)
+
+/* queen.worker_report(worker, reports, options) returns json */
+Datum
+queen_worker_report(PG_FUNCTION_ARGS)
+{
+	WorkerCall call = {};
+
+	guard_write("queen.worker_report()");
+	begin(&call, fcinfo, 2, option_take);
+	(void) reports_apply(fcinfo, 1, &call.lessee, &call.out);
+	return finish(&call);
+}
+
+/* queen.worker_take(worker, queues, consumer_groups, slots, reports, options) returns json */
+Datum
+queen_worker_take(PG_FUNCTION_ARGS)
+{
+	WorkerCall call = {};
+
+	guard_take("queen.worker_take()", "queen.worker_report() and queen.complete()");
+	begin_take(&call, fcinfo, arg_reports + 1);
+	worker_take(&call.take);
+	finish_take(&call);
+	return finish(&call);
+}
+
+/* CALL queen.worker_wait(worker, queues, consumer_groups, slots, reports, timeout, options, INOUT result) */
+Datum
+queen_worker_wait(PG_FUNCTION_ARGS)
+{
+	WorkerCall call = {};
+
+	guard_procedure(fcinfo, "queen.worker_wait()", "It commits before it sleeps: CALL it on its own.");
+	guard_take("queen.worker_wait()", "queen.worker_report() and queen.complete()");
+	if (PG_ARGISNULL(0) || PG_ARGISNULL(arg_timeout))
+		raise_null_argument(PG_ARGISNULL(0) ? "worker" : "timeout");
+
+	const int64 wanted = interval_in_range(PG_GETARG_INTERVAL_P(arg_timeout), "timeout", 0, max_wait);
+
+	begin_take(&call, fcinfo, arg_timeout + 1);
+	/* a mere look, on another connection, does not end the worker's wait */
+	if (wanted > 0)
+		roster_wait_begin();
+	PG_TRY();
+	{
+		[&]() pg_noinline {
+			const LocalArray<const SetMember *> ready = wait_and_take(&call, fcinfo, bounded_timeout(&call, wanted));
+
+			finish_take(&call);
+			call.out.open("ready", '[');
+			for (const SetMember *member : ready)
+				if (member->problem == MemberProblem::none)
+				{
+					write_member(&call.out, member);
+					call.out.close('}');
+				}
+			call.out.close(']');
+		}();
+	}
+	PG_FINALLY();
+	{
+		roster_wait_end();
+	}
+	PG_END_TRY();
+	return make_row(fcinfo, {datum_cell(finish(&call))});
+}
+
+} // namespace queen

@@ -1,0 +1,33 @@
+/*
+ * worker_leases.h: finding the leases of workers, and ending those that nobody works on. All functions raise.
+ */
+#ifndef QUEEN_CONSUMER_WORKER_LEASES_H
+#define QUEEN_CONSUMER_WORKER_LEASES_H
+
+#include "core/task_schedule.h"
+#include "message/delivery_tag.h"
+#include "server/memory/containers.h"
+
+namespace queen
+{
+
+struct WorkerLease
+{
+	DeliveryTag tag;
+	pg_uuid_t lease;
+	int64 log_id; /* this and the next two are 0 in a log queue */
+	pg_uuid_t job_id;
+	TimestampTz since;
+	int64 group_id; /* this and the next one are 0 in a work queue */
+	int64 partition_id;
+};
+
+/* The leases of all workers that have not expired. Those of logs cost a scan of all cursors. */
+LocalArray<WorkerLease> worker_leases_read(bool of_logs);
+
+/* The keeper's task: cut the leases of workers that are gone, and take back those that were never started. */
+core::Micros worker_leases_sweep(core::Micros now);
+
+} // namespace queen
+
+#endif

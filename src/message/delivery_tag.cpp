@@ -1,0 +1,57 @@
+/*
+ * delivery_tag.cpp: the stored form of a delivery's tag. See delivery_tag.h.
+ *
+ * Raises for memory only. No locks. Runs in backends and workers.
+ */
+#include "message/delivery_tag.h"
+
+#include <algorithm>
+
+namespace queen
+{
+
+namespace
+{
+
+/* In network byte order, because a dump may go to another platform. */
+struct StoredTag
+{
+	uint64 worker;
+	uint32 take;
+	uint16 unreported;
+	DeliveryPhase phase;
+	uint8 unused;
+};
+static_assert(sizeof(StoredTag) == UUID_LEN);
+
+} // namespace
+
+DeliveryTag
+delivery_tag_read(Datum value, bool is_null, bool leased)
+{
+	StoredTag stored;
+
+	if (is_null)
+		return {.unreported = leased};
+	memcpy(&stored, DatumGetPointer(value), sizeof(stored));
+	if (!leased)
+		return {.unreported = pg_ntoh16(stored.unreported)};
+	return {pg_ntoh64(stored.worker), pg_ntoh32(stored.take), pg_ntoh16(stored.unreported), stored.phase};
+}
+
+void
+delivery_tag_store(const DeliveryTag &tag, bool leased, Datum *value, bool *is_null)
+{
+	*is_null =
+		leased ? tag.worker == 0 && tag.unreported <= 1 && tag.phase == DeliveryPhase::taken : tag.unreported <= 0;
+	if (*is_null)
+		return;
+
+	auto *stored = (StoredTag *) palloc(sizeof(StoredTag));
+
+	*stored = {pg_hton64(tag.worker), pg_hton32(tag.take),
+			   pg_hton16((uint16) std::clamp<int32>(tag.unreported, 0, PG_INT16_MAX)), tag.phase, 0};
+	*value = PointerGetDatum(stored);
+}
+
+} // namespace queen

@@ -1,0 +1,56 @@
+/*
+ * delivery_tag.h: what a job's row, or a cursor, records about its last delivery for the workers' protocol.
+ *
+ * It is stored in 16 bytes of one column, which is null where only dequeue and pop have delivered. Raises for memory only.
+ */
+#ifndef QUEEN_MESSAGE_DELIVERY_TAG_H
+#define QUEEN_MESSAGE_DELIVERY_TAG_H
+
+#include "server/pg.h"
+
+namespace queen
+{
+
+/* The values are stored. */
+enum class DeliveryPhase : uint8
+{
+	taken,	   /* it may have started */
+	unstarted, /* its worker will ask before it starts it, so it can be taken back */
+	running,
+	once,		/* it has started, and must not start again unless its worker says so */
+	given_back, /* by change_visibility, which leaves the receipt in the row */
+};
+
+struct DeliveryTag
+{
+	uint64 worker;	  /* its key in the roster; 0: none */
+	uint32 take;	  /* the worker's number for the call that took it */
+	int32 unreported; /* deliveries in a row that have had no verdict, including an open one */
+	DeliveryPhase phase;
+};
+
+/* A lease without a tag is a first unreported delivery. */
+DeliveryTag delivery_tag_read(Datum value, bool is_null, bool leased);
+void delivery_tag_store(const DeliveryTag &tag, bool leased, Datum *value, bool *is_null);
+
+/* A worker extends the lease. Phases only advance, because a report on a broken connection may arrive after a later one. */
+inline void
+delivery_tag_renew(DeliveryTag *tag, uint64 worker, DeliveryPhase phase)
+{
+	if (worker != 0)
+		tag->worker = worker;
+	/* the worker evidently has it, whatever it says of that call later */
+	tag->take = 0;
+	tag->phase = tag->phase == DeliveryPhase::given_back ? phase : Max(tag->phase, phase);
+}
+
+/* Must a message have its worker to itself, after so many deliveries that ended without a verdict? */
+inline bool
+delivery_runs_alone(int32 crashes, bool is_last)
+{
+	return crashes >= (is_last ? 1 : 2);
+}
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,110 @@
+/*
+ * worker_deliveries.h: the deliveries of a call of the workers' protocol, for both kinds of queue.
+ *
+ * docs/writing-a-worker.md has their fields. All functions raise for memory only.
+ */
+#ifndef QUEEN_MESSAGE_WORKER_DELIVERIES_H
+#define QUEEN_MESSAGE_WORKER_DELIVERIES_H
+
+#include "message/delivery_tag.h"
+#include "queue/queues.h"
+#include "server/calls/json_writer.h"
+
+namespace queen
+{
+
+/* The worker for which a call takes or extends leases. */
+struct Lessee
+{
+	uint64 key;		 /* in the roster; 0: anonymous */
+	uint32 take;	 /* its number for this call */
+	bool is_watched; /* a keeper would cut its leases if it died */
+};
+
+/* How long a lease outlasts a worker that is known to be gone. */
+inline int64
+short_lease_time(const QueueRow *queue)
+{
+	return queue->kind == QueueKind::work ? queue->options.visibility_timeout : queue->options.lease_time;
+}
+
+inline int64
+lessee_lease_time(const Lessee *lessee, const QueueRow *queue)
+{
+	return Max(short_lease_time(queue), lessee->is_watched ? queue->options.worker_timeout : 0);
+}
+
+enum class DeliveryEnd
+{
+	complete,
+	retry,	  /* the attempt has failed */
+	fail,	  /* and no other is to follow */
+	requeue,  /* the delivery is undone */
+	postpone, /* the same, and the job waits for the delay */
+	/* only in the workers' protocol: */
+	interrupt, /* requeue a job that has started, or fail it if it may start only once */
+	replace,   /* the attempt has failed, and the worker sends another job in its place */
+	extend,	   /* the delivery goes on */
+};
+
+inline constexpr int64 delay_of_queue = -1;
+
+/* What has become of a delivery that a worker has reported on. */
+enum class ReportStatus
+{
+	lost,
+	locked,
+	invalid,
+	cancelled,
+	held, /* this and the following ones: the report has taken effect */
+	done,
+	retrying,
+	dead,
+};
+
+struct ReportAnswer
+{
+	ReportStatus status;
+	int64 time; /* held: the length of the lease; retrying: the delay */
+	int64 queue_id;
+};
+
+struct WorkerDeliveries
+{
+	const Lessee *lessee;
+	JsonWriter *out;
+	bool inlines; /* messages and headers are written as JSON, and not as strings that contain it */
+	int64 count;
+	int64 log_messages;
+	bool has_redelivery; /* of a log's message */
+};
+
+/* The document is one value, of which the server and the driver each hold several copies. */
+inline bool
+worker_deliveries_are_full(const WorkerDeliveries *deliveries)
+{
+	return deliveries != nullptr && deliveries->out->text.len > 64 << 20;
+}
+
+/* The tag for a new delivery. deliveries is null for queen.dequeue and queen.pop. */
+inline DeliveryTag
+new_delivery_tag(const WorkerDeliveries *deliveries, int32 crashes)
+{
+	if (deliveries == nullptr)
+		return {.unreported = crashes + 1};
+	return {deliveries->lessee->key, deliveries->lessee->take, crashes + 1};
+}
+
+/* Begin a delivery's object with the fields that both kinds have. The caller adds the others, and closes it. */
+void worker_delivery_begin(WorkerDeliveries *deliveries, const QueueRow *queue, const void *lease, int32 attempt,
+						   int32 max_attempts, int32 crashes);
+
+/* Add a message or headers, as JSON text. */
+void worker_delivery_json(WorkerDeliveries *deliveries, const char *key, std::string_view json);
+
+/* Add a time, as microseconds since 1970. */
+void worker_delivery_time(WorkerDeliveries *deliveries, const char *key, TimestampTz time);
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,151 @@
+/*
+ * json_writer.cpp: writing a JSON document. See json_writer.h.
+ *
+ * Raises for memory only. No locks. Runs in backends.
+ */
+#include "server/calls/json_writer.h"
+
+namespace queen
+{
+
+namespace
+{
+
+constexpr char hex_digits[] = "0123456789abcdef";
+
+/* Returns the end of the text, with room for size more bytes. */
+char *
+room_for(StringInfo text, Size size)
+{
+	if (size >= (Size) (text->maxlen - text->len))
+		enlargeStringInfo(text, (int) Min(size, MaxAllocSize));
+	return text->data + text->len;
+}
+
+void
+append(StringInfo text, std::string_view bytes)
+{
+	memcpy(room_for(text, bytes.size()), bytes.data(), bytes.size());
+	text->len += (int) bytes.size();
+}
+
+} // namespace
+
+void
+JsonWriter::begin(char bracket)
+{
+	initStringInfo(&text);
+	text.len = VARHDRSZ;
+	append(&text, {&bracket, 1});
+}
+
+Datum
+JsonWriter::finish()
+{
+	SET_VARSIZE(text.data, text.len);
+	return PointerGetDatum(text.data);
+}
+
+void
+JsonWriter::open(const char *key, char bracket)
+{
+	raw(key, {&bracket, 1});
+}
+
+void
+JsonWriter::close(char bracket)
+{
+	append(&text, {&bracket, 1});
+}
+
+void
+JsonWriter::raw(const char *key, std::string_view json)
+{
+	if (const char last = text.data[text.len - 1]; last != '{' && last != '[')
+		append(&text, ",");
+	if (key != nullptr)
+	{
+		append(&text, "\"");
+		append(&text, key);
+		append(&text, "\":");
+	}
+	append(&text, json);
+}
+
+/* Before PostgreSQL 18, escape_json needs a terminated copy, and checks for room at each byte. */
+void
+JsonWriter::string(const char *key, std::string_view value)
+{
+	constexpr Size piece = 4096;
+
+	raw(key, "\"");
+	for (; !value.empty(); value.remove_prefix(Min(piece, value.size())))
+	{
+		const std::string_view bytes(value.data(), Min(piece, value.size()));
+		char *to = room_for(&text, bytes.size() * sizeof("\\u0000"));
+
+		for (const char c : bytes)
+			if ((uint8) c < ' ')
+				to += snprintf(to, sizeof("\\u0000"), "\\u%04x", (unsigned) c);
+			else
+			{
+				*to = '\\';
+				to += c == '"' || c == '\\';
+				*to++ = c;
+			}
+		text.len = (int) (to - text.data);
+	}
+	append(&text, "\"");
+}
+
+void
+JsonWriter::base64(const char *key, std::string_view bytes)
+{
+	const int size = pg_b64_enc_len((int) bytes.size());
+
+	raw(key, "\"");
+	text.len +=
+		pg_b64_encode((const Base64Byte *) bytes.data(), (int) bytes.size(), room_for(&text, (Size) size), size);
+	append(&text, "\"");
+}
+
+void
+JsonWriter::uuid(const char *key, const void *bytes)
+{
+	char printed[] = "\"xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx\"";
+	char *to = printed + 1;
+
+	for (const uint8 byte : std::span((const uint8 *) bytes, UUID_LEN))
+	{
+		to += *to == '-';
+		*to++ = hex_digits[byte >> 4];
+		*to++ = hex_digits[byte & 0x0f];
+	}
+	raw(key, {printed, sizeof(printed) - 1});
+}
+
+void
+JsonWriter::integer(const char *key, int64 value)
+{
+	char digits[MAXINT8LEN + 1];
+
+	raw(key, {digits, (Size) pg_lltoa(value, digits)});
+}
+
+void
+JsonWriter::flag(const char *key, bool value)
+{
+	if (value)
+		raw(key, "true");
+}
+
+void
+JsonWriter::error(const ErrorData *data)
+{
+	string("sqlstate", unpack_sql_state(data->sqlerrcode));
+	string("error", data->message);
+	if (data->hint != nullptr)
+		string("hint", data->hint);
+}
+
+} // namespace queen
