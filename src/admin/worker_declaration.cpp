@@ -201,9 +201,9 @@ declare_source(FunctionCallInfo fcinfo, Declaration *declaration, const Source *
 void
 copy_text(std::span<char> to, NullableDatum field)
 {
-	const char *text = field.isnull ? "" : TextDatumGetCString(field.value);
+	const char *value = field.isnull ? "" : TextDatumGetCString(field.value);
 
-	strlcpy(to.data(), text, (Size) pg_mbcliplen(text, (int) strlen(text), (int) to.size() - 1) + 1);
+	strlcpy(to.data(), value, (Size) pg_mbcliplen(value, (int) strlen(value), (int) to.size() - 1) + 1);
 }
 
 void
