@@ -1,6 +1,6 @@
 """Scenarios for what a handler is told, and what becomes of its answer."""
 from service import DELAY, DONE, FAIL, POSTPONE, RAISE, RETRY, Answer
-from trial import EVENTS, JOBS, Failure, Trial
+from trial import EVENTS, GROUP, JOBS, Failure, Trial
 
 TRACE = {"traceparent": "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
          "tracestate": "rojo=00f067aa0ba902b7,congo=t61rcWkgMzE"}
@@ -159,17 +159,22 @@ def defaults(t: Trial) -> None:
     t.work()
     outlive(t, "defaults", 2 * DAY)
     t.say("ok", "by default, a job is retried for days")
-    [(declared,)] = t.sql("SELECT declared FROM queen.describe_queues('idle0')")
-    t.check(declared["max_delivery_attempts"] == 3, "what the application has declared stays", declared)
-    found = t.sql("""SELECT options ->> 'retry_delay_max', options -> 'max_delivery_attempts'
-        FROM queen.describe_queues() WHERE queue IN ('idle1', 'idle2')""")
-    t.check(found == [("00:00:01", 25)] * 2, "a short retry_delay_max stays, beside the default attempts", found)
+    found = options(t, "idle0")["max_delivery_attempts"]
+    t.check(found == (3, "application"), "what the application has declared stays", found)
+    for queue, source in (("idle1", "application"), ("idle2", "admin")):
+        found = options(t, queue)
+        t.check((found["retry_delay_max"], found["max_delivery_attempts"]) == (("00:00:01", source), (25, "library")),
+                f"an {source}'s short retry_delay_max stays, beside the library's attempts", found)
     if EVENTS in t.queues:
         t.sql("SELECT queen.configure(%s, '{\"max_deliveries\": null, \"retry_delay\": null}')", EVENTS)
-        [(options, days)] = t.sql("""SELECT options, (options ->> 'max_deliveries')::int
-                * date_part('epoch', (options ->> 'retry_delay_max')::interval) / %s
-            FROM queen.list_queues() WHERE queue = %s""", DAY, EVENTS)
-        t.check(days >= 2, "and so is a message of a log", options)
+        found = [options(t, EVENTS, group)["max_deliveries"][1] for group in (GROUP, None)]
+        t.check(found == ["library", "server"], "in a log, the library's retries hold for its own group only", found)
+
+
+def options(t: Trial, queue: str, group: str | None = None) -> dict[str, tuple[object, str]]:
+    """Each option's value, and who chose it."""
+    rows = t.sql("SELECT name, value, source FROM queen.list_options(%s, %s)", queue, group)
+    return {name: (value, source) for name, value, source in rows}
 
 
 def consumer_right(t: Trial) -> None:

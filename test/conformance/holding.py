@@ -89,22 +89,11 @@ def connections(t: Trial) -> None:
     t.check(1 <= held <= 2, "a busy worker on 100 queues holds at most two connections", held)
 
 
-def prolong_waits(t: Trial) -> None:
-    """The timeout would hide that a waiting worker is deaf to SIGTERM. Short waits are a busy worker's, and stay."""
-    if t.lacks("endless waits"):
-        return
-    [(arguments,)] = t.sql("SELECT pg_get_function_arguments('queen.wait_any'::regproc)")
-    t.sql(f"""ALTER PROCEDURE queen.wait_any RENAME TO real_wait_any;
-        CREATE PROCEDURE queen.wait_any({arguments}) LANGUAGE plpgsql AS $$ BEGIN
-            CALL queen.real_wait_any(queues, consumer_groups, CASE WHEN timeout > '2 s' THEN '1 h' ELSE timeout END,
-                ready_queues, ready_groups);
-        END $$""")
-
-
 def idle(t: Trial) -> None:
-    t.wait_for("all workers wait, and have started no statement for two seconds", lambda: t.sql(f"""
-        SELECT 1 FROM {SESSIONS} HAVING max(query_start) < now() - interval '2 s'
-            AND count(*) FILTER (WHERE state = 'active' AND query LIKE '%CALL queen.wait%') = {len(t.workers)}"""))
+    quiet = 0.4 if t.port != t.server_port else 2   # behind a pooler, waits last a second
+    t.wait_for(f"all workers wait, and have started no statement for {quiet} s", lambda: t.sql(f"""
+        SELECT 1 FROM {SESSIONS} HAVING max(query_start) < now() - interval '{quiet} s'
+            AND count(*) FILTER (WHERE state = 'active' AND query LIKE '%queen.worker_wait%') = {len(t.workers)}"""))
     held = [worker.connections(t.port) for worker in t.workers]
     t.check(all(1 <= n <= 2 for n in held), "idle workers wait without polling, on at most two connections", held)
     t.terminate()

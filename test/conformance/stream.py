@@ -5,7 +5,7 @@ import math
 import time
 from collections.abc import Callable
 
-from holding import idle, prolong_waits
+from holding import idle
 from outage import refusing
 from servers import PATIENCE, Pooler, Postgres
 from service import DONE
@@ -41,7 +41,6 @@ class Stream:
         self.t.work(processes=0)
         self.t.clear()
         self.t.leases_ended.clear()
-        prolong_waits(self.t)
         self.t.work(processes=2 if self.t.lacks("concurrency") else 1)
 
     def approach(self) -> None:

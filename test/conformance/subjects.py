@@ -27,8 +27,6 @@ LACKS = {
     "postponing": dict.fromkeys(CELERY, "Celery counts every retry"),
     "a stop timeout": dict.fromkeys(CELERY, "whoever runs the worker sends SIGQUIT instead"),
     "ending work early": {"celery_threads": "this pool of Celery's waits for its threads"},
-    "endless waits": dict.fromkeys(("program", "node", "node_batch", *CELERY, *PLAIN_SQL),
-                                   "it takes a wait that outlasts its timeout for a dead connection"),
 }
 
 needing, needed = threading.Lock(), dict[str, str]()

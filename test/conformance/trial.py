@@ -120,9 +120,10 @@ class Trial:
 
     def configure(self, lease: int = HOUR, attempts: int = 20) -> None:
         """Leases last an hour, so that none is lost by chance on a slow machine."""
+        both = {"worker_timeout": 0, "retry_delay": 0}
         self.sql("SELECT queen.configure(%s, %s), queen.configure(%s, %s)",
-                 JOBS, json.dumps({"visibility_timeout": lease, "max_delivery_attempts": attempts, "retry_delay": 0}),
-                 EVENTS, json.dumps({"lease_time": lease, "max_deliveries": attempts, "retry_delay": 0}))
+                 JOBS, json.dumps({"visibility_timeout": lease, "max_delivery_attempts": attempts, **both}),
+                 EVENTS, json.dumps({"lease_time": lease, "max_deliveries": attempts, **both}))
 
     def clear(self) -> None:
         if self.failures:
