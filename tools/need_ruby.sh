@@ -1,18 +1,39 @@
 #!/usr/bin/env bash
-# need_ruby.sh: prints the RUBYLIB that makes Debian 12's Ruby load the Rails of Debian 13, which is closer to what users run.
-# Its packages are pure Ruby, and are unpacked, not installed. They are kept in QUEEN_CACHE/rails; delete that to get newer ones.
+# need_ruby.sh: prints the path of a ruby that is at least Debian 13's, with its Rails and pg. They are closer to what users run,
+# and busy threads delay the others for longer than in Debian 12's. The machine's own is used if it is new enough. Otherwise
+# Debian's packages are unpacked, not installed. They are kept in QUEEN_CACHE/ruby; delete that to get newer ones.
 . "$(dirname "$0")/env.sh"
 
-rails=$CACHE/rails
-if [ ! -d "$rails" ]; then
-	mkdir -p "$CACHE"
-	work=$(mktemp -d "$rails.XXXXXX")
-	trap 'rm -rf "$work"' EXIT
-	unpack_from trixie "$work" '^ruby-(act|concurrent|connection-pool|erubi|globalid|i18n|loofah|rack|rails-|thor|zeitwerk)' \
-		ruby-railties ruby-activerecord ruby-actionmailer ruby-useragent >&2 || die "cannot fetch Rails from Debian 13"
-	chmod 755 "$work"
-	mv -T "$work" "$rails" || [ -d "$rails" ]
+if /usr/bin/ruby -e 'gem "railties", ">= 7.2"; gem "pg", ">= 1.5"; exit Gem.ruby_version >= Gem::Version.new("3.3")' 2>/dev/null; then
+	say /usr/bin/ruby
+	exit
 fi
-gems=$rails/usr/share/rubygems-integration/all/gems
-printf '%s:' "$gems"/*/lib "$gems"/concurrent-ruby-[0-9]*/lib/concurrent-ruby
-say "$rails/usr/lib/ruby/vendor_ruby"
+
+# The interpreter needs its own C library. LD_LIBRARY_PATH would also force that on the programs that it starts.
+wrapper() {
+	cat <<-'END'
+		#!/bin/sh
+		usr=$(dirname "$(readlink -f "$0")")/..
+		usr=$(cd "$usr" && pwd)
+		lib=$(echo "$usr"/lib/*-linux-gnu*)
+		gems=$usr/share/rubygems-integration
+		export GEM_PATH="$usr/lib/ruby/gems/3.3.0:$lib/rubygems-integration/3.3.0:$gems/3.3.0:$gems/all"
+		export RUBYLIB="${RUBYLIB:+$RUBYLIB:}$usr/lib/ruby/vendor_ruby:$lib/ruby/vendor_ruby/3.3.0:$usr/lib/ruby/3.3.0:$lib/ruby/3.3.0"
+		exec "$lib"/ld-*.so.? --library-path "$lib" "$usr/bin/interpreter" "$@"
+	END
+}
+
+ruby=$CACHE/ruby
+if [ ! -d "$ruby" ]; then
+	mkdir -p "$CACHE"
+	work=$(mktemp -d "$ruby.XXXXXX")
+	trap 'rm -rf "$work"' EXIT
+	unpack_from trixie "$work" '^(ruby|rake|racc|lib|zlib)' ruby ruby-pg ruby-railties ruby-activerecord ruby-actionmailer ruby-useragent >&2 ||
+		die "cannot fetch Ruby from Debian 13"
+	# The wrapper takes the interpreter's name, so that RbConfig.ruby leads to it.
+	mv "$work"/usr/bin/{ruby3.3,interpreter}
+	wrapper >"$work/usr/bin/ruby3.3"
+	chmod 755 "$work" "$work/usr/bin/ruby3.3"
+	mv -T "$work" "$ruby" || [ -d "$ruby" ]
+fi
+say "$ruby/usr/bin/ruby"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # ruby.sh [test|lint|package]: the gem activejob-queen. All but lint run inside tools/with_server.sh.
 #
-#   test      clients/ruby/test with the machine's Rails, on Debian 12 also with that of Debian 13; and docs/rails.md.
+#   test      clients/ruby/test with the machine's Ruby and Rails, on Debian 12 also with Debian 13's; and docs/rails.md.
 #             The first run checks each call against the signatures in clients/ruby/sig
 #   lint      RuboCop, and rbs validate
 #   package   the gem from its file and from a git URL, in a new application outside the checkout
@@ -19,7 +19,7 @@ tools/need.sh gem >&2
 unset RUBYLIB RUBYOPT GEM_HOME GEM_PATH DATABASE_URL RAILS_ENV "${!BUNDLE_@}"
 export PATH=/usr/bin:$PATH LC_ALL=C.UTF-8
 # Much of a short-lived application's time would go into collecting garbage while its heap grows.
-export RUBY_GC_HEAP_INIT_SLOTS=1000000 RUBY_GC_MALLOC_LIMIT=64000000 RUBY_GC_OLDMALLOC_LIMIT=64000000
+export RUBY_GC_HEAP_INIT_SLOTS=1000000 RUBY_GC_HEAP_0_INIT_SLOTS=500000 RUBY_GC_MALLOC_LIMIT=64000000 RUBY_GC_OLDMALLOC_LIMIT=64000000
 gem=$TOP/clients/ruby
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
@@ -32,26 +32,26 @@ check() {
 	verdict "ruby: $1" "$findings"
 }
 
-# minitest "NAME…" OPTION…: runs test/NAME_test.rb
+# minitest RUBY "NAME…" OPTION…: runs test/NAME_test.rb
 minitest() {
 	# shellcheck disable=SC2086 # a list
-	(cd "$gem" && TAP=1 /usr/bin/ruby -Ilib -Itest "${@:2}" -e 'ARGV.shift(ARGV.size).each { require "#{_1}_test" }' $1)
+	(cd "$gem" && TAP=1 "$1" -Ilib -Itest "${@:3}" -e 'ARGV.shift(ARGV.size).each { require "#{_1}_test" }' $2)
 }
 
-# Where there are two versions of Rails, both run the tests that lean on Rails. The worker's own tests need only one, and
-# so do those that start applications, since the examples of the manual do that with the other.
+# Where there are two versions of Rails, both run most tests. Those that start applications need only the newer one, since
+# the examples of the manual do that with the other.
 run_tests() {
 	local newer='' own
 	own=$(names "$gem"/test/*_test.rb | sed 's/_test$//')
 	if /usr/bin/ruby -e 'exit Gem::Specification.find_by_name("railties").version < Gem::Version.new("7")'; then
 		if newer=$(tools/need_ruby.sh); then
-			RUBYLIB=$newer minitest "$(grep -vx -e worker -e consumer <<<"$own")" >"$scratch/newer" 2>&1 &
+			minitest "$newer" "$own" >"$scratch/newer" 2>&1 &
 			own=$(grep -vx command <<<"$own")
 		else
-			say "ok ruby: the tests with a newer Rails # SKIP not available: the packages of Debian 13"
+			say "ok ruby: the tests with a newer Ruby and Rails # SKIP not available: the packages of Debian 13"
 		fi
 	fi
-	RBS_TEST_TARGET='Queen,Queen::*' RBS_TEST_OPT=-Isig RBS_TEST_LOGLEVEL=error minitest "$own" -rrbs/test/setup || failed=1
+	RBS_TEST_TARGET='Queen,Queen::*' RBS_TEST_OPT=-Isig RBS_TEST_LOGLEVEL=error minitest /usr/bin/ruby "$own" -rrbs/test/setup || failed=1
 	if [ -n "$newer" ]; then
 		wait $! || failed=1
 		cat "$scratch/newer"
