@@ -184,8 +184,8 @@ def process_name(program: str) -> str:
     return f"{program} {socket.gethostname()[:40]}:{os.getpid()}"
 
 
-def connect(conninfo: str | Callable[[], psycopg.Connection[Any]] = "", **kwargs: Any) -> psycopg.Connection[Any]:
-    """Opens a connection for a worker: with autocommit, and without state that a pooler could lose."""
+def open_connection(conninfo: str | Callable[[], psycopg.Connection[Any]], **kwargs: Any) -> psycopg.Connection[Any]:
+    """Opens a connection of the library's own: with autocommit, and without state that a pooler could lose."""
     try:
         conn = conninfo() if callable(conninfo) else psycopg.connect(**parameters(conninfo, kwargs))
     except psycopg.OperationalError as error:
@@ -194,6 +194,16 @@ def connect(conninfo: str | Callable[[], psycopg.Connection[Any]] = "", **kwargs
         conn.commit()
         conn.autocommit = True
         conn.prepare_threshold = None
+    except BaseException:
+        conn.close()
+        raise
+    return conn
+
+
+def connect(conninfo: str | Callable[[], psycopg.Connection[Any]] = "", **kwargs: Any) -> psycopg.Connection[Any]:
+    """Like open_connection, with READ COMMITTED and a name."""
+    conn = open_connection(conninfo, **kwargs)
+    try:
         # A pooler makes up the process id that it announces; behind one, the setting would reach other clients.
         isolation = (
             "SELECT set_config('default_transaction_isolation', 'read committed', false)"

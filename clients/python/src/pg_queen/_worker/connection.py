@@ -1,0 +1,197 @@
+"""A worker's connection: each statement has a deadline, and no child process keeps its socket open.
+
+It needs no thread, and looks up how to wait only when it does, so it also works under gevent and eventlet.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+import select
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from time import monotonic
+from typing import Any, Protocol
+from weakref import WeakSet
+
+import psycopg
+from psycopg.pq import ExecStatus
+from psycopg.pq.abc import PGresult
+
+from .._drivers import open_connection, process_name
+
+DEADLINE = 30.0
+
+# A pooler makes up the process id that it announces; behind one, the isolation level would reach other clients. The
+# name is the one setting that it keeps for each client.
+_SET_UP = (
+    "SELECT CASE WHEN pg_backend_pid() = $1::bigint"
+    " THEN set_config('default_transaction_isolation', 'read committed', false) END,"
+    " CASE WHEN current_setting('application_name') = '' THEN set_config('application_name', $2, false) END"
+)
+
+# After these errors, a new connection may find another server, such as the new primary after a failover.
+_WRONG_SERVER = ("08", "25006", "57P", "QN005")
+
+
+class Connection:
+    """Connects on demand, and again after an error that calls for it. For one thread at a time.
+
+    Raises CannotConnect and psycopg's errors.
+    """
+
+    def __init__(self, conninfo: str | Callable[[], psycopg.Connection[Any]], **keywords: Any) -> None:
+        self._conninfo, self._keywords = conninfo, keywords
+        self._conn: psycopg.Connection[Any] | None = None
+        self._encoding = "utf-8"
+        self._result: PGresult | None = None
+        self.backend_pid = 0
+        # Of the statement in progress.
+        self.overdue_at = math.inf
+        self.is_sending = False
+        close_after_fork(self)
+
+    @property
+    def is_open(self) -> bool:
+        return self._conn is not None
+
+    @property
+    def is_busy(self) -> bool:
+        return self.overdue_at != math.inf
+
+    def fileno(self) -> int:
+        try:
+            return self._conn.pgconn.socket if self._conn else -1
+        except psycopg.OperationalError:
+            return -1
+
+    def open(self) -> psycopg.Connection[Any]:
+        if self._conn is not None:
+            return self._conn
+        conn = self._conn = open_connection(self._conninfo, **self._keywords)
+        try:
+            self.backend_pid = conn.info.backend_pid
+            self._encoding = "utf-8" if conn.info.encoding == "ascii" else conn.info.encoding
+            self.run(_SET_UP, [str(self.backend_pid), process_name("pg-queen")])
+        except BaseException:
+            self.close()
+            raise
+        return conn
+
+    def close(self) -> None:
+        conn, self._conn, self._result = self._conn, None, None
+        self.overdue_at, self.is_sending = math.inf, False
+        if conn is not None:
+            conn.close()
+
+    def run(self, sql: str, params: Sequence[str | None] = (), sleep: float = 0) -> str:
+        """Returns the first value of the result, as text. The statement may take `sleep` longer than others."""
+        self.send(sql, params, sleep)
+        return self.receive()
+
+    def send(self, sql: str, params: Sequence[str | None] = (), sleep: float = 0) -> None:
+        """Blocks only to connect. Parameters are written $1, $2 and so on."""
+        pgconn = self.open().pgconn
+        values = [None if param is None else param.encode(self._encoding) for param in params]
+        try:
+            pgconn.send_query_params(sql.encode(), values)
+            self.is_sending = bool(pgconn.flush())
+        except BaseException:
+            self.close()
+            raise
+        self.overdue_at = monotonic() + sleep + DEADLINE
+
+    def receive(self) -> str:
+        try:
+            while True:
+                self._await_socket(self.overdue_at - monotonic())
+                if (value := self.poll()) is not None:
+                    return value
+        finally:
+            if self.is_busy:  # a signal's handler has raised
+                self.close()
+
+    def poll(self) -> str | None:
+        """Like receive, but returns None rather than block.
+
+        Call it when the socket is readable, or writable if is_sending, and at overdue_at.
+        """
+        try:
+            result = self._read()
+        except BaseException:
+            self.close()
+            raise
+        if result is None:
+            return None
+        if result.status != ExecStatus.FATAL_ERROR:
+            return (result.ntuples and result.get_value(0, 0) or b"").decode(self._encoding, "replace")
+        error = psycopg.errors.error_from_result(result, self._encoding)
+        if self.fileno() < 0 or error.sqlstate is None or error.sqlstate.startswith(_WRONG_SERVER):
+            self.close()
+        raise error
+
+    def _read(self) -> PGresult | None:
+        assert self._conn
+        pgconn = self._conn.pgconn
+        was_sending = self.is_sending
+        try:
+            self.is_sending = was_sending and bool(pgconn.flush())
+            pgconn.consume_input()
+        except psycopg.OperationalError:
+            if self._result is None or self._result.status != ExecStatus.FATAL_ERROR:
+                raise
+            # The server has said why it hangs up.
+            raise psycopg.errors.error_from_result(self._result, self._encoding) from None
+        while not pgconn.is_busy():
+            result = pgconn.get_result()
+            if result is None:
+                result, self._result, self.overdue_at = self._result, None, math.inf
+                return result
+            # The commit can still fail after the rows have come.
+            if self._result is None or self._result.status != ExecStatus.FATAL_ERROR:
+                self._result = result
+        # If it was this process that stood still, the rest of the answer is on its way.
+        if monotonic() >= self.overdue_at and not self._await_socket(0.1):
+            raise psycopg.OperationalError(f"the database has not answered within {DEADLINE:g} seconds")
+        return None
+
+    def _await_socket(self, seconds: float) -> bool:
+        descriptor, seconds = self.fileno(), max(seconds, 0)
+        if descriptor < 0:
+            return True
+        if not hasattr(select, "poll"):  # Windows and eventlet. Elsewhere, select fails on high descriptors.
+            return any(select.select([descriptor], [descriptor] if self.is_sending else [], [], seconds))
+        poller = select.poll()
+        poller.register(descriptor, select.POLLIN | (select.POLLOUT if self.is_sending else 0))
+        return bool(poller.poll(math.ceil(seconds * 1000)))
+
+
+class _Socket(Protocol):
+    def fileno(self) -> int:
+        ...
+
+
+_sockets: WeakSet[_Socket] = WeakSet()
+# psycopg would warn if these were collected.
+_inherited: list[object] = []
+
+
+def close_after_fork(socket: _Socket) -> None:
+    """A child that kept the socket would hide the worker's death."""
+    _sockets.add(socket)
+
+
+def _after_fork() -> None:
+    for socket in list(_sockets):
+        if (descriptor := socket.fileno()) >= 0:
+            # The number stays taken, so that whoever closes it later closes nothing else.
+            with suppress(OSError), open(os.devnull, "r+b", buffering=0) as nothing:
+                os.dup2(nothing.fileno(), descriptor, inheritable=False)
+        if isinstance(socket, Connection):
+            _inherited.append(socket._conn)
+            socket._conn = None
+            socket.close()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_after_fork)

@@ -1,0 +1,235 @@
+"""The calls of docs/writing-a-worker.md, for pg_queen's worker and the Celery transport.
+
+Reports, options and results are the JSON objects that the page describes.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import os
+import socket
+from collections.abc import Iterable, Mapping, Sequence
+from time import monotonic
+from typing import Any, Literal, TypeAlias, TypedDict
+from uuid import uuid4
+
+from .._version import __version__
+from ..errors import Outdated, sqlstate, translate
+from .connection import Connection
+
+MOST_SLOTS = 10_000
+LONGEST_WAIT = 30.0
+_DECLARATION_INTERVAL = 1.0
+
+Kind: TypeAlias = Literal["extend", "complete", "retry", "fail", "postpone", "requeue", "interrupt", "replace"]
+Report: TypeAlias = dict[str, Any]
+
+
+class Answer(TypedDict, total=False):
+    status: Literal["held", "done", "retrying", "dead", "cancelled", "lost", "locked", "invalid"]
+    lease_ms: int
+    delay_ms: int
+    sqlstate: str
+    error: str
+
+
+class Taken(TypedDict, total=False):
+    """A delivery: a job, or consecutive messages of a partition."""
+
+    queue: str
+    lease: str
+    attempt: int
+    enqueued_at: int
+    lease_ms: int
+    heartbeat_ms: int
+    is_last: bool
+    after_crash: bool
+    alone_ms: int
+    time_limit_ms: int
+    headers: Any
+
+    id: str
+    priority: Literal["high", "medium", "low"]
+    message: str
+    payload: str
+    idempotency_key: str
+
+    group: str
+    partition: str
+    offset: int
+    ids: list[str]
+    messages: list[str | None]
+    payloads: list[str | None]
+    idempotency_keys: list[str | None]
+
+
+class Result(TypedDict, total=False):
+    answers: list[Answer]
+    deliveries: list[Taken]
+    ready: list[dict[str, str]]
+    problems: list[dict[str, str]]
+    removed: list[dict[str, str]]
+    more: bool
+    declare: bool
+    pooled: bool
+    done: bool
+
+
+# Writes only ASCII, which the encoding of any database has.
+encode = json.JSONEncoder(separators=(",", ":")).encode
+
+
+def _array(elements: Iterable[str | None]) -> str:
+    quoted = ("NULL" if it is None else '"' + it.replace("\\", "\\\\").replace('"', '\\"') + '"' for it in elements)
+    return "{" + ",".join(quoted) + "}"
+
+
+class Sources:
+    """Pairs of a queue and, for a log, a group. Keep it between calls: a long list is costly to write."""
+
+    def __init__(self, pairs: Iterable[tuple[str, str | None]] = ()) -> None:
+        self.pairs = list(pairs)
+        self.arrays = _array(queue for queue, _ in self.pairs), _array(group for _, group in self.pairs)
+
+
+NO_SOURCES = Sources()
+
+
+def identity(library: str, name: str | None, slots: int) -> dict[str, Any]:
+    """The fields of a declaration that queen.pg_stat_queen_app_workers shows."""
+    process = {"host": socket.gethostname(), "pid": os.getpid()}
+    return {"name": name, **process, "library": library, "version": __version__, "slots": slots}
+
+
+def describe_problem(problem: Mapping[str, str]) -> str:
+    subject = ", ".join(f"{field} {problem[field]!r}" for field in ("queue", "group", "rule") if field in problem)
+    return f"{subject}: {problem['error']}" + (f". {problem['hint']}" if "hint" in problem else "")
+
+
+def explain(error: Exception, database: str | None = None) -> Exception:
+    """Returns the error to raise for that of a call: Outdated, NotInstalled, NotAllowed or the same."""
+    better = translate(error, database)
+    if isinstance(better, Outdated):
+        steps = "ALTER EXTENSION queen UPDATE"
+        if "queen_cluster" in str(better):
+            steps += " and ALTER EXTENSION queen_cluster UPDATE"
+        return Outdated(f"workers need version 1.3 of the extension queen: install it on the server and run {steps}")
+    return better or error
+
+
+class Session:
+    """What a worker and one server know of each other, whichever connection a call is made on.
+
+    It adds the options backend_pid, state, take, unanswered, repeat and uptime. One thread may wait without slots while
+    another makes the other calls.
+    """
+
+    def __init__(self, worker: str | None = None) -> None:
+        self.worker = worker or str(uuid4())
+        self.state: Literal["stopping", "stopped"] | None = None
+        self.is_declared = False
+        # When to call declare: a moment of time.monotonic, or infinite.
+        self.declare_at = 0.0
+        self.unanswered: list[int] = []
+        self._declared_at = -math.inf
+        self._started_at = monotonic()
+        self._takes = 0
+        # For each call in progress: its number if it takes, and the unanswered ones that it tells of.
+        self._calls: dict[Connection, tuple[int | None, list[int]]] = {}
+
+    def declare(
+        self, conn: Connection, declaration: Mapping[str, Any], *, schema: str = "queen", **options: Any
+    ) -> Result:
+        self._declared_at = monotonic()
+        self.declare_at = self._declared_at + _DECLARATION_INTERVAL
+        if self.is_declared:
+            options.update(repeat=True, uptime=round(self._declared_at - self._started_at, 3))
+        conn.send(f"SELECT {schema}.worker_declare($1, $2, $3)", [self.worker, encode(declaration), encode(options)])
+        result = self.receive(conn)
+        if result.get("done"):
+            self.is_declared, self.declare_at = True, math.inf
+        return result
+
+    def report(self, conn: Connection, reports: Sequence[Report] = (), **options: Any) -> Result:
+        self._send(conn, "SELECT queen.worker_report($1, $2, $3)", [encode(reports)], options, tells=True)
+        return self.receive(conn)
+
+    def take(
+        self, conn: Connection, sources: Sources, slots: int, reports: Sequence[Report] = (), **options: Any
+    ) -> Result:
+        params = [*sources.arrays, str(min(slots, MOST_SLOTS)), encode(reports)]
+        self._send(conn, "SELECT queen.worker_take($1, $2, $3, $4, $5, $6)", params, options, slots > 0, tells=True)
+        return self.receive(conn)
+
+    def start_wait(
+        self,
+        conn: Connection,
+        sources: Sources,
+        slots: int = 0,
+        reports: Sequence[Report] = (),
+        timeout: float = LONGEST_WAIT,
+        **options: Any,
+    ) -> None:
+        """Follow it with receive, poll or abandon."""
+        params = [*sources.arrays, str(min(slots, MOST_SLOTS)), encode(reports), f"{timeout:.3f} s"]
+        sql = "CALL queen.worker_wait($1, $2, $3, $4, $5, $6, $7)"
+        self._send(conn, sql, params, options, slots > 0, sleep=timeout)
+
+    def receive(self, conn: Connection) -> Result:
+        result = self.poll(conn, block=True)
+        assert result is not None
+        return result
+
+    def poll(self, conn: Connection, block: bool = False) -> Result | None:
+        """Returns None while the call goes on; see Connection.poll."""
+        try:
+            text = conn.receive() if block else conn.poll()
+        except BaseException as error:
+            if not conn.is_open:
+                self.abandon(conn)
+                raise
+            self._calls.pop(conn, None)  # it has been rolled back
+            if isinstance(error, Exception) and sqlstate(error):
+                if (better := explain(error, conn.open().info.dbname)) is not error:
+                    raise better from error
+            raise
+        if text is None:
+            return None
+        if told := self._calls.pop(conn, (None, []))[1]:
+            self.unanswered = [take for take in self.unanswered if take not in told]
+        result: Result = json.loads(text)
+        if result.get("declare"):
+            self.declare_at = self._declared_at + _DECLARATION_INTERVAL
+        return result
+
+    def abandon(self, conn: Connection) -> None:
+        """Closes the connection. The next report or take gives back what its call may have taken."""
+        conn.close()
+        if take := self._calls.pop(conn, (None, []))[0]:
+            self.unanswered.append(take)
+
+    def _send(
+        self,
+        conn: Connection,
+        sql: str,
+        params: Sequence[str],
+        options: dict[str, Any],
+        takes: bool = False,
+        tells: bool = False,
+        sleep: float = 0,
+    ) -> None:
+        conn.open()
+        options["backend_pid"] = conn.backend_pid
+        if self.state:
+            options["state"] = self.state
+        if takes:
+            options["take"] = self._takes = self._takes % 0x7FFFFFFF + 1
+        if tells and self.unanswered:
+            options["unanswered"] = self.unanswered[:]
+        self._calls[conn] = options.get("take"), options.get("unanswered", [])
+        try:
+            conn.send(sql, [self.worker, *params, encode(options)], sleep)
+        except BaseException:
+            self.abandon(conn)
+            raise
