@@ -16,7 +16,7 @@ if [ ! -e "$prefix/complete" ]; then
 	if [ ! -e "$prefix/complete" ]; then
 		rm -rf "$prefix"
 		micromamba create --yes --prefix "$prefix" --override-channels --channel conda-forge "${packages[@]}" >&2
-		"$prefix/bin/python" -c 'import celery, django, psycopg, psycopg2, sqlalchemy'
+		"$prefix/bin/python" -c 'import celery, django, eventlet, gevent, psycopg, psycopg2, sqlalchemy'
 		touch "$prefix/complete"
 	fi
 fi
