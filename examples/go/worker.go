@@ -1,9 +1,12 @@
 // A worker in plain SQL: posts each job of the queues in its arguments to WORK_URL. Put your own work into handle.
+// The page "Writing a worker" of queen's manual explains the rest.
 package main
 
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -14,43 +17,20 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
+	"unicode"
+	"unicode/utf16"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// Retries for about eight days. Options that an operator has set with queen.configure win.
-const retries = `{"retry_delay_max": "1 day", "retry_jitter": 20, "max_delivery_attempts": 25}`
+// ---- your work ----
 
-// What the application has declared stays. A retry_delay_base of ours could exceed its retry_delay_max.
-const declare = `SELECT queen.declare_queue(q, 'work', $2::jsonb || coalesce((SELECT declared FROM queen.describe_queues(q)), '{}'))
-	FROM unnest($1::text[]) q`
-
-const take = `
-	SELECT queue, message_id, receipt, attempt, queen.idempotency_key(message_id, headers), visible_until - clock_timestamp(),
-		coalesce(payload, convert_to(message::text, 'UTF8')),
-		CASE WHEN payload IS NULL THEN 'application/json' ELSE 'application/octet-stream' END,
-		coalesce(substring(headers ->> 'traceparent' FROM '^[ -~]+$'), ''),
-		coalesce(substring(headers ->> 'tracestate' FROM '^[ -~]+$'), '')
-	FROM queen.dequeue_any($1::text[])`
-
-// A null delay means the queue's. If nobody has set or declared that, this spreads the five attempts over two days.
-const reject = `
-	queen.retry($1, $2, (SELECT least($3::int, 4) ^ 5 * interval '2 min' FROM queen.describe_queues($4)
-		WHERE options @> '{"retry_delay": "exponential", "max_delivery_attempts": 5}'
-		AND (options ->> 'retry_delay_max')::interval = '1 min'), $5)`
-
-type job struct {
-	queue, id, receipt      string
-	attempt                 int
-	key                     string // the same in every attempt
-	lease                   time.Duration
-	body                    []byte
-	contentType             string
-	traceparent, tracestate string
-}
+const defaultTimeLimit = 2 * time.Minute // for queues without the option time_limit
 
 // permanent is an error that no retry can mend: the job becomes a dead letter at once.
 type permanent struct{ error }
@@ -62,24 +42,25 @@ type retryAfter struct {
 }
 
 // postponed asks for the job to run again later, without using up an attempt.
-type postponed struct{ delay time.Duration }
+type postponed retryAfter
 
-func (p postponed) Error() string { return "postponed by " + p.delay.String() }
+var client = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 
-var client = &http.Client{
-	Timeout:       2 * time.Minute, // heartbeats would keep a call that hangs alive forever
-	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-}
-
-// handle is your work. It must return when ctx ends: the job was cancelled or lost, or the worker has to stop.
+// handle must return when ctx ends: the job is out of time, cancelled or lost, or the worker has to stop.
 func handle(ctx context.Context, j job) error {
-	request, err := http.NewRequestWithContext(ctx, "POST", os.Getenv("WORK_URL"), bytes.NewReader(j.body))
+	body, contentType := []byte(j.Message), "application/json"
+	if j.Message == "" {
+		body, contentType = j.Payload, "application/octet-stream"
+	}
+	request, err := http.NewRequestWithContext(ctx, "POST", os.Getenv("WORK_URL"), bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
-	for name, value := range map[string]string{"Content-Type": j.contentType, "Idempotency-Key": j.key,
-		"Queen-Attempt": strconv.Itoa(j.attempt), "traceparent": j.traceparent, "tracestate": j.tracestate} {
-		if value != "" {
+	var trace struct{ Traceparent, Tracestate string }
+	_ = json.Unmarshal([]byte(j.Headers), &trace) // a job needs no trace
+	for name, value := range map[string]string{"Content-Type": contentType, "Idempotency-Key": j.Key,
+		"Queen-Attempt": strconv.Itoa(j.Attempt), "traceparent": trace.Traceparent, "tracestate": trace.Tracestate} {
+		if value != "" && !strings.ContainsFunc(value, unicode.IsControl) {
 			request.Header.Set(name, value)
 		}
 	}
@@ -88,7 +69,7 @@ func handle(ctx context.Context, j job) error {
 		return err
 	}
 	defer response.Body.Close()
-	body, _ := io.ReadAll(io.LimitReader(response.Body, 500))
+	body, _ = io.ReadAll(io.LimitReader(response.Body, 500))
 	err = fmt.Errorf("HTTP status %d: %s", response.StatusCode, body)
 	seconds, _ := strconv.Atoi(response.Header.Get("Retry-After"))
 	delay := time.Duration(min(max(seconds, 1), 86400)) * time.Second
@@ -98,174 +79,427 @@ func handle(ctx context.Context, j job) error {
 	case response.StatusCode == http.StatusUnprocessableEntity:
 		return permanent{err}
 	case response.StatusCode == http.StatusTooManyRequests:
-		return postponed{delay}
+		return postponed{err, delay}
 	case seconds > 0:
 		return retryAfter{err, delay}
 	}
 	return err
 }
 
-type worker struct {
-	config   *pgx.ConnConfig
-	conn     *pgx.Conn
-	stopping context.Context // ends at SIGTERM
-	overdue  context.Context // ends STOP_TIMEOUT later
+// ---- protocol: the calls, each with a deadline ----
+
+type object = map[string]any
+
+type millis int64
+
+func (m millis) duration() time.Duration { return time.Duration(m) * time.Millisecond }
+
+type job struct {
+	Queue, ID, Lease string
+	Attempt          int
+	Message, Headers string // JSON
+	Payload          []byte // if there is no Message
+	Key              string `json:"idempotency_key"` // the same in every attempt
+	LeaseTime        millis `json:"lease_ms"`
+	Heartbeat        millis `json:"heartbeat_ms"`
+	TimeLimit        millis `json:"time_limit_ms"`
 }
 
-// persist runs a statement, and reconnects until that succeeds, fails for good, or ctx ends.
-// It does not interrupt a statement that has begun, whose result would then be unknown.
-func (w *worker) persist(ctx context.Context, statement func(context.Context) error) error {
-	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 5*time.Second) {
-		err := w.try(statement)
-		var refusal *pgconn.PgError // bad data or password, no such database or function, a missing right
-		if err == nil || errors.Is(err, pgx.ErrNoRows) ||
-			errors.As(err, &refusal) && slices.Contains([]string{"22", "28", "3D", "3F", "42"}, refusal.Code[:2]) {
-			return err
+type answer struct {
+	Status, Error string
+	LeaseTime     millis `json:"lease_ms"`
+}
+
+type result struct {
+	Answers             []answer
+	Deliveries          []job
+	Ready               []object
+	Problems            []struct{ Queue, Error string }
+	Done, Declare, More bool
+}
+
+var (
+	workerID    = randomID()
+	queues      = os.Args[1:]
+	stopping, _ = signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
+	declared    atomic.Bool
+	trouble     atomic.Value // why the last call failed, or ""
+	logged      sync.Map     // the problems of queues, which every result repeats
+)
+
+func randomID() string {
+	id := make([]byte, 16)
+	if _, err := rand.Read(id); err != nil {
+		log.Fatal(err)
+	}
+	return fmt.Sprintf("%x", id)
+}
+
+// encode returns JSON in ASCII, which a database of any encoding accepts.
+func encode(value any) string {
+	text, _ := json.Marshal(value)
+	var ascii []byte
+	for _, unit := range utf16.Encode(bytes.Runes(text)) {
+		if unit <= unicode.MaxASCII {
+			ascii = append(ascii, byte(unit))
+		} else {
+			ascii = fmt.Appendf(ascii, `\u%04x`, unit)
 		}
-		if w.conn != nil {
-			w.conn.Close(ctx)
+	}
+	return string(ascii)
+}
+
+// protocol is a connection that is replaced after any failure.
+type protocol struct {
+	config     *pgx.ConnConfig
+	conn       *pgx.Conn
+	takes      int
+	unanswered bool // the last take may have taken a job that never arrived
+	refused    bool // the last call failed for a reason that waiting does not mend
+}
+
+func (p *protocol) declare(declaration, options object) (result, bool) {
+	return p.call(30*time.Second, "SELECT queen.worker_declare($1, $3, $2)", options, encode(declaration))
+}
+
+func (p *protocol) report(options object, reports ...object) (result, bool) {
+	if p.unanswered {
+		options["unanswered"] = []int{p.takes}
+	}
+	if options["state"] == nil && stopping.Err() != nil {
+		options["state"] = "stopping"
+	}
+	r, ok := p.call(30*time.Second, "SELECT queen.worker_report($1, $3, $2)", options, encode(append([]object{}, reports...)))
+	p.unanswered = p.unanswered && !ok
+	return r, ok
+}
+
+func (p *protocol) take() (result, bool) {
+	if p.unanswered {
+		_, ok := p.report(object{})
+		return result{More: true}, ok
+	}
+	p.takes = p.takes%1e9 + 1
+	r, ok := p.call(30*time.Second, "SELECT queen.worker_take($1, $3, options => $2)", object{"take": p.takes}, queues)
+	p.unanswered = !ok
+	return r, ok
+}
+
+func (p *protocol) wait(queues []string) (result, bool) {
+	return p.call(time.Minute, "CALL queen.worker_wait($1, $3, timeout => '30 s', options => $2)", object{}, queues)
+}
+
+func (p *protocol) call(deadline time.Duration, sql string, options object, argument any) (r result, ok bool) {
+	var err error
+	if p.conn == nil {
+		if p.conn, err = pgx.ConnectConfig(context.Background(), p.config); err != nil {
+			p.failed(err)
+			return r, false
 		}
-		if ctx.Err() == nil {
-			log.Print("will be retried: ", err)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), deadline)
+	defer cancel()
+	if !strings.Contains(sql, "worker_declare") {
+		options["backend_pid"] = int32(p.conn.PgConn().PID())
+	}
+	if err = p.conn.QueryRow(ctx, sql, workerID, encode(options), argument).Scan(&r); err != nil {
+		p.conn.Close(ctx)
+		p.failed(err)
+		return result{}, false
+	}
+	p.refused = false
+	trouble.Store("")
+	if r.Declare {
+		declared.Store(false)
+	}
+	for _, problem := range r.Problems {
+		if _, known := logged.LoadOrStore(problem, true); !known {
+			log.Printf("queue %q: %q", problem.Queue, problem.Error)
+		}
+	}
+	return r, true
+}
+
+func (p *protocol) failed(err error) {
+	p.conn, p.refused = nil, false
+	reason := err.Error()
+	var refusal *pgconn.PgError
+	if errors.As(err, &refusal) && refusal.Code == "42883" {
+		reason = "waiting for ALTER EXTENSION queen UPDATE"
+	} else if refusal != nil { // a bad name or password, no such database or extension, a missing right
+		p.refused = slices.Contains([]string{"22", "28", "3D", "3F", "42"}, refusal.Code[:2])
+	}
+	if trouble.Swap(reason) != reason {
+		log.Print(reason)
+	}
+}
+
+// ---- health: /live and /ready for an orchestrator ----
+
+var (
+	started = time.Now()
+	turned  atomic.Int64 // the uptime at the loop's last turn
+)
+
+func turn() { turned.Store(int64(time.Since(started))) }
+
+func health(response http.ResponseWriter, request *http.Request) {
+	switch path, reason := request.URL.Path, trouble.Load().(string); {
+	case path != "/live" && path != "/ready":
+		http.NotFound(response, request)
+	case time.Since(started)-time.Duration(turned.Load()) > 5*time.Minute:
+		http.Error(response, "the loop is stuck", http.StatusServiceUnavailable)
+	case path == "/ready" && stopping.Err() != nil:
+		http.Error(response, "stopping", http.StatusServiceUnavailable)
+	case path == "/ready" && reason != "":
+		http.Error(response, reason, http.StatusServiceUnavailable)
+	}
+}
+
+// ---- leases: heartbeats and outcomes ----
+
+type leases struct{ db *protocol }
+
+// report returns an answer without a status if the call has failed.
+func (l leases) report(j job, report object) answer {
+	turn()
+	report["id"], report["lease"] = j.ID, j.Lease
+	if r, ok := l.db.report(object{}, report); ok {
+		return r.Answers[0]
+	}
+	return answer{}
+}
+
+func (l leases) extend(j job) answer { return l.report(j, object{"outcome": "extend"}) }
+
+// settle records an outcome, however long that takes.
+func (l leases) settle(j job, outcome object) {
+	a := l.report(j, outcome)
+	for ; a.Status == "" || a.Status == "locked"; a = l.report(j, outcome) {
+		time.Sleep(500 * time.Millisecond)
+		if a.Status == "locked" {
+			l.extend(j)
+		}
+	}
+	if a.Error != "" {
+		log.Printf("%s: the server refused the outcome: %q", j.ID, a.Error)
+	}
+	if reason := outcome["error"]; reason != nil {
+		log.Printf("%s, attempt %d: %q (%s)", j.ID, j.Attempt, reason, a.Status)
+	} else if a.Status != "done" {
+		log.Printf("%s, attempt %d: %s (%s)", j.ID, j.Attempt, outcome["outcome"], a.Status)
+	}
+}
+
+// ---- waiter: a second connection that always waits, so that the server notices if the process dies ----
+
+type waiter struct {
+	idle, closed atomic.Bool
+	ready        chan struct{} // signals that idle has become false
+}
+
+func (w *waiter) run(db *protocol) {
+	for !w.closed.Load() {
+		watched := []string{}
+		if w.idle.Load() {
+			watched = queues
+		}
+		r, ok := db.wait(watched)
+		if !ok || len(r.Ready) > 0 {
+			w.idle.Store(false)
+			select {
+			case w.ready <- struct{}{}:
+			default:
+			}
+		}
+		if !ok {
+			time.Sleep(time.Second)
+		}
+	}
+}
+
+// ---- loop: takes one job at a time, and runs it ----
+
+const grace = 2 * time.Second // for a handler whose context has ended
+
+// interrupted is a reason to stop a handler that is not the job's fault.
+type interrupted struct{ error }
+
+type loop struct {
+	db         *protocol
+	leases     leases
+	overdue    context.Context // ends STOP_TIMEOUT after SIGTERM
+	running    sync.Map        // the ids of jobs whose handlers have not returned
+	declaredAt time.Time
+	repeat     bool
+}
+
+func (l *loop) run() {
+	w := waiter{ready: make(chan struct{}, 1)}
+	go w.run(&protocol{config: l.db.config})
+	for stopping.Err() == nil {
+		turn()
+		if l.declare() && !w.idle.Load() && l.step(&w) {
+			continue
+		}
+		if l.db.refused {
+			os.Exit(1)
 		}
 		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(pause):
+		case <-w.ready:
+		case <-stopping.Done():
+		case <-time.After(time.Second):
 		}
 	}
+	w.closed.Store(true)
+	time.AfterFunc(5*time.Second, func() { os.Exit(0) }) // no outcome is left to wait for
+	l.db.report(object{"state": "stopped"})
 }
 
-func (w *worker) try(statement func(context.Context) error) (err error) {
-	if w.conn == nil || w.conn.IsClosed() {
-		if w.conn, err = pgx.ConnectConfig(context.Background(), w.config); err != nil {
-			return err
+// declare declares the worker if that is due, and returns false if the call has failed.
+func (l *loop) declare() bool {
+	if time.Since(l.declaredAt) < time.Second || declared.Swap(true) {
+		return true
+	}
+	var sources []object
+	for _, queue := range queues {
+		sources = append(sources, object{"queue": queue})
+	}
+	host, _ := os.Hostname()
+	r, ok := l.db.declare(
+		object{"name": "worker", "host": host, "pid": os.Getpid(), "library": "go", "version": "1", "slots": 1,
+			"sources": sources, "defaults": "standard"},
+		object{"repeat": l.repeat, "uptime": time.Since(started).Seconds()})
+	if !r.Done {
+		declared.Store(false)
+	}
+	if ok {
+		l.declaredAt, l.repeat = time.Now(), l.repeat || r.Done
+	}
+	return ok
+}
+
+// step works on a job, or else has the waiter watch the queues. It returns false if a call has failed.
+func (l *loop) step(w *waiter) bool {
+	r, ok := l.db.take()
+	if len(r.Deliveries) > 0 {
+		l.leases.settle(r.Deliveries[0], l.work(r.Deliveries[0]))
+	} else if ok && !r.More {
+		w.idle.Store(true)
+		if _, ok = l.db.report(object{"wake": true}); !ok {
+			w.idle.Store(false)
 		}
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute) // the network may have gone silent
-	defer cancel()
-	return statement(ctx)
+	return ok
 }
 
-// update calls a function on a delivery, and says whether the job was still this worker's.
-func (w *worker) update(j job, call string, arguments ...any) (held bool, err error) {
-	err = w.persist(w.overdue, func(ctx context.Context) error {
-		return w.conn.QueryRow(ctx, "SELECT "+call, append([]any{j.id, j.receipt}, arguments...)...).Scan(&held)
-	})
-	if err == nil && !held {
-		log.Print(j.id, " was cancelled, or its lease has ended")
+// work runs the handler, extends the lease meanwhile, and returns the outcome.
+func (l *loop) work(j job) object {
+	if stopping.Err() != nil {
+		return object{"outcome": "requeue"}
 	}
-	return held, err
-}
+	if _, runs := l.running.LoadOrStore(j.ID, true); runs {
+		return object{"outcome": "requeue", "delay": 5, "error": "an earlier attempt is still running"}
+	}
+	if j.Key == "" {
+		j.Key = j.ID
+	}
+	limit := defaultTimeLimit
+	if j.TimeLimit > 0 {
+		limit = j.TimeLimit.duration()
+	}
+	ctx, cancel := context.WithCancelCause(l.overdue)
+	defer cancel(nil)
+	defer time.AfterFunc(limit, func() { cancel(fmt.Errorf("the time limit of %v was exceeded", limit)) }).Stop()
+	expiry := time.AfterFunc(j.LeaseTime.duration(), func() { cancel(interrupted{errors.New("the lease has expired")}) })
+	defer expiry.Stop()
 
-// work handles a job, keeps it hidden from other workers meanwhile, and records the outcome.
-func (w *worker) work(j job) error {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	done := make(chan error, 1)
+	done := make(chan error, 2)
+	defer context.AfterFunc(ctx, func() { time.Sleep(grace); done <- context.Cause(ctx) })()
 	go func() {
-		defer func() {
-			if cause := recover(); cause != nil {
-				done <- fmt.Errorf("panic: %v", cause)
-			}
-		}()
-		done <- handle(ctx, j)
+		err := attempt(ctx, j)
+		l.running.Delete(j.ID)
+		done <- err
 	}()
-	for {
+	for pause := j.Heartbeat; ; {
 		select {
-		case outcome := <-done:
-			return w.record(j, outcome)
-		case <-time.After(min(j.lease/3, 5*time.Second)):
-			if held, err := w.update(j, "queen.change_visibility($1, $2, $3) IS NOT NULL", j.lease); !held {
-				return err
-			}
-		case <-w.overdue.Done():
-			cancel()
-			_, err := w.update(j, "queen.requeue($1, $2)") // uses up no attempt
-			return err
+		case err := <-done:
+			return outcome(err)
+		case <-time.After(pause.duration()):
+		}
+		switch a := l.leases.extend(j); a.Status {
+		case "", "locked":
+			pause = min(pause, 500)
+		case "held":
+			pause = j.Heartbeat
+			expiry.Reset(a.LeaseTime.duration())
+			l.declare()
+		default:
+			cancel(interrupted{errors.New("the job is no longer this worker's")})
 		}
 	}
 }
 
-func (w *worker) record(j job, outcome error) (err error) {
+func attempt(ctx context.Context, j job) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("panic: %v", cause)
+		}
+	}()
+	if err = handle(ctx, j); err != nil && ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+func outcome(err error) object {
 	var later postponed
 	var retry retryAfter
-	if outcome == nil {
-		_, err = w.update(j, "queen.complete($1, $2)")
-		return err
-	}
-	if errors.As(outcome, &later) {
-		_, err = w.update(j, "queen.postpone($1, $2, $3)", later.delay)
-		return err
-	}
-	// PostgreSQL refuses a text with NUL or invalid UTF-8.
-	text := strings.ToValidUTF8(strings.ReplaceAll(outcome.Error(), "\x00", "\uFFFD"), "\uFFFD")
-	log.Printf("%s failed in attempt %d: %q", j.id, j.attempt, text)
 	switch {
-	case errors.As(outcome, new(permanent)):
-		_, err = w.update(j, "queen.fail($1, $2, $3)", text)
-	case errors.As(outcome, &retry):
-		_, err = w.update(j, "queen.retry($1, $2, $3, $4)", retry.delay, text)
-	default:
-		_, err = w.update(j, reject, j.attempt, j.queue, text)
+	case err == nil:
+		return object{"outcome": "complete"}
+	case errors.As(err, new(interrupted)):
+		return object{"outcome": "interrupt", "error": err.Error()}
+	case errors.As(err, new(permanent)):
+		return object{"outcome": "fail", "error": err.Error()}
+	case errors.As(err, &later):
+		return object{"outcome": "postpone", "error": err.Error(), "delay": later.delay.Seconds()}
+	case errors.As(err, &retry):
+		return object{"outcome": "retry", "error": err.Error(), "delay": retry.delay.Seconds()}
 	}
-	return err
-}
-
-func (w *worker) run(queues []string) error {
-	err := w.persist(w.stopping, func(ctx context.Context) error {
-		_, err := w.conn.Exec(ctx, declare, queues, retries)
-		return err
-	})
-	if err != nil { // only a role that is also a producer may declare
-		log.Print("cannot declare the queues' retries: ", err)
-	}
-	for err = nil; err == nil && w.stopping.Err() == nil; {
-		var j job
-		err = w.persist(w.stopping, func(ctx context.Context) error {
-			return w.conn.QueryRow(ctx, take, queues).Scan(
-				&j.queue, &j.id, &j.receipt, &j.attempt, &j.key, &j.lease, &j.body, &j.contentType, &j.traceparent, &j.tracestate)
-		})
-		if err == nil {
-			err = w.work(j)
-		} else if errors.Is(err, pgx.ErrNoRows) {
-			err = w.persist(w.stopping, func(ctx context.Context) error {
-				// A wait holds nothing, so SIGTERM may end the process. Ending ctx instead would make pgx send a
-				// cancel request, and an exit in the middle of that crashes pgbouncer 1.18.
-				stop := context.AfterFunc(w.stopping, func() { os.Exit(0) })
-				defer stop()
-				_, err := w.conn.Exec(ctx, "CALL queen.wait_any($1::text[])", queues)
-				return err
-			})
-		}
-	}
-	return err
+	return object{"outcome": "retry", "error": err.Error()}
 }
 
 func main() {
-	if len(os.Args) < 2 || os.Getenv("WORK_URL") == "" {
-		log.Fatal("usage: WORK_URL=http://... [STOP_TIMEOUT=25] worker QUEUE...")
+	if len(queues) == 0 || os.Getenv("WORK_URL") == "" {
+		log.Fatal("usage: WORK_URL=http://... [STOP_TIMEOUT=25] [QUEEN_HEALTH=[HOST:]PORT] worker QUEUE...")
 	}
 	stopTimeout, err := time.ParseDuration(os.Getenv("STOP_TIMEOUT") + "s")
 	if err != nil {
 		stopTimeout = 25 * time.Second
 	}
-	config, err := pgx.ParseConfig("connect_timeout=10") // the rest comes from PGHOST and so on
+	// The rest comes from PGHOST and so on.
+	config, err := pgx.ParseConfig("connect_timeout=10 client_encoding=UTF8 target_session_attrs=primary")
 	if err != nil {
 		log.Fatal(err)
 	}
 	config.DefaultQueryExecMode = pgx.QueryExecModeExec // no named prepared statements, for poolers
 
-	stopping, _ := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
-	overdue, giveUp := context.WithCancel(context.Background())
+	trouble.Store("starting")
+	if address := os.Getenv("QUEEN_HEALTH"); address != "" {
+		if !strings.Contains(address, ":") {
+			address = ":" + address
+		}
+		server := http.Server{Addr: address, Handler: http.HandlerFunc(health), ReadTimeout: 10 * time.Second}
+		go func() { log.Fatal("QUEEN_HEALTH: ", server.ListenAndServe()) }()
+	}
+	overdue, giveUp := context.WithCancelCause(context.Background())
 	context.AfterFunc(stopping, func() {
 		time.Sleep(stopTimeout)
-		giveUp()
+		giveUp(interrupted{errors.New("the worker had to stop")})
 		time.Sleep(5 * time.Second) // the server does not answer; the job comes back when its lease ends
 		os.Exit(0)
 	})
-	w := worker{config: config, stopping: stopping, overdue: overdue}
-	if err := w.run(os.Args[1:]); err != nil && !errors.Is(err, context.Canceled) {
-		log.Fatal(err)
-	}
+	db := &protocol{config: config}
+	(&loop{db: db, leases: leases{db}, overdue: overdue}).run()
 }

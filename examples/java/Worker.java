@@ -1,43 +1,30 @@
 // A worker in plain SQL: posts each job of the queues in its arguments to WORK_URL. Put your own work into handle.
+// The page "Writing a worker" of queen's manual explains the rest.
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
-import static java.util.concurrent.TimeUnit.MINUTES;
+import static java.util.stream.Collectors.joining;
 
+import com.sun.net.httpserver.*;
 import java.io.IOException;
-import java.net.URI;
+import java.lang.management.ManagementFactory;
+import java.net.*;
 import java.net.http.*;
 import java.sql.*;
 import java.time.Instant;
 import java.util.*;
 import java.util.concurrent.*;
-import java.util.concurrent.locks.ReentrantLock;
+import java.util.concurrent.atomic.*;
+import java.util.regex.Pattern;
+import org.postgresql.PGConnection;
 
 public class Worker {
-    /** Retries for about eight days. Options that an operator has set with queen.configure win. */
-    static final String RETRIES = """
-        {"retry_delay_max": "1 day", "retry_jitter": 20, "max_delivery_attempts": 25}""";
+    // ---- your work ----
 
-    /** What the application has declared stays. A retry_delay_base of ours could exceed its retry_delay_max. */
-    static final String DECLARE = """
-        SELECT queen.declare_queue(q, 'work', ?::jsonb || coalesce((SELECT declared FROM queen.describe_queues(q)), '{}'))
-        FROM unnest(?::text[]) q""";
+    static final long DEFAULT_TIME_LIMIT_MS = 120_000; // for queues without the option time_limit
 
-    static final String TAKE = """
-        SELECT message_id, receipt, attempt, queen.idempotency_key(message_id, headers),
-            date_part('epoch', visible_until - clock_timestamp()), coalesce(payload, convert_to(message::text, 'UTF8')),
-            CASE WHEN payload IS NULL THEN 'application/json' ELSE 'application/octet-stream' END,
-            substring(headers ->> 'traceparent' FROM '^[ -~]+$'), substring(headers ->> 'tracestate' FROM '^[ -~]+$'), queue
-        FROM queen.dequeue_any(?::text[])""";
-
-    /** A null delay means the queue's. If nobody has set or declared that, this spreads the five attempts over two days. */
-    static final String REJECT = """
-        queen.retry(?, ?, (SELECT least(?::int, 4) ^ 5 * interval '2 min' FROM queen.describe_queues(?)
-            WHERE options @> '{"retry_delay": "exponential", "max_delivery_attempts": 5}'
-            AND (options ->> 'retry_delay_max')::interval = '1 min'), ?)""";
-
-    /** The key is the same in every attempt. The lease is in seconds. */
-    record Job(Object id, Object receipt, int attempt, Object key, double lease, byte[] body, String contentType,
-            String traceparent, String tracestate, String queue) { }
+    /** The key is the same in every attempt. */
+    record Job(String queue, String id, int attempt, String key, byte[] body, String contentType,
+            String traceparent, String tracestate) { }
 
     /** An error that no retry can mend: the job becomes a dead letter at once. */
     static class Permanent extends Exception {
@@ -60,31 +47,32 @@ public class Worker {
     static class Postponed extends Exception {
         final int seconds;
 
-        Postponed(int seconds) {
+        Postponed(String reason, int seconds) {
+            super(reason);
             this.seconds = seconds;
         }
     }
 
     static final HttpClient client = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
 
-    /** Your work. It is interrupted when the job is cancelled or lost, or the worker has to stop. */
+    /** It is interrupted when the job is out of time, cancelled or lost, or the worker has to stop. */
     static void handle(Job job) throws Exception {
         var request = HttpRequest.newBuilder(URI.create(System.getenv("WORK_URL")))
             .POST(HttpRequest.BodyPublishers.ofByteArray(job.body()))
             .header("Content-Type", job.contentType())
-            .header("Idempotency-Key", job.key().toString())
+            .header("Idempotency-Key", job.key())
             .header("Queen-Attempt", String.valueOf(job.attempt()));
         Optional.ofNullable(job.traceparent()).ifPresent(value -> request.header("traceparent", value));
         Optional.ofNullable(job.tracestate()).ifPresent(value -> request.header("tracestate", value));
         var call = client.sendAsync(request.build(), HttpResponse.BodyHandlers.ofByteArray());
         try {
-            var response = call.get(2, MINUTES); // heartbeats would keep a call that hangs alive forever
+            var response = call.get();
             int status = response.statusCode();
             byte[] body = response.body();
             String error = "HTTP status " + status + ": " + new String(body, 0, Math.min(body.length, 500), UTF_8);
             var delay = response.headers().firstValue("Retry-After").filter(v -> v.matches("\\d{1,5}")).map(Integer::valueOf);
             if (status == 429) {
-                throw new Postponed(Math.max(delay.orElse(1), 1));
+                throw new Postponed(error, Math.max(delay.orElse(1), 1));
             } else if (status == 422) {
                 throw new Permanent(error);
             } else if (status >= 300) {
@@ -95,172 +83,398 @@ public class Worker {
         }
     }
 
-    static final ExecutorService threads = Executors.newCachedThreadPool();
-    static final CountDownLatch stopping = new CountDownLatch(1); // opens at SIGTERM
-    static final CountDownLatch overdue = new CountDownLatch(1); // opens STOP_TIMEOUT later
-    static final ReentrantLock busy = new ReentrantLock(true); // held from taking a job to recording its outcome
-    static Connection conn;
+    // ---- the worker ----
+
+    static final long started = System.nanoTime();
+    static volatile long overdueAt = Long.MAX_VALUE; // STOP_TIMEOUT after SIGTERM
+    static String[] queues;
+
+    /** In milliseconds since the start. */
+    static long now() {
+        return (System.nanoTime() - started) / 1_000_000;
+    }
+
+    static boolean stopping() {
+        return overdueAt != Long.MAX_VALUE;
+    }
 
     static void log(String text) {
         System.err.println(Instant.now() + " " + text.replaceAll("\\p{Cc}", " "));
     }
 
-    /** The first row of a statement, or null. Reconnects until it succeeds, fails for good, or giveUp opens. */
-    static Object[] query(CountDownLatch giveUp, String sql, Object... arguments) throws Exception {
-        for (long pause = 100; ; pause = Math.min(2 * pause, 5000)) {
-            try {
-                return queryOnce(sql, arguments);
-            } catch (SQLException e) {
-                if (String.valueOf(e.getSQLState()).matches("(22|28|3D|3F|42)...")) {
-                    throw e; // bad data or password, no such database or function, a missing right
-                }
-                log("will be retried: " + e.getMessage());
-                if (conn != null) {
-                    conn.abort(Runnable::run);
-                    conn = null;
-                }
-                if (giveUp.await(pause, MILLISECONDS)) {
-                    return null;
-                }
-            }
-        }
-    }
+    /** The calls, each with a deadline. One that fails returns null, and its connection is replaced. */
+    static class Protocol {
+        /** Java has no JSON parser, so the server flattens a result, with its only answer or delivery, into rows. */
+        static final String FLATTENED = """
+            SELECT key, value FROM queen.%s r, jsonb_each_text(r::jsonb
+                || coalesce(r #> '{answers,0}', r #> '{deliveries,0}', '{}')::jsonb || jsonb_build_object(
+                    'traceparent', substring((r #>> '{deliveries,0,headers}')::json ->> 'traceparent' FROM '^[ -~]+$'),
+                    'tracestate', substring((r #>> '{deliveries,0,headers}')::json ->> 'tracestate' FROM '^[ -~]+$')))""";
 
-    static Object[] queryOnce(String sql, Object... arguments) throws SQLException {
-        if (conn == null) {
-            var options = new Properties();
-            options.setProperty("prepareThreshold", "0"); // no named prepared statements, for poolers
-            options.setProperty("socketTimeout", "60"); // the network may go silent
-            conn = DriverManager.getConnection(System.getenv("JDBC_URL"), options);
+        static final UUID worker = UUID.randomUUID();
+        static final AtomicBoolean declared = new AtomicBoolean();
+        static final AtomicReference<String> trouble = new AtomicReference<>("starting"); // why the last call failed
+
+        final Set<String> logged = new HashSet<>(Set.of("[]")); // the problems of queues, which every result repeats
+        Connection conn;
+        int takes;
+        boolean unanswered; // the last take may have taken a job that never arrived
+        boolean refused; // the last call failed for a reason that waiting does not mend
+
+        Map<String, String> declare(Map<String, ?> declaration, Map<String, ?> options) {
+            return call(30, FLATTENED.formatted("worker_declare(?, ?::jsonb, ?::jsonb)"), json(declaration), options);
         }
-        try (PreparedStatement statement = conn.prepareStatement(sql)) {
-            for (int i = 0; i < arguments.length; i++) {
-                statement.setObject(i + 1, arguments[i]);
-            }
-            ResultSet rows = statement.executeQuery();
-            if (!rows.next()) {
+
+        Map<String, String> report(List<?> reports, Map<String, ?> options) {
+            var all = new HashMap<String, Object>(options);
+            all.putIfAbsent("state", stopping() ? "stopping" : null);
+            all.put("unanswered", unanswered ? List.of(takes) : null);
+            var result = call(30, FLATTENED.formatted("worker_report(?, ?::json, ?::jsonb)"), json(reports), all);
+            unanswered &= result == null;
+            return result;
+        }
+
+        Map<String, String> take() {
+            if (unanswered && report(List.of(), Map.of()) == null) {
                 return null;
             }
-            Object[] row = new Object[rows.getMetaData().getColumnCount()];
-            for (int i = 0; i < row.length; i++) {
-                row[i] = rows.getObject(i + 1);
-            }
-            return row;
+            takes = takes % Integer.MAX_VALUE + 1;
+            var result = call(30, FLATTENED.formatted("worker_take(?, ?::text[], options => ?::jsonb)"), queues,
+                Map.of("take", takes));
+            unanswered = result == null;
+            return result;
         }
-    }
 
-    /** Calls a function on a delivery, and says whether the job was still this worker's. */
-    static boolean update(Job job, String call, Object... arguments) throws Exception {
-        var all = new ArrayList<>(List.of(job.id(), job.receipt()));
-        Collections.addAll(all, arguments);
-        Object[] row = query(overdue, "SELECT " + call, all.toArray());
-        if (row != null && row[0].equals(false)) {
-            log(job.id() + " was cancelled, or its lease has ended");
+        Map<String, String> await(String[] watched) {
+            return call(60, "CALL queen.worker_wait(?, ?::text[], timeout => '30 s', options => ?::jsonb)", watched, Map.of());
         }
-        return row != null && row[0].equals(true);
-    }
 
-    /** Handles a job, keeps it hidden from other workers meanwhile, and records the outcome. */
-    static void work(Job job) throws Exception {
-        Future<?> call = threads.submit(() -> { handle(job); return null; });
-        try {
-            for (long extended = System.nanoTime(); !finishes(call); ) {
-                if (overdue.getCount() == 0) {
-                    call.cancel(true);
-                    update(job, "queen.requeue(?, ?)"); // uses up no attempt
-                    return;
+        Map<String, String> call(int seconds, String sql, Object argument, Map<String, ?> options) {
+            try (PreparedStatement statement = connection().prepareStatement(sql)) {
+                var all = new HashMap<String, Object>(options);
+                if (!sql.contains("worker_declare")) {
+                    all.put("backend_pid", conn.unwrap(PGConnection.class).getBackendPID());
                 }
-                if (System.nanoTime() - extended > Math.min(job.lease() / 3, 5) * 1e9) {
-                    extended = System.nanoTime();
-                    if (!update(job, "queen.change_visibility(?, ?, ? * interval '1 s') IS NOT NULL", job.lease())) {
-                        return;
+                conn.setNetworkTimeout(Runnable::run, seconds * 1000);
+                statement.setObject(1, worker);
+                statement.setObject(2, argument);
+                statement.setString(3, json(all));
+                var result = read(statement.executeQuery());
+                refused = false;
+                trouble.set(null);
+                if (result.containsKey("declare")) {
+                    declared.set(false);
+                }
+                if (logged.add(result.getOrDefault("problems", "[]"))) {
+                    log("problems with queues: " + result.get("problems"));
+                }
+                return result;
+            } catch (SQLException e) {
+                failed(e);
+                return null;
+            }
+        }
+
+        Connection connection() throws SQLException {
+            if (conn == null) {
+                var options = new Properties(); // a prepareThreshold of 0 avoids named prepared statements, for poolers
+                options.putAll(Map.of("prepareThreshold", "0", "socketTimeout", "10", "targetServerType", "primary"));
+                conn = DriverManager.getConnection(System.getenv("JDBC_URL"), options);
+            }
+            return conn;
+        }
+
+        static Map<String, String> read(ResultSet rows) throws SQLException {
+            var result = new HashMap<String, String>();
+            while (rows.next()) {
+                if (rows.getMetaData().getColumnCount() == 2) {
+                    result.put(rows.getString(1), rows.getString(2));
+                } else { // a CALL cannot be flattened, but only two of its fields matter
+                    var fields = Pattern.compile("[{,]\\s*\"(declare|ready)\"\\s*:\\s*(true|\\[\\s*\\{)").matcher(rows.getString(1));
+                    fields.results().forEach(field -> result.put(field.group(1), "true"));
+                }
+            }
+            return result;
+        }
+
+        void failed(SQLException e) {
+            boolean outdated = "42883".equals(e.getSQLState());
+            // A bad name or password, no such database or extension, a missing right.
+            refused = !outdated && String.valueOf(e.getSQLState()).matches("(22|28|3D|3F|42)...");
+            String reason = outdated ? "waiting for ALTER EXTENSION queen UPDATE" : e.toString();
+            if (!reason.equals(trouble.getAndSet(reason))) {
+                log(reason);
+            }
+            try (Connection broken = conn) {
+                conn = null;
+            } catch (SQLException ignored) {
+                // It is replaced anyway.
+            }
+        }
+
+        /** In ASCII, which a database of any encoding accepts. */
+        static String json(Object value) {
+            if (value instanceof Map<?, ?> map) {
+                return map.keySet().stream().map(key -> json(key) + ":" + json(map.get(key))).collect(joining(",", "{", "}"));
+            } else if (value instanceof List<?> list) {
+                return list.stream().map(Protocol::json).collect(joining(",", "[", "]"));
+            } else if (value instanceof String text) {
+                return text.chars()
+                    .mapToObj(c -> c < ' ' || c > '~' || c == '"' || c == '\\' ? "\\u%04x".formatted(c) : Character.toString(c))
+                    .collect(joining("", "\"", "\""));
+            }
+            return String.valueOf(value);
+        }
+    }
+
+    /** /live and /ready for an orchestrator. */
+    static class Health {
+        static volatile long turnedAt;
+
+        static void serve(String address) throws IOException {
+            int colon = address.lastIndexOf(':'), port = Integer.parseInt(address.substring(colon + 1));
+            var server = HttpServer.create(new InetSocketAddress(colon > 0 ? address.substring(0, colon) : "0.0.0.0", port), 0);
+            server.createContext("/live", exchange -> answer(exchange, null));
+            server.createContext("/ready", exchange -> answer(exchange, stopping() ? "stopping" : Protocol.trouble.get()));
+            server.setExecutor(Executors.newCachedThreadPool()); // a silent client must not hold up the others
+            server.start();
+        }
+
+        static void answer(HttpExchange exchange, String trouble) throws IOException {
+            String reason = now() - turnedAt > 300_000 ? "the loop is stuck" : trouble;
+            try (exchange) {
+                exchange.sendResponseHeaders(reason == null ? 200 : 503, 0);
+                exchange.getResponseBody().write(Objects.toString(reason, "ok").getBytes(UTF_8));
+            }
+        }
+    }
+
+    /** Heartbeats and outcomes. */
+    record Leases(Protocol db) {
+        /** The answer has an empty status if the call has failed. */
+        Map<String, String> report(Map<String, String> delivery, Map<String, ?> outcome) {
+            Health.turnedAt = now();
+            var report = new HashMap<String, Object>(outcome);
+            report.putAll(Map.of("id", delivery.get("id"), "lease", delivery.get("lease")));
+            return Objects.requireNonNullElse(db.report(List.of(report), Map.of()), Map.of("status", ""));
+        }
+
+        Map<String, String> extend(Map<String, String> delivery) {
+            return report(delivery, Map.of("outcome", "extend"));
+        }
+
+        /** Records an outcome, however long that takes. */
+        void settle(Map<String, String> delivery, Map<String, Object> outcome) throws InterruptedException {
+            Map<String, String> answer;
+            while (Set.of("", "locked").contains((answer = report(delivery, outcome)).get("status"))) {
+                Thread.sleep(500);
+                if (answer.get("status").equals("locked")) {
+                    extend(delivery);
+                }
+            }
+            if (answer.containsKey("error")) {
+                log(delivery.get("id") + ": the server refused the outcome: " + answer.get("error"));
+            }
+            if (!answer.get("status").equals("done") || outcome.containsKey("error")) {
+                log("%s, attempt %s: %s (%s)".formatted(delivery.get("id"), delivery.get("attempt"),
+                    outcome.getOrDefault("error", outcome.get("outcome")), answer.get("status")));
+            }
+        }
+    }
+
+    /** A second connection that always waits, so that the server notices if the process dies. */
+    static class Waiter {
+        final BlockingQueue<Boolean> ready = new ArrayBlockingQueue<>(1); // signals that idle has become false
+        volatile boolean idle, closed;
+
+        Void run() throws InterruptedException {
+            for (var db = new Protocol(); !closed; ) {
+                var result = db.await(idle ? queues : new String[0]);
+                if (result == null || result.containsKey("ready")) {
+                    idle = false;
+                    ready.offer(true);
+                }
+                Thread.sleep(result == null ? 1000 : 0);
+            }
+            return null;
+        }
+    }
+
+    /** Runs a handler. A new thread for each job keeps thread-local values apart. */
+    static class Attempt extends Thread {
+        static final long GRACE_MS = 2000; // for a handler that has been interrupted
+        static final Set<String> running = ConcurrentHashMap.newKeySet(); // the ids of jobs
+
+        final CompletableFuture<Map<String, Object>> cause = new CompletableFuture<>(), outcome = new CompletableFuture<>();
+        final Job job;
+
+        Attempt(Map<String, String> d) {
+            boolean isJson = d.containsKey("message");
+            job = new Job(d.get("queue"), d.get("id"), Integer.parseInt(d.get("attempt")),
+                d.getOrDefault("idempotency_key", d.get("id")),
+                isJson ? d.get("message").getBytes(UTF_8) : Base64.getDecoder().decode(d.get("payload")),
+                isJson ? "application/json" : "application/octet-stream", d.get("traceparent"), d.get("tracestate"));
+        }
+
+        @Override
+        public void run() {
+            Map<String, Object> result;
+            try {
+                handle(job);
+                result = Map.of("outcome", "complete");
+            } catch (Postponed e) {
+                result = Map.of("outcome", "postpone", "error", String.valueOf(e.getMessage()), "delay", e.seconds);
+            } catch (RetryAfter e) {
+                result = Map.of("outcome", "retry", "error", e.toString(), "delay", e.seconds);
+            } catch (Throwable e) {
+                result = cause.getNow(Map.of("outcome", e instanceof Permanent ? "fail" : "retry", "error", e.toString()));
+            }
+            running.remove(job.id());
+            outcome.complete(result);
+        }
+
+        void cancel(String as, String reason) {
+            if (cause.complete(Map.of("outcome", as, "error", reason))) {
+                interrupt();
+                outcome.completeOnTimeout(cause.join(), GRACE_MS, MILLISECONDS);
+            }
+        }
+
+        boolean endsWithin(long millis) {
+            return outcome.thenApply(result -> true).completeOnTimeout(false, millis, MILLISECONDS).join();
+        }
+    }
+
+    /** Takes one job at a time, and runs it. */
+    static class Loop {
+        final ScheduledExecutorService threads = Executors.newScheduledThreadPool(2);
+        final Protocol db = new Protocol();
+        final Leases leases = new Leases(db);
+        final Waiter waiter = new Waiter();
+        volatile long leaseEnd;
+        long declareAt;
+        boolean repeat;
+
+        void run() throws InterruptedException {
+            threads.submit(waiter::run);
+            while (!stopping()) {
+                Health.turnedAt = now();
+                if (declare() && !waiter.idle && step()) {
+                    continue;
+                }
+                if (db.refused) {
+                    exit(1);
+                }
+                waiter.ready.poll(1000, MILLISECONDS);
+            }
+            waiter.closed = true;
+            threads.schedule(() -> exit(0), 5000, MILLISECONDS); // no outcome is left to wait for
+            db.report(List.of(), Map.of("state", "stopped"));
+        }
+
+        /** Declares the worker if that is due; false if the call has failed. */
+        boolean declare() {
+            if (now() < declareAt || Protocol.declared.getAndSet(true)) {
+                return true;
+            }
+            var process = ManagementFactory.getRuntimeMXBean(); // its name is pid@host
+            var result = db.declare(
+                Map.of("name", "worker", "host", process.getName().replaceFirst(".*@", ""), "pid", process.getPid(),
+                    "library", "java", "version", "1", "slots", 1, "defaults", "standard",
+                    "sources", Arrays.stream(queues).map(queue -> Map.of("queue", queue)).toList()),
+                Map.of("repeat", repeat, "uptime", now() / 1000));
+            if (result != null && result.containsKey("done")) {
+                repeat = true;
+            } else {
+                Protocol.declared.set(false);
+            }
+            declareAt = result == null ? 0 : now() + 1000;
+            return result != null;
+        }
+
+        /** Works on a job, or else has the waiter watch the queues; false if a call has failed. */
+        boolean step() throws InterruptedException {
+            var result = db.take();
+            if (result != null && result.containsKey("lease")) {
+                leases.settle(result, work(result));
+            } else if (result != null && !result.containsKey("more")) {
+                waiter.idle = true;
+                if ((result = db.report(List.of(), Map.of("wake", true))) == null) {
+                    waiter.idle = false;
+                }
+            }
+            return result != null;
+        }
+
+        /** Runs the handler, extends the lease meanwhile, and returns the outcome. */
+        Map<String, Object> work(Map<String, String> delivery) {
+            if (stopping()) {
+                return Map.of("outcome", "requeue");
+            }
+            if (!Attempt.running.add(delivery.get("id"))) {
+                return Map.of("outcome", "requeue", "delay", 5, "error", "an earlier attempt is still running");
+            }
+            long began = now(), heartbeat = Long.parseLong(delivery.get("heartbeat_ms"));
+            long limit = Optional.ofNullable(delivery.get("time_limit_ms")).map(Long::valueOf).orElse(DEFAULT_TIME_LIMIT_MS);
+            leaseEnd = began + Long.parseLong(delivery.get("lease_ms"));
+            var attempt = new Attempt(delivery);
+            attempt.start();
+            var watch = threads.scheduleWithFixedDelay(() -> { // on another thread, because a heartbeat may hang
+                if (now() >= began + limit) {
+                    attempt.cancel("retry", "the time limit of " + limit + " ms was exceeded");
+                } else if (now() >= Math.min(overdueAt, leaseEnd)) {
+                    attempt.cancel("interrupt", overdueAt < leaseEnd ? "the worker had to stop" : "the lease has expired");
+                }
+            }, 100, 100, MILLISECONDS);
+            for (long pause = heartbeat; !attempt.endsWithin(pause); ) {
+                var answer = leases.extend(delivery);
+                switch (answer.get("status")) {
+                    case "", "locked" -> pause = Math.min(pause, 500);
+                    case "held" -> {
+                        pause = heartbeat;
+                        leaseEnd = now() + Long.parseLong(answer.get("lease_ms"));
+                        declare();
                     }
+                    default -> attempt.cancel("interrupt", "the job is no longer this worker's");
                 }
             }
-            update(job, "queen.complete(?, ?)");
-        } catch (ExecutionException e) {
-            recordFailure(job, e.getCause());
-        } finally {
-            call.cancel(true);
+            watch.cancel(false);
+            return attempt.outcome.join();
+        }
+
+        /** The shutdown hook, which keeps the process alive until the loop has ended. */
+        void stop(long timeoutMillis) {
+            overdueAt = now() + timeoutMillis;
+            waiter.ready.offer(true);
+            // If the server does not answer, the job comes back when its lease ends.
+            exit(new CompletableFuture<Integer>().completeOnTimeout(0, timeoutMillis + 5000, MILLISECONDS).join());
         }
     }
 
-    static boolean finishes(Future<?> call) throws ExecutionException, InterruptedException {
-        try {
-            call.get(100, MILLISECONDS);
-            return true;
-        } catch (TimeoutException e) {
-            return false;
-        }
-    }
-
-    static void recordFailure(Job job, Throwable failure) throws Exception {
-        if (failure instanceof Postponed later) {
-            update(job, "queen.postpone(?, ?, ? * interval '1 s')", later.seconds);
-            return;
-        }
-        String text = failure.toString().replace('\0', '\uFFFD'); // PostgreSQL refuses a text with NUL
-        log(job.id() + " failed in attempt " + job.attempt() + ": " + text);
-        if (failure instanceof Permanent) {
-            update(job, "queen.fail(?, ?, ?)", text);
-        } else if (failure instanceof RetryAfter retry) {
-            update(job, "queen.retry(?, ?, ? * interval '1 s', ?)", retry.seconds, text);
-        } else {
-            update(job, REJECT, job.attempt(), job.queue(), text);
-        }
-    }
-
-    /** Takes a job and works on it; false if there was none. */
-    static boolean step(Object queues) throws Exception {
-        busy.lock();
-        try {
-            Object[] row = stopping.getCount() == 0 ? null : query(stopping, TAKE, queues);
-            if (row != null) {
-                work(new Job(row[0], row[1], (Integer) row[2], row[3], (Double) row[4], (byte[]) row[5],
-                    (String) row[6], (String) row[7], (String) row[8], (String) row[9]));
-            }
-            return row != null;
-        } finally {
-            busy.unlock();
-        }
-    }
-
-    static void stop(long timeoutMillis) {
-        stopping.countDown();
-        try {
-            if (!busy.tryLock(timeoutMillis, MILLISECONDS)) {
-                overdue.countDown();
-                busy.tryLock(5000, MILLISECONDS); // if the server does not answer, the job comes back when its lease ends
-            }
-        } catch (InterruptedException e) {
-            // The process ends anyway.
-        }
-        Runtime.getRuntime().halt(0); // instead of 143
+    static void exit(int status) {
+        Runtime.getRuntime().halt(status); // System.exit would wait for the shutdown hook
     }
 
     public static void main(String[] args) {
         if (args.length == 0 || System.getenv("WORK_URL") == null || System.getenv("JDBC_URL") == null) {
-            System.err.println("usage: JDBC_URL=jdbc:postgresql://... WORK_URL=http://... [STOP_TIMEOUT=25] Worker QUEUE...");
-            System.exit(1);
+            System.err.println("usage: JDBC_URL=jdbc:postgresql://... WORK_URL=http://... [STOP_TIMEOUT=25] "
+                + "[QUEEN_HEALTH=[HOST:]PORT] Worker QUEUE...");
+            exit(1);
         }
-        long stopTimeout = (long) (Double.parseDouble(System.getenv().getOrDefault("STOP_TIMEOUT", "25")) * 1000);
-        Runtime.getRuntime().addShutdownHook(new Thread(() -> stop(stopTimeout)));
-        Object queues = args; // one argument of a statement, not many
         try {
+            queues = args;
+            long stopTimeout = (long) (Double.parseDouble(System.getenv().getOrDefault("STOP_TIMEOUT", "25")) * 1000);
+            var loop = new Loop();
+            Runtime.getRuntime().addShutdownHook(new Thread(() -> loop.stop(stopTimeout)));
             DriverManager.getDriver(System.getenv("JDBC_URL")); // getConnection's error would show the password
-            try {
-                query(stopping, DECLARE, RETRIES, queues);
-            } catch (SQLException e) { // only a role that is also a producer may declare
-                log("cannot declare the queues' retries: " + e.getMessage());
+            if (!System.getenv().getOrDefault("QUEEN_HEALTH", "").isEmpty()) {
+                Health.serve(System.getenv("QUEEN_HEALTH"));
             }
-            while (stopping.getCount() > 0) {
-                if (!step(queues)) {
-                    query(stopping, "CALL queen.wait_any(?::text[])", queues);
-                }
-            }
+            loop.run();
+            exit(0);
         } catch (Throwable e) {
             e.printStackTrace();
-            Runtime.getRuntime().halt(1); // exit would run the hook, which ends with 0
+            exit(1);
         }
     }
 }
