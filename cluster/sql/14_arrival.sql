@@ -131,7 +131,8 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	sent queen.log_groups[] := ARRAY(SELECT g FROM queen_node.unpack(parcel, NULL::queen.log_groups) g WHERE queue_ids ? g.queue_id::text);
 BEGIN
-	UPDATE queen.log_groups g SET start_at = s.start_at, paused = s.paused, expires = s.expires, active_at = greatest(g.active_at, s.active_at)
+	UPDATE queen.log_groups g SET start_at = s.start_at, paused = s.paused, expires = s.expires, library_defaults = s.library_defaults,
+		active_at = greatest(g.active_at, s.active_at)
 	FROM unnest(sent) s WHERE (g.queue_id, g.name) = (queen_node.new_id(queue_ids, s.queue_id), s.name) AND NOT EXISTS (SELECT FROM queen_node.buckets);
 	PERFORM queen_node.adopt(s, '{group_id, queue_id}', ARRAY[nextval('queen.group_ids'), queen_node.new_id(queue_ids, s.queue_id)])
 	FROM unnest(sent) s WHERE NOT EXISTS (SELECT FROM queen.log_groups g WHERE (g.queue_id, g.name) = (queen_node.new_id(queue_ids, s.queue_id), s.name));

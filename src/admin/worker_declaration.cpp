@@ -19,6 +19,9 @@ namespace queen
 namespace
 {
 
+/* Unknown fields are refused, so a worker must be able to tell whether the server knows a newer one. */
+constexpr int protocol_version = 1;
+
 /* A job's last attempt comes after about nine days. In a log the whole partition waits, so the delays stay short. */
 constexpr const char *standard_defaults = R"({
 	"work": {"max_delivery_attempts": 25, "retry_delay_base": 2, "retry_delay_max": 86400, "retry_jitter": 20},
@@ -194,8 +197,15 @@ declare_source(FunctionCallInfo fcinfo, Declaration *declaration, const Source *
 			set_up_group(declaration, source, &row);
 	});
 
-	if (is_served && exists && source->options != nullptr)
-		(void) declaration_try(declaration, {source->queue}, [&] { declare_options(source, &row); });
+	if (!is_served || source->options == nullptr || JB_ROOT_COUNT(source->options) == 0)
+		return;
+	(void) declaration_try(declaration, {source->queue}, [&] {
+		if (exists)
+			declare_options(source, &row);
+		/* its error tells the worker why the options are not in force */
+		else if (!source->any_kind && !declaration->on_node)
+			declare_queue(source, source->group.size > 0 ? QueueKind::log : QueueKind::work, source->options);
+	});
 }
 
 void
@@ -287,9 +297,14 @@ QUEEN_FUNCTION(queen_worker_declare)
 Datum
 queen_worker_declare(PG_FUNCTION_ARGS)
 {
-	constexpr JsonField option_fields[] = {{"repeat", BOOLOID}, {"uptime", INTERVALOID}, {"on_node", BOOLOID}};
+	/* the last two have no effect here, but a worker may pass them in every call */
+	constexpr JsonField option_fields[] = {{"repeat", BOOLOID},
+										   {"uptime", INTERVALOID},
+										   {"on_node", BOOLOID},
+										   {"backend_pid", INT8OID},
+										   {"state", TEXTOID}};
 	NullableDatum options[lengthof(option_fields)];
-	const auto &[repeat, uptime, on_node] = options;
+	const auto &[repeat, uptime, on_node, backend_pid, state] = options;
 	const TimestampTz now = GetCurrentTimestamp();
 	Declaration declaration = {};
 	RosterEntry *worker = &declaration.worker;
@@ -308,6 +323,7 @@ queen_worker_declare(PG_FUNCTION_ARGS)
 		worker->profile.started_at =
 			now - (uptime.isnull ? 0 : interval_in_range(DatumGetIntervalP(uptime.value), "uptime", 0, max_retention));
 	out->begin();
+	out->integer("protocol", protocol_version);
 	out->open("problems", '[');
 	declare(fcinfo, &declaration, PG_GETARG_JSONB_P(1));
 	out->close(']');

@@ -66,7 +66,7 @@ is_own(const RuleSet *set, Name name, NullableDatum headers)
 }
 
 Rule
-read_rule(const RuleSet *set, Jsonb *given)
+read_rule(Jsonb *given)
 {
 	Rule rule;
 	const auto &[queue, name, cron, message, timezone, misfire, partition, headers, key, options, payload] =
@@ -77,10 +77,6 @@ read_rule(const RuleSet *set, Jsonb *given)
 	rule.name = json_field_name(name, "name");
 	rule.bucket = node_bucket_state(rule.queue, partition.isnull ? name_from_cstring("Default")
 																 : json_field_name(partition, "partition"));
-	if (!is_own(set, rule.name, headers))
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("cron rule \"%s\" lacks the prefix or the headers of its owner", name_to_cstring(rule.name))));
 	return rule;
 }
 
@@ -203,7 +199,7 @@ declaration_set_rules(Declaration *declaration, Jsonb *cron)
 	if (rules.isnull)
 		raise_null_argument("rules");
 	for (Jsonb *element : json_array_read(json_field_jsonb(rules), "rules"))
-		profile->cron_queues.add(set.rules.append(read_rule(&set, element))->queue);
+		profile->cron_queues.add(set.rules.append(read_rule(element))->queue);
 	for (const Name queue : declaration->work_queues)
 		profile->cron_queues.add(queue);
 	profile->cron_owner = hash_of(headers, hash_of(prefix, 0));

@@ -222,7 +222,8 @@ bounded_timeout(const WorkerCall *call, int64 timeout)
 {
 	if (call->is_new || call->take.reported.has_news || call->worker.stage == WorkerStage::stopped)
 		return 0;
-	if (call->pooled || is_due_to_declare(call))
+	/* without a roster, the worker cannot end its wait */
+	if (call->pooled || call->worker.first_call == 0 || is_due_to_declare(call))
 		timeout = Min(timeout, short_wait);
 	else if (call->worker.declare_at != 0)
 		timeout = Min(timeout, Max(call->worker.declare_at - GetCurrentTimestamp(), short_wait));

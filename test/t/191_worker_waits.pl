@@ -1,0 +1,83 @@
+# CALL queen.worker_wait(), and who can speak for or see a worker. Waits last an hour, so one that misses its end hangs.
+# tier: more
+use strict;
+use warnings;
+
+use FindBin;
+use lib $FindBin::RealBin;
+use AppWorkers;
+use Queen;
+use Test::More;
+
+my $node = workers_node('worker_waits');
+my $worker = new_worker({ sources => [ { queue => 'jobs' }, { queue => 'log', group => 'g' } ] });
+
+foreach my $case ([ 'jobs', q{SELECT queen.enqueue('jobs', '1')} ], [ 'log/g', q{SELECT queen.push('log', '1')} ])
+{
+	my ($source, $send) = @$case;
+	my $wait = start_wait($worker, $source, 0);
+
+	sql($send);
+	is(finish_wait($wait)->{ready}[0]{queue}, $source =~ s{/.*}{}r, "$source: a wait without slots names the queue that is ready");
+	$wait = start_wait($worker, $source, 5, [ on('complete', take($worker, $source, 1)) ]);
+	is(seen($worker, 'state, held'), 'idle|0', "$source: a wait commits its reports before it sleeps");
+	sql($send);
+
+	my $result = finish_wait($wait);
+
+	is("$result->{answers}[0]{status} $result->{deliveries}[0]{lease_ms}", 'done 300000', "$source: it takes what comes, for five minutes");
+	$result = call_wait($worker, $source, 5, [ map { +{ %$_, delay => 0.2 } } on('postpone', @{ $result->{deliveries} }) ]);
+	is(scalar @{ $result->{deliveries} }, 1, "$source: and what it has postponed");
+	is(call_wait($worker, $source, 5, [ on('fail', @{ $result->{deliveries} }) ])->{answers}[0]{status}, 'dead', "$source: an answer with news does not wait");
+}
+
+my $wait = start_wait($worker);
+report($worker, [], { wake => \1 });
+ok(finish_wait($wait), 'a worker can end its wait');
+report($worker, [], { wake => \1 });
+ok(call_wait($worker), 'also one that has yet to begin');
+ok(call_wait($worker, 'jobs', 1, [], { backend_pid => 1 })->{pooled}, 'a wait through a pooler is short');
+
+$wait = start_wait($worker, 'jobs', 1);
+report($worker, [], { state => 'stopping' });
+ok(finish_wait($wait), 'stopping ends the wait');
+sql(q{SELECT queen.enqueue('jobs', '1')});
+is(scalar take($worker, 'jobs', 1), 0, 'a call that was under way takes nothing more');
+report($worker, [], { state => 'stopped' });
+is(seen($worker, 'count(*)'), 0, 'a worker that has stopped leaves the view');
+
+# A pooler gives the session to other clients, whose death says nothing about the worker.
+foreach my $case ([ 1, 'idle', 'a pooled' ], [ 'pg_backend_pid()', 'gone', 'a direct' ])
+{
+	my ($announced, $state, $what) = @$case;
+	my $session = background($node);
+
+	$worker = new_worker();
+	$session->query_safe("SELECT queen.worker_report('$worker', '[]', jsonb_build_object('backend_pid', $announced))");
+
+	my $pid = $session->query_safe('SELECT pg_backend_pid()');
+
+	kill_wait($session);
+	wait_for_sql($node, "SELECT count(*) = 0 FROM pg_stat_activity WHERE pid = $pid", 'the session to end');
+	is(seen($worker, 'state'), $state, "$what session breaks after another statement");
+}
+
+$worker = new_worker({ sources => [ { queue => 'jobs' } ] });
+take($worker, 'jobs', 1);
+sql(qq{
+	CREATE ROLE stranger; CREATE ROLE steward; SELECT queen.grant_admin('stranger', 'log'), queen.grant_admin('steward', 'jobs');
+	SET ROLE stranger; SELECT queen.worker_report('$worker', '[]', '{"state": "stopped"}')});
+is(seen($worker, 'state'), 'working', 'another role cannot speak for a worker');
+is(join(' ', map { sql("SET ROLE $_; SELECT count(*) FROM queen.pg_stat_queen_app_workers WHERE worker = '$worker'") } qw(stranger steward)),
+	'0 1', 'an admin sees the workers of its queues only');
+
+sql(q{CREATE DATABASE latin TEMPLATE template0 ENCODING 'LATIN1' LOCALE 'C'});
+is($node->safe_psql('latin', q{
+		CREATE EXTENSION queen; SELECT FROM queen.enqueue('q', '1');
+		SELECT FROM json_to_recordset(queen.worker_take(NULL, '{q}') -> 'deliveries') d (id json, lease json),
+			queen.worker_report(NULL, format('[{"id": %s, "lease": %s, "outcome": "fail", "error": "\u00e9\u4e16!"}]', id, lease)::json);
+		SELECT error LIKE chr(233) || '_%!' FROM queen.list_dead('q')}),
+	't', 'an error is recorded even if the encoding lacks one of its characters');
+check_log($node);
+
+done_testing();
