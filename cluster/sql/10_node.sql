@@ -243,6 +243,9 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 	FROM queen.stat_queues() q
 $$;
 
+CREATE FUNCTION queen_node.read_version()
+RETURNS text LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$ SELECT extversion FROM pg_extension WHERE extname = 'queen' $$;
+
 -- What does not move with buckets.
 CREATE FUNCTION queen_node.count_leftovers()
 RETURNS bigint LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$

@@ -187,7 +187,8 @@ $install$;
 SELECT queen_proxy.install_function(('queen_node.' || name)::regproc, of_tenant, changes) FROM (VALUES
 	(true, false, '{has_work, which_have_work, read_group, push_once, accept_outbox}'::text[]),
 	(true, true, '{confirm_group, settle_kind}'),
-	(false, false, '{read_map, read_standing, read_arrivals, set_application, forget_tokens, summary, count_leftovers, read_departure, undecided_arrivals}'),
+	(false, false, '{read_map, read_standing, read_arrivals, set_application, forget_tokens, summary, count_leftovers, read_departure, undecided_arrivals,
+		read_version}'),
 	(false, true, '{join_cluster, leave_cluster, change_peers, inherit_buckets, admit, note_epochs, advance_epoch, repair, delete_copies,
 		begin_departure, touch_departure, set_state, settle_segments, send_segments, count_leases, seal, send_state, end_departure,
 		withdraw_departure, touch_arrival, receive_segments, receive_state, settle_arrival}')

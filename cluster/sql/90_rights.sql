@@ -111,7 +111,7 @@ BEGIN
 	END LOOP;
 	-- for admins: the nodes check the right
 	GRANT SELECT ON queen_cluster.pg_stat_queen_queues, queen_cluster.pg_stat_queen_groups, queen_cluster.pg_stat_queen_blocked,
-		queen_cluster.pg_stat_queen_limits, queen_cluster.pg_stat_queen_consumers TO PUBLIC;
+		queen_cluster.pg_stat_queen_limits, queen_cluster.pg_stat_queen_consumers, queen_cluster.pg_stat_queen_app_workers TO PUBLIC;
 END
 $$;
 

@@ -7,6 +7,7 @@ from jobs import jobs
 from servers import Background, Server, Session, Site, check, run_test, until
 from slips import slips
 from steering import steering, updated_cluster
+from workers import workers
 
 PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../docs/several-servers.md")
 TENANT = "6f1c9a52-31c8-4f4e-9c1d-2b7a0e4f8d10"
@@ -359,6 +360,7 @@ def test(site: Site) -> None:
     p.rows("SELECT grant_producer('own', queue_prefix => 'own'), grant_consumer('own', queue_prefix => 'own')")
     jobs(p, servers[0].proxy(), servers[0].proxy("own"), nodes, keys)
     steering(servers[0], p, servers[0].proxy("own"), servers[0].proxy("watcher"), nodes, keys)
+    workers(p, servers[0].proxy("own"), nodes, keys)
     updated_cluster(servers)
     node_away(servers, p, keys)
 

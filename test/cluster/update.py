@@ -58,11 +58,10 @@ def test(site: Site) -> None:
     for server in (nodes[1], nodes[0], nodes[2], proxies[1]):
         load.progress()
         if server is nodes[2]:
+            check("no buckets move to an old node", p.sqlstate(MOVE, 1, 2, 1), "55000")
+            check("nor from one, if an old proxy tries", proxies[1].proxy().sqlstate(MOVE, 2, 1, 2) != "00000")
             if VERSION == "1.1":
-                check("no buckets move while a node has 1.1", p.sqlstate("CALL rebalance()"), "55000")
-            else:
-                p.rows(MOVE, 1, 2, 1)  # to an old node, by an updated proxy
-                proxies[1].proxy().rows(MOVE, 2, 1, 2)  # and the reverse
+                check("nor at all while a node has 1.1", p.sqlstate("CALL rebalance()"), "55000")
             check("an updated proxy sees the old node", p.column("SELECT state FROM list_nodes()"), ["up"] * 3)
         if INSTALL:
             site.run("pg_ctl", "restart", "-D", server.data, "-l", server.data + ".log")

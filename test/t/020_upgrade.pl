@@ -116,6 +116,8 @@ sub check_update
 			SELECT count(queen.push('q', to_jsonb(n), 'p')) FROM generate_series(1, 3) n;
 			CREATE TABLE leased AS SELECT lease FROM queen.pop('q', 'g', max_messages => 2, lease_time => '1 h');
 			SELECT count(*) FROM queen.enqueue_batch('jobs', '[1, 2]');
+			SELECT queen.enqueue('old jobs', '1'), queen.push_batch('old log', '[1, 2]');
+			SELECT count(*) FROM queen.pop('old log', 'g', auto_ack => true);
 			CREATE TABLE taken AS SELECT * FROM queen.dequeue('jobs', 1, '1 h');
 			SELECT queen.schedule('timed', 'later', '7', delay => '1 h'), queen.schedule_cron('rules', 'yearly', '0 0 1 1 *', '8');
 			SELECT queen.schedule('timed', 'now', '6', delay => '0')});
@@ -153,6 +155,10 @@ sub check_update
 				SELECT count(*) FROM queen.list_crons('rules');
 				SELECT count(*) FROM queen.verify()}) =~ s/\n/, /gr,
 			't, 2, 7, 1, 0', "$what: and receipts, jobs, timers and cron rules");
+		is($node->safe_psql($database, q{
+				SELECT string_agg(queen.worker_report(w, json_build_array(json_build_object('id', id, 'lease', lease, 'outcome', 'complete'))) #>> '{answers, 0, status}', ' ')
+				FROM gen_random_uuid() w, json_to_recordset(queen.worker_take(w, '{old jobs, old log}', '{NULL, g}', 2) -> 'deliveries') d (id uuid, lease uuid)}),
+			'done done', "$what: workers complete what was stored before");
 		is($node->safe_psql($database, q{SELECT queen.enqueue('keyed', '2', dedup_key => 'k') \gset
 				SELECT message FROM queen.dequeue('keyed', 10)}),
 			'1', "$what: and the dedup keys of jobs") if $version ne '1.0';
