@@ -76,7 +76,7 @@ verdict "all files name the version of queen.control" "$(
 	has debian/changelog "queen ($version."
 	has docs/reference.md "of queen, version $version."
 	has docs/installation.md "queen_$version."
-	for f in package.json clients/node/package.json clients/python/{pyproject.toml,src/pg_queen/__init__.py} clients/ruby/lib/queen/version.rb; do
+	for f in package.json clients/node/package.json clients/python/{pyproject.toml,src/pg_queen/_version.py} clients/ruby/lib/queen/version.rb; do
 		has "$f" "\"$version."
 	done
 	for f in docs/node.md clients/node/README.md; do has "$f" "pg-queen-$version."; done

@@ -8,7 +8,6 @@ import pytest
 from support import PATIENCE, Queue
 
 import pg_queen
-from pg_queen._retries import LOG_DEFAULTS, WORK_DEFAULTS
 
 
 def unique(prefix):
@@ -58,10 +57,8 @@ def role(db):
 
 
 @pytest.fixture
-def jobs(monkeypatch):
-    """The App of a test. Its leases outlast any stall of the machine."""
-    monkeypatch.setitem(WORK_DEFAULTS, "visibility_timeout", "1 hour")
-    monkeypatch.setitem(LOG_DEFAULTS, "lease_time", "1 hour")
+def jobs():
+    """The App of a test."""
     return pg_queen.App()
 
 
@@ -92,3 +89,10 @@ def start(jobs, role):
 def drain(jobs):
     """Runs a worker until nothing is ready."""
     return lambda *args, **kwargs: pg_queen.Worker(jobs, *args, burst=True, **kwargs).run()
+
+
+@pytest.fixture
+def quick_heartbeats(q, monkeypatch):
+    """They come often, although no lease runs out."""
+    q.create(visibility_timeout="1 hour")
+    monkeypatch.setattr("pg_queen._worker.leases.Lease.heartbeat_interval", 0.02)

@@ -14,13 +14,6 @@ import pg_queen
 from pg_queen import Fail, Postpone, Retry
 
 
-@pytest.fixture
-def quick_heartbeats(q, monkeypatch):
-    """They come often, although no lease runs out."""
-    q.create(visibility_timeout="1 hour")
-    monkeypatch.setattr("pg_queen._worker.leases._LONGEST_HEARTBEAT_INTERVAL", 0.02)
-
-
 def test_a_handler_gets_the_job_and_its_result_is_kept(db, q, jobs, drain):
     @jobs.work(q.name, options={"keep_finished": timedelta(days=1)})
     def handle(job):
@@ -126,11 +119,11 @@ def test_one_end_of_the_retry_delays_moves_the_other(db, q, other, jobs, drain, 
     assert other.options()["retry_delay_base"] == other.options()["retry_delay_max"] == "00:00:01"
 
 
-def test_a_consumer_that_may_not_declare_spreads_the_attempts_itself(db, q, other, jobs, drain, role):
+def test_a_consumer_that_may_not_declare_still_gets_the_default_retries(db, q, other, jobs, drain, role):
     other.create(retry_delay=0, max_delivery_attempts=4)
 
     def handle(job):
-        raise Retry(0 if job.attempt < 3 else None)
+        raise Retry(0 if job.queue == q.name and job.attempt < 13 else None)
 
     jobs.work(q.name)(handle)
     jobs.work(other.name)(handle)
@@ -138,7 +131,7 @@ def test_a_consumer_that_may_not_declare_spreads_the_attempts_itself(db, q, othe
     pg_queen.enqueue(db, other.name, 2)
     drain(role("consumer"))
     job = pg_queen.get_job(db, q.name, job_id)
-    assert job.attempts == 3 and job.run_at - job.created_at > timedelta(hours=1)
+    assert job.attempts == 13 and job.run_at - job.created_at > timedelta(hours=1)
     assert other.messages("dead") == [2]
 
 
@@ -193,7 +186,7 @@ def test_concurrency_is_reached_and_nothing_more_is_taken(db, q, other, jobs, st
     until(lambda: q.messages() == other.messages() == [])
 
 
-def test_a_handler_takes_no_more_places_than_its_own_concurrency(db, q, other, jobs, start):
+def test_a_handler_takes_no_more_slots_than_its_own_concurrency(db, q, other, jobs, start):
     reports, go_on = Reports(), threading.Event()
     jobs.work(q.name, concurrency=2)(lambda job: reports.put("limited") or go_on.wait(PATIENCE))
     jobs.work(other.name)(lambda job: reports.put("other"))
@@ -210,8 +203,7 @@ def test_a_handler_takes_no_more_places_than_its_own_concurrency(db, q, other, j
 
 @pytest.mark.parametrize("kind", ["plain", "async", "disguised"])
 def test_a_timeout_stops_the_handler_and_uses_an_attempt(db, q, jobs, drain, kind, monkeypatch):
-    monkeypatch.setattr("pg_queen._worker._GRACE", 2 * PATIENCE)
-    monkeypatch.setattr("pg_queen._worker._WATCH_INTERVAL", 0.01)
+    monkeypatch.setattr("pg_queen._worker.slots._GRACE", 2 * PATIENCE)
     unstopped = []
 
     async def coroutine(job):
@@ -226,9 +218,9 @@ def test_a_timeout_stops_the_handler_and_uses_an_attempt(db, q, jobs, drain, kin
     assert pg_queen.get_job(db, q.name, job_id).last_error.startswith("TimeoutError: the handler took longer than 0.01")
 
 
-def test_handlers_that_ignore_their_timeout_lose_their_places_and_at_last_end_the_worker(db, q, jobs, monkeypatch):
-    for name, value in {"_GRACE": 0, "_WATCH_INTERVAL": 0.01, "engine._MOST_OVERDUE": 2}.items():
-        monkeypatch.setattr(f"pg_queen._worker.{name}", value)
+def test_handlers_that_ignore_their_timeout_lose_their_slots_and_at_last_end_the_worker(db, q, jobs, monkeypatch):
+    for name, value in {"_GRACE": 0, "_MOST_OVERDUE": 2}.items():
+        monkeypatch.setattr(f"pg_queen._worker.slots.{name}", value)
     go_on = threading.Event()
     jobs.work(q.name, timeout=0.01)(lambda job: go_on.wait(2 * PATIENCE))
     pg_queen.enqueue_many(db, q.name, range(4), max_attempts=1)
@@ -398,8 +390,7 @@ def test_an_async_handler_behind_a_plain_decorator_is_awaited(db, q, jobs, drain
     assert q.dead() == [(1, "it ran")]
 
 
-def test_last_attempts_after_a_crash_do_not_run_together(db, q, jobs, drain, monkeypatch):
-    monkeypatch.setattr("pg_queen._worker.engine._QUARANTINE", PATIENCE)
+def test_last_attempts_after_a_crash_do_not_run_together(db, q, jobs, drain):
     q.create(max_delivery_attempts=2)
     pg_queen.enqueue_many(db, q.name, range(4))
     for job in db.execute("SELECT message_id, receipt FROM queen.dequeue(%s, 4)", [q.name]).fetchall():

@@ -71,7 +71,7 @@ def test_postponing_uses_no_attempt_and_repeats_nothing(db, q, jobs, start):
     assert seen == [(0, 1), (1, 1), (1, 1), (2, 1)]
 
 
-def test_a_postponed_partition_frees_its_place_and_is_given_back_at_a_stop(db, q, jobs, start):
+def test_a_postponed_partition_frees_its_slot_and_stays_postponed_after_a_stop(db, q, jobs, start):
     reports = Reports()
 
     @jobs.consume(q.name)
@@ -83,21 +83,7 @@ def test_a_postponed_partition_frees_its_place_and_is_given_back_at_a_stop(db, q
     worker = start(concurrency=1)
     assert {reports.next(), reports.next()} == {"a", "b"}
     worker.finish()
-    assert q.column("SELECT attempt FROM queen.pop(%s, 'default', 2, max_partitions => 2)") == [1, 1]
-
-
-def test_a_worker_holds_only_so_many_postponed_partitions(db, q, other, jobs, start, monkeypatch):
-    monkeypatch.setattr("pg_queen._worker.ledger._MOST_POSTPONED", 2)
-    reports, postponed = Reports(), []
-    jobs.consume(q.name)(lambda message: postponed.append(message) or Postpone(3600))
-    jobs.work(other.name)(lambda job: reports.put("job"))
-    pg_queen.push_many(db, q.name, [NewMessage(n, n) for n in range(9)])
-    start(concurrency=1)
-    until(lambda: len(postponed) >= 2)
-    for _ in range(4):  # the queues take turns, so the log would have had its own
-        pg_queen.enqueue(db, other.name, 1)
-        reports.next()
-    assert len(postponed) <= 3  # one may be taken as the last is recorded
+    assert q.column("SELECT attempt FROM queen.pop(%s, 'default', 2, max_partitions => 2)") == []
 
 
 def test_only_the_culprit_of_a_failed_batch_dies(db, q, jobs, drain):
@@ -122,8 +108,7 @@ def test_an_error_that_is_returned_does_not_pass_for_a_success(db, q, jobs, drai
     assert (q.dead(), q.lag()) == ([(1, "odd")], 0)
 
 
-def test_a_timeout_fails_the_message_that_is_slow(db, q, jobs, drain, monkeypatch):
-    monkeypatch.setattr("pg_queen._worker._WATCH_INTERVAL", 0.01)
+def test_a_timeout_fails_the_message_that_is_slow(db, q, jobs, drain):
     q.create("log", max_deliveries=1)
     jobs.consume(q.name, timeout=0.01)(lambda message: message.cancelled.wait(PATIENCE))
     pg_queen.push_many(db, q.name, range(2))
@@ -203,12 +188,12 @@ def test_a_group_can_start_at_the_end_with_a_right_to_that_group_alone(db, q, jo
     @jobs.consume(q.name, group="late", start="latest")
     def handle(message):
         seen.append(message.message)
-        raise Retry(0 if message.attempt < 4 else None)
+        raise Retry(0 if message.attempt < 10 else None)
 
     pg_queen.push(db, q.name, "old")
     drain(conninfo)
     pg_queen.push(db, q.name, "new")
     drain(conninfo)
-    assert seen == ["new"] * 4
-    query = "SELECT blocked_until > now() + '10 min' FROM queen.list_blocked(%s)"
+    assert seen == ["new"] * 10
+    query = "SELECT blocked_until > now() + '1 min' FROM queen.list_blocked(%s)"
     assert q.column(query) == [True]

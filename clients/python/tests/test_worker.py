@@ -39,7 +39,7 @@ def test_an_idle_worker_sleeps_on_two_connections_and_wakes_for_a_job(db, q, job
     for name in names[10:]:
         jobs.consume(name)(reports.put)
     worker = start(f"application_name={q.name}")
-    until(lambda: sum("wait_any" in query for _, query in sessions(db, q.name)) == 1 < len(sessions(db, q.name)))
+    until(lambda: sum("worker_wait" in query for _, query in sessions(db, q.name)) == 1 < len(sessions(db, q.name)))
     pg_queen.enqueue(db, names[3], 1)
     pg_queen.push(db, names[13], 1)
     assert {reports.next().queue, reports.next().queue} == {names[3], names[13]}
@@ -49,9 +49,7 @@ def test_an_idle_worker_sleeps_on_two_connections_and_wakes_for_a_job(db, q, job
 
 
 def test_a_worker_sleeps_beside_a_backlog_and_wakes_for_each_queue(db, q, other, jobs, start, monkeypatch, caplog):
-    monkeypatch.setattr("pg_queen._worker.engine._MOST_LOOKS", 1)
-    monkeypatch.setattr("pg_queen._worker.engine._LOOK_INTERVAL", 0.01)
-    monkeypatch.setattr("pg_queen._worker.waiter._LONGEST_WAIT", 3600)
+    monkeypatch.setattr("pg_queen._worker.waiter.LONGEST_WAIT", 3600)
     reports, go_on = Reports(), threading.Event()
     jobs.work(q.name, concurrency=1)(lambda job: go_on.wait(2 * PATIENCE))
     jobs.work(other.name)(reports.put)
@@ -95,7 +93,7 @@ def test_an_outcome_is_recorded_after_reconnecting(db, q, jobs, start, role, cap
 
 
 def test_a_handler_is_stopped_when_its_lease_cannot_be_extended(db, q, jobs, start, role):
-    q.create("log", lease_time=1, retry_delay=0, max_deliveries=1000)
+    q.create("log", lease_time=1, worker_timeout=0, retry_delay=0, max_deliveries=1000)
     conninfo, reports, is_over = role("consumer"), Reports(), threading.Event()
 
     @jobs.consume(q.name)
@@ -116,8 +114,8 @@ def test_a_handler_is_stopped_when_its_lease_cannot_be_extended(db, q, jobs, sta
 
 @pytest.mark.parametrize("kind", ["work", "log"])
 def test_a_lease_that_runs_out_costs_an_attempt(db, q, jobs, drain, monkeypatch, kind):
-    monkeypatch.setattr("pg_queen._worker._WATCH_INTERVAL", 0.01)
-    monkeypatch.setattr("pg_queen._worker.leases._LONGEST_HEARTBEAT_INTERVAL", 3600)
+    monkeypatch.setattr("pg_queen._worker.slots._WATCH_INTERVAL", 0.01)
+    monkeypatch.setattr("pg_queen._worker.leases.Lease.heartbeat_interval", 3600)
     leases, attempts, hold = [], [], Lease.hold
     monkeypatch.setattr(Lease, "hold", lambda lease, since: leases.append(lease) or hold(lease, since))
 
@@ -139,8 +137,8 @@ def test_a_lease_that_runs_out_costs_an_attempt(db, q, jobs, drain, monkeypatch,
 
 
 def test_the_stop_timeout_gives_jobs_back_whatever_their_handlers_do(db, q, jobs, start, monkeypatch):
-    monkeypatch.setattr("pg_queen._worker._GRACE", 0.2)
-    monkeypatch.setattr("pg_queen._worker._RECORDING_TIME", PATIENCE)
+    monkeypatch.setattr("pg_queen._worker.slots._GRACE", 0.2)
+    monkeypatch.setattr("pg_queen._worker.loop._RECORDING_TIME", PATIENCE)
     reports, go_on = Reports(), threading.Event()
 
     @jobs.work(q.name)
@@ -196,10 +194,10 @@ def test_a_worker_names_the_queue_or_rule_that_is_invalid(q, jobs, drain):
     options = {"colour": "red"}
     jobs.work(q.name, options=options)(print)
     jobs.cron(q.name, "typo", "61 * * * *")
-    with pytest.raises(pg_queen.Error, match=f"options of queue '{q.name}' are invalid"):
+    with pytest.raises(pg_queen.Error, match=f'queue "{q.name}".*colour'):
         drain()
     options.clear()
-    with pytest.raises(pg_queen.Error, match="cron rule 'typo'"):
+    with pytest.raises(pg_queen.Error, match='cron rule "typo"'):
         drain()
 
 

@@ -10,7 +10,8 @@ from ._calls import JobInfo, NewJob, NewMessage
 from ._cluster import Cluster
 from ._deliveries import Delivery, Fail, Job, Message, Postpone, Retry
 from ._drivers import blocking as _blocking
-from ._worker import Worker
+from ._version import __version__ as __version__
+from ._worker.worker import Worker
 from .errors import (
     CannotConnect,
     EncodeError,
@@ -22,8 +23,6 @@ from .errors import (
     Outdated,
     WrongNode,
 )
-
-__version__ = "1.3.0"
 
 __all__ = [
     "App",

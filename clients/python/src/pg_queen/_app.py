@@ -8,7 +8,7 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property
-from typing import Any, Concatenate, Literal, NamedTuple, ParamSpec, TypeAlias, TypeVar
+from typing import Any, Concatenate, Literal, ParamSpec, TypeAlias, TypeVar
 
 import psycopg
 
@@ -55,14 +55,10 @@ class Handler:
     def is_async(self) -> bool:
         return inspect.iscoroutinefunction(self.function) or inspect.iscoroutinefunction(type(self.function).__call__)
 
-    def declaration(self) -> _calls.Call[None]:
-        return _calls.declare_with_retries(self.queue, "work" if self.group is None else "log", self.options)
-
-
-class CronRule(NamedTuple):
-    declaration: _calls.Call[str]
-    own_declaration: _calls.Call[str]
-    """For a queue that the app itself works on."""
+    @cached_property
+    def shares_takes(self) -> bool:
+        """Any job of such a handler fits into any free slot, so one call can take for all of them."""
+        return not (self.group or self.batch_size or self.concurrency)
 
 
 def _cron_method(build: Callable[P, _calls.Call[str]]) -> Callable[Concatenate[App, P], None]:
@@ -70,12 +66,9 @@ def _cron_method(build: Callable[P, _calls.Call[str]]) -> Callable[Concatenate[A
 
     def cron(self: App, /, *args: P.args, **kwargs: P.kwargs) -> None:
         """Adds a cron rule, which each worker declares when it starts. The arguments are those of declare_cron."""
-        declaration = build(*args, **kwargs)
-        queue, name = map(str, declaration.params[:2])
-        headers: Any = kwargs.get("headers") or {}
-        kwargs["headers"] = {**headers, **OWN_RULE}
-        rule = CronRule(declaration, build(*args, **kwargs))
-        if self._cron_rules.setdefault((queue, name), rule).declaration.params != declaration.params:
+        rule = _calls.cron_rule(build(*args, **kwargs))
+        queue, name = rule["queue"], rule["name"]
+        if self._cron_rules.setdefault((queue, name), rule) != rule:
             raise ValueError(f"queue {queue!r} already has another cron rule named {name!r}")
 
     return cron
@@ -92,7 +85,7 @@ class App:
         self.conninfo = conninfo
         self._handlers: list[Handler] = []
         self._middleware: list[Middleware] = []
-        self._cron_rules: dict[tuple[str, str], CronRule] = {}
+        self._cron_rules: dict[tuple[str, str], dict[str, Any]] = {}
 
     def work(
         self,
@@ -193,13 +186,14 @@ class App:
 
         return register
 
-    def _cron_declarations(self) -> dict[tuple[str, str], _calls.Call[str]]:
-        """By queue and name. Another app's worker must not take a rule for one that its own code has lost."""
+    def _declared_rules(self) -> list[dict[str, Any]]:
+        """Marks only those on the app's own queues: another app's worker would take them for rules that it has lost."""
         worked_on = {handler.queue for handler in self._handlers if handler.group is None}
-        return {
-            place: rule.own_declaration if place[0] in worked_on else rule.declaration
-            for place, rule in self._cron_rules.items()
-        }
+        # The server tells releases apart by this list, so it must not depend on the order of imports.
+        return [
+            rule | {"headers": rule.get("headers", {}) | OWN_RULE} if queue in worked_on else rule
+            for (queue, _), rule in sorted(self._cron_rules.items())
+        ]
 
     def _handlers_of(self, queues: Iterable[str] | None) -> list[Handler]:
         if queues is None:

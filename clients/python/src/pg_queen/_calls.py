@@ -6,6 +6,7 @@ application's own adapters for JSON, UUIDs and times play no part.
 
 from __future__ import annotations
 
+import base64
 import json
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -26,7 +27,6 @@ from ._encoding import (
     to_name,
     to_options,
 )
-from ._retries import LOG_DEFAULTS, WORK_DEFAULTS
 from ._tracing import with_trace
 from .errors import EncodeError
 
@@ -470,22 +470,11 @@ def declare_queue(
     )
 
 
-def declare_with_retries(queue: str, kind: Literal["work", "log"], options: Mapping[str, object]) -> Call[None]:
-    """Like declare_queue, with the default retry options where the application has declared none."""
-    name, defaults = to_name(queue), WORK_DEFAULTS if kind == "work" else LOG_DEFAULTS
-    # The server refuses a first delay above the longest, so the one that the application has chosen moves the other.
-    chosen = "retry_delay_base" if "retry_delay_base" in options else "retry_delay_max"
-    return Call(
-        "SELECT queen.declare_queue(name, kind, (defaults - ARRAY(SELECT jsonb_object_keys(declared)))"
-        " || CASE WHEN (merged ->> 'retry_delay_base')::interval > (merged ->> 'retry_delay_max')::interval"
-        " THEN jsonb_build_object('retry_delay_base', merged -> chosen, 'retry_delay_max', merged -> chosen)"
-        " ELSE '{}' END || given)::text"
-        " FROM (SELECT %s::text, %s::text, %s::text::jsonb, %s::text::jsonb, %s::text,"
-        " (SELECT declared FROM queen.describe_queues(%s::text))) q (name, kind, defaults, given, chosen, declared),"
-        " LATERAL (SELECT defaults || coalesce(declared, '{}') || given) m (merged)",
-        [name, kind, to_options(defaults), to_options(options), chosen, name],
-        _nothing,
-    )
+def declare_as_worker(queue: str, options: Mapping[str, object]) -> Call[None]:
+    """Gives a work queue the options and default retries that its workers would, as far as the role may."""
+    source = {"queue": to_name(queue), "options": json.loads(to_options(options))}
+    declaration = to_json({"sources": [source], "defaults": "standard"})
+    return Call("SELECT queen.worker_declare(NULL, %s::text::jsonb)::text", [declaration], _nothing)
 
 
 def declare_cron(
@@ -521,6 +510,15 @@ def declare_cron(
         ],
         first_value,
     )
+
+
+def cron_rule(declaration: Call[str]) -> dict[str, Any]:
+    """Returns the arguments of declare_cron as a rule for queen.worker_declare."""
+    names = "queue name cron message payload timezone misfire partition headers key options".split()
+    rule: dict[str, Any] = {name: it for name, it in zip(names, declaration.params, strict=True) if it is not None}
+    if "payload" in rule:
+        rule["payload"] = base64.b64encode(rule["payload"]).decode()
+    return rule | {name: json.loads(rule[name]) for name in ("message", "headers", "options") if name in rule}
 
 
 def unschedule_cron(queue: str, name: str) -> Call[Literal["cancelled", "too_late", "absent"]]:

@@ -87,6 +87,7 @@ def run(argv: Sequence[str]) -> int:
             stop_timeout=args.stop_timeout,
             burst=args.burst,
             cluster=args.cluster,
+            name=args.app,
         )
     except ValueError as error:
         parser.error(str(error))

@@ -38,9 +38,11 @@ class Postpone(Exception):
     """Deliver this again after the delay, without using up an attempt."""
 
     __module__ = "pg_queen"
+    reason = ""
 
-    def __init__(self, delay: Duration) -> None:
+    def __init__(self, delay: Duration, reason: str = "") -> None:
         super().__init__(delay)
+        self.reason = str(reason)
         self.delay = _delay(delay)
 
 
@@ -118,6 +120,8 @@ class Job(Delivery[T]):
     """One delivery of a job of a work queue."""
 
     priority: _calls.Priority
+    is_last_attempt: bool = False
+    """If this attempt fails, the job becomes a dead letter."""
 
     @property
     def key(self) -> str | None:

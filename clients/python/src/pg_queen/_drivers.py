@@ -184,10 +184,25 @@ def process_name(program: str) -> str:
     return f"{program} {socket.gethostname()[:40]}:{os.getpid()}"
 
 
+def _connect_to_primary(params: dict[str, Any]) -> psycopg.Connection[Any]:
+    given = {name: params.get(name) or os.environ.get(f"PG{name.upper()}") for name in ("host", "hostaddr", "port")}
+    lists = {name: str(value).split(",") for name, value in given.items() if "," in str(value)}
+    if not lists or "service" in params or "PGSERVICE" in os.environ:
+        return psycopg.connect(**params)
+    if "PGTARGETSESSIONATTRS" not in os.environ:  # after a failover, the first host may come back as a standby
+        params.setdefault("target_session_attrs", "read-write")
+    # Before 3.1.13, psycopg gives up at the first host that times out.
+    for skipped in range(1, 1 if hasattr(psycopg.conninfo, "conninfo_attempts") else min(map(len, lists.values()))):
+        with suppress(psycopg.errors.ConnectionTimeout):
+            return psycopg.connect(**params)
+        params |= {name: ",".join(values[skipped:]) for name, values in lists.items()}
+    return psycopg.connect(**params)
+
+
 def open_connection(conninfo: str | Callable[[], psycopg.Connection[Any]], **kwargs: Any) -> psycopg.Connection[Any]:
     """Opens a connection of the library's own: with autocommit, and without state that a pooler could lose."""
     try:
-        conn = conninfo() if callable(conninfo) else psycopg.connect(**parameters(conninfo, kwargs))
+        conn = conninfo() if callable(conninfo) else _connect_to_primary(parameters(conninfo, kwargs))
     except psycopg.OperationalError as error:
         raise CannotConnect(f"cannot connect to the database: {str(error).strip()}") from None
     try:

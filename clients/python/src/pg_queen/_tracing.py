@@ -5,12 +5,9 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ._encoding import Headers
-
-if TYPE_CHECKING:
-    from ._deliveries import Delivery
 
 
 def is_tracing() -> bool:
@@ -33,13 +30,13 @@ def with_trace(headers: Headers | None) -> Headers | None:
     return {**(headers or {}), **carrier} if carrier else headers
 
 
-def _context_of(delivery: Delivery[Any]) -> Any:
+def _context_of(delivery: Any) -> Any:
     carrier = {"traceparent": delivery.traceparent, "tracestate": delivery.tracestate}
     return _propagator().extract({name: value for name, value in carrier.items() if value})
 
 
 @contextmanager
-def span(deliveries: Sequence[Delivery[Any]], no_error: type[Exception]) -> Iterator[None]:
+def span(deliveries: Sequence[Any], no_error: type[Exception]) -> Iterator[None]:
     """The span of a handler: a child of the producer's span, or for a batch, linked to those of all its producers."""
     from opentelemetry import trace
 

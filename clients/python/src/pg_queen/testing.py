@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import math
+import json
 import sys
 import threading
 import uuid
@@ -14,16 +14,17 @@ from functools import partial
 from typing import Any, TypeAlias, TypeVar
 
 from . import _calls
-from ._app import App
+from ._app import App, Handler
 from ._calls import Call, JobInfo, Priority
 from ._deliveries import Job, Message
 from ._drivers import Connection, awaitable, blocking, execute, execute_async
 from ._encoding import Headers, to_name
 from ._threads import run_now
-from ._worker import calls
 from ._worker.handling import Resolve, awaited, handle
-from ._worker.leases import Lease, Task
-from .errors import sqlstate
+from ._worker.leases import UNSTARTED, Lease
+from ._worker.protocol import Result, encode, explain
+from ._worker.task import Task
+from .errors import Error, NotAllowed, Outdated, sqlstate
 
 __all__ = [
     "assert_enqueued",
@@ -122,6 +123,28 @@ async def _handle_in_savepoint(conn: Connection, run: _Run, resolve: Resolve, ta
         await _command(run, "RELEASE pg_queen_guard")
 
 
+async def _take(run: _Run, handler: Handler) -> list[Lease]:
+    # There are no heartbeats, and a test may stand still in a debugger.
+    sql = (
+        "SELECT taken::text, (SELECT count(queen.change_visibility(id, lease, '6 hours'))"
+        " FROM json_to_recordset(taken -> 'deliveries') job (id uuid, lease uuid))"
+        " FROM queen.worker_take(NULL, ARRAY[%s::text], NULL, %s::text::integer) taken"
+    )
+    call: Call[str] = Call(sql, [handler.queue, str(handler.batch_size or 1)], _calls.first_value)
+    try:
+        result: Result = json.loads(await run(call))
+    except Outdated as error:
+        raise explain(error) from error.__cause__
+    for problem in result["problems"]:
+        raise (NotAllowed if problem["sqlstate"] == "42501" else Error)(problem["error"])
+    return [Lease(handler, taken) for taken in result["deliveries"]]
+
+
+def _report(leases: list[Lease]) -> Call[Any]:
+    reports = [lease.report(lease.outcome or UNSTARTED) for lease in leases]
+    return Call("SELECT queen.worker_report(NULL, %s::text::json)::text", [encode(reports)])
+
+
 async def _run_jobs(
     conn: Connection,
     run: _Run,
@@ -144,9 +167,7 @@ async def _run_jobs(
         while count + len(taken_again) > before:
             before = count + len(taken_again)
             for handler in handlers:
-                # There are no heartbeats, and a test may stand still in a debugger.
-                take = calls.take_jobs({handler.queue: handler}, handler.batch_size or 1, [], visibility=6 * 3600)
-                taken, _ = await run(take)
+                taken = await _take(run, handler)
                 taken_again += [lease for lease in taken if lease.contents[0].id in resting]
                 if leases := [lease for lease in taken if lease.contents[0].id not in resting]:
                     await _run_task(conn, run, resolve, Task(handler, leases), raise_errors)
@@ -154,21 +175,19 @@ async def _run_jobs(
                 resting.update(lease.contents[0].id for lease in leases if not _is_retried_at_once(lease))
     finally:
         if taken_again:
-            await run(calls.record_jobs(taken_again))
+            await run(_report(taken_again))
     return count
 
 
 def _is_retried_at_once(lease: Lease) -> bool:
-    return lease.outcome is not None and lease.outcome.kind == "failed" and lease.outcome.delay == 0
+    return lease.outcome is not None and lease.outcome.kind == "retry" and lease.outcome.delay == 0
 
 
 async def _run_task(conn: Connection, run: _Run, resolve: Resolve, task: Task, raise_errors: bool) -> None:
-    for lease in task.leases:
-        lease.held_until = math.inf
     is_recorded = False
     try:
         await _handle_in_savepoint(conn, run, resolve, task)
-        await run(calls.record_jobs(task.leases))
+        await run(_report(task.leases))
         is_recorded = True
     finally:
         # Ctrl-C and pytest.fail always end the test. If the handler has broken the connection, its error says more

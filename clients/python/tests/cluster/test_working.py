@@ -12,22 +12,12 @@ from support import PATIENCE, Reports, until
 
 import pg_queen
 from pg_queen import NewMessage, WrongNode
-from pg_queen._worker.node_engine import NodeEngine
 
 
-@pytest.fixture
-def taking(monkeypatch):
-    """The nodes from which a take is in progress. No heartbeat gets there first."""
-    nodes, take = set(), NodeEngine._take
-
-    def watched(engine, *args):
-        nodes.add(engine._node)
-        take(engine, *args)
-        nodes.remove(engine._node)
-
-    monkeypatch.setattr(NodeEngine, "_take", watched)
-    monkeypatch.setattr("pg_queen._worker.leases._LONGEST_HEARTBEAT_INTERVAL", 3600)
-    return nodes
+def await_waits(worker):
+    """Returns the worker's servers by their nodes, once it is connected to both."""
+    until(lambda: worker._loop and sum(it.waiter.channel.is_calling for it in worker._loop.servers) == 2)
+    return {server.node: server for server in worker._loop.servers}
 
 
 def test_a_worker_on_a_proxy_warns_without_the_option(rig, name, jobs, drain, caplog):
@@ -40,15 +30,15 @@ def test_a_worker_on_a_proxy_warns_without_the_option(rig, name, jobs, drain, ca
 
 
 @pytest.mark.parametrize("of_worker, of_handler", [(1, None), (5, 1)])
-def test_nodes_with_endless_work_share_one_place(rig, name, jobs, start, of_worker, of_handler):
-    place, seen = threading.Lock(), []
+def test_nodes_with_endless_work_share_one_slot(rig, name, jobs, start, of_worker, of_handler):
+    slot, seen = threading.Lock(), []
 
     @jobs.work(name, concurrency=of_handler)
     def handler(job):
-        is_alone = place.acquire(blocking=False)
+        is_alone = slot.acquire(blocking=False)
         rig.put(job.node, name, 0)
         seen.append(job.node if is_alone else "overlap")
-        place.release()
+        slot.release()
 
     for node in (0, 1):
         rig.put(node, name, 0, 0)
@@ -168,7 +158,7 @@ def test_order_holds_while_a_node_joins_and_leaves(rig, cluster, name, jobs, sta
     done.set()
     count = producer.result()
     until(lambda: sum(map(len, list(seen.values()))) >= 20 * count)
-    until(lambda: "pg-queen-node-2" not in [thread.name for thread in threading.enumerate()])
+    until(lambda: len(worker._loop.servers) == 2)
     worker.finish()
     added.stop()
     assert list(seen.values()) == [list(range(count))] * 20
@@ -186,7 +176,7 @@ def test_a_moved_partition_waits_for_its_old_handler(rig, cluster, name, jobs, s
     worker = start(cluster=True)
     assert events.next() == (0, False)
     rig.move(key, 0, 1, patience="0")
-    until(lambda: len(worker._engine.tasks()) == 2)
+    until(lambda: worker._loop.slots.waiting)
     done.set()
     assert events.next() == (1, True)
 
@@ -195,39 +185,35 @@ def test_a_missing_group_is_subscribed_on_all_nodes(rig, cluster, name, jobs, st
     seen = Reports()
     jobs.consume(name, group="g")(seen.put)
     worker = start(cluster=True)
-    until(lambda: worker._engine and worker._engine.is_started)
+    await_waits(worker)
     rig.sql("SELECT unsubscribe(%s, 'g')", name)
     pg_queen.push(cluster, name, 1)
     seen.next()
     until(lambda: rig.on_nodes("SELECT consumer_group FROM queen.list_groups(%s)", name) == [["g"], ["g"]])
 
 
-def test_a_hung_node_keeps_no_place(rig, name, jobs, start, taking):
+def test_a_hung_node_keeps_no_slot(rig, name, jobs, start, monkeypatch):
+    monkeypatch.setattr("pg_queen._worker.leases.Lease.heartbeat_interval", 3600)  # the take is to get there first
     seen, go = Reports(), threading.Event()
     jobs.work(name)(lambda job: seen.put(job.message) or go.wait(PATIENCE))
     worker = start(cluster=True, concurrency=1)
-    engines = until(lambda: worker._engine and worker._engine._engines).values()
-    until(lambda: not any(engine._sources[0].is_ready for engine in engines))
+    servers = await_waits(worker)
     rig.put(1, name, 1, 2)
     first = seen.next()
     with rig.nodes[1].hung():
         go.set()
-        until(lambda: 1 in taking)
+        until(lambda: servers[1].channel.is_calling)
         rig.put(0, name, 9)
         assert seen.next() == 9
     assert first + seen.next() == 3
 
 
-def test_a_hung_node_does_not_hold_up_the_stop(rig, name, jobs, start, taking, monkeypatch):
-    monkeypatch.setattr("pg_queen._worker.fleet._PARTING_TIME", 0.1)
+def test_a_hung_node_does_not_hold_up_the_stop(rig, name, jobs, start, monkeypatch):
+    monkeypatch.setattr("pg_queen._worker.loop._PARTING_TIME", 0.1)
     jobs.work(name)(print)
-    is_hung, run = threading.Event(), NodeEngine.run
-    monkeypatch.setattr(NodeEngine, "run", lambda engine: is_hung.wait(PATIENCE) and run(engine))
     worker = start(cluster=True, stop_timeout=3600)
-    until(lambda: worker._engine and worker._engine.is_started)
+    await_waits(worker)
     with rig.nodes[1].hung():
-        is_hung.set()
-        until(lambda: 1 in taking)
         worker.finish()
 
 

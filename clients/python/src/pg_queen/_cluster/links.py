@@ -8,7 +8,7 @@ import socket
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from typing import Any, TypeVar
@@ -45,6 +45,7 @@ class Link:
 
     def __init__(self, name: str, size: int, timeout: float) -> None:
         self.name = name
+        self.disconnections = 0
         self.absence = ""
         """Why the map rules it out."""
         self._failure = ""  # why this client does, until a call or a probe succeeds
@@ -56,7 +57,7 @@ class Link:
         self._sockets: dict[Connection, socket.socket] = {}
         self._idle: defaultdict[type, list[tuple[Connection, float]]] = defaultdict(list)  # and since when
         self._deadlines: dict[Connection, float] = {}  # of those in use
-        self._stale: dict[Connection, float] = {}  # never used again, and since when
+        self._stale: set[Connection] = set()  # never used again
         self._renewed_at = -math.inf
         self._closed = threading.Event()
 
@@ -129,12 +130,15 @@ class Link:
                     self._idle[kind].append((conn, time.monotonic()))
 
     def discard(self, conn: Connection) -> None:
+        self._forget(conn)
+        conn.pgconn.finish()  # close() would need the loop of an asynchronous connection
+
+    def _forget(self, conn: Connection) -> None:
         with self._lock:
             self._deadlines.pop(conn, None)
-            self._stale.pop(conn, None)
+            self._stale.discard(conn)
             if own := self._sockets.pop(conn, None):
                 own.close()
-        conn.pgconn.finish()  # close() would need the loop of an asynchronous connection
 
     def watch(self) -> None:
         """Ends the calls that have taken too long, and all calls and transactions if the server is away."""
@@ -146,12 +150,10 @@ class Link:
                 elif deadline < time.monotonic():
                     self._fail(f"it has not answered within {self._timeout:g} s")
                     self._cut(conn)
-            for conn, since in self._stale.items():  # a worker that has kept one for so long is stuck in a statement
-                if conn not in self._deadlines and since + self._timeout < time.monotonic():
-                    self._cut(conn)
 
     def disconnect(self) -> None:
         with self._lock:
+            self.disconnections += 1
             self._renew()
             for conn in self._sockets:
                 self._cut(conn)
@@ -166,7 +168,7 @@ class Link:
         with self._lock:
             self._discard_idle(math.inf)
             self._renewed_at = time.monotonic()
-            self._stale = dict.fromkeys(self._sockets, self._renewed_at) | self._stale
+            self._stale.update(self._sockets)
 
     def _discard_idle(self, before: float) -> None:
         for idle in self._idle.values():
@@ -243,13 +245,6 @@ class Proxy(Link):
         return conn
 
 
-class _KeptConnection(psycopg.Connection[Any]):
-    on_close: Callable[[Connection], None]
-
-    def close(self) -> None:
-        self.on_close(self)
-
-
 class Node(Link):
     def __init__(self, number: int, proxy: Proxy, size: int, timeout: float) -> None:
         super().__init__(f"node {number}", size, timeout)
@@ -284,9 +279,9 @@ class Node(Link):
         return parameters("", {}) | inherited | own | {"client_encoding": "utf8"}
 
     def connect_for_worker(self) -> psycopg.Connection[Any]:
-        """It is not cut while the node is away, since a late answer may bring leases that would otherwise be lost."""
-        conn = self.connect(_KeptConnection)
-        conn.on_close = self.discard
+        """The worker watches over it, and replaces it when the epoch or the number of disconnections changes."""
+        conn = self._open()
+        self._forget(conn)
         return conn
 
     def connect(self, kind: type[C]) -> C:

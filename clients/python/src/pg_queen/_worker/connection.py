@@ -104,7 +104,7 @@ class Connection:
     def receive(self) -> str:
         try:
             while True:
-                self._await_socket(self.overdue_at - monotonic())
+                await_sockets([self], self.overdue_at - monotonic())
                 if (value := self.poll()) is not None:
                     return value
         finally:
@@ -151,24 +151,32 @@ class Connection:
             if self._result is None or self._result.status != ExecStatus.FATAL_ERROR:
                 self._result = result
         # If it was this process that stood still, the rest of the answer is on its way.
-        if monotonic() >= self.overdue_at and not self._await_socket(0.1):
+        if monotonic() >= self.overdue_at and not await_sockets([self], 0.1):
             raise psycopg.OperationalError(f"the database has not answered within {DEADLINE:g} seconds")
         return None
-
-    def _await_socket(self, seconds: float) -> bool:
-        descriptor, seconds = self.fileno(), max(seconds, 0)
-        if descriptor < 0:
-            return True
-        if not hasattr(select, "poll"):  # Windows and eventlet. Elsewhere, select fails on high descriptors.
-            return any(select.select([descriptor], [descriptor] if self.is_sending else [], [], seconds))
-        poller = select.poll()
-        poller.register(descriptor, select.POLLIN | (select.POLLOUT if self.is_sending else 0))
-        return bool(poller.poll(math.ceil(seconds * 1000)))
 
 
 class _Socket(Protocol):
     def fileno(self) -> int:
         ...
+
+
+class _Awaited(_Socket, Protocol):
+    is_sending: bool
+
+
+def await_sockets(sockets: Sequence[_Awaited], seconds: float) -> list[_Awaited]:
+    """Returns those that can go on. The wait may end early."""
+    numbered, seconds = {it.fileno(): it for it in sockets}, min(max(seconds, 0), 3600)
+    if -1 in numbered:
+        return [numbered[-1]]
+    if not hasattr(select, "poll"):  # Windows and eventlet. Elsewhere, select fails on high descriptors.
+        sending = [number for number, it in numbered.items() if it.is_sending]
+        return [numbered[number] for found in select.select(list(numbered), sending, [], seconds) for number in found]
+    poller = select.poll()
+    for number, it in numbered.items():
+        poller.register(number, select.POLLIN | (select.POLLOUT if it.is_sending else 0))
+    return [numbered[number] for number, _ in poller.poll(math.ceil(seconds * 1000))]
 
 
 _sockets: WeakSet[_Socket] = WeakSet()

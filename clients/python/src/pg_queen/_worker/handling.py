@@ -5,9 +5,9 @@ This is written once, as coroutines. With a plain function they never suspend, s
 
 from __future__ import annotations
 
+import base64
 import inspect
 import json
-import logging
 import math
 import time
 import traceback
@@ -19,18 +19,19 @@ from .. import _tracing
 from .._deliveries import Delivery, Fail, Job, Message, Postpone, Retry
 from .._encoding import to_json
 from ..errors import EncodeError, Lost, describe, storable
-from .leases import COMPLETED, RETURNED, Lease, Outcome, Task
+from .leases import COMPLETED, UNSTARTED, Lease, Outcome
+from .logbook import log
+from .task import Task
 
 T = TypeVar("T")
 Resolve: TypeAlias = Callable[[Awaitable[Any]], Awaitable[Any]]
 
-log = logging.getLogger("pg_queen")
-
-# After this long, a partition's progress is recorded and its place goes to whoever is next.
+# After this long, a partition's progress is recorded and its slot goes to whoever is next.
 _LONGEST_TURN = 1.0
 
-# It begins like the server's error for a lease that has ended, by which suspects are known.
-RUN_OUT = Outcome("failed", "timed out: the lease could not be extended in time", delay=0)
+# In characters. What is far beyond these would fail the whole call that reports it, again and again.
+_LONGEST_REASON = 100_000
+_LARGEST_RESULT = 64 << 20
 
 
 async def awaited(awaitable: Awaitable[T]) -> T:
@@ -39,37 +40,39 @@ async def awaited(awaitable: Awaitable[T]) -> T:
 
 async def handle(task: Task, resolve: Resolve, is_stopping: Callable[[], bool] = lambda: False) -> None:
     """Gives each lease of the task its outcome. resolve waits for what an async handler returns."""
-    if task.handler.group is None:
-        await _handle_jobs(task, resolve)
-    else:
-        task.leases[0].outcome = await _handle_messages(task, resolve, is_stopping)
+    try:
+        if task.handler.group is None:
+            await _handle_jobs(task, resolve)
+        else:
+            task.leases[0].outcome = await _handle_messages(task, resolve, is_stopping)
+    except (Exception, SystemExit) as error:  # as from an exception's own __str__; without an attempt, it would recur
+        for lease in task.leases:
+            lease.outcome = lease.outcome or Outcome("retry", describe(error), exception=error)
 
 
 def _delivery(lease: Lease, index: int) -> Delivery[Any]:
-    handler, content = lease.handler, lease.contents[index]
-    message = content.payload if content.message is None else json.loads(content.message)
+    handler, taken, content = lease.handler, lease.taken, lease.contents[index]
+    message = json.loads(content.message or "null") if content.payload is None else base64.b64decode(content.payload)
     common: dict[str, Any] = {
         "queue": handler.queue,
         "message": handler.decode(message) if handler.decode else message,
         "headers": json.loads(content.headers) if content.headers else {},
-        "attempt": lease.attempt,
+        "attempt": taken["attempt"],
         "node": lease.node,
         "cancelled": lease.cancelled,
         "_id": content.id,
         "_idempotency_key": content.idempotency_key or content.id,
-        "_token": lease.token,
+        "_token": taken["lease"],
         "_completing": lease.ending if index == len(lease.contents) - 1 else lease.touching,
     }
-    if handler.group is None or lease.partition is None:
-        return Job(**common, priority=lease.priority)
-    return Message(**common, group=handler.group, partition=lease.partition, offset=lease.first_offset + index)
+    if handler.group is None:
+        return Job(**common, priority=taken["priority"], is_last_attempt="is_last" in taken)
+    return Message(**common, group=handler.group, partition=taken["partition"], offset=taken["offset"] + index)
 
 
 async def _call(task: Task, deliveries: list[Delivery[Any]], resolve: Resolve) -> tuple[Any, BaseException | None]:
     """Returns the handler's result, or its exception."""
     handler, result = task.handler, None
-    if handler.timeout is not None:
-        task.deadline = time.monotonic() + handler.timeout
     try:
         with ExitStack() as wrappers:
             if _tracing.is_tracing():
@@ -97,36 +100,33 @@ def _raise_returned(result: object) -> None:
             raise value
 
 
-def timed_out(task: Task, stack: str) -> Outcome:
-    text = f"TimeoutError: the handler took longer than {task.handler.timeout:g} s\n{stack}"
-    return Outcome("failed", storable(text.rstrip()))
-
-
-def _interrupted(task: Task, lease: Lease, error: BaseException | None) -> Outcome:
-    """The outcome of a call that was told to stop. What it may have caused costs an attempt, or it would never end."""
-    if time.monotonic() < task.deadline:
-        return RUN_OUT if lease.has_run_out else RETURNED
-    return timed_out(task, "".join(traceback.format_tb(error.__traceback__, -50)) if error else "")
+def _stack(error: BaseException | None) -> str:
+    return "".join(traceback.format_tb(error.__traceback__, -50)) if error else ""
 
 
 def _failure(error: BaseException) -> Outcome:
     if isinstance(error, Postpone):
-        return Outcome("postponed", delay=error.delay)
+        reason = error.reason or (describe(error.__cause__) if error.__cause__ else "the handler gave no reason")
+        return Outcome("postpone", storable(reason[:_LONGEST_REASON]), error.delay)
     if not isinstance(error, (Retry, Fail)):
-        return Outcome("failed", describe(error), exception=error)
-    text = storable(str(error)) or describe(error.__cause__ or error)
+        return Outcome("retry", describe(error), exception=error)
+    text = storable(str(error)[:_LONGEST_REASON]) or describe(error.__cause__ or error)
     if isinstance(error, Retry):
-        return Outcome("failed", text, error.delay, error)
-    return Outcome("dead", text, exception=error)
+        return Outcome("retry", text, error.delay, error)
+    return Outcome("fail", text, exception=error)
 
 
 def _undecodable(error: Exception) -> Outcome:
-    return Outcome("dead", f"cannot decode the message: {describe(error)}", exception=error)
+    return Outcome("fail", f"cannot decode the message: {describe(error)}", exception=error)
 
 
 def _success(lease: Lease, result: object) -> Outcome:
+    if result is None:
+        return COMPLETED
     try:
-        return COMPLETED if result is None else Outcome("completed", to_json(result))
+        if len(text := to_json(result)) > _LARGEST_RESULT:
+            raise EncodeError("it is too large")
+        return Outcome("complete", text)
     except EncodeError as error:
         # The work is done, and a retry would only do it again.
         log.error("%s is completed without its result: %s", lease, error)
@@ -139,10 +139,12 @@ def _may_start(lease: Lease) -> bool:
 
 async def _handle_jobs(task: Task, resolve: Resolve) -> None:
     leases, jobs = [], []
+    task.deadline = time.monotonic() + task.time_limit
     for lease in task.leases:
         if not _may_start(lease):
-            lease.outcome = RETURNED
+            lease.outcome = UNSTARTED
             continue
+        lease.is_started = True
         try:
             jobs.append(_delivery(lease, 0))
             leases.append(lease)
@@ -162,24 +164,23 @@ async def _handle_jobs(task: Task, resolve: Resolve) -> None:
         error = ValueError(f"the handler returned {len(result)} results for {len(jobs)} jobs")
     failure = None if error is None else _failure(error)
     for lease, value in zip(leases, results, strict=True):
-        if lease.outcome:  # it was written off, or given back at the stop timeout
-            continue
         if lease.cancelled.is_set():
-            lease.outcome = _interrupted(task, lease, error)
+            lease.outcome = task.cut_short(lease, _stack(error))
         else:
             lease.outcome = failure or (_failure(value) if isinstance(value, BaseException) else _success(lease, value))
 
 
 async def _handle_messages(task: Task, resolve: Resolve, is_stopping: Callable[[], bool]) -> Outcome:
     lease = task.leases[0]
-    turn_ends = time.monotonic() + min(_LONGEST_TURN, lease.duration / 3)
-    singly_until = 0
+    turn_ends = time.monotonic() + min(_LONGEST_TURN, lease.heartbeat_interval)
+    time_limit, singly_until = task.time_limit, 0
     while lease.done < len(lease.contents):
         is_searching = lease.done < singly_until
         if not _may_start(lease) or is_stopping() or (lease.done and not is_searching and time.monotonic() > turn_ends):
-            return RETURNED
+            return UNSTARTED
         size = 1 if is_searching else lease.handler.batch_size or 1
         messages = []
+        lease.is_started, task.deadline = True, time.monotonic() + time_limit
         try:
             for index in range(lease.done, min(lease.done + size, len(lease.contents))):
                 messages.append(_delivery(lease, index))
@@ -188,7 +189,7 @@ async def _handle_messages(task: Task, resolve: Resolve, is_stopping: Callable[[
                 return _undecodable(undecodable)
         _, error = await _call(task, messages, resolve)
         if lease.cancelled.is_set():
-            return _interrupted(task, lease, error)
+            return task.cut_short(lease, _stack(error))
         if error is None:
             lease.done += len(messages)
         elif len(messages) == 1 or isinstance(error, (Retry, Postpone, Lost)):

@@ -1,32 +1,38 @@
-"""What a worker holds: leases, their outcomes, and the tasks in which handlers work on them."""
+"""What a worker holds on one server, and what it still has to report there."""
 
 from __future__ import annotations
 
+import logging
 import math
 import threading
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Literal, NamedTuple
+from itertools import repeat
+from time import monotonic
+from typing import Any, NamedTuple
 
 from .._app import Handler
-from .._calls import Priority
+from .protocol import Answer, Kind, Report, Taken
 
-# A heartbeat also learns of a cancellation, so even a long lease gets one this often.
-_LONGEST_HEARTBEAT_INTERVAL = 5.0
+_LOCKED_INTERVAL = 0.25
+
+# The characters of results and errors in one call. More could take longer than its deadline, each time.
+_LARGEST_CALL = 8 << 20
 
 
 class Outcome(NamedTuple):
-    kind: Literal["completed", "failed", "dead", "postponed", "returned"]
+    kind: Kind
     text: str | None = None
-    """The result as JSON, or the error."""
+    """The result as JSON, or the reason."""
     delay: float | None = None
     exception: BaseException | None = None
 
 
-COMPLETED = Outcome("completed")
-RETURNED = Outcome("returned")
+COMPLETED = Outcome("complete")
+UNSTARTED = Outcome("requeue")
+INTERRUPTED = Outcome("interrupt", "its worker stopped while it was running")
+RUN_OUT = Outcome("retry", "timed out: the lease could not be extended in time", delay=0)
 
 
 class Content(NamedTuple):
@@ -35,8 +41,16 @@ class Content(NamedTuple):
     id: str
     idempotency_key: str | None
     message: str | None
-    payload: bytes | None
+    payload: str | None
     headers: str | None
+
+
+def _contents(taken: Taken) -> list[Content]:
+    get: Callable[[str], Any] = taken.get
+    if "id" in taken:
+        return [Content(taken["id"], get("idempotency_key"), get("message"), get("payload"), get("headers"))]
+    arrays = get("idempotency_keys"), get("messages"), get("payloads"), get("headers")
+    return list(map(Content, taken["ids"], *(array or repeat(None) for array in arrays)))
 
 
 @dataclass(eq=False, slots=True)
@@ -44,19 +58,20 @@ class Lease:
     """The delivery of one job, or of consecutive messages of a partition."""
 
     handler: Handler
-    token: str
-    contents: list[Content]
-    attempt: int
-    duration: float
-    priority: Priority = "medium"
-    partition: str | None = None
-    first_offset: int = 0
+    taken: Taken
     node: int | None = None
+    contents: list[Content] = field(init=False)
+    subject: object = field(init=False)
+    """Equal for leases that must not run beside each other."""
 
     done: int = 0
     """How many messages of a log are done. The outcome is that of the next one."""
     outcome: Outcome | None = None
     cancelled: threading.Event = field(default_factory=threading.Event)
+    is_waiting: bool = False
+    is_promised: bool = False
+    """The server may have been told that it is waiting, so it must not start until that is taken back."""
+    is_started: bool = False
     is_lost: bool = False
     has_run_out: bool = False
     """No heartbeat came in time. The server may still honour it, if nobody else has taken the message."""
@@ -66,16 +81,23 @@ class Lease:
     """When that transaction completed all of it. Infinite while its statement runs."""
     extended_at: float = -math.inf
     """When the latest heartbeat that succeeded was sent."""
-    is_troublesome: bool = False
-    """A statement with its outcome has failed, so it shares none with the taking of messages."""
-    refusals: int = 0
-    heartbeat_at: float = 0
-    held_until: float = 0
+    held_until: float = math.inf
+
+    def __post_init__(self) -> None:
+        self.contents = _contents(self.taken)
+        self.subject = self.taken.get("id") or (self.handler, self.taken["partition"])
+
+    @property
+    def heartbeat_interval(self) -> float:
+        return min(self.taken["heartbeat_ms"], self.taken["lease_ms"] / 3) / 1000
+
+    @property
+    def offset(self) -> int:
+        return self.taken["offset"] + min(self.done, len(self.contents) - 1)
 
     def hold(self, since: float) -> None:
         """The lease runs from some moment after since. Its last tenth is the handler's time to stop."""
-        self.held_until = since + self.duration * 0.9
-        self.heartbeat_at = since + min(self.duration / 3, _LONGEST_HEARTBEAT_INTERVAL)
+        self.held_until = since + self.taken["lease_ms"] / 1000 * 0.9
 
     @property
     def is_ended(self) -> bool:
@@ -93,49 +115,142 @@ class Lease:
         try:
             yield
         finally:
-            self.ended_at = time.monotonic()
+            self.ended_at = monotonic()
+
+    def report(self, outcome: Outcome) -> Report:
+        report: Report = {"lease": self.taken["lease"], "outcome": outcome.kind}
+        if self.handler.group is None:
+            report["id"] = self.taken["id"]
+        elif outcome.kind != "complete":
+            report["offset"] = self.offset
+        if outcome.text is not None:
+            report["result" if outcome.kind == "complete" else "error"] = outcome.text
+        if outcome.delay is not None:
+            report["delay"] = round(float(outcome.delay), 6)
+        return report
 
     def __str__(self) -> str:
-        if self.partition is None:
-            return f"job {self.contents[0].id} of queue {self.handler.queue!r}"
-        offset = self.first_offset + min(self.done, len(self.contents) - 1)
-        return f"offset {offset} in partition {self.partition!r} of queue {self.handler.queue!r}"
+        if self.handler.group is None:
+            return f"job {self.taken['id']} of queue {self.handler.queue!r}"
+        return f"offset {self.offset} in partition {self.taken['partition']!r} of queue {self.handler.queue!r}"
 
 
-@dataclass(eq=False, slots=True)
-class Task:
-    """What takes up one of the worker's places: a job, a batch of jobs, or the lease of a partition."""
+class Leases:
+    """Only the loop's thread uses it. Nothing is forgotten until the server has answered."""
 
-    handler: Handler
-    leases: list[Lease]
-    cancel: Callable[[], object] | None = None
-    """Cancels the coroutine of an async handler."""
-    deadline: float = math.inf
-    """When the timeout of the handler's latest call ends."""
-    thread: int = 0
-    """The id of the thread of a plain handler."""
+    def __init__(self, log: logging.Logger, on_ended: Callable[[Lease], None], on_lost: Callable[[], None]) -> None:
+        self._log = log
+        self._on_ended = on_ended
+        self._on_lost = on_lost
+        self._held: set[Lease] = set()
+        self._ended: dict[Lease, Report] = {}
+        self._locked: dict[Lease, Report] = {}
+        self._sent: dict[Lease, Report] = {}
+        self._repeated: set[Lease] = set()  # their reports may have been recorded without an answer
+        self._sent_at = self._unlock_at = 0.0
+        self._heartbeat_at = math.inf
+
+    def __len__(self) -> int:
+        return len(self._held) + len(self._ended) + len(self._locked)
 
     @property
-    def is_interrupted(self) -> bool:
-        """A batch goes on for as long as one of its jobs does."""
-        return all(lease.cancelled.is_set() or lease.outcome for lease in self.leases)
+    def has_outcomes(self) -> bool:
+        return bool(self._ended)
 
-    def interrupt(self, lease: Lease) -> None:
-        """Any thread may call this."""
-        if not lease.cancelled.is_set():
-            lease.cancelled.set()
-            if (cancel := self.cancel) and self.is_interrupted:
-                cancel()
+    @property
+    def due_at(self) -> float:
+        """When there is something to report."""
+        if self._ended:
+            return 0
+        return min(self._heartbeat_at if self._held else math.inf, self._unlock_at if self._locked else math.inf)
 
+    def add(self, leases: Sequence[Lease]) -> None:
+        """They were taken by the call that had the latest reports."""
+        if not self._held:
+            self._heartbeat_at = math.inf
+        self._held.update(leases)
+        for lease in leases:
+            self._hold(lease)
 
-def partition_of(task: Task) -> tuple[Handler, str] | None:
-    partition = task.leases[0].partition
-    return None if partition is None else (task.handler, partition)
+    def extend_now(self) -> None:
+        self._heartbeat_at = 0
 
+    def end(self, lease: Lease, outcome: Outcome) -> None:
+        """The first outcome counts."""
+        if lease not in self._held:
+            return
+        self._held.remove(lease)
+        self._ended[lease] = lease.report(outcome)
+        self._on_ended(lease)
+        if outcome.kind == "fail":
+            self._log.error("%s has failed for good: %s", lease, outcome.text)
+        elif outcome.kind == "retry":
+            self._log.warning("%s has failed in attempt %d: %s", lease, lease.taken["attempt"], outcome.text)
+        else:
+            self._log.debug("%s has ended: %s", lease, outcome.kind)
 
-def tasks_of(leases: list[Lease]) -> list[Task]:
-    """Groups the leases of one take. A handler of batches never shares a take with another."""
-    if not leases or leases[0].partition is not None or leases[0].handler.batch_size is None:
-        return [Task(lease.handler, [lease]) for lease in leases]
-    handler, size = leases[0].handler, leases[0].handler.batch_size
-    return [Task(handler, leases[start:start + size]) for start in range(0, len(leases), size)]
+    def lose_all(self) -> None:
+        for lease in self._held:
+            lease.is_lost = True
+        self._on_lost()
+
+    def reports(self) -> list[Report]:
+        """Returns those for the next call."""
+        self._repeated.update(lease for lease, report in self._sent.items() if report["outcome"] != "extend")
+        self._sent, self._sent_at, size = {}, monotonic(), 0
+        if self._locked and self._unlock_at <= self._sent_at:
+            self._ended, self._locked = self._ended | self._locked, {}
+        for lease, report in self._ended.items():
+            self._sent[lease] = report
+            if (size := size + len(report.get("result") or report.get("error", ""))) > _LARGEST_CALL:
+                break
+        if self._heartbeat_at <= self._sent_at:
+            # Those that could wait go along, so that all come to share one call.
+            self._heartbeat_at = math.inf
+            for lease in self._held:
+                if not lease.is_lost:
+                    self._sent[lease] = report = lease.report(Outcome("extend"))
+                    if lease.is_waiting:
+                        report["started"], lease.is_promised = False, True
+        return list(self._sent.values())
+
+    def hear(self, answers: Sequence[Answer]) -> None:
+        sent, self._sent = self._sent, {}
+        for (lease, report), answer in zip(sent.items(), answers, strict=True):
+            if "error" in answer and answer["status"] != "locked":
+                self._log.error("the server has refused a report on %s: %s", lease, answer["error"])
+            if report["outcome"] == "extend":
+                self._hear_of_heartbeat(lease, report, answer)
+            else:
+                self._hear_of_outcome(lease, self._ended.pop(lease), answer)
+
+    def _hear_of_heartbeat(self, lease: Lease, report: Report, answer: Answer) -> None:
+        if answer["status"] == "held":
+            lease.taken["lease_ms"] = answer["lease_ms"]
+            lease.extended_at, lease.is_promised = self._sent_at, "started" in report
+            self._hold(lease)
+        elif answer["status"] != "locked":
+            lease.is_lost = True
+            self._on_lost()
+        elif lease.is_touched:
+            self._hold(lease)  # nobody can take what the handler's own transaction has locked
+        else:
+            self._heartbeat_at = min(self._heartbeat_at, monotonic() + _LOCKED_INTERVAL)
+
+    def _hear_of_outcome(self, lease: Lease, report: Report, answer: Answer) -> None:
+        if answer["status"] == "locked":
+            if not self._locked:
+                self._unlock_at = monotonic() + _LOCKED_INTERVAL
+            self._locked[lease] = report
+            return
+        if answer["status"] == "lost" and not (lease.is_lost or lease.is_ended):
+            # If the lease has time left, it was the first report that ended it.
+            if lease not in self._repeated or monotonic() > lease.held_until:
+                self._log.warning("%s was no longer this worker's when it ended, and may run again", lease)
+        elif answer["status"] == "dead" and report["outcome"] == "interrupt":
+            self._log.error("%s was stopped in its only attempt, and is a dead letter", lease)
+        self._repeated.discard(lease)
+
+    def _hold(self, lease: Lease) -> None:
+        lease.hold(self._sent_at)
+        self._heartbeat_at = min(self._heartbeat_at, self._sent_at + lease.heartbeat_interval)

@@ -122,7 +122,7 @@ class Session:
     """What a worker and one server know of each other, whichever connection a call is made on.
 
     It adds the options backend_pid, state, take, unanswered, repeat and uptime. One thread may wait without slots while
-    another makes the other calls.
+    another makes the other calls. A method named start_* is followed by receive, poll or abandon.
     """
 
     def __init__(self, worker: str | None = None) -> None:
@@ -135,32 +135,49 @@ class Session:
         self._declared_at = -math.inf
         self._started_at = monotonic()
         self._takes = 0
+        self._declaring: Connection | None = None
         # For each call in progress: its number if it takes, and the unanswered ones that it tells of.
         self._calls: dict[Connection, tuple[int | None, list[int]]] = {}
 
-    def declare(
-        self, conn: Connection, declaration: Mapping[str, Any], *, schema: str = "queen", **options: Any
-    ) -> Result:
-        self._declared_at = monotonic()
+    def resume(self, earlier: Session) -> None:
+        """Makes the first declaration a repeat of one that was made elsewhere."""
+        self.is_declared, self._started_at = True, earlier._started_at
+
+    def declare_soon(self) -> None:
         self.declare_at = self._declared_at + _DECLARATION_INTERVAL
-        if self.is_declared:
-            options.update(repeat=True, uptime=round(self._declared_at - self._started_at, 3))
-        conn.send(f"SELECT {schema}.worker_declare($1, $2, $3)", [self.worker, encode(declaration), encode(options)])
-        result = self.receive(conn)
-        if result.get("done"):
-            self.is_declared, self.declare_at = True, math.inf
-        return result
+
+    def declare(self, conn: Connection, declaration: Mapping[str, Any], **options: Any) -> Result:
+        self.start_declare(conn, declaration, **options)
+        return self.receive(conn)
 
     def report(self, conn: Connection, reports: Sequence[Report] = (), **options: Any) -> Result:
-        self._send(conn, "SELECT queen.worker_report($1, $2, $3)", [encode(reports)], options, tells=True)
+        self.start_report(conn, reports, **options)
         return self.receive(conn)
 
     def take(
         self, conn: Connection, sources: Sources, slots: int, reports: Sequence[Report] = (), **options: Any
     ) -> Result:
+        self.start_take(conn, sources, slots, reports, **options)
+        return self.receive(conn)
+
+    def start_declare(
+        self, conn: Connection, declaration: Mapping[str, Any], *, schema: str = "queen", **options: Any
+    ) -> None:
+        self._declared_at = monotonic()
+        self.declare_soon()
+        if self.is_declared:
+            options.update(repeat=True, uptime=round(self._declared_at - self._started_at, 3))
+        conn.send(f"SELECT {schema}.worker_declare($1, $2, $3)", [self.worker, encode(declaration), encode(options)])
+        self._declaring, self.declare_at = conn, math.inf
+
+    def start_report(self, conn: Connection, reports: Sequence[Report] = (), **options: Any) -> None:
+        self._send(conn, "SELECT queen.worker_report($1, $2, $3)", [encode(reports)], options, tells=True)
+
+    def start_take(
+        self, conn: Connection, sources: Sources, slots: int, reports: Sequence[Report] = (), **options: Any
+    ) -> None:
         params = [*sources.arrays, str(min(slots, MOST_SLOTS)), encode(reports)]
         self._send(conn, "SELECT queen.worker_take($1, $2, $3, $4, $5, $6)", params, options, slots > 0, tells=True)
-        return self.receive(conn)
 
     def start_wait(
         self,
@@ -171,7 +188,6 @@ class Session:
         timeout: float = LONGEST_WAIT,
         **options: Any,
     ) -> None:
-        """Follow it with receive, poll or abandon."""
         params = [*sources.arrays, str(min(slots, MOST_SLOTS)), encode(reports), f"{timeout:.3f} s"]
         sql = "CALL queen.worker_wait($1, $2, $3, $4, $5, $6, $7)"
         self._send(conn, sql, params, options, slots > 0, sleep=timeout)
@@ -190,6 +206,7 @@ class Session:
                 self.abandon(conn)
                 raise
             self._calls.pop(conn, None)  # it has been rolled back
+            self._end_declaration(conn, False)
             if isinstance(error, Exception) and sqlstate(error):
                 if (better := explain(error, conn.open().info.dbname)) is not error:
                     raise better from error
@@ -199,8 +216,9 @@ class Session:
         if told := self._calls.pop(conn, (None, []))[1]:
             self.unanswered = [take for take in self.unanswered if take not in told]
         result: Result = json.loads(text)
+        self._end_declaration(conn, result.get("done", False))
         if result.get("declare"):
-            self.declare_at = self._declared_at + _DECLARATION_INTERVAL
+            self.declare_soon()
         return result
 
     def abandon(self, conn: Connection) -> None:
@@ -208,6 +226,15 @@ class Session:
         conn.close()
         if take := self._calls.pop(conn, (None, []))[0]:
             self.unanswered.append(take)
+        self._end_declaration(conn, False)
+
+    def _end_declaration(self, conn: Connection, is_done: bool) -> None:
+        if conn is self._declaring:
+            # The interval begins now, so that slow declarations leave time for other calls.
+            self._declaring, self._declared_at = None, monotonic()
+            self.is_declared |= is_done
+            if not is_done or self.declare_at != math.inf:
+                self.declare_soon()
 
     def _send(
         self,

@@ -1,87 +1,118 @@
-"""The thread that sleeps in queen.wait_any, on a connection of its own."""
+"""The connection that sleeps in queen.worker_wait. It tells the worker of messages, and the server of its death."""
 
 from __future__ import annotations
 
-import socket
-import threading
-from collections.abc import Callable, Sequence
-from contextlib import suppress
-from queue import SimpleQueue
-from typing import Any, NamedTuple
+import math
+from collections.abc import Callable
+from functools import partial
+from time import monotonic
 
 import psycopg
 
-from .._app import Conninfo, Handler
-from .._calls import Call
-from .._drivers import connect, execute
-from .._threads import start_thread
-from . import calls
+from .._app import Conninfo
+from .._retries import backoff
+from .channel import Channel
+from .connection import Connection
+from .inbox import Inbox
+from .protocol import LONGEST_WAIT, Result, Session
+from .sources import Source, SourceSet, names_of
 
-# Behind a pooler, the wait of a worker that was killed keeps a server connection for up to this long.
-_LONGEST_WAIT = 30
+# A take usually empties its queues, so the next wait lets it go first, and need not be woken to include them.
+_TAKE_PATIENCE = 0.1
 
-
-class News(NamedTuple):
-    ready: Sequence[Handler] = ()
-    error: Exception | None = None
+# A wait that outlasts its wake-up by so much is on a server that has been replaced.
+_WAKE_PATIENCE = 5.0
 
 
 class Waiter:
-    def __init__(self, conninfo: Conninfo, handlers: Sequence[Handler], on_news: Callable[[News], None]) -> None:
-        self._conninfo = conninfo
-        self._call = calls.wait(handlers, _LONGEST_WAIT)
-        self._on_news = on_news
-        self._requests: SimpleQueue[Call[list[Handler]] | None] = SimpleQueue()
-        self._lock = threading.Lock()
-        self._conn: psycopg.Connection[Any] | None = None
-        self._socket: socket.socket | None = None
-        self._is_interrupted = False
-        self._thread = start_thread("waiter", self._serve)
+    def __init__(
+        self,
+        conninfo: Conninfo,
+        session: Session,
+        inbox: Inbox,
+        sources: SourceSet,
+        on_result: Callable[[Result], None],
+        on_error: Callable[[Exception], None],
+    ) -> None:
+        self.channel = Channel(conninfo, session, inbox, self._fail)
+        self.is_new = True
+        """Neither has its first wait begun, nor has that failed."""
+        self.look_at = self._retry_at = 0.0
+        self.failures = 0
+        self._session = session
+        self._sources = sources
+        self._on_result = on_result
+        self._on_error = on_error
+        self._left_out: set[Source] = set()
+        self._is_woken = False
+        self._deaf_at = math.inf
+        self._patient_until = 0.0
+        self._vain_waits = 0  # in a row, after which nothing could be taken
+        self._troubled_waits = 0  # in a row, which passed over a queue
 
-    def ask(self, only: Sequence[Handler]) -> None:
-        """Waits once, for those handlers or else for all, and then reports."""
-        self._requests.put(calls.wait(only, _LONGEST_WAIT) if only else self._call)
+    @property
+    def is_too_narrow(self) -> bool:
+        """Does the wait in progress leave out queues that the worker needs to hear of?"""
+        return self.channel.is_calling and not self._is_woken and not self._left_out <= self._sources.ready
 
-    def close(self) -> None:
-        self._requests.put(None)
-        self.interrupt()
+    def note_waking(self) -> None:
+        self._is_woken = True
 
-    def interrupt(self) -> None:
-        """Ends a wait by shutting down its socket. Unlike a cancel request, that cannot come too early, or hang."""
-        with self._lock, suppress(OSError):
-            self._is_interrupted = True
-            if self._socket:
-                self._socket.shutdown(socket.SHUT_RDWR)
+    def note_woken(self) -> None:
+        if self._is_woken and self.channel.is_calling:
+            self._deaf_at = min(self._deaf_at, monotonic() + _WAKE_PATIENCE)
 
-    def join(self) -> None:
-        self._thread.join(1)
+    def note_take(self, count: int) -> None:
+        self._patient_until = 0
+        if count:
+            self.look_at = self._vain_waits = 0
 
-    def _serve(self) -> None:
-        while call := self._requests.get():
-            self._on_news(self._wait(call))
-        self._disconnect()
+    def keep_waiting(self, now: float, has_room: bool, is_taking: bool) -> float:
+        """Returns when to call it again."""
+        if self.channel.is_calling:
+            if now < self._deaf_at:
+                return self._deaf_at
+            self.channel.close()
+            self._fail(psycopg.OperationalError("the connection that waits for messages does not answer"))
+            return 0
+        if not self.channel.is_free:
+            return math.inf
+        if now < (start_at := max(self.look_at, self._retry_at, self._patient_until if is_taking else 0)):
+            return start_at
+        if not self.channel.conn.is_open:
+            self.channel.lend(Connection.open)
+            return math.inf
+        was_new = self.is_new
+        # A full worker must not get the wake-ups that others could use. But one that was woken has room now and then.
+        self._start(set(self._sources.ready if has_room or self._is_woken else self._sources.all))
+        return 0 if was_new else math.inf
 
-    def _wait(self, call: Call[list[Handler]]) -> News:
-        news = News()
-        try:
-            if self._conn is None:
-                self._conn = connect(self._conninfo)
-                with self._lock:
-                    self._socket = socket.socket(fileno=socket.dup(self._conn.fileno()))
-            if not self._is_interrupted:
-                return News(execute(self._conn, call))
-        except psycopg.errors.QueryCanceled:  # the role's statement_timeout is shorter than the wait
-            return news
-        except Exception as error:
-            if not self._is_interrupted:
-                news = News(error=error)
-        self._disconnect()
-        return news
+    def hear(self, result: Result) -> None:
+        """Also for a look on the other connection."""
+        self._sources.mark_ready(result["ready"])
+        # A message that looks ready but cannot be taken must not make the worker spin.
+        self._vain_waits = self._vain_waits + 1 if result["ready"] else 0
+        self.look_at = monotonic() + min((self._vain_waits - 3) * 0.005, 0.1)
+        self._on_result(result)
 
-    def _disconnect(self) -> None:
-        with self._lock:
-            for opened in (self._socket, self._conn):
-                if opened is not None:
-                    opened.close()
-            self._socket = self._conn = None
-            self._is_interrupted = False
+    def _start(self, left_out: set[Source]) -> None:
+        self._left_out, self._is_woken, self._deaf_at, self.is_new = left_out, False, math.inf, False
+        names = self._sources.names
+        if left_out:
+            names = names_of(h for it in self._sources.all if it not in left_out for h in it.handlers.values())
+        # A new right ends no wait.
+        timeout = backoff(self._troubled_waits + 2) if self._troubled_waits else LONGEST_WAIT
+        self.channel.call(partial(self._session.start_wait, sources=names, timeout=timeout), self._end)
+
+    def _end(self, result: Result) -> None:
+        is_denied = any(problem["sqlstate"] == "42501" for problem in result["problems"])
+        self._troubled_waits = self._troubled_waits + 1 if is_denied else 0
+        self.failures, self._patient_until = 0, monotonic() + _TAKE_PATIENCE
+        self.hear(result)
+
+    def _fail(self, error: Exception) -> None:
+        self.is_new = False
+        self.failures += 1
+        self._retry_at = monotonic() + backoff(self.failures)
+        self._sources.ready.update(self._sources.all)
+        self._on_error(error)

@@ -13,7 +13,7 @@ from django.tasks.base import TaskError
 from django.utils import timezone
 
 import pg_queen
-from pg_queen._worker.handling import RUN_OUT
+from pg_queen._worker.leases import INTERRUPTED, RUN_OUT
 
 from ._messages import Call, decode_result
 
@@ -27,7 +27,7 @@ class Expired(Exception):
 
 
 class WorkerLost(Exception):
-    """Among a result's errors: the worker died, or lost its connection for longer than the lease."""
+    """Among a result's errors: the worker died, had to stop, or lost its connection for longer than the lease."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -84,7 +84,8 @@ def stored_result(task: Task, result_id: str, call: Call, job: pg_queen.JobInfo)
     if attempts and job.state == "running":
         attempts[-1] = Attempt(job.application_name, job.started_at)
     elif attempts and attempts[-1] == Attempt():  # the queue keeps no history
-        attempts[-1] = Attempt(None, job.started_at, task_error(job.last_error) if job.last_error else None)
+        error = task_error(job.last_error) if job.last_error and not job.last_error.startswith("postponed: ") else None
+        attempts[-1] = Attempt(None, job.started_at, error)
     result = dataclasses.replace(
         with_attempts(new_result(task, result_id, job.id, call.args, call.kwargs), attempts),
         status=_STATUS.get(job.state, TaskResultStatus.FAILED),
@@ -125,7 +126,7 @@ def _attempt(entry: dict[str, Any]) -> Attempt:
 
 def task_error(text: str) -> TaskError:
     """Reads the error of an attempt. The worker begins it with the exception's class; others may write anything."""
-    if text == RUN_OUT.text:
+    if text in (RUN_OUT.text, INTERRUPTED.text):
         return _own_error(WorkerLost, text)
     name = match[1] if (match := _CLASS.match(text)) else ""
     if "." not in name:

@@ -6,7 +6,7 @@ import inspect
 import json
 import logging
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from asgiref.sync import async_to_sync
 from django import db
@@ -15,14 +15,12 @@ from django.tasks.signals import task_finished, task_started
 from django.utils import timezone
 
 import pg_queen
-from pg_queen._worker.crew import interruptible
+from pg_queen._worker.runner import interruptible
 from pg_queen.errors import describe
 
+from ._backend import QueenBackend
 from ._messages import Call, decode_call, decode_result, encode_result
 from ._results import Attempt, new_result, recorded_attempts, set_return_value, task_error, with_attempts
-
-if TYPE_CHECKING:
-    from ._backend import QueenBackend
 
 logger = logging.getLogger("pg_queen.django")
 
@@ -35,7 +33,7 @@ def current_job() -> pg_queen.Job[Any] | None:
 
 
 class TaskRunner:
-    def __init__(self, backend: "QueenBackend", worker_id: str) -> None:
+    def __init__(self, backend: QueenBackend, worker_id: str) -> None:
         self.backend = backend
         self._worker_id = worker_id
 
@@ -64,7 +62,7 @@ class TaskRunner:
         # An unknown task is retried: during a deployment, only the new workers know it.
         task = self.backend.task_of(call, job.queue)
         result = new_result(task, self.backend.result_id(job.queue, job.id), job.id, call.args, call.kwargs)
-        history = self._look_up(job)[1] if job.attempt > 1 else []
+        history = self._history(job) if job.attempt > 1 else []
         attempts = [*recorded_attempts(history, job.attempt - 1), Attempt(self._worker_id, timezone.now())]
         return dataclasses.replace(with_attempts(result, attempts), status=TaskResultStatus.RUNNING)
 
@@ -77,7 +75,7 @@ class TaskRunner:
         except BaseException as error:
             is_chosen = isinstance(error, (pg_queen.Fail, pg_queen.Retry))
             text = describe(error.__cause__ if is_chosen and error.__cause__ and not str(error) else error)
-            if not job.cancelled.is_set() and (isinstance(error, pg_queen.Fail) or self._is_last_attempt(job)):
+            if not job.cancelled.is_set() and (isinstance(error, pg_queen.Fail) or job.is_last_attempt):
                 self._finish(result, TaskResultStatus.FAILED, errors=[*result.errors, task_error(text)])
             if is_chosen and not error.__cause__:
                 error.args = (text,)  # a reason alone would be recorded without the class and the stack
@@ -92,27 +90,22 @@ class TaskRunner:
         # A receiver's error must not change the outcome, or the task would run again.
         task_finished.send_robust(type(self.backend), task_result=result)
 
-    def _is_last_attempt(self, job: pg_queen.Job[Any]) -> bool:
-        max_attempts = self._look_up(job)[0]
-        return max_attempts is not None and job.attempt >= max_attempts
-
-    def _look_up(self, job: pg_queen.Job[Any]) -> tuple[int | None, list[dict[str, Any]]]:
-        """Returns a job's maximum of attempts and its history. Unlike get_job, list_jobs is open to consumers."""
+    def _history(self, job: pg_queen.Job[Any]) -> list[dict[str, Any]]:
+        """Unlike get_job, list_jobs is open to consumers."""
         connection = self.backend.connection
         try:
             if connection.errors_occurred and connection.get_autocommit():
                 connection.close_if_unusable_or_obsolete()
             with self.backend.savepoint(), connection.cursor() as cursor:
                 cursor.execute(
-                    "SELECT max_attempts, attempt_history::text"
-                    " FROM queen.list_jobs(%s, message_ids => ARRAY[%s::uuid])",
+                    "SELECT attempt_history::text FROM queen.list_jobs(%s, message_ids => ARRAY[%s::uuid])",
                     [job.queue, str(job.id)],
                 )
-                max_attempts, history = cursor.fetchone() or (None, None)
+                (history,) = cursor.fetchone() or (None,)
         except db.Error as error:
             logger.warning("cannot read the attempts of job %s: %s", job.id, error)
-            return None, []
-        return max_attempts, json.loads(history or "[]")
+            return []
+        return json.loads(history or "[]")
 
 
 def _storable(value: Any) -> Any:

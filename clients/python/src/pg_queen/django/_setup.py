@@ -6,12 +6,12 @@ from typing import Any
 
 from django.core import checks
 from django.core.management import CommandError
-from django.db import DatabaseError, connections
+from django.db import DatabaseError, DataError, connections
 from django.tasks import task_backends
 
-from pg_queen._calls import declare_with_retries
+from pg_queen._calls import declare_as_worker, declare_queue
 from pg_queen._drivers import execute
-from pg_queen.errors import NotAllowed, sqlstate
+from pg_queen.errors import NotAllowed, Outdated, sqlstate
 
 from ._backend import QueenBackend
 
@@ -89,4 +89,15 @@ def declare_queues(backend: QueenBackend, queues: Sequence[str]) -> None:
     for queue in queues:
         # Workers declare the same, so the role that migrates needs no right to the queues.
         with contextlib.suppress(NotAllowed), backend.savepoint():
-            execute(backend.connection, declare_with_retries(queue, "work", backend.queue_options(queue)))
+            execute(backend.connection, declare_queue(queue))
+            _declare_options(backend, queue)
+
+
+def _declare_options(backend: QueenBackend, queue: str) -> None:
+    try:
+        with backend.savepoint():
+            execute(backend.connection, declare_as_worker(queue, backend.queue_options(queue)))
+    except Outdated:
+        # Version 1.2 refuses delays that are valid only beside the default retries, so those are left to the workers.
+        with contextlib.suppress(DataError), backend.savepoint():
+            execute(backend.connection, declare_queue(queue, "work", backend.queue_options(queue)))

@@ -11,7 +11,7 @@ from shop import tasks
 from shop.models import Note
 
 import pg_queen
-from pg_queen._worker.handling import RUN_OUT
+from pg_queen._worker.leases import RUN_OUT
 from pg_queen.django import Cancelled, WorkerLost, current_job
 from pg_queen.django._messages import decode_result, encode_result
 from pg_queen.django.testing import run_tasks

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from django.conf import settings
+from django.core.cache import close_caches
 from django.core.management import BaseCommand, CommandError
 from django.db import close_old_connections, connections, reset_queries
 from django.tasks import DEFAULT_TASK_BACKEND_ALIAS
@@ -12,7 +13,7 @@ from django.tasks.exceptions import InvalidTaskBackend
 
 import pg_queen
 from pg_queen._cli import EscapingFormatter
-from pg_queen._drivers import connect, process_name
+from pg_queen._drivers import open_connection, process_name
 
 from ..._backend import QueenBackend, job_priority, queen_backend
 from ..._messages import Call, encode_call
@@ -60,9 +61,8 @@ class Command(BaseCommand):
         TaskRunner(backend, worker_id).register(app, queues)
         _declare_cron_rules(app, backend, queues)
         connections.close_all()  # system checks and imports may have opened some, which this thread never uses again
-        worker = pg_queen.Worker(
-            app, concurrency=options["concurrency"], stop_timeout=options["stop_timeout"], burst=options["burst"]
-        )
+        chosen = {name: options[name] for name in ("concurrency", "stop_timeout", "burst")}
+        worker = pg_queen.Worker(app, name="queen_worker", **chosen)
         try:
             worker.run()
         except pg_queen.NotInstalled as error:
@@ -84,7 +84,7 @@ def _connect(backend: QueenBackend, worker_id: str) -> Any:
     params = backend.connection.get_connection_params()
     for own in ("context", "cursor_factory", "prepare_threshold", "client_encoding"):
         params.pop(own, None)
-    connection = connect(**params | {"application_name": worker_id})
+    connection = open_connection("", **params | {"application_name": worker_id})
     if role := backend.connection.settings_dict["OPTIONS"].get("assume_role"):
         connection.execute("SELECT set_config('role', %s, false)", [role])
     return connection
@@ -99,6 +99,8 @@ def _fresh_connections(jobs: Sequence[object]) -> Iterator[None]:
         yield
     finally:
         close_old_connections()
+        with contextlib.suppress(Exception):  # the task's work is done, and must not be repeated for this
+            close_caches()
 
 
 def _declare_cron_rules(app: pg_queen.App, backend: QueenBackend, queues: list[str]) -> None:

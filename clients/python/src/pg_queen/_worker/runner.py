@@ -14,8 +14,9 @@ from queue import SimpleQueue
 from typing import Any, TypeVar
 
 from .._threads import run_now, start_thread
-from .handling import awaited, handle, log
-from .leases import Task
+from .handling import awaited, handle
+from .logbook import log
+from .task import Task
 
 T = TypeVar("T")
 
@@ -36,7 +37,13 @@ async def interruptible(awaitable: Awaitable[T]) -> T:
         task.cancel = None
 
 
-class Crew:
+def stack_of(task: Task) -> str:
+    """Shows where a plain handler is stuck."""
+    frame = sys._current_frames().get(task.thread)
+    return "".join(traceback.format_stack(frame, 50)) if frame else ""
+
+
+class Runner:
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop | None,
@@ -49,7 +56,8 @@ class Crew:
         self._loop_thread: threading.Thread | None = None
         self._on_finish = on_finish
         self._is_stopping = is_stopping
-        self._context = contextvars.copy_context()
+        # On the application's own loop, a handler inherits its context as any task that it created would.
+        self._context = contextvars.copy_context() if loop else contextvars.Context()
         self._for_threads: SimpleQueue[Task | None] = SimpleQueue()
         self._threads = 0
         self._coroutines: set[asyncio.Task[None]] = set()  # the loop itself keeps only weak references
@@ -65,11 +73,6 @@ class Crew:
         if coroutines := [task for task in tasks if task.handler.is_async]:
             self._get_loop().call_soon_threadsafe(self._start_coroutines, coroutines, context=self._context.copy())
 
-    def stack_of(self, task: Task) -> str:
-        """Shows where a plain handler is stuck."""
-        frame = sys._current_frames().get(task.thread)
-        return "".join(traceback.format_stack(frame, 50)) if frame else ""
-
     def close(self) -> None:
         for _ in range(self._threads):
             self._for_threads.put(None)
@@ -80,7 +83,8 @@ class Crew:
     def _serve(self) -> None:
         while task := self._for_threads.get():
             task.thread = threading.get_ident()
-            context = self._context.copy()
+            # Frameworks keep what only one thread may use in context variables, such as Django's cache clients.
+            context = contextvars.Context()
             context.run(_task_of_thread.set, task)
             try:
                 context.run(run_now, handle(task, self._resolve_on_loop, self._is_stopping))

@@ -1,0 +1,217 @@
+"""Which tasks may run, and for how long. Only the loop's thread uses this, for all nodes of a cluster together."""
+
+from __future__ import annotations
+
+import logging
+import math
+from collections import Counter
+from time import monotonic
+
+from .._app import Handler
+from .leases import UNSTARTED, Lease, Leases, Outcome
+from .runner import stack_of
+from .task import Task
+
+# For a handler to notice that it should stop.
+_GRACE = 1.0
+_WATCH_INTERVAL = 0.5
+
+# Handlers that ignore it keep their threads and connections. Only a restart gets rid of them.
+_MOST_OVERDUE = 100
+
+_STILL_RUNNING = Outcome("requeue", "the handler of an earlier delivery is still running in this worker", delay=5)
+_NOT_ALONE = Outcome("requeue", "it must run alone, and the worker has another delivery that follows a crash", delay=5)
+
+
+class Slots:
+    def __init__(self, concurrency: int, log: logging.Logger) -> None:
+        self.received = 0
+        self.watch_at = math.inf
+        self.running: set[Task] = set()
+        self.waiting: list[Task] = []
+        self.overdue: set[Task] = set()
+        """Those that have lost their slots, but go on."""
+        self._concurrency = concurrency
+        self._log = log
+        self._holders: dict[Task, Leases] = {}
+        self._subjects: dict[object, Task] = {}  # of all handlers that have not returned
+        self._used: Counter[Handler | None] = Counter()  # by running and waiting tasks
+        self._running_of: Counter[Handler] = Counter()
+        self._alone: Task | None = None
+        self._alone_until = 0.0  # the end of its wait, and then that of its time alone
+        self._is_giving_up = False
+
+    @property
+    def is_empty(self) -> bool:
+        return not (self.running or self.waiting)
+
+    @property
+    def is_clogged(self) -> bool:
+        return len(self.overdue) > max(_MOST_OVERDUE, self._concurrency)
+
+    @property
+    def room(self) -> int:
+        return 0 if self._alone else self._concurrency - len(self.running) - len(self.waiting)
+
+    def used_by(self, handler: Handler) -> int:
+        """Handlers that share their takes count together."""
+        return self._used[None if handler.shares_takes else handler]
+
+    def add(self, holder: Leases, leases: list[Lease]) -> None:
+        """The leases are those of one take, which a handler of batches shares with no other."""
+        self.received += len(leases)
+        batch: list[Lease] = []
+        for lease in leases:
+            handler, is_alone = lease.handler, "alone_ms" in lease.taken
+            is_batched = handler.batch_size and not (handler.group or is_alone or lease.subject in self._subjects)
+            if is_alone and self._has_crashed_delivery():
+                holder.end(lease, _NOT_ALONE)
+            elif is_batched and batch and len(batch) != handler.batch_size:
+                batch.append(lease)
+            else:
+                task = Task(handler, [lease])
+                self.waiting.append(task)
+                self._holders[task] = holder
+                self._count(task, 1)
+                if is_batched:
+                    batch = task.leases
+                if is_alone:
+                    self._isolate(task)
+
+    def admit(self, is_stopping: bool, has_outcomes: bool) -> list[Task]:
+        """Returns the tasks to start. has_outcomes says that a crash would now repeat work that is done."""
+        now, admitted = monotonic(), []
+        candidates, self.waiting = self.waiting, []
+        for task in candidates:
+            earlier = self._subjects.get(task.leases[0].subject)
+            if is_stopping or earlier in self.overdue:
+                self._withdraw(task, UNSTARTED if is_stopping else _STILL_RUNNING)
+                continue
+            if self._take_turn(task, earlier is None and self._has_slot(task, has_outcomes, now)):
+                admitted.append(task)
+                self._begin(task)
+            else:
+                self.waiting.append(task)
+            self.watch_at = min(self.watch_at, now + _WATCH_INTERVAL, now + task.time_limit)
+        return admitted
+
+    def finish(self, task: Task) -> None:
+        """Its handler has returned."""
+        if task in self.running:
+            self._free(task)
+        self.overdue.discard(task)
+        self._conclude(task)
+        del self._holders[task]
+        for lease in task.leases:
+            self._subjects.pop(lease.subject, None)
+
+    def give_up(self) -> None:
+        """Tells all handlers to stop, and gives their messages back after the grace."""
+        if not self._is_giving_up:
+            self._is_giving_up = True
+            for task in self.running:
+                task.interrupt(task.leases)
+            for task in self.overdue:
+                self._conclude(task, stack_of(task))
+            self.watch_now()
+
+    def watch_now(self) -> None:
+        self.watch_at = 0
+
+    def watch(self) -> None:
+        """To be called at watch_at."""
+        now = monotonic()
+        due = [self._watch_task(task, now) for task in list(self.running)]
+        for task in [task for task in self.waiting if all(lease.is_lost for lease in task.leases)]:
+            self.waiting.remove(task)
+            self._withdraw(task, UNSTARTED)
+        if self._alone in self.running and now >= self._alone_until:
+            self._alone = None
+        self.watch_at = math.inf if self.is_empty else max(min([now + _WATCH_INTERVAL, *due]), now + 0.01)
+
+    def _watch_task(self, task: Task, now: float) -> float:
+        """Returns when to look again."""
+        if now >= task.interrupted_at + _GRACE:
+            self._write_off(task)
+            return math.inf
+        if now >= task.deadline and not task.is_interrupted:
+            self._log.warning("%s has reached its time limit; telling its handler to stop", task.leases[0])
+            task.interrupt(task.leases)
+        live = [lease for lease in task.leases if not (lease.is_ended or lease.outcome or lease.cancelled.is_set())]
+        gone = [lease for lease in live if lease.is_lost or lease.held_until <= now]
+        for lease in gone:
+            if lease.is_lost:
+                self._log.warning("%s was cancelled, or its lease is lost; telling its handler to stop", lease)
+            else:
+                self._log.warning("the lease of %s could not be extended in time; telling its handler to stop", lease)
+                lease.has_run_out = True
+        if gone:
+            task.interrupt(gone)
+        if task.is_interrupted:
+            return task.interrupted_at + _GRACE
+        return min(task.deadline, now + task.time_limit, *(lease.held_until for lease in live))
+
+    def _write_off(self, task: Task) -> None:
+        self._free(task)
+        self.overdue.add(task)
+        if not self._is_giving_up:
+            self._log.warning("the handler of %s has not stopped; its slot goes to other work", task.leases[0])
+        # A partition stays with its handler, or another worker would run its next message beside it.
+        if task.handler.group is None or task.leases[0].is_lost or self._is_giving_up:
+            self._conclude(task, stack_of(task))
+
+    def _has_crashed_delivery(self) -> bool:
+        return any("after_crash" in lease.taken for task in (*self.running, *self.waiting) for lease in task.leases)
+
+    def _has_slot(self, task: Task, has_outcomes: bool, now: float) -> bool:
+        if task is self._alone:
+            if (self.running or has_outcomes) and now < self._alone_until:
+                return False
+        elif self._alone:
+            return False
+        # A node that answers late brings tasks for slots that have gone to others.
+        return len(self.running) < self._concurrency and self._running_of[task.handler] != task.handler.concurrency
+
+    def _take_turn(self, task: Task, has_turn: bool) -> bool:
+        """Keeps the server told of whether the task waits. Returns whether it can start."""
+        can_start = has_turn
+        for lease in task.leases:
+            is_bound = lease.is_promised and not lease.is_lost
+            if lease.is_waiting == has_turn:
+                lease.is_waiting = not has_turn
+                if is_bound if has_turn else self._alone:
+                    self._holders[task].extend_now()
+            can_start &= not is_bound
+        return can_start
+
+    def _isolate(self, task: Task) -> None:
+        self._alone, self._alone_until = task, monotonic() + task.leases[0].taken["alone_ms"] / 1000
+
+    def _begin(self, task: Task) -> None:
+        self.running.add(task)
+        self._running_of[task.handler] += 1
+        for lease in task.leases:
+            self._subjects[lease.subject] = task
+        if task is self._alone:
+            self._isolate(task)
+
+    def _free(self, task: Task) -> None:
+        self.running.remove(task)
+        self._running_of[task.handler] -= 1
+        self._count(task, -1)
+
+    def _withdraw(self, task: Task, outcome: Outcome) -> None:
+        holder = self._holders.pop(task)
+        for lease in task.leases:
+            holder.end(lease, outcome)
+        self._count(task, -1)
+
+    def _count(self, task: Task, change: int) -> None:
+        self._used[None if task.handler.shares_takes else task.handler] += change
+        if task is self._alone:
+            self._alone = None
+
+    def _conclude(self, task: Task, stack: str = "") -> None:
+        holder = self._holders[task]
+        for lease in task.leases:
+            holder.end(lease, lease.outcome or task.cut_short(lease, stack))

@@ -1,0 +1,169 @@
+"""The public Worker. The thread that runs it handles signals and writes the log, while the loop has its own."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import sys
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+
+from .._app import App, Conninfo
+from .._encoding import Duration, seconds, to_name
+from .._threads import start_thread
+from ..errors import storable
+from .declaration import declaration_of
+from .logbook import Logbook, log
+from .loop import Loop
+
+
+class Worker:
+    """Runs the handlers of an app, or those of some of its queues. A worker can be run once.
+
+    concurrency is the number of handler calls in progress at once. After a request to stop, they have stop_timeout
+    to finish. With burst, the worker stops by itself when nothing is ready or in progress. With cluster, conninfo
+    leads to a proxy, and the worker takes from all of its nodes directly. name is shown in
+    queen.pg_stat_queen_app_workers, and defaults to that of the program.
+    """
+
+    def __init__(
+        self,
+        app: App,
+        conninfo: Conninfo | None = None,
+        *,
+        queues: Iterable[str] | None = None,
+        concurrency: int = 10,
+        stop_timeout: Duration = 25,
+        burst: bool = False,
+        cluster: bool = False,
+        name: str | None = None,
+    ) -> None:
+        self._handlers = app._handlers_of(queues)
+        if not self._handlers:
+            raise ValueError("the app has no handlers: import the modules that define them first")
+        if concurrency < 1:
+            raise ValueError("concurrency must be at least 1")
+        self._stop_timeout = seconds(stop_timeout)
+        if self._stop_timeout < 0:
+            raise ValueError("stop_timeout must not be negative")
+        where = app.conninfo if conninfo is None else conninfo
+        name = storable(os.path.basename("".join(sys.argv[:1]))) if name is None else to_name(name)
+        self._make_declaration = partial(declaration_of, app, self._handlers, name, concurrency)
+        self._make_loop = partial(
+            Loop, where, self._handlers, stop_timeout=self._stop_timeout, burst=burst, cluster=cluster
+        )
+        self._log = Logbook()
+        self._loop: Loop | None = None
+        self._is_stopping = False
+        self._running: asyncio.Future[None] | None = None
+
+    def stop(self) -> None:
+        """Asks the worker to take no more and to finish, and returns at once. Any thread or handler may call it."""
+        self._is_stopping = True
+        if self._loop:
+            self._loop.stop()
+
+    def run(self) -> None:
+        """Works until it is stopped; in the main thread, also by SIGTERM or Ctrl-C."""
+        with self._handling_signals():
+            self._supervise(self._prepare(None, lambda: None))
+
+    async def run_async(self) -> None:
+        """Works until it is stopped, with async handlers on the running loop. Cancelling this stops it gracefully."""
+        _, running = self._launch()
+        try:
+            await asyncio.shield(running)
+        except asyncio.CancelledError:
+            self.stop()
+            await asyncio.shield(running)
+            raise
+
+    async def __aenter__(self) -> Worker:
+        """Starts to work in the background. Raises what keeps the worker from starting."""
+        started, self._running = self._launch()
+        try:
+            await asyncio.wait([started, self._running], return_when=asyncio.FIRST_COMPLETED)
+        except asyncio.CancelledError:
+            self.stop()
+            raise
+        if self._running.done():
+            self._running.result()
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        self.stop()
+        if self._running:
+            await asyncio.shield(self._running)
+
+    def _prepare(self, event_loop: asyncio.AbstractEventLoop | None, on_started: Callable[[], None]) -> Loop:
+        if self._loop:
+            raise RuntimeError("a Worker can be run only once")
+        declaration = self._make_declaration()
+        self._loop = self._make_loop(declaration, event_loop=event_loop, log=self._log, on_started=on_started)
+        if self._is_stopping:
+            self._loop.stop()
+        return self._loop
+
+    def _launch(self) -> tuple[asyncio.Future[None], asyncio.Future[None]]:
+        """Supervises in a thread. Returns futures for the worker's start and its end."""
+        event_loop = asyncio.get_running_loop()
+        started: asyncio.Future[None] = event_loop.create_future()
+        ended: asyncio.Future[None] = event_loop.create_future()
+
+        def tell(method: Callable[..., None], value: object) -> None:
+            with suppress(RuntimeError):  # the application has closed its loop
+                event_loop.call_soon_threadsafe(method, value)
+
+        def supervise() -> None:
+            try:
+                self._supervise(loop)
+            except Exception as error:
+                if loop.is_started:  # the application may not look before it ends
+                    log.error("the worker has stopped: %s", error)
+                tell(ended.set_exception, error)
+            else:
+                tell(ended.set_result, None)
+
+        loop = self._prepare(event_loop, lambda: tell(started.set_result, None))
+        start_thread("supervisor", supervise)
+        return started, ended
+
+    @contextmanager
+    def _handling_signals(self) -> Iterator[None]:
+        pid = os.getpid()
+
+        def on_signal(number: int, frame: object) -> None:
+            if os.getpid() != pid:  # a handler has forked, and its child must still end on terminate()
+                signal.signal(number, previous[signal.Signals(number)] or signal.SIG_DFL)
+                signal.raise_signal(number)
+                return
+            if number == signal.SIGINT and self._loop and self._loop.is_stopping:
+                self._loop.stop(at_once=True)
+            self.stop()
+
+        numbers = (signal.SIGTERM, signal.SIGINT) if threading.current_thread() is threading.main_thread() else ()
+        previous = {number: signal.signal(number, on_signal) for number in numbers}
+        try:
+            yield
+        finally:
+            for number, handler in previous.items():
+                signal.signal(number, handler or signal.SIG_DFL)
+
+    def _supervise(self, loop: Loop) -> None:
+        def run_loop() -> None:
+            try:
+                loop.run()
+            finally:
+                self._log.close()
+
+        start_thread("worker", run_loop)
+        try:
+            self._log.write_until_closed()
+        finally:
+            loop.stop(at_once=True)
+        if loop.error:
+            raise loop.error
+        log.info("worker stopped")
