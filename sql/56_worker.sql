@@ -20,7 +20,9 @@ Arguments:
   worker: a random id that the process has drawn at its start. With a null, leases last as long as those of queen.dequeue and queen.pop
   queues: up to 1,000,000 queues, which need not exist yet. They take turns as in queen.dequeue_any
   consumer_groups: the group for each element of "queues" that is a log, and null for a work queue
-  slots: the maximum number of deliveries, 0 to 10000';
+  slots: the maximum number of deliveries, 0 to 10000
+  reports: a JSON array of outcomes and heartbeats
+  options: a JSON object with further arguments, such as batch_size';
 
 CREATE PROCEDURE queen.worker_wait(worker uuid, queues text[], consumer_groups text[] DEFAULT NULL, slots integer DEFAULT 0,
 	reports json DEFAULT NULL, timeout interval DEFAULT '30s', options jsonb DEFAULT NULL, INOUT result json DEFAULT NULL)

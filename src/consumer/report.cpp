@@ -65,6 +65,7 @@ struct Report
 	int64 offset;
 	std::span<Jsonb *> sends;
 	const ErrorData *refusal;
+	const ErrorData *result_refusal;
 };
 
 [[noreturn]] void
@@ -272,6 +273,13 @@ apply_apart(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *wo
 		apply_apart(fcinfo, reports.first(reports.size() / 2), worker);
 		apply_apart(fcinfo, reports.subspan(reports.size() / 2), worker);
 	}
+	else if (error != nullptr && !error_is_passing(error) && jsonb_member(report->given, "result") != nullptr)
+	{
+		/* the work is done, and must not be repeated for the sake of its result */
+		report->given = jsonb_without(report->given, "result");
+		report->result_refusal = error;
+		apply_apart(fcinfo, reports, worker);
+	}
 	else if (error != nullptr)
 	{
 		report->verdict.answer = {error_is_passing(error) ? ReportStatus::locked : ReportStatus::invalid};
@@ -292,8 +300,8 @@ write_answer(JsonWriter *out, const Report *report)
 	out->string("status", status_words[(int) answer->status]);
 	if (answer->status == ReportStatus::held || answer->status == ReportStatus::retrying)
 		out->integer(answer->status == ReportStatus::held ? "lease_ms" : "delay_ms", answer->time / 1000);
-	if (report->refusal != nullptr)
-		out->error(report->refusal);
+	if (const ErrorData *error = report->refusal != nullptr ? report->refusal : report->result_refusal)
+		out->error(error);
 	out->close('}');
 }
 

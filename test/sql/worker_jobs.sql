@@ -27,7 +27,8 @@ SELECT jobs('wj mixed');
 SELECT report('{"on": 1, "outcome": "complete"}', '{"on": 2, "outcome": "retry"}', '{"on": 8, "outcome": "extend"}', '{"on": 8, "outcome": "complete"}',
 	'{"on": 8, "outcome": "fail"}');
 
--- A bad report costs the others nothing. Where it names a delivery and an end, the attempt fails with the reason.
+-- A bad report costs the others nothing. Where it names a delivery and an end, the attempt fails with the reason,
+-- but a bad result is only left out.
 SELECT new_queue('wj bad', 7), count(queen.create_queue('wj log'));
 SELECT work('wj bad');
 SELECT report('{"on": 1, "outcome": "complete"}', '{"on": 2, "outcome": "finish"}', '{"outcome": "complete"}',
@@ -37,6 +38,8 @@ SELECT report('{"on": 1, "outcome": "complete"}', '{"on": 2, "outcome": "finish"
 -- jsonb would refuse the whole document for these characters
 SELECT queen.worker_report(worker(), replace(reports('{"on": 2, "outcome": "fail", "error": "X"}')::text, 'X', 'a\u0000b\ud800c\ud83d\ude00')::json) -> 'answers';
 SELECT jobs('wj bad');
+-- this would hardly end if each escape cost a pass over the rest
+SELECT queen.worker_report(NULL, format('[{"error": "%s"}]', repeat('\u4e2d', 3000000))::json) #>> '{answers, 0, status}';
 
 -- What an end sends commits with it, once, and may reuse the job's dedup key.
 SELECT new_queue('wj chain', 0), count(queen.enqueue('wj chain', '1', dedup_key => 'k'));

@@ -19,9 +19,8 @@ constexpr int escape_size = sizeof("\\u0000") - 1;
 pg_wchar
 code_at(const char *escape)
 {
-	char digits[5];
+	const char digits[] = {escape[2], escape[3], escape[4], escape[5], '\0'};
 
-	strlcpy(digits, escape + 2, sizeof(digits));
 	return (pg_wchar) strtoul(digits, nullptr, 16);
 }
 
@@ -85,6 +84,7 @@ json_to_jsonb_leniently(Datum json)
 	initStringInfo(&out);
 	while (const char *escape = strchr(rest, '\\'))
 	{
+		CHECK_FOR_INTERRUPTS();
 		appendBinaryStringInfo(&out, rest, (int) (escape - rest));
 		rest = escape + append_escape(&out, escape);
 	}
