@@ -13,12 +13,14 @@ class CommandTest < QueenTest
     configure("gates", visibility_timeout: "1 hour")
     ForkJob.perform_later
     2.times { GateJob.perform_later }
-    _, output, @process = Open3.popen2e({ "RAILS_ENV" => "development" }, RbConfig.ruby, "-I", LIB, EXE, "-c", "1",
+    environment = { "RAILS_ENV" => "development", "QUEEN_HEALTH" => free_address }
+    _, output, @process = Open3.popen2e(environment, RbConfig.ruby, "-I", LIB, EXE, "-c", "1",
                                         "--stop-timeout", PATIENCE.to_s, chdir: Rails.root)
     eventually { notes.any? || (flunk output.read unless @process.alive?) }
     Process.kill("TERM", @process.pid)
     lines = Timeout.timeout(PATIENCE) { output.each_line.take_while { |line| !line.include?("stopping") } }
     assert_empty lines.grep(/will be repeated|will try again/)
+    assert_match(/ 503 .*stopping/m, health("/ready", environment["QUEEN_HEALTH"]))
     Process.kill("TERM", @process.pid)
     Note.create!(text: "open")
     assert_predicate Timeout.timeout(PATIENCE) { @process.value }, :success?
@@ -33,7 +35,7 @@ class CommandTest < QueenTest
   end
 
   test "wrong options are explained" do
-    [%w[-c 0], %w[--fast], %w[-r missing.rb]].each do |arguments|
+    [%w[-c 0], %w[--fast], %w[--time-limit 0.0], %w[-r missing.rb]].each do |arguments|
       assert_output("", /--help/) { assert_equal 2, Queen::CLI.start(arguments) }
     end
   end

@@ -27,7 +27,7 @@ class ConsumerTest < QueenTest
     assert_match "Queen::Fail: hopeless", value("SELECT error FROM queen.list_dead('orders')")
   end
 
-  test "a postponed message holds up only its partition, and uses no attempt" do
+  test "a postponed message holds up only its partition, even after its worker has stopped" do
     seen = @seen
     script(ScriptConsumer) do |text|
       seen << [text, queen.attempt]
@@ -40,21 +40,38 @@ class ConsumerTest < QueenTest
     assert_equal ["other", 1], next_seen
     stop_worker
     work_off(["orders"])
-    assert_equal [["later", 1]], all_seen
-    script(ScriptConsumer) { |text| seen << [text, queen.attempt] }
-    work_off(["orders"])
-    assert_equal [["later", 1], ["last", 1]], all_seen
+    assert_empty all_seen
+    assert_equal 1, value("SELECT count(*) FROM queen.pg_stat_queen_blocked WHERE blocked_until > now() + '12 hours'")
   end
 
-  test "beyond the limit of postponed partitions, the database keeps the delay" do
-    usual = Queen::Worker::Dispatcher.most_postponed
-    Queen::Worker::Dispatcher.most_postponed = 2
-    script(ScriptConsumer) { |_| raise Queen::Postpone.new(delay: 1.day) }
-    5.times { |number| Queen.push("orders", number, partition: number) }
+  test "a postponement uses no attempt" do
+    seen = @seen
+    script(ScriptConsumer) do |text|
+      seen << [text, queen.attempt]
+      raise Queen::Postpone.new(delay: 0) if seen.size == 2
+    end
+    Note.transaction { %w[first later last].each { |text| Queen.push("orders", text) } }
     work_off(["orders"])
-    assert_equal 3, value("SELECT count(*) FROM queen.pg_stat_queen_blocked WHERE blocked_until > now() + '12 hours'")
+    assert_equal [["first", 1], ["later", 1], ["later", 1], ["last", 1]], all_seen
+  end
+
+  test "in_order does not put a log behind the work queues" do
+    script(ScriptConsumer) { |text| Note.create!(text:) }
+    4.times { NoteJob.perform_later("job") }
+    Queen.push("orders", "message")
+    work_off(%w[default orders], concurrency: 1, in_order: true)
+    assert_includes notes.first(3), "message"
+  end
+
+  test "a consumer has the time limit of its class" do
+    configure("orders", "log", max_deliveries: 1)
+    ScriptConsumer.consumes("orders", group: "billing", time_limit: 0.01)
+    script(ScriptConsumer) { |_| sleep }
+    Queen.push("orders", "a")
+    work_off(["orders"])
+    assert_match "Queen::TimeLimitExceeded", value("SELECT error FROM queen.list_dead('orders')")
   ensure
-    Queen::Worker::Dispatcher.most_postponed = usual
+    ScriptConsumer.consumes("orders", group: "billing")
   end
 
   test "a message that was completed with its work does not come again" do

@@ -41,6 +41,42 @@ class FailureTest < QueenTest
     assert_equal [[id], []], [notes, jobs]
   end
 
+  test "a retry is the same job, with its error, and uses none of queen's attempts" do
+    configure("default", keep_finished: "1 day")
+    seen = @seen
+    script do |text|
+      seen << [text, provider_job_id, queen.attempt]
+      retry_job(wait: executions < 3 ? nil : 1.day, priority: -1, error: IOError.new("no luck"))
+    end
+    ids = ["größe 😀", "\0"].index_with { |text| ScriptJob.set(max_attempts: 1).perform_later(text).provider_job_id }
+    work_off
+    assert_equal(ids.to_h { |text, id| [[text, id, 1], 3] }, all_seen.tally)
+    assert_equal [["retrying", 3, "high", "IOError: no luck"]] * 2,
+                 jobs.pluck("state", "attempts", "priority", "last_error")
+  end
+
+  test "a dead letter that runs again has all the attempts of retry_on" do
+    seen = @seen
+    script { (seen << executions) && raise(ScriptJob::Flaky) }
+    id = ScriptJob.perform_later.provider_job_id
+    work_off
+    sql("SELECT queen.run_job('default', ?)", id)
+    work_off
+    sql("SELECT queen.retry_dead('default', before => 'infinity')")
+    work_off
+    assert_equal [1, 2] * 3, all_seen
+  end
+
+  test "a retry in another queue keeps its count and idempotency key, even if its dedup_key was used there" do
+    configure("slow", dedup_until: "window", dedup_window: "1 day")
+    NoteJob.set(queue: "slow", dedup_key: "a").perform_later("earlier")
+    seen = @seen
+    script { executions < 2 ? retry_job(queue: "slow") : seen << [queen.queue, queen.idempotency_key] }
+    id = ScriptJob.set(dedup_key: "a").perform_later.provider_job_id
+    work_off(%w[default slow])
+    assert_equal [[["slow", id]], []], [all_seen, jobs]
+  end
+
   test "a retry is not dropped as a duplicate of its own job" do
     %w[done delivered window].each do |dedup_until|
       configure(dedup_until, dedup_until:)
@@ -71,9 +107,9 @@ class FailureTest < QueenTest
     assert_equal(["NoteJob"], jobs.map { |job| job["message"]["job_class"] })
   end
 
-  test "the first id finds and cancels a retry, with or without a history" do
+  test "the first id finds and cancels a retry that is a new job, with or without a history" do
     configure("kept", keep_finished: "1 day")
-    script { retry_job(wait: executions < 2 ? nil : 1.day, error: IOError.new("no luck")) }
+    script { retry_job(**(executions < 2 ? { key: "ada" } : { wait: 2.years }), error: IOError.new("no luck")) }
     ids = %w[default kept].index_with { |queue| ScriptJob.set(queue:).perform_later.provider_job_id }
     work_off(ids.keys)
     assert_nil as_role(:producer) { Queen.get_job("default", ids["default"]) }
@@ -85,7 +121,7 @@ class FailureTest < QueenTest
     end
     assert_equal([nil, "cancelled"], ids.map { |queue, id| Queen.get_job(queue, id)&.fetch("state") })
     assert_equal(%w[absent finished], ids.map { |queue, id| Queen.cancel_job(queue, id) })
-    assert_equal [{ "retried" => true, "error" => "IOError: no luck" }] * 2, jobs("kept", "completed").pluck("result")
+    assert_equal ["IOError: no luck"] * 2, jobs("kept", "replaced").pluck("last_error")
     assert_no_match "WARNING", @log.string
   end
 
@@ -186,29 +222,28 @@ class FailureTest < QueenTest
     assert_equal ["dead", 3], jobs("strict").first.values_at("state", "attempts")
   end
 
-  test "a worker that may not declare spreads the five attempts over days" do
+  test "if a worker may not change a job for retry_on, queen retries it, and says why" do
+    configure("default", retry_delay: "1 hour")
     script { raise ScriptJob::Flaky }
-    id = ScriptJob.perform_later.provider_job_id
-    while jobs.first["attempts"] < 4
-      sql("SELECT queen.run_job('default', ?)", id)
-      as_role(:consumer) { work_off }
-    end
-    assert_equal ["retrying", 4], jobs.first.values_at("state", "attempts")
-    assert_match "queen.grant_producer", jobs.first["last_error"]
-    assert value("SELECT run_at > started_at + '36 hours' FROM queen.get_job('default', ?)", id)
+    ScriptJob.perform_later
+    as_role(:consumer) { work_off }
+    assert_equal ["retrying", 1, 25], jobs.first.values_at("state", "attempts", "max_attempts")
+    assert_match(/permission denied.*ScriptJob::Flaky/, jobs.first["last_error"])
+    assert_match "queen.grant_producer", @log.string
   end
 
   test "a job can retry, postpone and fail itself, past its own handlers" do
     script do |verdict|
       raise Queen::Retry.new("busy", delay: 3.hours) if verdict == "retry"
-      raise Queen::Postpone.new(delay: 1.hour) if verdict == "postpone"
+      raise Queen::Postpone.new("unpaid", delay: 1.hour) if verdict == "postpone"
 
       raise Queen::Fail, "hopeless"
     end
     ids = %w[retry postpone fail].map { |verdict| CatchAllJob.perform_later(verdict).provider_job_id }
     work_off
     found = ids.map { |id| Queen.get_job("default", id) }
-    assert_equal([["retrying", 1, "Queen::Retry: busy"], ["scheduled", 0, nil], ["dead", 1, "Queen::Fail: hopeless"]],
+    assert_equal([["retrying", 1, "Queen::Retry: busy"], ["scheduled", 0, "postponed: unpaid"],
+                  ["dead", 1, "Queen::Fail: hopeless"]],
                  found.map { |job| [job["state"], job["attempts"], job["last_error"]&.lines&.first&.chomp] })
     assert value("SELECT run_at >= created_at + '3 hours' FROM queen.get_job('default', ?)", ids.first)
   end

@@ -34,13 +34,22 @@ class RecurringTest < QueenTest
     SQL
   end
 
-  test "a rule that is firing is declared again" do
-    Queen.config.recurring = { yearly: { class: "NoteJob", cron: "@yearly" } }
-    verdicts = %w[too_late rescheduled]
-    session = Object.new
-    session.define_singleton_method(:value) { |*| verdicts.shift }
-    Queen::Worker::Recurring.new.declare(session)
-    assert_empty verdicts
+  test "a worker of the previous release leaves a new rule alone" do
+    Queen.config.discovery_interval = 0.05
+    Queen.config.recurring = {}
+    NoteJob.perform_later("started")
+    start_worker(%w[default bill*])
+    eventually { notes.any? }
+    Queen.config.recurring = { invoices: { class: "NoteJob", cron: "@yearly", queue: "billing" } }
+    newer = Queen::Worker.new(queues: ["default"])
+    thread = Thread.new { newer.run }
+    eventually { value("SELECT 1 FROM queen.list_cron_rules('billing')") }
+    NoteJob.set(queue: "billing").perform_later("found")
+    eventually { notes.many? }
+    assert_equal "rails:invoices", value("SELECT timer_key FROM queen.list_cron_rules('billing')")
+  ensure
+    newer&.stop
+    thread&.join
   end
 
   test "a faulty rule is named when the worker starts" do

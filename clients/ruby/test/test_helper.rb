@@ -109,12 +109,29 @@ class QueenTest < ActiveSupport::TestCase
   end
 
   # Long leases keep a slow machine from losing them, and this keeps the test from waiting five seconds.
-  def with_heartbeat(seconds)
-    usual = Queen::Worker::Lease.longest_heartbeat
-    Queen::Worker::Lease.longest_heartbeat = seconds
+  def with_heartbeat(seconds, &)
+    with_setting(Queen::Worker::Lease, :longest_heartbeat, seconds, &)
+  end
+
+  def with_setting(owner, name, value)
+    usual = owner.public_send(name)
+    owner.public_send("#{name}=", value)
     yield
   ensure
-    Queen::Worker::Lease.longest_heartbeat = usual
+    owner.public_send("#{name}=", usual)
+  end
+
+  def free_address
+    TCPServer.open("127.0.0.1", 0) { |server| server.local_address.inspect_sockaddr }
+  end
+
+  def health(path, address = ENV.fetch("QUEEN_HEALTH"))
+    TCPSocket.open(*address.split(":")) do |socket|
+      socket.write("GET #{path} HTTP/1.0\r\n\r\n")
+      Timeout.timeout(PATIENCE) { socket.read }
+    end
+  rescue Errno::ECONNREFUSED
+    nil
   end
 
   def connected_with(**settings)

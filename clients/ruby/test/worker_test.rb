@@ -64,23 +64,16 @@ class WorkerTest < QueenTest
     ScriptJob.perform_later
     start_worker(stop_timeout: 0)
     next_seen
-    stop_worker
+    with_setting(Queen::Worker::Handler, :grace, 0.05) { stop_worker }
     assert_equal([["ready", 0]], jobs.map { |job| job.values_at("state", "attempts") })
   end
 
-  test "the stop timeout does not end a thread before it has reported its lease" do
-    gate = Thread::Queue.new
-    pool = Queen::Worker::ThreadPool.new(1) do |lease|
-      @seen << Thread.current
-      gate.pop
-      @seen << lease.outcome
-    end
-    pool << Struct.new(:deliveries, :outcome).new([], :done)
-    thread = next_seen
-    pool.interrupt(0)
-    gate.close
-    assert thread.join(PATIENCE)
-    assert_equal [:done], all_seen
+  test "the server knows who the worker is" do
+    start_worker(["mine"], concurrency: 2)
+    row = eventually { sql(<<~SQL).first }
+      SELECT name, host, pid, library, version, slots, pooled FROM queen.pg_stat_queen_app_workers WHERE queues = '{mine}'
+    SQL
+    assert_equal ["queen-jobs", Socket.gethostname, Process.pid, "activejob-queen", Queen::VERSION, 2, false], row
   end
 
   test "a running job learns that it is cancelled" do
@@ -220,7 +213,11 @@ class WorkerTest < QueenTest
     Queen.config.queue_options = { default: { max_delivery_attempts: nil, rate_limit: nil } }
     work_off
     declared = JSON.parse(value("SELECT declared::text FROM queen.describe_queues('default')"))
-    assert_equal [25, nil], declared.values_at("max_delivery_attempts", "rate_limit")
+    assert_equal ["keep_finished"], declared.keys
+    assert_equal "25", value("SELECT options ->> 'max_delivery_attempts' FROM queen.describe_queues('default')")
+
+    Queen.config.queue_options = { default: { rate_limit: "fast" } }
+    assert_match 'config.queen.queue_options of "default"', assert_raises(Queen::SetupError) { work_off }.message
   end
 
   test "the default delays give way to a range that excludes them" do

@@ -43,7 +43,7 @@ def describe(owner, node)
   end
 end
 
-Dir["#{ARGV.first}/sig/**/*.rbs"].each do |file|
+Dir["#{ARGV.first}/sig/*.rbs"].each do |file|
   RBS::Parser.parse_signature(File.read(file)).flatten.each { |node| describe(Object, node) }
 end
 Queen.config.each { |name, value| puts "config.queen defaults #{name} to #{value.inspect}" }

@@ -38,6 +38,7 @@ module Queen
         parser.on("-c", "--concurrency N", /\A[1-9]\d{0,3}\z/, "threads (default: RAILS_MAX_THREADS, or 5)", &:to_i)
         parser.on("--batch-size N", /\A[1-9]\d{0,3}\z/, "jobs to hold at most (default: one a thread)", &:to_i)
         parser.on("--stop-timeout SECONDS", /\A\d+(?:\.\d+)?\z/, "time to finish after SIGTERM (default: 25)", &:to_f)
+        parser.on("--time-limit SECONDS", /\A(?=.*[1-9])\d+(?:\.\d+)?\z/, "fail a job that runs for longer", &:to_f)
         parser.on("--in-order", "take from a queue only if those before it are empty")
         parser.on("--burst", "stop when nothing is ready")
         parser.on("-r", "--require FILE", "the application (default: config/environment.rb)")

@@ -12,6 +12,7 @@ module Queen
     # PostgreSQL's numeric has at most 131,072 digits.
     INTEGER_BITS = 435_000
     KEY_ORDER = "key_order"
+    ARRAY = PG::TextEncoder::Array.new
 
     class << self
       # Returns the field of queen.enqueue_many that holds the job: message or payload.
@@ -75,6 +76,17 @@ module Queen
 
       def interval(seconds)
         format("%.6f seconds", Float(seconds))
+      end
+
+      def time_limit(value)
+        return if value.nil?
+        return value.to_f if value.is_a?(Numeric) && value.to_f.positive? && value.to_f.finite?
+
+        raise ArgumentError, "time_limit must be a positive number of seconds, not #{value.inspect[0, 80]}"
+      end
+
+      def array(texts)
+        ARRAY.encode(texts).force_encoding(Encoding::UTF_8)
       end
 
       def timestamp(time)

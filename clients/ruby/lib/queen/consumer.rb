@@ -14,11 +14,12 @@ module Queen
     extend ActiveSupport::DescendantsTracker
 
     class << self
-      attr_reader :queue, :group
+      attr_reader :queue, :group, :time_limit
 
-      def consumes(queue, group: "default")
+      def consumes(queue, group: "default", time_limit: nil)
         @queue = Codec.name(queue)
         @group = Codec.name(group)
+        @time_limit = Codec.time_limit(time_limit)
       end
     end
 

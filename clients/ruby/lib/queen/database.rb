@@ -6,6 +6,16 @@ module Queen
     VERSION_QUERY = "SELECT current_database() AS database, " \
                     "(SELECT extversion FROM pg_extension WHERE extname = 'queen') AS version"
 
+    INSTALL = "Run CREATE EXTENSION queen, or ALTER EXTENSION queen UPDATE"
+    # By SQLSTATE.
+    ADVICE = {
+      "42501" => "As the extension's owner, run SELECT queen.grant_producer('ROLE') to let a role enqueue, and " \
+                 "SELECT queen.grant_consumer('ROLE') to let it work. To run scheduled jobs in tests, use grant_admin",
+      "42809" => "Jobs need a work queue; Queen.push and Queen::Consumer need a log queue",
+      "42883" => INSTALL,
+      "3F000" => INSTALL
+    }.freeze
+
     @checked = ObjectSpace::WeakMap.new
 
     class << self
@@ -33,11 +43,6 @@ module Queen
       def value(sql, *values)
         query(sql, *values).first&.values&.first
       end
-      alias done? value
-
-      def transaction(&)
-        pool.with_connection { |connection| connection.transaction(&) }
-      end
 
       def check_version(row)
         database, version = row.values_at("database", "version")
@@ -53,16 +58,15 @@ module Queen
 
       # Returns a SetupError for an error of the server that only an operator can mend, and otherwise nil.
       def explain(error)
-        advice = case error
-                 when PG::InsufficientPrivilege
-                   "As the extension's owner, run SELECT queen.grant_producer('ROLE') to let a role enqueue, and " \
-                   "SELECT queen.grant_consumer('ROLE') to let it work. To run scheduled jobs in tests, use grant_admin"
-                 when PG::UndefinedFunction, PG::InvalidSchemaName
-                   "Run CREATE EXTENSION queen, or ALTER EXTENSION queen UPDATE"
-                 when PG::WrongObjectType
-                   "Jobs need a work queue; Queen.push and Queen::Consumer need a log queue"
-                 end
-        SetupError.new("#{error.result.error_field(PG::PG_DIAG_MESSAGE_PRIMARY)}. #{advice}") if advice
+        sqlstate(error)&.then { |state| advise(state, error.result.error_field(PG::PG_DIAG_MESSAGE_PRIMARY)) }
+      end
+
+      def advise(sqlstate, message)
+        SetupError.new("#{message}. #{ADVICE[sqlstate]}") if ADVICE.key?(sqlstate)
+      end
+
+      def sqlstate(error)
+        error.try(:result)&.error_field(PG::PG_DIAG_SQLSTATE)
       end
     end
   end

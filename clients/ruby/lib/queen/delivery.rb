@@ -3,7 +3,7 @@
 module Queen
   # One attempt at a job or at a message of a log. Jobs and consumers have it as +queen+.
   class Delivery
-    attr_reader :queue, :message_id, :attempt, :group, :partition, :offset, :successors
+    attr_reader :queue, :message_id, :group, :partition, :offset, :successors, :time_limit
     attr_accessor :idempotency_key, :retries_exhausted
 
     class << self
@@ -19,6 +19,20 @@ module Queen
       ensure
         Thread.current.thread_variable_set(:queen_delivery, outer)
       end
+
+      # The job, or the messages, of an element of "deliveries" from queen.worker_take.
+      def all_of(taken, lease) # :nodoc:
+        rows = taken["ids"]&.each_index&.map { |index| message_of(taken, index) } || [taken]
+        rows.map { |row| new({ "message_id" => row["id"], "idempotency_key" => row["id"], **row }, lease) }
+      end
+
+      private
+
+      def message_of(taken, index)
+        own = %w[id message payload headers idempotency_key].zip(%w[ids messages payloads headers idempotency_keys])
+        { **taken.slice("queue", "partition", "attempt"), **own.to_h { |one, all| [one, taken.dig(all, index)] },
+          "consumer_group" => taken["group"], "msg_offset" => taken["offset"] + index }.compact
+      end
     end
 
     # Without a lease it stands in for the delivery of a job that queen did not deliver, as after perform_now.
@@ -27,9 +41,15 @@ module Queen
       @lease = lease
       @queue, @message_id, @idempotency_key, @group, @partition =
         row.values_at("queue", "message_id", "idempotency_key", "consumer_group", "partition")
-      @attempt = row.fetch("attempt", 1).to_i
       @offset = row["msg_offset"]&.to_i
       @successors = []
+    end
+
+    # Active Job counts its own retries, as executions.
+    def attempt
+      number = @row.fetch("attempt", 1).to_i
+      retries = headers["queen_retries"] if number > 1 && !offset
+      retries.is_a?(Integer) ? (number - retries).clamp(1..number) : number
     end
 
     def headers
@@ -53,15 +73,29 @@ module Queen
     # Completes the message in the current transaction, so that the work and its completion commit together.
     def complete!
       return unless @lease
-      return if @lease.completing(self) { acknowledge }
+      return if @lease.complete(self)
 
       raise Lost, "message #{message_id} is no longer this worker's"
     end
 
-    # A retry is added in the transaction that completes this attempt, so that a crash cannot leave both. After
-    # complete! it is too late for that. A retry for an error still waits: it is due only if complete! is rolled back.
-    def follow_with(job, failed:) # :nodoc:
-      @lease.completing? && !failed ? Successors.add(Database, job) : successors << job
+    # A retry is reported as this attempt's outcome. After complete! it is too late for that, and it is a new job. A retry
+    # for an error still waits: it is due only if complete! is rolled back.
+    def follow_with(successor) # :nodoc:
+      @lease.completing? && !successor.error ? Successors.add(successor.job) : successors << successor
+    end
+
+    def limit_time(seconds) # :nodoc:
+      @time_limit = seconds
+      @lease&.news&.post if seconds
+    end
+
+    # Whether it was a dead letter, and Active Job has not retried it since.
+    def revived? # :nodoc:
+      headers.key?("queen_redriven") && !headers.key?("queen_retries")
+    end
+
+    def label # :nodoc:
+      "#{offset ? 'message' : 'job'} #{message_id} of #{queue.inspect}"
     end
 
     def json # :nodoc:
@@ -74,22 +108,6 @@ module Queen
 
     def inspect
       "#<#{self.class} queue: #{queue.inspect}, message_id: #{message_id.inspect}, attempt: #{attempt}>"
-    end
-
-    private
-
-    def acknowledge
-      if offset
-        Database.done?("SELECT queen.ack($1::uuid, $2::bigint) >= 0", @lease.token, offset)
-      elsif successors.any?
-        Database.transaction { Successors.replace(Database, self, @lease.token) }
-      else
-        Database.done?("SELECT queen.acknowledge($1::uuid, $2::uuid)", message_id, @lease.token)
-      end
-    rescue ActiveRecord::StatementInvalid => e
-      raise unless e.cause.try(:result)&.error_field(PG::PG_DIAG_SQLSTATE) == "QN001"
-
-      false
     end
   end
 end

@@ -43,4 +43,7 @@ module Queen
 
   # Raised in a thread whose work must end now. It is no StandardError, so that a plain rescue lets it pass.
   class Interrupt < Exception; end # rubocop:disable Lint/InheritException
+
+  # Raised in a job or consumer at the end of its time limit. The attempt fails even if this is rescued.
+  class TimeLimitExceeded < Interrupt; end
 end

@@ -5,15 +5,17 @@ module Queen
   module Job
     extend ActiveSupport::Concern
 
-    OPTIONS = %i[key dedup_key on_duplicate ttl max_attempts headers].freeze
+    OPTIONS = %i[key dedup_key on_duplicate ttl max_attempts headers time_limit].freeze
 
     included do
       class_attribute :queen_defaults, instance_accessor: false, default: {}.freeze
+      before_perform { @queen&.limit_time(queen_time_limit) }
     end
 
     class_methods do
       # Options for every job of this class. A lambda gets the job's arguments.
       def queen_options(**options)
+        Codec.time_limit(options[:time_limit]) unless options[:time_limit].is_a?(Proc)
         self.queen_defaults = queen_defaults.merge(options.assert_valid_keys(OPTIONS)).freeze
       end
     end
@@ -41,14 +43,19 @@ module Queen
       super
     end
 
-    # A retry is a new job, and would not show why it waits.
+    # Active Job does not tell the adapter why it retries.
     def retry_job(options = {})
       @queen_last_error = options[:error] || @queen_rescued
       super
     end
 
-    def queen_failed? # :nodoc:
-      @queen_last_error.is_a?(Exception)
+    def queen_error # :nodoc:
+      @queen_last_error if @queen_last_error.is_a?(Exception)
+    end
+
+    # Whether a retry asks for options that only a new job can get.
+    def queen_redefined? # :nodoc:
+      queen_overrides.slice(:key, :dedup_key, :on_duplicate, :max_attempts).any?
     end
 
     def deserialize(job_data)
@@ -70,15 +77,22 @@ module Queen
     def queen_options # :nodoc:
       return queen_inherited_options.merge(queen_overrides) if @queen
 
-      self.class.queen_defaults.merge(queen_overrides).transform_values do |value|
-        next value unless value.is_a?(Proc)
-
-        deserialize_arguments_if_needed
-        instance_exec(*arguments, &value)
-      end
+      self.class.queen_defaults.except(:time_limit).merge(queen_overrides).transform_values { queen_value(_1) }
     end
 
     private
+
+    def queen_value(option)
+      return option unless option.is_a?(Proc)
+
+      deserialize_arguments_if_needed
+      instance_exec(*arguments, &option)
+    end
+
+    # The limit of the class is not stored, so that a deployment changes it for the jobs that are waiting.
+    def queen_time_limit
+      Codec.time_limit(@queen_options&.dig(:time_limit) || queen_value(self.class.queen_defaults[:time_limit]))
+    end
 
     def queen_overrides
       @queen_overrides ||= {}
@@ -86,7 +100,7 @@ module Queen
 
     def queen_inherited_options
       headers = @queen.headers.reject { |name, _| name.start_with?("queen_") }
-      headers["last_error"] = Outcome.summary(@queen_last_error) if queen_failed?
+      headers["last_error"] = Outcome.summary(queen_error) if queen_error
       { key: @queen.key, max_attempts: @queen.headers["queen_max_attempts"].to_s[/\A[1-9]\d{0,4}\z/], headers: }
         .merge(@queen_options || {})
     end

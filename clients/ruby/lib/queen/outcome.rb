@@ -1,29 +1,43 @@
 # frozen_string_literal: true
 
 module Queen
-  # How a delivery ends: its kind is :complete, :retry, :postpone, :fail or :give_back.
+  # How a delivery ends: its kind is an outcome of queen.worker_report.
   class Outcome
     LONGEST_DELAY = 365 * 24 * 3600
     MESSAGE_LENGTH = 4000
     BACKTRACE_LENGTH = 50
     CAUSES = 3
 
-    attr_reader :kind, :delivery, :error, :error_text
+    # The error is what the application's code has let escape, if anything.
+    attr_reader :kind, :error
 
     class << self
+      # Code that returns has succeeded, unless it has asked Active Job for a retry.
+      def of_return(delivery)
+        first, *others = delivery.successors
+        return new(:complete, delivery) unless first
+
+        error = first.error ? describe(first.error) : "the job has called retry_job"
+        if first.job.queue != delivery.queue || first.redefined || first.delay > LONGEST_DELAY
+          return new(:replace, delivery, error:, send: sends(delivery, delivery.successors))
+        end
+
+        new(:retry, delivery, error:, delay: bounded(first.delay), extra_attempt: true, send: sends(delivery, others),
+                              **revision(first.job.fields))
+      end
+
       def of_error(delivery, error)
-        kind = case error
-               when Interrupt then :give_back
-               when Postpone then :postpone
-               when Retry then :retry
-               when Fail then :fail
-               else delivery.retries_exhausted ? :fail : :retry
-               end
-        new(kind, delivery, error)
+        case error
+        when TimeLimitExceeded then new(:retry, delivery, error)
+        when Interrupt then new(:interrupt, delivery, error)
+        when Postpone then new(:postpone, delivery, error, delay: bounded(error.delay) || 0, error: text_of(error))
+        when Retry then new(:retry, delivery, error, delay: bounded(error.delay))
+        else new(error.is_a?(Fail) || delivery.retries_exhausted ? :fail : :retry, delivery, error)
+        end
       end
 
       def summary(error)
-        "#{error.class}: #{storable(message_of(error))[0, MESSAGE_LENGTH]}"
+        "#{error.class}: #{text_of(error)}"
       end
 
       # The class and message of the error, then its stack, and the same for its causes.
@@ -33,6 +47,28 @@ module Queen
       end
 
       private
+
+      def revision(fields)
+        fields.slice(:message, :headers).transform_values { |value| Codec.generate(value) }
+              .merge(fields.slice(:payload, :priority, :ttl))
+      end
+
+      # In another queue, a job that has long ended may still hold the dedup_key, and the retry would be lost.
+      def sends(delivery, successors)
+        jobs = successors.map do |successor|
+          fields = { queue: successor.job.queue, **successor.job.fields }
+          fields[:queue] == delivery.queue ? fields : fields.except(:dedup_key, :on_duplicate)
+        end
+        Codec.generate(jobs) if jobs.any?
+      end
+
+      def bounded(seconds)
+        seconds.clamp(0, LONGEST_DELAY).round(3) if seconds && !seconds.to_f.nan?
+      end
+
+      def text_of(error)
+        storable(message_of(error))[0, MESSAGE_LENGTH]
+      end
 
       def stack_of(error)
         Array(error.backtrace).first(BACKTRACE_LENGTH).map { |line| storable(line) }
@@ -51,16 +87,19 @@ module Queen
     end
 
     # An error's message is the application's code, which may query or be slow, so it is read in the job's thread.
-    def initialize(kind, delivery, error = nil)
+    def initialize(kind, delivery, error = nil, **fields)
       @kind = kind
-      @delivery = delivery
       @error = error
-      @error_text = Outcome.describe(error) if %i[retry fail].include?(kind)
+      @fields = fields.merge(delivery.offset ? { offset: delivery.offset } : { id: delivery.message_id }).compact
+      @fields[:error] ||= Outcome.describe(error) if error
     end
 
-    def delay
-      seconds = error.delay if error.is_a?(Retry) || error.is_a?(Postpone)
-      seconds.clamp(0, LONGEST_DELAY) if seconds && !seconds.nan?
+    def reason
+      @fields[:error]&.lines&.first
+    end
+
+    def report(lease)
+      { lease:, outcome: kind, **@fields }
     end
   end
 end

@@ -15,7 +15,9 @@ module Queen
       def consume(delivery, class_name)
         Delivery.with(delivery) do
           Tracing.continue(delivery) do
-            class_name.constantize.new.consume(delivery.json ? Codec.parse(delivery.json) : delivery.bytes)
+            consumer = class_name.constantize
+            delivery.limit_time(consumer.time_limit)
+            consumer.new.consume(delivery.json ? Codec.parse(delivery.json) : delivery.bytes)
           end
         end
       end
@@ -35,6 +37,7 @@ module Queen
       def job_data(delivery)
         data = decode(delivery) or raise Fail, NO_JOB
         check_class(data["job_class"])
+        data = data.except("executions", "exception_executions") if delivery.revived?
         delivery.idempotency_key = data.dig("queen", "idempotency_key") || delivery.idempotency_key
         { "job_id" => delivery.idempotency_key, "queue_name" => delivery.queue, "arguments" => [], "executions" => 0,
           "exception_executions" => {}, "enqueued_at" => Time.now.utc.iso8601(9) }

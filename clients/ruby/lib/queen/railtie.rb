@@ -29,6 +29,7 @@ module Queen
     config.queen.queue_options = {}
     config.queen.recurring = nil
     config.queen.discovery_interval = 10
+    config.queen.cancel_grace = 10
 
     ActiveSupport.on_load(:active_job) { include Queen::Job }
     ActiveSupport.on_load(:active_record_postgresqladapter) { prepend LeaveSchemasToExtension }

@@ -1,25 +1,17 @@
 # frozen_string_literal: true
 
 module Queen
-  # A retry of Active Job has another message, so it is a new job in queen: the successor of the one that failed.
-  #
-  # A session is the worker's own, or Database for the application's transaction.
+  # A retry of Active Job is usually the same job in queen. It is a new one, the successor, if it goes to another queue,
+  # has other options, follows complete!, or was stored by version 1.2.
   module Successors
     # Has the id of the first job.
     HEADER = "retry_of"
 
+    # What a call of retry_job has asked for.
+    Request = Struct.new(:job, :delay, :error, :redefined, keyword_init: true)
+
     ADD = "SELECT message_id::text FROM queen.enqueue_many($1, $2::jsonb) WHERE duplicate"
     WAITING = "SELECT state FROM queen.get_job($1, $2::uuid) WHERE state IN ('scheduled', 'ready', 'retrying')"
-
-    # Giving a replaced job back ends it.
-    END_REPLACED = "SELECT (SELECT queen.requeue(message_id, $2::uuid) FROM queen.get_job($3, $1::uuid) " \
-                   "WHERE wait_reason = 'replacing')"
-
-    # The result tells the history that the job has not succeeded. A queue without a history would warn of it.
-    COMPLETE = <<~SQL
-      SELECT CASE WHEN EXISTS (SELECT FROM queen.describe_queues($3) WHERE options ->> 'keep_finished' <> 'off')
-        THEN queen.complete($1::uuid, $2::uuid, $4::jsonb) ELSE queen.acknowledge($1::uuid, $2::uuid) END
-    SQL
 
     # Asks first, since a missing right would abort the caller's transaction.
     MAY_SEARCH = "SELECT bool_and(has_function_privilege(oid, 'EXECUTE')) FROM pg_proc " \
@@ -28,23 +20,10 @@ module Queen
       SELECT to_json(j)::text
       FROM queen.describe_queues($1) q, queen.list_jobs(q.queue, $3, max_rows => $4, max_examined => 2147483647,
         headers => jsonb_build_object('#{HEADER}', $2::uuid)) j
-      WHERE j.result -> 'retried' IS NULL LIMIT 1
+      WHERE j.result -> 'retried' IS NULL ORDER BY j.message_id DESC LIMIT 1
     SQL
 
     class << self
-      # Completes a job and adds its successors, and returns whether it was still this worker's. A cancelled job could
-      # still be completed, but its heartbeat fails, so it gets no successor. Nor does one that has been replaced.
-      def replace(session, delivery, receipt)
-        job = [delivery.message_id, receipt]
-        return true if session.done?(END_REPLACED, *job, delivery.queue)
-
-        result = { retried: true, error: delivery.successors.first.fields.dig(:headers, "last_error") }.compact
-        held = session.done?("SELECT queen.change_visibility($1::uuid, $2::uuid, '1 minute') IS NOT NULL", *job) &&
-               session.done?(COMPLETE, *job, delivery.queue, Codec.generate(result))
-        delivery.successors.each { |successor| add(session, successor) } if held
-        held
-      end
-
       # Returns the columns of the job, or of its latest successor in the same queue.
       def latest(queue, id)
         json = Database.value("SELECT to_json(j)::text FROM queen.get_job($1, $2::uuid) j", queue, id)
@@ -57,16 +36,18 @@ module Queen
       end
 
       # A dedup_key can outlive its job (dedup_until = window). Only a duplicate that is yet to run stands for a retry.
-      def add(session, job)
-        twin = session.value(ADD, job.queue, Codec.generate([job.fields]))
-        return if twin.nil? || session.value(WAITING, job.queue, twin)
+      def add(job)
+        twin = Database.value(ADD, job.queue, Codec.generate([job.fields]))
+        return if twin.nil? || Database.value(WAITING, job.queue, twin)
 
-        session.value(ADD, job.queue, Codec.generate([job.fields.except(:dedup_key)]))
+        Database.value(ADD, job.queue, Codec.generate([job.fields.except(:dedup_key)]))
       end
 
       private
 
       def retried?(job)
+        return job["attempts"].to_i.positive? if job["state"] == "replaced"
+
         job["result"].is_a?(Hash) && job["result"].key?("retried")
       end
     end

@@ -15,13 +15,11 @@ module Queen
         encode(payload, 'base64') AS payload, extract(epoch FROM run_at)::float8 AS run_at, resume_after
       FROM queen.list_jobs($1, $2, after => $3, max_rows => $4)
     SQL
-    DEQUEUE = <<~SQL
-      SELECT queue, message_id::text, receipt::text AS token, message::text, encode(payload, 'base64') AS payload,
-        headers::text, attempt, queen.idempotency_key(message_id, headers)::text AS idempotency_key, 3600 AS duration
-      FROM queen.dequeue($1, visibility => '1 hour')
-    SQL
+    # No heartbeats run here, and a test may stop in a debugger.
+    LEASE_TIME = 3600
+    PROLONG = "SELECT queen.change_visibility($1::uuid, $2::uuid, $3::interval)::text"
     MOST_RUNS = 100
-    private_constant :LIST, :DEQUEUE, :MOST_RUNS
+    private_constant :LIST, :LEASE_TIME, :PROLONG, :MOST_RUNS
 
     # Active Job's helpers would otherwise replace the adapter.
     def queue_adapter_for_test
@@ -59,9 +57,9 @@ module Queen
       runs = Hash.new(0)
       while (job = queen_next_job(queue))
         queen_perform(job)
-        next if (runs[job.deliveries.first.idempotency_key] += 1) < MOST_RUNS
+        next if (runs[job.current.idempotency_key] += 1) < MOST_RUNS
 
-        raise Error, "job #{job.message_id} has run #{MOST_RUNS} times: it keeps asking to run again without a delay"
+        raise Error, "#{job.current.label} has run #{MOST_RUNS} times: it keeps asking to run again without a delay"
       end
       runs.values.sum
     end
@@ -99,20 +97,31 @@ module Queen
       names = queen_queues(queue).lazy.select do |name|
         Database.query(LIST, name, "ready", nil, 1).any? { |row| Performer.decode(Delivery.new(row)) }
       end
-      row = names.filter_map { |name| Database.query(DEQUEUE, name).first }.first
-      row && Worker::Lease.new([row], Process.clock_gettime(Process::CLOCK_MONOTONIC))
+      taken = names.filter_map { |name| queen_take(name) }.first or return
+      Database.value(PROLONG, taken["id"], taken["lease"], Codec.interval(LEASE_TIME))
+      Worker::Lease.new(taken.merge("lease_ms" => LEASE_TIME * 1000), Process.clock_gettime(Process::CLOCK_MONOTONIC))
+    end
+
+    def queen_take(queue)
+      protocol = Worker::Protocol.new(Database)
+      protocol.declare({ sources: [{ queue: }], defaults: "standard" })
+      loop do
+        result = protocol.take([[queue, nil]], 1, [])
+        return result["deliveries"].first if result["deliveries"].any? || !result["more"]
+      end
     end
 
     def queen_perform(lease)
-      delivery = lease.deliveries.first
-      begin
-        Performer.perform(delivery)
-        lease.outcome = Outcome.new(:complete, delivery)
-      rescue StandardError => e
-        lease.outcome = Outcome.of_error(delivery, e)
-      end
-      Worker::Recorder.new(Database).record_job(lease.token, lease.outcome)
-      raise lease.outcome.error if %i[retry fail].include?(lease.outcome.kind)
+      outcome = queen_outcome(lease.current)
+      Worker::Completion.report(outcome, lease.token)
+      raise outcome.error if outcome.error && outcome.kind != :postpone
+    end
+
+    def queen_outcome(delivery)
+      Performer.perform(delivery)
+      Outcome.of_return(delivery)
+    rescue StandardError => e
+      Outcome.of_error(delivery, e)
     end
   end
 end

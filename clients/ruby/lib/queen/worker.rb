@@ -1,46 +1,61 @@
 # frozen_string_literal: true
 
 require "io/wait"
+require "monitor"
+require "securerandom"
+require "set"
 require "socket"
+require "timeout"
 require "queen"
 require "active_support/fork_tracker"
+require "queen/outcome"
+require "queen/performer"
 require "queen/worker/clock"
-require "queen/worker/session"
 require "queen/worker/backoff"
-require "queen/worker/calls"
 require "queen/worker/capacity"
-require "queen/worker/dispatcher"
+require "queen/worker/completion"
+require "queen/worker/connector"
+require "queen/worker/declaration"
+require "queen/worker/handler"
+require "queen/worker/health"
 require "queen/worker/lease"
+require "queen/worker/leases"
 require "queen/worker/log"
+require "queen/worker/loop"
 require "queen/worker/mailbox"
-require "queen/worker/recorder"
+require "queen/worker/protocol"
 require "queen/worker/recurring"
-require "queen/worker/retries"
+require "queen/worker/session"
+require "queen/worker/slots"
 require "queen/worker/sources"
-require "queen/worker/thread_pool"
+require "queen/worker/statements"
+require "queen/worker/taker"
 require "queen/worker/waiter"
 
 module Queen
   # Runs jobs and consumers until it is stopped.
   #
-  # The waiter sleeps in the database until there is work. The dispatcher takes it, keeps its leases and records how it
-  # ended. Each has a thread and a connection, and the pool's threads run the application's code. The thread that calls
-  # #run watches the deadlines, since it alone never waits for the database.
+  # The waiter sleeps in the database until there is work. The loop takes it, keeps its leases and reports how it ended.
+  # Each has a thread and a connection, and the slots run the handlers. The thread that calls #run only starts and stops
+  # them, so that a database that does not answer cannot keep the worker from ending.
   class Worker
     include Clock
 
-    Settings = Struct.new(:concurrency, :batch_size, :in_order, :burst, keyword_init: true)
+    Settings = Struct.new(:concurrency, :batch_size, :in_order, :burst, :time_limit, keyword_init: true)
 
-    # Seconds after the stop timeout for interrupted work to end, and then for the results to be recorded.
-    GRACE = 2
+    # Seconds after the stop timeout for the results to be recorded.
     TIME_TO_RECORD = 15
-    # Less than any lease lasts, so that a lease is seen before it ends.
-    WATCH_INTERVAL = 0.5
+    # Seconds for what is merely nice to have at the end: the last call, and the last lines of the log.
+    TIME_TO_LEAVE = 3
     CTRL_C = "\x03"
 
-    def initialize(queues: [], concurrency: nil, batch_size: nil, stop_timeout: 25, in_order: false, burst: false)
+    def initialize(queues: [], concurrency: nil, batch_size: nil, stop_timeout: 25, in_order: false, burst: false,
+                   time_limit: nil)
       concurrency ||= [Integer(ENV.fetch("RAILS_MAX_THREADS", 5)), Database.pool.size].compact.min
-      @settings = Settings.new(concurrency:, batch_size: [batch_size || 0, concurrency].max, in_order:, burst:)
+      raise ArgumentError, "concurrency must be at least 1, not #{concurrency}" unless concurrency.positive?
+
+      @settings = Settings.new(concurrency:, batch_size: [batch_size || 0, concurrency].max, in_order:, burst:,
+                               time_limit: Codec.time_limit(time_limit))
       @stop_timeout = stop_timeout.to_f
       @sources = Sources.new(queues.map(&:to_s))
       @requests, @requester = IO.pipe
@@ -49,12 +64,14 @@ module Queen
     # Returns when the worker has stopped. Raises SetupError if it cannot start or go on.
     def run
       traps = trap_signals
-      at_fork = ActiveSupport::ForkTracker.after_fork { discard_sessions }
+      at_fork = ActiveSupport::ForkTracker.after_fork { discard_sockets }
       start
-      watch until @requests.wait_readable(time_to_watch)
+      @requests.read(1)
       shut_down
     ensure
-      [@waiter, @dispatcher, @pool].compact.each(&:kill)
+      @loop&.kill
+      @health&.close
+      Log.flush(TIME_TO_LEAVE)
       ActiveSupport::ForkTracker.unregister(at_fork)
       traps&.each { |signal, handler| trap(signal, handler) }
     end
@@ -80,22 +97,21 @@ module Queen
       end
     end
 
-    # Otherwise the exit of such a process would end the worker's sessions.
-    def discard_sessions
-      [@waiter, @dispatcher].compact.each { |part| part.session.discard }
+    # Otherwise the exit of such a process would end the worker's sessions, and its life would hide the worker's death.
+    def discard_sockets
+      [@loop, @loop&.waiter].compact.each { |part| part.session.discard }
+      @health&.close
     end
 
     def start
+      @loop = Loop.new(@settings, @sources)
+      @health = ENV["QUEEN_HEALTH"].presence&.then { |address| Health.new(address, @loop) }
       Rails.application.eager_load!
       Database.pool.release_connection
       Database.pool.flush!
-      mailbox = Mailbox.new
-      @waiter = Waiter.new(@sources, mailbox)
-      @waiter.prepare
-      @pool = ThreadPool.new(@settings.concurrency) { |lease| mailbox.post(:finished, lease) }
-      @dispatcher = Dispatcher.new(@settings, @sources, mailbox, @waiter, @pool)
+      @loop.prepare
       announce
-      [@waiter, @dispatcher].each { |part| part.start { |error| ended(error) } }
+      @loop.start { |error| ended(error) }
     end
 
     def announce
@@ -114,36 +130,22 @@ module Queen
       stop
     end
 
-    # A job learns of an expired lease when it asks. A consumer is interrupted, to keep its partition in order.
-    def watch
-      @pool.leases.each { |lease| lease.interrupt if lease.log? && lease.cancelled? }
-    end
-
-    def time_to_watch
-      return if @sources.logs.empty?
-
-      [*@pool.leases.reject(&:interrupted?).select(&:log?).map { |lease| until_time(lease.deadline) },
-       WATCH_INTERVAL].min
-    end
-
     def shut_down
-      @requests.read(1)
-      @dispatcher.stop
-      @pool.close
+      @loop.stop
       Log.info "worker is stopping"
-      @waiter.kill
-      finish_work
-      recorded = @dispatcher.join(TIME_TO_RECORD)
+      await(@stop_timeout) { @loop.settled? || impatient? }
+      @loop.slots.interrupt
+      await(TIME_TO_RECORD) { !@loop.holding? }
+      @loop.join(TIME_TO_LEAVE) unless @loop.holding?
       raise @error if @error
-      raise Error, "some results could not be recorded: their messages will be delivered again" unless recorded
+      raise Error, "some results could not be recorded: their messages will be delivered again" if @loop.holding?
 
       Log.info "worker stopped"
     end
 
-    def finish_work
-      deadline = now + @stop_timeout
-      watch until @dispatcher.join([until_time(deadline), 0.05].min) || now >= deadline || impatient?
-      @pool.interrupt(GRACE)
+    def await(seconds)
+      deadline = now + seconds
+      loop { break if yield || @loop.join([until_time(deadline), 0.05].min) || now >= deadline }
     end
 
     # Ctrl-C ends the time to finish. A second SIGTERM does not, since process managers and wrappers often send two.

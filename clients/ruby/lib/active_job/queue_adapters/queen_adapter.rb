@@ -17,7 +17,7 @@ module ActiveJob
 
       def enqueue_at(job, timestamp)
         if job.queen.equal?(Queen::Delivery.current)
-          job.queen.follow_with(new_job(job, timestamp, job.queen.idempotency_key), failed: job.queen_failed?)
+          job.queen.follow_with(successor(job, timestamp))
         else
           insert([job], [new_job(job, timestamp)])
         end
@@ -42,17 +42,28 @@ module ActiveJob
         end
       end
 
-      # The message keeps what a retry needs and a delivery does not tell.
-      def new_job(job, time, idempotency_key = nil)
-        options = job.queen_options
+      def successor(job, time)
+        Queen::Successors::Request.new(job: new_job(job, time, job.queen.idempotency_key), error: job.queen_error,
+                                       delay: time ? time.to_f - Time.now.to_f : 0, redefined: job.queen_redefined?)
+      end
+
+      # The message keeps what a run or a retry needs and a delivery does not tell.
+      def message(job, options, idempotency_key)
         kept = { "dedup_key" => options[:dedup_key]&.then { |key| Queen::Codec.name(key) },
-                 "ttl" => options[:ttl]&.to_f, "idempotency_key" => idempotency_key }.compact
+                 "ttl" => options[:ttl]&.to_f, "time_limit" => Queen::Codec.time_limit(options[:time_limit]),
+                 "idempotency_key" => idempotency_key }.compact
         data = job.serialize.except("provider_job_id")
         data["queen"] = kept if kept.any?
+        Queen::Codec.dump_job(data)
+      end
+
+      def new_job(job, time, idempotency_key = nil)
+        options = job.queen_options
         headers = options[:headers].to_h.stringify_keys.except(Queen::Successors::HEADER)
         headers[Queen::Successors::HEADER] = idempotency_key if idempotency_key
-        Queen::NewJob.build(job.queue_name, Queen::Codec.dump_job(data),
-                            priority: Queen::NewJob.priority_of(job.priority), deliver_at: time, **options, headers:)
+        Queen::NewJob.build(job.queue_name, message(job, options, idempotency_key),
+                            priority: Queen::NewJob.priority_of(job.priority), deliver_at: time,
+                            **options.except(:time_limit), headers:)
       end
     end
   end

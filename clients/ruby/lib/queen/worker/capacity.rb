@@ -2,51 +2,96 @@
 
 module Queen
   class Worker
-    # The leases that a worker holds, and how many more it may take.
-    #
-    # If one message kills the process, all that were held beside it use up an attempt too, and so reach their last
-    # attempts together. Hence a last attempt never waits for a thread, and begins alone.
+    # How many leases the worker may take, and when each of them may start.
     class Capacity
       include Clock
 
-      # Seconds for which nothing is taken beside a last attempt.
-      SECONDS_ALONE = 2
+      # Seconds for which a delivery that cannot run here is put off.
+      REQUEUE_DELAY = 5
 
-      attr_reader :leases
-
-      def initialize(concurrency, batch_size)
-        @concurrency = concurrency
-        @batch_size = batch_size
-        @leases = []
-      end
-
-      # Returns false if the leases must be given back.
-      def hold(leases)
-        last = leases.select(&:last_attempt?)
-        @met_last_attempt = last.any?
-        return false if @met_last_attempt && leases.size > free_threads
-
-        @alone_until = now + SECONDS_ALONE if last.any? { |lease| lease.deliveries.first.attempt > 1 }
-        @leases.concat(leases)
+      def initialize(settings, leases, slots)
+        @concurrency = settings.concurrency
+        @batch_size = settings.batch_size
+        @leases = leases
+        @slots = slots
       end
 
       # A batch is refilled only when all of it has begun.
       def room
-        return 0 if alone_until || free_threads.negative?
+        held = @leases.unfinished
+        return 0 if held.size > @concurrency || held.any? { |lease| alone?(lease) }
 
-        @met_last_attempt || @leases.any?(&:last_attempt?) ? free_threads : @batch_size - @leases.size
+        (@met_last_attempt ? @concurrency : @batch_size) - held.size
       end
 
-      def free_threads
-        @concurrency - @leases.size
+      # Starts, parks or gives back what was just taken. A last attempt never waits for a slot, where the crash of
+      # another job would make a dead letter of it.
+      def admit(taken)
+        return if taken.empty?
+
+        others = @leases.unfinished.index_by(&:subject)
+        @leases.add(taken)
+        @met_last_attempt = taken.any?(&:last_attempt?)
+        return taken.each(&:requeue) if @met_last_attempt && taken.size + others.size > @concurrency
+
+        taken.each { |lease| admit_one(lease, others) }
       end
 
-      def prefetch?
-        @batch_size > @concurrency
+      # Parks what has waited for a slot until its first heartbeat, and lets parked leases start when their turn comes.
+      def review
+        parked, active = @leases.unfinished.partition(&:parked?)
+        active.drop(@concurrency).each { |lease| lease.move(from: :queued, to: :parked) if heartbeat_near?(lease) }
+        parked.each do |lease|
+          break if active.size >= @concurrency
+
+          active << lease if may_start?(lease, active) && lease.move(from: :parked, to: :confirming)
+        end
       end
 
-      def alone_until
-        @alone_until if @alone_until && now < @alone_until && @leases.any?(&:last_attempt?)
+      private
+
+      def admit_one(lease, others)
+        earlier = others[lease.subject]
+        earlier&.lost
+        if (error = obstacle(lease, others))
+          lease.requeue(delay: REQUEUE_DELAY, error:)
+        elsif lease.time_alone || lease.renew_at <= now || (earlier && same_work?(lease, earlier))
+          # After a slow take, too, a heartbeat must first show that the lease still holds.
+          lease.move(from: :parked, to: :parked)
+        else
+          @slots << lease
+        end
+      end
+
+      def obstacle(lease, others)
+        if @slots.abandoned?(lease.subject)
+          "its previous attempt is still running"
+        elsif lease.time_alone && others.each_value.any?(&:after_crash?)
+          "it waits for a worker on which it can run alone"
+        end
+      end
+
+      def may_start?(lease, active)
+        return false if active.any? { |other| alone?(other) || same_work?(lease, other) }
+
+        if (error = obstacle(lease, {}))
+          lease.requeue(delay: REQUEUE_DELAY, error:)
+          return false
+        end
+        lease.time_alone.nil? || active.empty? || now >= lease.taken_at + lease.time_alone
+      end
+
+      # A consumer that has completed its lease itself has let the partition go on.
+      def same_work?(lease, other)
+        lease.subject == other.subject && !(other.log? && other.completing?)
+      end
+
+      def alone?(lease)
+        lease.time_alone && (lease.started_at.nil? || now < lease.started_at + lease.time_alone)
+      end
+
+      def heartbeat_near?(lease)
+        lease.renew_at <= now + (lease.heartbeat_interval / 2)
       end
     end
   end

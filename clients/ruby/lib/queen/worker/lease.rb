@@ -2,94 +2,138 @@
 
 module Queen
   class Worker
-    # What the worker holds under one token: a job, or consecutive messages of a partition.
+    # What the worker holds under one token: a job, or consecutive messages of a partition. Its state is one of:
+    #
+    # [:parked]     it may not start yet, and heartbeats promise that it will not
+    # [:confirming] it starts once a heartbeat has been answered
+    # [:queued]     the next free slot runs it
+    # [:running]    a slot has it
+    # [:finished]   its outcome is still to be reported
     class Lease
       include Clock
 
       # Seconds after which a cancellation is noticed at the latest.
       class_attribute :longest_heartbeat, default: 5
 
-      attr_reader :token, :deliveries, :duration, :deadline, :renew_at, :record_at, :consumer
-      attr_accessor :outcome
+      attr_reader :token, :subject, :deliveries, :state, :outcome, :news, :deadline, :renew_at, :report_at,
+                  :taken_at, :started_at
+      attr_accessor :current
 
       # The time counts from before the statement, so that the lease ends here no later than in the database.
-      def initialize(rows, asked_at, consumer = nil)
-        @token = rows.first.fetch("token")
-        @duration = rows.first.fetch("duration").to_f
-        @last_attempt = rows.first["last_attempt"] == "t"
-        @consumer = consumer
-        @deliveries = rows.map { |row| Delivery.new(row, self) }
-        @record_at = @completed_at = 0
+      def initialize(taken, asked_at)
+        @taken = taken
+        @token = taken.fetch("lease")
+        @subject = taken.values_at("queue", "group", "partition", "id")
+        @deliveries = Delivery.all_of(taken, self)
+        @current = deliveries.first
+        @state = :parked
+        @taken_at = now
+        @report_at = @completed_at = 0
         @mutex = Mutex.new
-        renewed(asked_at)
+        @news = Mailbox.new
+        renewed(asked_at, taken.fetch("lease_ms"))
       end
 
-      def log?
-        !@consumer.nil?
+      def log? = @taken.key?("partition")
+      def attempt = @taken.fetch("attempt")
+      def last_attempt? = @taken.fetch("is_last", false)
+      def after_crash? = @taken.fetch("after_crash", false)
+      def time_alone = @taken["alone_ms"]&.fdiv(1000)
+      def time_limit = @taken["time_limit_ms"]&.fdiv(1000)
+      def heartbeat_interval = [@taken.fetch("heartbeat_ms") / 1000.0, longest_heartbeat].min
+      def parked? = state == :parked
+      def finished? = state == :finished
+      def stopping? = @stopping || cancelled?
+      def interrupted? = @interrupted || false
+
+      # Whether the handler was told that its result no longer counts, and so may have ended early.
+      def signalled? = @signalled || false
+
+      # A slot and the loop may want a queued lease at the same time. Returns whether it was in one of those states.
+      def move(from:, to:)
+        @mutex.synchronize do
+          return false unless Array(from).include?(state)
+
+          @started_at = now if to == :running
+          @renew_at = 0 if %i[parked confirming].include?(to)
+          @state = to
+          true
+        end
       end
 
-      def last_attempt?
-        @last_attempt
+      def finish(outcome)
+        @outcome = outcome
+        @state = :finished
       end
 
-      def message_id
-        deliveries.first.message_id
+      # Does nothing if the lease has started.
+      def requeue(**fields)
+        finish(Outcome.new(:requeue, current, **fields)) if move(from: %i[parked confirming queued], to: :parked)
       end
 
-      def give_back(delivery = deliveries.first)
-        self.outcome = Outcome.new(:give_back, delivery)
+      # In a log it also completes the earlier messages, so that a crash counts against the right one.
+      def heartbeat
+        Outcome.new(:extend, current, started: (false if parked?)).report(token)
       end
 
-      # Whether it can be recorded in a batch with others.
-      def plain_completion?
-        !log? && outcome.kind == :complete && outcome.delivery.successors.empty? && record_at.zero?
-      end
-
-      # A log cannot postpone a message, so the worker keeps the lease for the delay, and then gives it back.
-      def postponed?
-        log? && outcome.kind == :postpone
-      end
-
-      def record_after(delay)
-        @record_at = now + delay
-      end
-
-      # Its outcome could not be recorded just now.
-      def defer
-        record_after([duration / 10, 1].min)
-      end
-
-      def renewed(asked_at)
+      def renewed(asked_at, milliseconds)
         @renewed_at = asked_at
-        prolong(asked_at, [duration / 3, longest_heartbeat].min)
+        @duration = milliseconds / 1000.0
+        prolong(asked_at, heartbeat_interval)
       end
 
       # A transaction has locked the lease, and nobody else can take it until that ends.
       def locked(asked_at)
-        prolong(asked_at, [duration / 10, 1].min)
+        prolong(asked_at, [heartbeat_interval / 3, 0.5].min)
       end
 
-      # The heartbeat found no lease, which is expected once the application has completed it.
+      # Its outcome could not be recorded just now.
+      def defer
+        @report_at = now + [heartbeat_interval / 3, 0.5].min
+      end
+
+      # The server knows no such lease, which is expected once the application has completed it.
       def lost
+        requeue
         @renew_at = @deadline = Float::INFINITY
-        @cancelled = true unless completing?
+        @lost = true unless completing?
+        news.post
       end
 
-      # The block completes the delivery in the application's transaction, and returns whether it could.
-      def completing(delivery)
-        return yield unless delivery.equal?(deliveries.last)
+      # Unlike #cancelled?, this can become false again when a late heartbeat is answered.
+      def doubtful?
+        @lost || signalled? || interrupted? || (now > deadline && !completing?)
+      end
+
+      def cancelled?
+        signal if doubtful?
+        signalled?
+      end
+
+      def signal
+        @signalled = true
+      end
+
+      def stop
+        @stopping = true
+      end
+
+      def interrupt
+        @interrupted = true
+        news.post
+      end
+
+      # Completes the delivery in the application's transaction, and returns whether it could.
+      def complete(delivery)
+        return Completion.call(delivery, token) unless delivery.equal?(deliveries.last)
 
         begin
           @successors_at_completion = delivery.successors.size
           @completed_at = Float::INFINITY
-          done = yield
+          done = Completion.call(delivery, token)
         ensure
           @completed_at = done ? now : 0
         end
-      end
-
-      def retry_after_completion?
-        %i[retry postpone].include?(outcome.kind) || outcome.delivery.successors.size > @successors_at_completion
       end
 
       # A later heartbeat that finds the lease neither locked nor gone proves that the completion has rolled back.
@@ -97,60 +141,15 @@ module Queen
         @completed_at >= @renewed_at
       end
 
-      def cancelled?
-        @cancelled ||= (@expired = now > deadline)
-      end
-
-      # The work was told to end. That uses an attempt if the lease has expired, which the work itself may have caused:
-      # a log would otherwise deliver a message forever that keeps the heartbeats from running.
-      def cut_short(delivery)
-        return give_back(delivery) unless @expired
-
-        self.outcome = Outcome.new(:retry, delivery, Retry.new("the lease was not extended in time", delay: 0))
-      end
-
-      # Whether the work may have ended early. An expired lease that nobody has looked at is still worth recording.
-      def signalled?
-        @cancelled
-      end
-
-      def stop
-        @stopping = true
-      end
-
-      def stopping?
-        @stopping || cancelled?
-      end
-
-      def interrupt
-        @mutex.synchronize do
-          @thread&.raise(Interrupt, "the worker is stopping, or has lost the lease") unless @interrupted
-          @cancelled = @interrupted = true
-        end
-      end
-
-      def interrupted?
-        @interrupted
-      end
-
-      # Lets #interrupt reach the block and nothing after it. The pool's threads hold interrupts back elsewhere.
-      def interruptible(&)
-        @mutex.synchronize do
-          raise Interrupt if @interrupted
-
-          @thread = Thread.current
-        end
-        Thread.handle_interrupt(Interrupt => :immediate, &)
-      ensure
-        @mutex.synchronize { @thread = nil }
-        Thread.handle_interrupt(Interrupt => :immediate) { Thread.pass } if Thread.pending_interrupt?
+      def retry_after_completion?
+        outcome.error ? outcome.kind != :fail : current.successors.size > @successors_at_completion
       end
 
       private
 
       def prolong(asked_at, next_heartbeat)
         @renew_at = asked_at + next_heartbeat
-        @deadline = asked_at + (log? ? duration * 0.9 : duration)
+        @deadline = asked_at + (log? ? @duration * 0.9 : @duration)
       end
     end
   end

@@ -2,51 +2,42 @@
 
 module Queen
   class Worker
-    # One of the worker's two connections. It is set up like the application's, but takes no place in their pool.
+    # One of the worker's two connections. It connects when it is needed, and no statement waits forever.
     class Session
-      # Without them, a server that has vanished would be waited for for hours.
-      DEFAULTS = { connect_timeout: 10, keepalives_idle: 10, keepalives_interval: 5, keepalives_count: 3,
-                   tcp_user_timeout: 25_000 }.freeze
-      OVERRIDES = { prepared_statements: false, encoding: "utf8" }.freeze
-      # A transaction of the application may have locked a message, and must not hold up the heartbeats of the others.
-      SHORT_LOCK_TIMEOUT = "set_config('lock_timeout', '100ms', true) <> ''"
-      ARRAY = PG::TextEncoder::Array.new
       STRINGS = PG::TypeMapAllStrings.new
       # What a lost connection can raise, from connecting on.
-      ERRORS = [PG::Error, ActiveRecord::ActiveRecordError, IOError, SystemCallError].freeze
+      ERRORS = [PG::Error, ActiveRecord::ActiveRecordError, IOError, SystemCallError, Timeout::Error].freeze
 
-      def self.sqlstate(error)
-        error.try(:result)&.error_field(PG::PG_DIAG_SQLSTATE)
+      # Seconds of silence after which the connection is replaced. The time that a statement spends waiting for busy
+      # threads of this process does not count.
+      class_attribute :patience, default: 30
+
+      def initialize
+        @connector = Connector.new
       end
 
-      # Connects if necessary, and returns the rows as hashes of strings.
-      def query(sql, *values)
-        values = values.map { |value| value.is_a?(Array) ? ARRAY.encode(value).force_encoding("UTF-8") : value&.to_s }
-        connection.exec_params(sql, values, 0, STRINGS) { |result| result.map_types!(STRINGS).to_a }
+      # Returns the rows as hashes of strings. +wait+ is for how many seconds the statement is meant to sleep. The block
+      # is called once it has been sent.
+      def query(sql, *values, wait: 0)
+        connection.send_query_params(sql, values.map { |value| value&.to_s }, 0, STRINGS)
+        await(IO::READABLE | IO::WRITABLE, patience) until @connection.sync_flush
+        yield if block_given?
+        receive(wait + patience)
       rescue *ERRORS => e
         close if broken?(e)
         raise
       end
 
-      def value(sql, *values)
-        query(sql, *values).first&.values&.first
+      def value(...)
+        query(...).first&.values&.first
       end
 
-      # Runs a SELECT of one boolean that has no WHERE clause.
-      def done?(sql, *values)
-        value("#{sql} WHERE #{SHORT_LOCK_TIMEOUT}", *values) == "t"
+      def backend_pid
+        connection.backend_pid
       end
 
       def connected?
         !@connection.nil?
-      end
-
-      def transaction
-        query("BEGIN ISOLATION LEVEL READ COMMITTED")
-        yield.tap { query("COMMIT") }
-      rescue StandardError
-        query("ROLLBACK") if @connection && @connection.transaction_status != PG::PQTRANS_IDLE
-        raise
       end
 
       def close
@@ -66,7 +57,8 @@ module Queen
       def connection
         return @connection if @connection
 
-        @connection = new_adapter.raw_connection
+        @connection = @connector.connect(patience)
+        @connection.setnonblocking(true)
         @connection.set_notice_processor { |text| Log.warn(text) }
         # Behind a pooler, which makes up its process id, the setting would stay with another client's session.
         query("SELECT set_config('default_transaction_isolation', 'read committed', false) " \
@@ -74,23 +66,27 @@ module Queen
         @connection
       end
 
-      def new_adapter
-        base = Database.pool.db_config
-        settings = DEFAULTS.merge({ application_name: }, base.configuration_hash, OVERRIDES)
-        return ActiveRecord::Base.public_send(base.adapter_method, settings) unless base.respond_to?(:new_connection)
-
-        ActiveRecord::DatabaseConfigurations::HashConfig.new(base.env_name, base.name, settings).new_connection
+      # The commit can still fail after the rows have come, so all results are read.
+      def receive(seconds)
+        results = []
+        await(IO::READABLE, seconds)
+        loop do
+          await(IO::READABLE, seconds) while @connection.is_busy
+          results << (@connection.sync_get_result or break)
+        end
+        results.each(&:check).first.map_types!(STRINGS).to_a
+      ensure
+        results.each { |result| result.clear if result.result_status == PG::PGRES_TUPLES_OK }
       end
 
-      # The server keeps 63 bytes, which must include the process id.
-      def application_name
-        pid = ":#{Process.pid}"
-        ENV["PGAPPNAME"].presence || "#{"queen-jobs #{Socket.gethostname}".byteslice(0, 63 - pid.size).scrub('')}#{pid}"
+      def await(events, seconds)
+        @connection.socket_io.wait(events, seconds) or raise Timeout::Error, "no answer for #{seconds.round} seconds"
+        @connection.consume_input
       end
 
       # After a failover, the old primary may come back as a standby.
       def broken?(error)
-        state = Session.sqlstate(error)
+        state = Database.sqlstate(error)
         state.nil? || state.start_with?("08", "57P", "25006") || @connection&.status != PG::CONNECTION_OK
       end
     end

@@ -4,8 +4,6 @@ module Queen
   class Worker
     # The work queues and logs that a worker serves.
     class Sources
-      LogSource = Struct.new(:queue, :group, :consumer, :max_deliveries)
-
       # Workers in other languages may have queues in the same database, so a queue that the application does not name
       # is served only if its first job is Active Job's.
       ACTIVE_JOB_QUEUES = <<~SQL
@@ -15,26 +13,26 @@ module Queen
             WHERE message -> 'job_class' IS NOT NULL OR substring(payload FOR 12) = '{"job_class"') END
       SQL
 
-      # Both are replaced rather than changed, since two threads read them.
-      attr_reader :queues, :logs
+      # Each queue with its consumer group, or with nil. It is replaced rather than changed, since two threads read it.
+      attr_reader :list
+      attr_reader :recurring
 
       def initialize(names)
         @everything = names.empty?
         @names = names.uniq
         @queues = []
-        @logs = []
+        @mutex = Mutex.new
       end
 
       def prepare(session)
         Rails.application.executor.wrap do
           @recurring = Recurring.new
-          @logs = consumers.map { |consumer| LogSource.new(consumer.queue, consumer.group, consumer.name) }
+          @logs = consumers.to_h { |consumer| [[consumer.queue, consumer.group], consumer.name] }
           @names = application_queues if @everything
         end
-        @names -= @logs.map(&:queue)
-        @logs.each { |log| prepare_log(session, log) }
-        add(session, @names.grep_v(/\*/))
-        @recurring.declare(session)
+        @list = @logs.keys.freeze
+        @names -= @list.map(&:first)
+        add(@names.grep_v(/\*/))
         discover(session)
       end
 
@@ -46,34 +44,37 @@ module Queen
       # Returns the queues that are new.
       def discover(session)
         return [] unless open?
-        return add(session, session.query(ACTIVE_JOB_QUEUES, queues).pluck("queue")) if @everything
+        return add(session.query(ACTIVE_JOB_QUEUES, Codec.array(@queues)).pluck("queue")) if @everything
 
         known = session.query("SELECT queue FROM queen.describe_queues() WHERE kind = 'work'").pluck("queue")
-        add(session, (known - queues).select { |queue| rank(queue) })
+        add((known - @queues).select { |queue| rank(queue) })
       end
 
-      # The arguments of queen.wait_any.
-      def wait_list
-        work = queues
-        [work + logs.map(&:queue), Array.new(work.size) + logs.map(&:group)]
+      # Whether it was asked for, rather than found.
+      def named?(source)
+        @logs.key?(source) || @names.include?(source.first)
+      end
+
+      # The name of the consumer's class, or nil for a job.
+      def consumer_of(delivery)
+        @logs[[delivery.queue, delivery.group]]
       end
 
       def to_s
-        names = (queues | @names) + logs.map { |log| "#{log.queue} (group #{log.group})" }
+        names = (@queues | @names) + @logs.keys.map { |queue, group| "#{queue} (group #{group})" }
         names = [*names.first(20), "#{names.size - 20} more"] if names.size > 20
         names.join(", ")
       end
 
       private
 
-      def add(session, found)
+      def add(found)
         return found if found.empty?
 
-        found.each do |queue|
-          Retries.declare(session, queue, "work")
-          @recurring.prune(session, queue)
+        @mutex.synchronize do
+          @queues = (@queues | found).sort_by { |queue| [rank(queue) || @names.size, queue] }
+          @list = (@queues.map { |queue| [queue, nil] } + @logs.keys).freeze
         end
-        @queues = (queues + found).sort_by { |queue| [rank(queue) || @names.size, queue] }.freeze
         found
       end
 
@@ -81,15 +82,6 @@ module Queen
       def rank(queue)
         @names.index(queue) ||
           @names.index { |name| name.include?("*") && queue.match?(/\A#{Regexp.escape(name).gsub('\*', '.*')}\z/) }
-      end
-
-      def prepare_log(session, log)
-        Retries.declare(session, log.queue, "log")
-        log.max_deliveries = session.value("SELECT options ->> 'max_deliveries' FROM queen.describe_queues($1)",
-                                           log.queue)
-      rescue PG::InsufficientPrivilege
-        # A role that is limited to a consumer group cannot read the options.
-        nil
       end
 
       def consumers

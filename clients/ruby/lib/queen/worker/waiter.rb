@@ -2,50 +2,72 @@
 
 module Queen
   class Worker
-    # Sleeps in the database when the dispatcher asks it to, and tells it which queues have work.
+    # Keeps one connection waiting in the database, and posts each result to the loop. When the loop wants no news, it
+    # waits on no queues, because the server sees through a pooler only the death of a worker that waits.
     class Waiter
       include Clock
 
       LONGEST_WAIT = 30
+      # Seconds for which it expects the loop to say what to wait for next. That saves a call to end the wrong wait.
+      TIME_TO_TAKE = 0.25
 
       attr_reader :session
 
-      def initialize(sources, dispatcher_mailbox)
+      def initialize(worker_id, sources, mailbox)
         @sources = sources
-        @news = dispatcher_mailbox
-        @requests = Mailbox.new
+        @mailbox = mailbox
         @session = Session.new
+        @protocol = Protocol.new(@session, worker_id)
         @backoff = Backoff.new
-      end
-
-      # Runs before the threads start, so that a worker that cannot work says so and ends.
-      def prepare
-        Database.check_version(@session.query(Database::VERSION_QUERY).first)
-        @sources.prepare(@session)
-        @longest_wait = longest_wait
-        discovered
-      rescue *Session::ERRORS => e
-        raise CannotConnect, "cannot connect: #{e.message.strip}" unless @session.connected?
-
-        raise Database.explain(e) || SetupError.new("cannot start: #{e.message.strip}")
+        @deaf = @sent = false
+        @monitor = Monitor.new
+        @changed = @monitor.new_cond
       end
 
       # The block gets the error that has ended the thread.
       def start
+        @discover_at = next_discovery
         @thread = Thread.new do
           Thread.current.name = "queen-waiter"
-          loop { step }
+          @monitor.synchronize { @changed.wait_while { @wanted.nil? } }
+          step until @closed
         rescue StandardError => e
           yield e
         end
       end
 
-      # Asks for one :ready event.
-      def request
-        @requests.post(:wait)
+      # Says whether the loop wants to hear of ready queues. The first call begins the waiting.
+      def want(wanted)
+        change { @wanted = wanted } unless @wanted == wanted
       end
 
+      # Whether the loop must end a wait on no queues. It is true only once for each wait.
+      def claim_wake
+        @monitor.synchronize { @deaf.tap { @deaf = false } }
+      end
+
+      # Returns when a wait has been sent, or after a moment.
+      def await_wait
+        @monitor.synchronize { @changed.wait(TIME_TO_TAKE) unless @sent || failing? }
+      end
+
+      def failing?
+        !@backoff.reason.nil?
+      end
+
+      def stop
+        @state = "stopping"
+      end
+
+      # Begins no further wait.
+      def close
+        @closed = true
+        want(false)
+      end
+
+      # The loop's last call has usually ended the wait.
       def kill
+        @thread&.join(TIME_TO_TAKE) if @closed
         @thread&.kill&.join(1)
         @session.close
       end
@@ -53,47 +75,50 @@ module Queen
       private
 
       def step
-        discover if @discover_at && now >= @discover_at
-        @asked ||= @requests.collect(time_to_discovery).any?
-        wait if @asked
+        discover if now >= @discover_at
+        result = wait
         @backoff.reset
+        @wanted = nil if result.fetch("ready").any?
+        @mailbox.post(result)
+        @monitor.synchronize { @changed.wait(TIME_TO_TAKE) if @wanted.nil? }
       rescue *Session::ERRORS => e
-        raise Database.explain(e) if Database.explain(e)
+        failed(e)
+      end
 
-        Log.warn "cannot wait for messages, and will try again: #{e.message}"
-        @backoff.failed
+      # After a failure, the first wait is a mere look, so that the health check learns at once of the recovery.
+      def wait
+        sources = @monitor.synchronize { (@deaf = !@wanted) ? [] : @sources.list }
+        seconds = failing? ? 0 : [until_time(@discover_at), LONGEST_WAIT].min
+        @protocol.wait(sources, seconds, state: @state) { change { @sent = true } }
+      ensure
+        @deaf = @sent = false
+      end
+
+      def failed(error)
+        setup_error = Database.explain(error) unless error.is_a?(PG::UndefinedFunction)
+        raise setup_error if setup_error
+
+        @backoff.failed("cannot wait for messages, and will try again: #{error.message}")
         sleep until_time(@backoff.resume_at)
       end
 
-      def wait
-        timeout = [time_to_discovery, @longest_wait].compact.min
-        queues, groups = @sources.wait_list
-        return sleep(timeout) if queues.empty?
-
-        ready = Calls.new(@session).wait(queues, groups, timeout)
-        return if ready.empty?
-
-        @asked = false
-        @news.post(:ready, ready)
-      end
-
       def discover
-        discovered
-        @sources.discover(@session).each { |queue| Log.info "found the queue #{queue.inspect}" }
+        found = @sources.discover(@session)
+        found.each { |queue| Log.info "found the queue #{queue.inspect}" }
+        @mailbox.post if found.any?
+      ensure
+        @discover_at = next_discovery
       end
 
-      def discovered
-        @discover_at = now + Queen.config.discovery_interval.to_f if @sources.open?
+      def next_discovery
+        @sources.open? ? now + Queen.config.discovery_interval.to_f : Float::INFINITY
       end
 
-      def time_to_discovery
-        @discover_at && until_time(@discover_at)
-      end
-
-      # Many applications set a statement_timeout, which applies to the wait too.
-      def longest_wait
-        timeout = @session.value("SELECT setting FROM pg_settings WHERE name = 'statement_timeout'").to_f / 1000
-        timeout.zero? ? LONGEST_WAIT : [timeout / 2, LONGEST_WAIT].min
+      def change
+        @monitor.synchronize do
+          yield
+          @changed.broadcast
+        end
       end
     end
   end

@@ -1,0 +1,39 @@
+# frozen_string_literal: true
+
+module Queen
+  class Worker
+    # Ends a delivery in the application's transaction, for queen.complete! and the test helper.
+    module Completion
+      # A report waits for no lock, and a heartbeat holds one until it has committed.
+      PAUSE = 0.02
+      TRIES = 1500
+
+      class << self
+        # Returns whether the delivery was still this worker's.
+        def call(delivery, token)
+          if delivery.offset
+            Database.value("SELECT queen.ack($1::uuid, $2::bigint) >= 0", token, delivery.offset)
+          elsif delivery.successors.any?
+            %w[retrying done].include?(report(Outcome.of_return(delivery), token))
+          else
+            Database.value("SELECT queen.acknowledge($1::uuid, $2::uuid)", delivery.message_id, token)
+          end
+        rescue ActiveRecord::StatementInvalid => e
+          Database.sqlstate(e.cause) == "QN001" ? false : raise
+        end
+
+        # Returns the status of the answer.
+        def report(outcome, token)
+          TRIES.times do
+            answer = Protocol.new(Database).report([outcome.report(token)]).dig("answers", 0)
+            next sleep(PAUSE) if answer["status"] == "locked"
+            return answer["status"] unless answer["error"]
+
+            raise Database.advise(answer["sqlstate"], answer["error"]) || Error.new(answer["error"])
+          end
+          raise Error, "another transaction has locked the job"
+        end
+      end
+    end
+  end
+end

@@ -1,0 +1,188 @@
+# frozen_string_literal: true
+
+module Queen
+  class Worker
+    # Declares, reports and takes, in a thread and on a connection of its own. It runs none of the application's code.
+    class Loop
+      include Clock
+
+      NOT_UPDATED = "the database lacks the calls of queen 1.3, so the worker waits for ALTER EXTENSION queen UPDATE"
+      LONGEST_SLEEP = 30
+      # Seconds without a turn after which the loop counts as stuck. That is more than the deadlines of a turn allow.
+      STUCK_AFTER = 300
+
+      attr_reader :session, :waiter, :slots
+
+      def initialize(settings, sources)
+        worker_id = SecureRandom.uuid
+        @burst = settings.burst
+        @sources = sources
+        @mailbox = Mailbox.new
+        @session = Session.new
+        @protocol = Protocol.new(@session, worker_id)
+        @declaration = Declaration.new(@protocol, sources, settings.concurrency)
+        @taker = Taker.new(@protocol, settings)
+        @waiter = Waiter.new(worker_id, sources, @mailbox)
+        @slots = Slots.new(settings, sources, @mailbox)
+        @leases = Leases.new
+        @capacity = Capacity.new(settings, @leases, @slots)
+        @backoff = Backoff.new
+      end
+
+      # Runs before the threads start, so that a worker that cannot work says so and ends.
+      def prepare
+        Database.check_version(@session.query(Database::VERSION_QUERY).first)
+        @sources.prepare(@session)
+        @declaration.declare
+      rescue PG::UndefinedFunction
+        @burst ? raise(SetupError, NOT_UPDATED.sub("waits for", "needs")) : @backoff.failed(NOT_UPDATED)
+      rescue *Session::ERRORS => e
+        raise CannotConnect, "cannot connect: #{e.message.strip}" unless @session.connected?
+
+        raise Database.explain(e) || SetupError.new("cannot start: #{e.message.strip}")
+      end
+
+      # The block is called when the worker should stop, with the error if there is one.
+      def start(&ended)
+        @ended = ended
+        @turned_at = now
+        [slots, waiter].each { |part| part.start(&ended) }
+        @thread = Thread.new do
+          Thread.current.name = "queen-loop"
+          turn until @stopping && settled?
+          sign_off
+        rescue StandardError, NoMemoryError => e
+          ended.call(e)
+        end
+      end
+
+      def stop
+        @stopping = true
+        slots.close
+        waiter.stop
+        @mailbox.post
+      end
+
+      def join(timeout) = !@thread.join(timeout).nil?
+      def live? = @thread.nil? || (@thread.alive? ? now < @turned_at + STUCK_AFTER : @stopping || false)
+      def holding? = !@leases.empty?
+      def settled? = @taker.unanswered.nil? && !holding?
+
+      # Why the worker is not ready, or nil. Anyone may ask, so it has none of the server's words.
+      def trouble
+        return "the worker is stopping" if @stopping
+        return "the worker is starting" unless @thread
+        return NOT_UPDATED if @backoff.reason == NOT_UPDATED
+
+        "the database does not answer" if @backoff.reason || waiter.failing?
+      end
+
+      def kill
+        @thread&.kill&.join(1)
+        [slots, waiter].each(&:kill)
+        @session.close
+      end
+
+      private
+
+      def turn
+        results = @mailbox.collect(time_to_sleep).flatten
+        @turned_at = now
+        results.each { |result| note(result) }
+        @stopping ? @leases.unfinished.each(&:requeue) : @capacity.review
+        call if @backoff.over?
+      rescue SetupError, *Session::ERRORS => e
+        failed(e)
+      end
+
+      # A call that has failed may have carried outcomes, heartbeats or a wake-up, so those come first.
+      def call
+        report(everything: true, wake: true) if @backoff.reason || @stopping != @said_stopping
+        @declaration.declare if declare_at <= now
+        if room.positive? && (@taker.due_at <= now || @leases.fresh_outcome?)
+          take
+        elsif @leases.due_at <= now
+          report
+        end
+        listen
+        @backoff.reset
+      end
+
+      def report(everything: false, **options)
+        stopping = @stopping
+        options = { state: ("stopping" if stopping), unanswered: @taker.unanswered&.then { [_1] }, **options }
+        result = @leases.report(slots, everything:) { |reports| @protocol.report(reports, **options) }
+        @taker.unanswered = nil
+        @said_stopping = stopping
+        note(result)
+      end
+
+      # The room is counted first, so that each slot that it includes has its outcome among the reports.
+      def take
+        asked_at = now
+        count = room
+        result = @leases.report(slots, everything: false) { |reports| @taker.take(@declaration.served, count, reports) }
+        taken = result.fetch("deliveries").map { |delivery| Lease.new(delivery, asked_at) }
+        waiter.want(!@taker.expecting?)
+        # A job may kill the process at once, and a pooler would hide that unless the worker is waiting.
+        waiter.await_wait if result["pooled"] && taken.any?
+        @capacity.admit(taken)
+        @taker.unanswered = nil
+        note(result)
+      rescue PG::ServerError
+        @taker.unanswered = nil if @session.connected?
+        raise
+      end
+
+      def note(result)
+        @taker.expect_work if result["ready"]&.any?
+        @declaration.note(result)
+      end
+
+      def listen
+        wanted = room.positive? && !@taker.expecting?
+        return look_once if wanted && @burst && !holding? && @declaration.settled?
+
+        waiter.want(wanted)
+        report(wake: true) if wanted && waiter.claim_wake
+      end
+
+      # An empty take does not prove that the queues are empty.
+      def look_once
+        @sources.discover(@session)
+        note(@protocol.wait(@sources.list, 0))
+        return if @taker.expecting?
+
+        stop
+        @ended.call(nil)
+      end
+
+      def sign_off
+        waiter.close
+        report(state: "stopped")
+      rescue *Session::ERRORS
+        # Nothing is held, and the server forgets a silent worker by itself.
+        nil
+      end
+
+      # While leases are held, the pause stays short, since they may have been cut.
+      def failed(error)
+        return @backoff.failed(NOT_UPDATED) if error.is_a?(PG::UndefinedFunction)
+
+        setup_error = error.is_a?(SetupError) ? error : Database.explain(error)
+        @ended.call(setup_error) if setup_error
+        reason = setup_error&.message || "a call to the database failed, and will be repeated: #{error.message}"
+        @backoff.failed(reason, @leases.all.map { |lease| lease.heartbeat_interval / 5 }.min || Backoff::LONGEST)
+      end
+
+      def room = @stopping ? 0 : @capacity.room
+      def declare_at = @stopping ? Float::INFINITY : @declaration.due_at
+
+      def time_to_sleep
+        return until_time(@backoff.resume_at) if @backoff.reason
+
+        until_time([@leases.due_at, declare_at, (@taker.due_at if room.positive?), now + LONGEST_SLEEP].compact.min)
+      end
+    end
+  end
+end

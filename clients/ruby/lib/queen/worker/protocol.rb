@@ -1,0 +1,54 @@
+# frozen_string_literal: true
+
+module Queen
+  class Worker
+    # The server's calls for workers, as docs/writing-a-worker.md describes them. Each returns a hash.
+    #
+    # The session is one of the worker's own, or Database for the application's transaction, which has no worker id.
+    # A source is a queue and its consumer group, which is nil for a work queue.
+    class Protocol
+      DECLARE = "SELECT queen.worker_declare($1::uuid, $2::jsonb, $3::jsonb)::text"
+      REPORT = "SELECT queen.worker_report($1::uuid, $2::json, $3::jsonb)::text"
+      TAKE = "SELECT queen.worker_take($1::uuid, $2::text[], $3::text[], $4::int, $5::json, $6::jsonb)::text"
+      WAIT = "CALL queen.worker_wait($1::uuid, $2::text[], $3::text[], 0, NULL, $4::interval, $5::jsonb, NULL)"
+
+      def initialize(session, worker_id = nil)
+        @session = session
+        @worker_id = worker_id
+      end
+
+      def declare(declaration, **options)
+        Codec.parse(@session.value(DECLARE, @worker_id, Codec.generate(declaration), Codec.generate(options)))
+      end
+
+      def report(reports, **options)
+        Codec.parse(@session.value(REPORT, @worker_id, ascii(reports), with_pid(options)))
+      end
+
+      def take(sources, slots, reports, **options)
+        Codec.parse(@session.value(TAKE, @worker_id, *arrays(sources), slots, ascii(reports), with_pid(options)))
+      end
+
+      # Takes nothing, and says which sources are ready. The block is called once the statement has been sent.
+      def wait(sources, seconds, **options, &sent)
+        values = [@worker_id, *arrays(sources), Codec.interval(seconds), with_pid(options)]
+        Codec.parse(@session.value(WAIT, *values, wait: seconds, &sent))
+      end
+
+      private
+
+      def arrays(sources)
+        [Codec.array(sources.map(&:first)), Codec.array(sources.map(&:last))]
+      end
+
+      # A character that the database's encoding lacks would otherwise fail all reports.
+      def ascii(reports)
+        JSON.generate(reports, ascii_only: true)
+      end
+
+      def with_pid(options)
+        Codec.generate({ **options, backend_pid: @worker_id && @session.backend_pid }.compact)
+      end
+    end
+  end
+end
