@@ -46,6 +46,6 @@ export function encode(message: unknown): Encoded {
     : { json: toJson(message, 'the message') };
 }
 
-export function decode(json: string | null, base64: string | null): unknown {
-  return base64 === null ? JSON.parse(json ?? 'null') : Buffer.from(base64, 'base64');
+export function decode(message: unknown, base64: string | null | undefined): unknown {
+  return typeof base64 === 'string' ? Buffer.from(base64, 'base64') : message ?? null;
 }

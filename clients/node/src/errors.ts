@@ -36,7 +36,12 @@ export function notInstalled(database?: string, extension = 'queen'): string {
 }
 
 export function outdated(extension = 'queen'): string {
-  return `pg-queen needs version 1.2 of the extension ${extension}; run ALTER EXTENSION ${extension} UPDATE`;
+  return `pg-queen needs a newer version of the extension ${extension}; run ALTER EXTENSION ${extension} UPDATE`;
+}
+
+export function awaitsUpdate(extension = 'queen'): string {
+  const more = extension === 'queen' ? '' : ` and ALTER EXTENSION ${extension} UPDATE`;
+  return `the worker needs version 1.3 of the extension, and waits for ALTER EXTENSION queen UPDATE${more}`;
 }
 
 /** @internal */
@@ -66,6 +71,7 @@ export function translate(error: unknown, right: 'producer' | 'consumer' | 'admi
     case '3F000':
       return new QueenError(notInstalled(undefined, extension), code, error);
     case '42883': // It may also come from the application's own trigger.
+      if (message.includes(`${extension}.worker_`)) return new QueenError(awaitsUpdate(extension), code, error);
       return new QueenError(message.includes(`${extension}.`) ? outdated(extension) : message, code, error);
     case '42501': {
       const needed = message.includes('to declare options') ? ['producer', 'consumer'] : [right];
@@ -105,7 +111,7 @@ export function describe(thrown: unknown): string {
   } catch {
     text = 'an error that cannot be printed';
   }
-  return text.slice(0, MAX_ERROR_LENGTH).replaceAll('\0', '\\u0000');
+  return text.slice(0, MAX_ERROR_LENGTH).replaceAll('\0', '\\u0000').replace(/\p{Surrogate}/gu, '\ufffd');
 }
 
 // util.inspect would add an error's properties, and those of an HTTP client's errors include credentials.

@@ -1,9 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Pool, type PoolConfig } from 'pg';
+import type { PoolConfig } from 'pg';
 import { nodeTransactions } from './cluster/transaction';
-import { checkOptions, ignore, QueenError } from './errors';
+import { checkOptions, QueenError } from './errors';
+import { createPool } from './hosts';
 import { clientConfig, executorOf, isDatabase, type Database } from './sql/database';
-import { ProducerCalls } from './sql/producer';
+import { CRON_OPTIONS, ProducerCalls } from './sql/producer';
 import type {
   AnyQueues, CancelResult, CronOptions, EnqueueOptions, JobInfo, OptionsForMany, PushManyOptions, PushOptions,
   QueueKind, QueueName, QueueOptions,
@@ -14,8 +15,6 @@ const JOB_OPTIONS = [...SHARED_JOB_OPTIONS, 'dedupKey'];
 const SHARED_PUSH_OPTIONS = ['partition', 'headers'];
 const PUSH_MANY_OPTIONS = [...SHARED_PUSH_OPTIONS, 'dedupKey'];
 const PUSH_OPTIONS = [...PUSH_MANY_OPTIONS, 'delay', 'deliverAt'];
-const CRON_OPTIONS =
-  ['kind', 'timezone', 'misfire', 'skipWhile', 'partition', 'priority', 'ttl', 'key', 'maxAttempts', 'headers'];
 
 function checked<Options extends object>(options: Options, known: string[]): Options {
   checkOptions(options, known);
@@ -35,7 +34,7 @@ async function untilInTime(call: () => Promise<string>): Promise<string> {
 /** Sends jobs and messages. `Queues` maps the name of each queue to the type of its messages. */
 export class Queen<Queues = AnyQueues> {
   private readonly calls: ProducerCalls;
-  private ownPool?: Pool;
+  private ownPool?: ReturnType<typeof createPool>;
 
   /**
    * @param database The application's pool, client, Knex or Prisma. With a URL or a configuration instead, or with
@@ -49,12 +48,7 @@ export class Queen<Queues = AnyQueues> {
       this.calls = database;
       return;
     }
-    if (!isDatabase(database)) {
-      this.ownPool = new Pool({ allowExitOnIdle: true, ...clientConfig(database) });
-      // The pool drops a broken connection by itself, but an event without a listener would end the process.
-      this.ownPool.on('error', ignore).on('connect', (client) => client.on('error', ignore));
-      database = this.ownPool;
-    }
+    if (!isDatabase(database)) database = this.ownPool = createPool(clientConfig(database));
     // A node would accept a job whose key another node looks after, and create a queue that the others lack.
     this.calls = nodeTransactions.get(database) ?? new ProducerCalls(executorOf(database));
   }

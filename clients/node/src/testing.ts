@@ -1,13 +1,15 @@
 /** Helpers for an application's tests. They work inside a transaction of pg, Knex or Prisma that rolls back. */
 import { AssertionError } from 'node:assert';
+import { AsyncResource } from 'node:async_hooks';
 import { inspect } from 'node:util';
 import { Client, type ClientBase, type ClientConfig, type Pool } from 'pg';
 import { decode, toJson } from './encoding';
 import { AdminCalls } from './sql/admin';
-import { ConsumerCalls } from './sql/consumer';
 import { clientConfig, executorOf, isDatabase, type Database } from './sql/database';
 import type { ClusterNode, JobInfo } from './types';
+import { declarationOf, errorOf } from './worker/declaration';
 import { JobHold } from './worker/hold';
+import { WorkerCalls, type TakenJob } from './worker/protocol';
 import { JobRun } from './worker/run';
 import type { Worker } from './worker/worker';
 
@@ -83,7 +85,7 @@ export async function runJobs<Queues>(
   transaction: Database, worker: Worker<Queues>, { queues, scheduled, throwErrors = true }: RunJobsOptions = {},
 ): Promise<JobReport[]> {
   const execute = executorOf(transaction);
-  const calls = new ConsumerCalls(execute);
+  const calls = new WorkerCalls(execute, { worker: null });
   const admin = new AdminCalls(execute);
   const { middleware, log, sources: all } = worker.settingsFor({ queues });
   const node = nodeWithin(transaction);
@@ -93,32 +95,51 @@ export async function runJobs<Queues>(
     for (const job of await admin.waitingJobs(queue, undefined)) await admin.runJob(queue, job.id);
   }
 
-  const reports: JobReport[] = [];
+  const context = { middleware, log, isStopping: false, scope: new AsyncResource('QueenWorker') };
+  const reports = new Map<JobHold, JobReport>();
   // A job that will run again stays delivered until the end, or one without a delay would run forever.
   const unfinished: JobHold[] = [];
   let thrown: { error: unknown } | undefined;
-  for (let before = -1; before < reports.length && !thrown;) {
-    before = reports.length;
+  for (let before = -1; before < reports.size && !thrown;) {
+    before = reports.size;
     for (const source of sources) {
-      const { jobs } = await calls.takeJobs(source.queue, source.batchSize ?? 1, []);
-      const holds = jobs.map((job) => new JobHold(source, job));
-      await new JobRun({ middleware, log, isStopping: false }, source, holds).start();
-      const completed = holds.filter((hold) => hold.outcome.kind === 'completed');
-      if (completed.length) await calls.endJobs(completed);
-      unfinished.push(...holds.filter((hold) => hold.outcome.kind !== 'completed'));
-      reports.push(...holds.map(reportOf));
+      const { deliveries = [], problems } = await calls.take(source, { slots: source.batchSize ?? 1 });
+      if (problems?.[0]) throw errorOf(problems[0]);
+      const holds = deliveries.map((job) => new JobHold(source, job as TakenJob));
+      // The handler may change its messages.
+      const messages = holds.map(({ taken: { message = null, payload } }) => (
+        decode(JSON.parse(JSON.stringify(message)), payload)));
+      await new JobRun(context, source, holds).start();
+      holds.forEach((hold, i) => reports.set(hold, reportOf(hold, messages[i])));
+      await record(calls, holds.filter(({ verdict }) => verdict.outcome === 'complete'), reports);
+      unfinished.push(...holds.filter(({ verdict }) => verdict.outcome !== 'complete'));
       thrown = throwErrors ? holds.find((hold) => hold.thrown)?.thrown : undefined;
       if (thrown) break;
     }
   }
   try {
-    if (unfinished.length) await calls.endJobs(unfinished);
+    // A declaration may lock its queue until the test ends, so it is made only where it decides on a retry.
+    const failing = sources.filter(
+      (source) => unfinished.some((hold) => hold.source === source && hold.verdict.outcome === 'retry'));
+    if (failing.length) await calls.declare(declarationOf(failing), {});
+    await record(calls, unfinished, reports);
   } catch (error) {
     // If the handler's error has aborted the transaction, that error says more.
     thrown ??= { error };
   }
   if (thrown) throw thrown.error;
-  return reports;
+  return [...reports.values()];
+}
+
+/** Reports the outcomes, and corrects the reports where the server decides otherwise than the handler. */
+async function record(calls: WorkerCalls, holds: JobHold[], reports: Map<JobHold, JobReport>): Promise<void> {
+  if (holds.length === 0) return;
+  const { answers } = await calls.report(holds.map((hold) => hold.outcome()));
+  answers.forEach(({ status, error }, i) => {
+    const report = reports.get(holds[i] as JobHold) as JobReport;
+    if (status === 'dead' || status === 'retrying') report.outcome = status === 'dead' ? 'dead' : 'failed';
+    if (error !== undefined) report.error = error;
+  });
 }
 
 /** Lets handlers that are written for a cluster run on the one server of a test. */
@@ -140,13 +161,17 @@ function nodeWithin(transaction: Database): ClusterNode {
   };
 }
 
-function reportOf({ source, taken, outcome }: JobHold): JobReport {
+const OUTCOMES = {
+  complete: 'completed', retry: 'failed', fail: 'dead', postpone: 'postponed', requeue: 'failed', interrupt: 'failed',
+} as const;
+
+function reportOf({ source, taken, verdict: { outcome, result, error } }: JobHold, message: unknown): JobReport {
   return {
     queue: source.queue,
     id: taken.id,
-    message: decode(taken.json, taken.base64),
-    outcome: outcome.kind === 'returned' ? 'failed' : outcome.kind,
-    ...('result' in outcome && outcome.result !== undefined && { result: JSON.parse(outcome.result) as unknown }),
-    ...('error' in outcome && { error: outcome.error }),
+    message,
+    outcome: OUTCOMES[outcome],
+    ...(result !== undefined && { result: JSON.parse(result) as unknown }),
+    ...(error !== undefined && outcome !== 'postpone' && { error }),
   };
 }

@@ -1,11 +1,11 @@
 // With a large backlog, the waiting connection takes jobs too.
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
-const { Client } = require('pg');
 const { JobHold } = require('../dist/worker/hold');
-const { Ledger } = require('../dist/worker/ledger');
+const { Leases } = require('../dist/worker/leases');
 const {
-  createProxy, createWorker, gate, isWaiting, queen, range, reaches, rows, sessions, until, value, workQueue,
+  createProxy, createWorker, deliveriesOf, gate, intercept: interceptCalls, isWaiting, queen, range, reaches, rows,
+  sessions, until, value, workQueue,
 } = require('./support');
 
 const batches = { batchSize: 500 };
@@ -18,17 +18,12 @@ async function backlog(count, options) {
 
 /** Passes the takes of the two connections to the hooks `take` and `assist`, as a function that sends one. */
 function intercept(t, hooks) {
-  const { query } = Client.prototype;
-  const waiting = new WeakSet();
-  Client.prototype.query = function intercepted(statement, ...rest) {
-    const send = () => query.call(this, statement, ...rest);
-    const text = statement.text ?? '';
-    let hook;
-    if (text.includes('wait_any')) waiting.add(this);
-    else if (text.includes('dequeue_many')) hook = waiting.has(this) ? hooks.assist : hooks.take;
-    return hook ? hook(send, { client: this, hasRiders: text.includes('receipts') }) : send();
-  };
-  t.after(() => { Client.prototype.query = query; });
+  let waiting;
+  interceptCalls(t, (send, { call, client, values }) => {
+    if (call === 'wait') waiting ??= client;
+    const hook = call === 'take' && (client === waiting ? hooks.assist : hooks.take);
+    return hook ? hook(send, { client, hasOutcomes: values.includes('outcome') }) : send();
+  });
 }
 
 /** Holds the main connection's second take until `event`, which leaves the backlog to the other connection. */
@@ -68,7 +63,7 @@ for (const [whose, ofWorker, ofHandler] of [['worker', 4, 10], ['handler', 10, 4
       running--;
     }, { ...batches, concurrency: ofHandler });
     await worker.start();
-    await until(async () => running >= 4 && (await sessions(worker)).every(({ state }) => state === 'idle'));
+    await until(async () => running >= 4 && worker.loop.server.taking === 0);
     release.open();
     await until(async () => await left(queue) === 0 && isWaiting(worker));
     assert.deepEqual(seen.sort((a, b) => a - b), range(10000));
@@ -94,7 +89,7 @@ test('a stop gives back what the waiting connection is taking', async (t) => {
     assist(send) {
       const answer = send();
       stopped.open(worker.stop());
-      answered.open(answer.then((result) => result.rowCount, String));
+      answered.open(answer.then((result) => deliveriesOf(result).length, String));
       return answer;
     },
   });
@@ -112,7 +107,7 @@ test('a burst includes what the waiting connection is taking', async (t) => {
   const worker = createWorker(t, { concurrency: 4 }).workBatch(queue, () => {}, batches);
   const ended = worker.run({ burst: true });
   await hooks.taken;
-  await until(async () => await left(queue) === 1000 && !worker.dispatcher.main.isBusy);
+  await until(async () => await left(queue) === 1000 && !worker.loop.server.main.isBusy);
   hooks.release.open();
   await ended;
   assert.equal(await left(queue), 0);
@@ -124,14 +119,14 @@ test('completions that are lost with the waiting connection are recorded on the 
   let [seen, carried] = [0];
   const hooks = {
     take: secondAfter(broken),
-    assist(send, { client, hasRiders }) {
-      [carried, hooks.assist] = [hasRiders];
+    assist(send, { client, hasOutcomes }) {
+      [carried, hooks.assist] = [hasOutcomes];
       client.connection.stream.destroy();
       return send().finally(broken.open);
     },
   };
   intercept(t, hooks);
-  await createWorker(t, { concurrency: 4, timing: { heartbeat: Infinity } })
+  await createWorker(t, { concurrency: 4 })
     .workBatch(queue, (jobs) => { seen += jobs.length; }, batches).start();
   await until(async () => await left(queue) === 0);
   assert.deepEqual([carried, seen], [true, 4000]);
@@ -147,7 +142,7 @@ test('a take that hangs on the waiting connection is given up when a lease is in
       hooks.assist = undefined;
       proxy.freeze();
       // A short lease could be over before the take, on a busy machine.
-      Object.defineProperty(worker.dispatcher.ledger, 'isInDanger', { value: true, configurable: true });
+      Object.defineProperty(worker.loop.leases, 'isInDanger', { value: true, configurable: true });
       const answer = send();
       answer.catch(failed.open);
       return answer;
@@ -157,23 +152,22 @@ test('a take that hangs on the waiting connection is given up when a lease is in
   const worker = createWorker(t, { concurrency: 4, connection: proxy.connection, timing: { silence: 300 } });
   await worker.workBatch(queue, () => {}, batches).start();
   const { message } = await failed;
-  delete worker.dispatcher.ledger.isInDanger;
+  delete worker.loop.leases.isInDanger;
   proxy.set('up');
   await worker.stop();
   assert.ok(Number(/has not answered for ([\d.]+) s/.exec(message)[1]) < 2, message);
 });
 
 test('a job that is taken during a heartbeat gets its own', async () => {
-  const ledger = new Ledger({
-    async extendJobs() {
-      ledger.add(new JobHold({}, { leaseTime: 3000 }), 7);
-      return [false];
-    },
-  }, { warn() {}, info() {} }, Infinity, () => {});
-  ledger.add(new JobHold({}, { leaseTime: 3000 }), -1000);
-  await ledger.sendHeartbeats();
-  ledger.close();
-  assert.equal(ledger.dueAt, 1007);
+  const leases = new Leases({ warn() {}, info() {} }, Infinity, () => {});
+  const add = (sentAt) => leases.add([new JobHold({}, { lease_ms: 3000, heartbeat_ms: 1000 })], sentAt);
+  add(-1000);
+  await leases.report(true, async () => {
+    add(7);
+    return { answers: [{ status: 'lost' }] };
+  });
+  leases.close();
+  assert.equal(leases.heartbeatAt, 1007);
 });
 
 test('of two last attempts that are taken at once, one is given back before the other starts', async (t) => {
@@ -188,13 +182,13 @@ test('of two last attempts that are taken at once, one is given back before the 
     },
   });
   const others = [];
-  const worker = createWorker(t, { concurrency: 4, timing: { heartbeat: 50 } });
+  const worker = createWorker(t, { concurrency: 4, timing: { heartbeat: 50, putOff: 0 } });
   worker.workBatch(queue, async ([{ id, attempt }]) => {
     const other = crashed.find((job) => job.message_id !== id);
     if (attempt === 2) others.push((await queen.getJob(queue, other.message_id)).attempts);
   }, batches);
   await worker.start();
-  await until(() => worker.dispatcher.quarantine);
+  await until(() => worker.loop.runner.alone);
   // Heartbeats go on while the suspect waits.
   const deadline = () => value('SELECT max(visible_until)::text FROM queen.list_jobs($1, $2)', queue, 'running');
   const before = await deadline();

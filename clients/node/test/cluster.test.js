@@ -238,7 +238,7 @@ test('last attempts run alone, whatever their nodes', async (t) => {
     await column(asShop(ports[node]),
       "SELECT queen.change_visibility(message_id, receipt, '0') FROM queen.dequeue($1)", queue);
   }
-  await clusterWorker(t, { timing: { slow: HOUR } }).work(queue, async () => {
+  await clusterWorker(t, { timing: { slow: HOUR, putOff: 50 } }).work(queue, async () => {
     seen.push(await column(asShop(), "SELECT attempts FROM queen_cluster.list_jobs($1, 'running')", queue));
   }).run({ burst: true });
   assert.deepEqual(seen[0], [2]);
@@ -368,7 +368,7 @@ test('a hung proxy does not hold up the first message that a transaction sends',
   const worker = clusterWorker(t, { connection: { ...asShop(), query_timeout: HOUR, connectionTimeoutMillis: HOUR } })
     .work(queue, ({ node }) => node.transaction((tx) => new Queen(tx).enqueue(next, 1))).work(next, sent.open);
   await worker.start();
-  const { map } = worker.dispatcher;
+  const { map } = worker.loop;
   map.timing = { ...map.timing, nodeTimeout: 1 };
   await whileHung('proxy', () => addJobs(0, queue).then(() => sent));
 });
@@ -397,7 +397,7 @@ test('a take that hangs holds up neither the other nodes nor a stop, and keeps t
   const worker = clusterWorker(t, { concurrency: 1, stopTimeout: HOUR, timing: { slow: 100, stopAllowance: 0 } });
   worker.work(queue, ({ node }) => new Promise((end) => { started.push({ node, end }); }), { queueOptions });
   await worker.start();
-  const [, [member, dispatcher]] = worker.dispatcher.dispatchers;
+  const [, [member, loop]] = worker.loop.loops;
   await addJobs(1, queue, 3);
   await until(() => started[0]);
   await whileHung('nodes[1]', async () => {
@@ -405,7 +405,7 @@ test('a take that hangs holds up neither the other nodes nor a stop, and keeps t
     await addJobs(0, queue);
     await until(() => started[1]);
   });
-  await until(() => dispatcher.runs.size);
+  await until(() => loop.runner.runsOf(loop).length);
   assert.deepEqual(started.map(({ node }) => node.number), [1, 0]);
   started[1].end();
   await until(() => started[2]);
@@ -445,7 +445,7 @@ for (const [node, how] of [[0, 'a new connection'], [1, 'a list of hosts'], [0, 
         fs.symlinkSync(`.s.PGSQL.${standby}`, `${host}/moving`);
         fs.renameSync(`${host}/moving`, `${host}/.s.PGSQL.${ports[node]}`);
       });
-      await until(() => [cluster, worker.dispatcher].every(({ map }) => +map.members[node].epoch > +epoch));
+      await until(() => [cluster, worker.loop].every(({ map }) => +map.members[node].epoch > +epoch));
     } else {
       await site(`${primary}.stop()`);
     }

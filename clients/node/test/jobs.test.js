@@ -68,7 +68,7 @@ test('a handler can retry, postpone and fail its job, also in a batch', async (t
   const [single, batched] = [await workQueue(), await workQueue()];
   const decide = (job) => ({
     retry: () => job.retry('3 hours', new Error('busy')),
-    postpone: () => job.postpone(5 * 3600e3),
+    postpone: () => job.postpone(5 * 3600e3, 'closed'),
     fail: () => job.fail('hopeless'),
     complete: () => job.setResult(7),
   })[job.message]();
@@ -78,7 +78,7 @@ test('a handler can retry, postpone and fail its job, also in a batch', async (t
     const retried = await reaches(queue, ids[0], 'retrying');
     assert.deepEqual([retried.attempts, hoursUntil(retried), retried.lastError.split('\n')[0]], [1, 3, 'Error: busy']);
     const postponed = await reaches(queue, ids[1], 'scheduled');
-    assert.deepEqual([postponed.attempts, hoursUntil(postponed)], [0, 5]);
+    assert.deepEqual([postponed.attempts, hoursUntil(postponed), postponed.lastError], [0, 5, 'postponed: closed']);
     assert.equal((await reaches(queue, ids[2], 'dead')).lastError, 'hopeless');
     assert.equal((await reaches(queue, ids[3], 'completed')).result, 7);
   }
@@ -118,17 +118,19 @@ test('while a queue is at its concurrency the worker sleeps, and it then waits f
   const [capped, other] = [await workQueue(), await workQueue()];
   const release = gate();
   const id = await queen.enqueue(capped, 1);
-  const worker = createWorker(t, { timing: { shortWaits: 200 } });
+  const worker = createWorker(t);
   await worker.work(capped, () => release, { concurrency: 1 }).work(other, () => {}).start();
-  const { waiter } = worker.dispatcher;
-  await until(async () => waiter.leftOut.length && await isWaiting(worker));
+  const { waiter } = worker.loop.server;
+  await until(async () => waiter.watched?.size === 1 && await isWaiting(worker));
   await reaches(other, await queen.enqueue(other, 1), 'completed');
-  await until(async () => waiter.leftOut.length && await isWaiting(worker));
-  const before = await sessions(worker);
+  await until(async () => waiter.watched?.size === 1 && await isWaiting(worker));
+  const pids = async () => (await sessions(worker)).map(({ pid }) => pid).sort();
+  const before = await pids();
   release.open();
   await reaches(capped, id, 'completed');
   await reaches(capped, await queen.enqueue(capped, 2), 'completed');
-  await until(async () => (await sessions(worker)).some(({ pid }) => !before.some((old) => old.pid === pid)));
+  await until(() => waiter.watched?.size === 2);
+  assert.deepEqual(await pids(), before);
   assert.doesNotMatch(worker.lines.join(), /trying again/);
 });
 
@@ -247,7 +249,7 @@ test('a job that another transaction has locked holds up no others', async (t) =
   assert.equal((await reaches(queue, id, 'completed')).attempts, 1);
 });
 
-test('a timeout fails the attempt, and frees the place of a handler that never ends', async (t) => {
+test('a timeout fails the attempt, and frees the slot of a handler that never ends', async (t) => {
   const queue = await workQueue({ max_delivery_attempts: 1 });
   const kinds = [];
   await createWorker(t, { concurrency: 1 }).work(queue, async ({ message, signal }) => {
@@ -283,7 +285,8 @@ test('a worker declares retries for days, below what the application and an admi
   const options = await Promise.all([plain, declared, given, configured].map(optionsOf));
   assert.deepEqual(options.map((own) => own.max_delivery_attempts), [25, 3, 4, 2]);
   assert.deepEqual(options.map((own) => own.retry_delay_max), Array(4).fill('1 day'));
-  assert.equal((await optionsOf(log)).max_deliveries, 1000);
+  // In a log they are the group's own.
+  assert.equal((await optionsOf(log)).max_deliveries, 5);
 });
 
 test("the application's retry delay may lie outside the worker's range of delays", async (t) => {
@@ -298,16 +301,13 @@ test("the application's retry delay may lie outside the worker's range of delays
   assert.deepEqual(options.map((own) => own.retry_delay_max), ['00:10:00', '00:00:01', '00:00:01']);
 });
 
-test('a role that may not declare spreads the five attempts over days, unless an admin has chosen', async (t) => {
-  const [untouched, configured] = [await workQueue(), await workQueue({ retry_delay: '3 h' })];
+test('a role that may not declare also gets retries for days, unless an admin has chosen', async (t) => {
+  const [untouched, configured] = [await workQueue(), await workQueue({ retry_delay: '3 h', retry_jitter: 0 })];
   const [id, other] = [await queen.enqueue(untouched, 1), await queen.enqueue(configured, 1)];
-  for (let i = 0; i < 3; i++) {
-    await rows("SELECT queen.retry(message_id, receipt, '0') FROM queen.dequeue($1)", untouched);
-  }
   const fail = () => Promise.reject(new Error('no'));
   await createWorker(t, { connection: { user: await createRole('consumer') } })
     .work(untouched, fail).work(configured, fail).start();
-  assert.equal(hoursUntil(await reaches(untouched, id, 'retrying')), 48);
+  assert.equal((await reaches(untouched, id, 'retrying')).maxAttempts, 25);
   assert.equal(hoursUntil(await reaches(configured, other, 'retrying')), 3);
 });
 

@@ -76,7 +76,7 @@ test('a verdict in a batch completes the messages before it, and those after it 
   assert.deepEqual(await deadLetters(queue), [[6, 'Error: hopeless']]);
 });
 
-test('a postponed message keeps its partition waiting, but takes no place', async (t) => {
+test('a postponed message keeps its partition waiting, also after a stop, but takes no slot', async (t) => {
   const queue = await logQueue();
   const seen = [];
   await queen.pushMany(queue, ['postponed', 'behind']);
@@ -89,8 +89,7 @@ test('a postponed message keeps its partition waiting, but takes no place', asyn
   await until(() => seen.length > 1);
   await worker.stop();
   assert.deepEqual(seen, ['postponed', 'elsewhere']);
-  assert.deepEqual(await rows('SELECT message, attempt FROM queen.pop($1)', queue),
-    [{ message: 'postponed', attempt: 1 }]);
+  assert.deepEqual(await rows('SELECT message, attempt FROM queen.pop($1)', queue), []);
 });
 
 test('a batch that throws completes nothing', async (t) => {

@@ -4,7 +4,7 @@ const { Client } = require('pg');
 const { Queen } = require('pg-queen');
 const {
   aborted, changeRights, createProxy, createRole, createWorker, gate, inTransaction, isWaiting, lag, logQueue, queen,
-  range, reaches, rows, sessions, unique, until, value, workQueue,
+  range, reaches, rows, sessions, shown, unique, until, value, workQueue,
 } = require('./support');
 
 const timing = { heartbeat: 50 };
@@ -91,7 +91,7 @@ test('the messages before a slow one are recorded meanwhile', async (t) => {
 });
 
 test('a handler that blocks the event loop for longer than its lease uses up its attempts', async (t) => {
-  const queue = await logQueue({ lease_time: '1 s', max_deliveries: 1 });
+  const queue = await logQueue({ lease_time: '1 s', worker_timeout: 0, max_deliveries: 1 });
   await queen.push(queue, 1);
   await createWorker(t, { concurrency: 1 }).consume(queue, async ({ signal }) => {
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1100);
@@ -101,14 +101,14 @@ test('a handler that blocks the event loop for longer than its lease uses up its
 });
 
 test('a connection that hangs is replaced when a lease is in danger', async (t) => {
-  const queue = await workQueue({ visibility_timeout: '1 s', max_delivery_attempts: 1000 });
+  const queue = await workQueue({ visibility_timeout: '1 s', worker_timeout: 0, max_delivery_attempts: 1000 });
   const proxy = await createProxy(t);
   const worker = createWorker(t, { connection: proxy.connection, timing: { silence: 300 } });
-  await worker.work(queue, ({ attempt }) => { if (attempt === 1) proxy.freeze(); }).start();
+  await worker.work(queue, ({ attempt, message }) => { if (attempt * message === 1) proxy.freeze(); }).start();
   await queen.enqueue(queue, 1);
   const line = await until(() => worker.lines.find((text) => text.includes('has not answered')));
   assert.ok(Number(/for ([\d.]+) s/.exec(line)[1]) < 2, line);
-  await until(() => worker.lines.includes('the database answers again'));
+  await reaches(queue, await queen.enqueue(queue, 2), 'completed');
   await worker.stop();
 });
 
@@ -140,7 +140,7 @@ test('an idle worker whose sessions are ended connects again, whatever the isola
 });
 
 test('the signal fires when a lease runs out while the server does not answer', async (t) => {
-  const queue = await workQueue({ visibility_timeout: '1 s', max_delivery_attempts: 1000 });
+  const queue = await workQueue({ visibility_timeout: '1 s', worker_timeout: 0, max_delivery_attempts: 1000 });
   const proxy = await createProxy(t);
   const told = gate();
   const worker = createWorker(t, { connection: proxy.connection }).work(queue, async ({ signal }) => {
@@ -164,7 +164,7 @@ test('a stop waits for the handlers, and the worker can start again', async (t) 
   await worker.work(queue, () => { started.open(); return release; }).start();
   await started;
   const stopped = worker.stop();
-  await until(async () => (await sessions(worker)).length === 1);
+  await until(async () => (await shown(worker)).state === 'stopping');
   release.open();
   await stopped;
   assert.equal((await queen.getJob(queue, first)).state, 'completed');

@@ -3,7 +3,7 @@ const { once } = require('node:events');
 const net = require('node:net');
 const { after } = require('node:test');
 const { setTimeout: sleep } = require('node:timers/promises');
-const { Pool } = require('pg');
+const { Client, Pool } = require('pg');
 const { Queen, Worker } = require('pg-queen');
 
 const PATIENCE = 1000 * Number(process.env.PG_TEST_TIMEOUT_DEFAULT ?? 180);
@@ -75,8 +75,10 @@ function createWorker(t, { connection, timing, ...options } = {}) {
 }
 
 const sessions = (worker) => rows('SELECT * FROM pg_stat_activity WHERE application_name = $1', worker.name);
+const shown = async (worker) =>
+  (await rows('SELECT * FROM queen.pg_stat_queen_app_workers WHERE name = $1', worker.name))[0];
 const isWaiting = async (worker) =>
-  (await sessions(worker)).some(({ query, state }) => state === 'active' && query.includes('wait_any'));
+  (await sessions(worker)).some(({ query, state }) => state === 'active' && query.includes('worker_wait'));
 
 /** Two sessions that grant rights at once would fail with "tuple concurrently updated". */
 const changeRights = (text, ...values) => inTransaction(async (client) => {
@@ -151,6 +153,25 @@ async function createProxy(t) {
   return proxy;
 }
 
+/** Passes the statements of the worker to `hook`, with a function that sends one, until the test ends. */
+function intercept(t, hook) {
+  const { query } = Client.prototype;
+  Client.prototype.query = function intercepted(statement, ...rest) {
+    const send = () => query.call(this, statement, ...rest);
+    const [, call] = /queen\.worker_(\w+)/.exec(statement.text ?? '') ?? [];
+    return call ? hook(send, { call, client: this, values: statement.values.join() }) : send();
+  };
+  t.after(() => { Client.prototype.query = query; });
+}
+
+const deliveriesOf = (answer) => JSON.parse(answer.rows[0].result).deliveries ?? [];
+
+/** Ends the leases of the jobs, as if their time had passed. */
+const expire = (...ids) => rows(
+  "SELECT queen.change_visibility(id, receipt, '1 microsecond') FROM queen.messages WHERE id = ANY ($1)", ids);
+
+const block = (milliseconds) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, milliseconds) && undefined;
+
 /** The options of a test that needs a package. */
 function needs(name) {
   try {
@@ -162,6 +183,7 @@ function needs(name) {
 }
 
 module.exports = {
-  aborted, changeRights, column, createProxy, createRole, createWorker, gate, inTransaction, isWaiting, lag, logQueue,
-  needs, pool, queen, range, reaches, rows, sessions, unique, until, value, workQueue,
+  aborted, block, changeRights, column, createProxy, createRole, createWorker, deliveriesOf, expire, gate,
+  inTransaction, intercept, isWaiting, lag, logQueue, needs, pool, queen, range, reaches, rows, sessions, shown, unique,
+  until, value, workQueue,
 };

@@ -1,12 +1,9 @@
 import type { ConnectionOptions } from 'node:tls';
 import { Client, type PoolConfig } from 'pg';
-import type { Identity } from '../sql/cluster';
+import type { Identity, Keywords } from '../sql/cluster';
 
 /** That of a node has the identity which each new connection takes on. */
 export type ServerConfig = PoolConfig & { identity?: Identity };
-
-/** The keywords of a node's connection, as libpq knows them. */
-export type Keywords = Partial<Record<string, string>>;
 
 /** node-postgres lets a URL prevail over all other fields, so the URL has to be taken apart. */
 function withoutUrl(config: ServerConfig): ServerConfig {

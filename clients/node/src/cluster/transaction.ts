@@ -116,6 +116,6 @@ export class HandlerNode implements ClusterNode {
       if (!['QN005', '3F000', '42501'].includes(code)) throw error;
       throw new QueenError(`the transaction is not on node ${this.number}, which has the message${
         code === '42501' ? ', or its role is no consumer' : ''}; use node.transaction()`, 'QN005', error);
-    }), { node: this.number });
+    }), this.number);
   }
 }

@@ -18,7 +18,7 @@ export abstract class Calls {
 
   /** Column names have no underscores, because Knex can be set up to rename those that do. */
   protected async rows<Row>(statement: Sql, execute = this.execute): Promise<Row[]> {
-    const values: (string | Buffer | null)[] = [];
+    const values: (string | null)[] = [];
     const text = statement.compile(values);
     try {
       return await execute(text, values) as Row[];

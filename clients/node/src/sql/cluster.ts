@@ -1,4 +1,3 @@
-import type { Keywords } from '../cluster/address';
 import { QueenError } from '../errors';
 import { Calls } from './calls';
 import type { Execute } from './database';
@@ -9,6 +8,9 @@ export interface Identity {
   role: string;
   tenant: string;
 }
+
+/** The keywords of a node's connection, as libpq knows them. */
+export type Keywords = Partial<Record<string, string>>;
 
 export interface MapRow extends Identity {
   node: number;

@@ -7,7 +7,7 @@ export type Database =
   | { $queryRawUnsafe: (...parameters: never[]) => unknown };
 
 /** @internal Results are all text, on which the drivers agree. */
-export type Execute = (text: string, values: (string | Buffer | null)[]) => Promise<unknown[]>;
+export type Execute = (text: string, values: (string | null)[]) => Promise<unknown[]>;
 
 interface Drivers {
   query?: ClientBase['query'];

@@ -15,7 +15,7 @@ import { array, cast, ifAny, jsonTexts, named, sql, type Sql } from './statement
 /** The server refuses any other id with an error, which would abort the caller's transaction. */
 const MESSAGE_ID = /^[\da-f]{8}-[\da-f]{4}-7[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/i;
 
-function headersJson(headers: MessageHeaders | undefined): string | undefined {
+export function headersJson(headers: MessageHeaders | undefined): string | undefined {
   if (headers === undefined) return undefined;
   const text = toJson(headers, 'the headers');
   if (!text.startsWith('{')) throw new TypeError('the headers must be an object');
@@ -58,6 +58,15 @@ function jobJson({ json, base64 }: Encoded, options: EnqueueOptions): string {
     headers: withTrace(options.headers) ?? null,
   }, 'the options');
   return json === undefined ? fields : `{"message":${json},${fields.slice(1)}`;
+}
+
+export const CRON_OPTIONS =
+  ['kind', 'timezone', 'misfire', 'skipWhile', 'partition', 'priority', 'ttl', 'key', 'maxAttempts', 'headers'];
+
+/** The argument `options` of queen.declare_cron. */
+export function cronJobOptions({ priority, ttl, maxAttempts, skipWhile }: CronOptions): object | undefined {
+  const options = { priority, ttl: interval(ttl), max_attempts: maxAttempts, skip_while: skipWhile };
+  return Object.values(options).some((value) => value !== undefined) ? options : undefined;
 }
 
 export const DEFAULT_PARTITION = 'Default';
@@ -179,12 +188,7 @@ export class ProducerCalls extends Calls {
   }
 
   async declareCron(queue: string, name: string, cron: string, message: unknown, options: CronOptions) {
-    const forJobs = JSON.stringify({
-      priority: options.priority,
-      ttl: interval(options.ttl),
-      max_attempts: options.maxAttempts,
-      skip_while: options.skipWhile,
-    });
+    const forJobs = cronJobOptions(options);
     const statement = sql`SELECT verdict AS value FROM ${this.schema}.declare_cron(${queue}, ${name}, ${cron}${named({
       ...content(encode(message)),
       timezone: options.timezone,
@@ -192,7 +196,7 @@ export class ProducerCalls extends Calls {
       partition: options.partition,
       headers: cast(headersJson(options.headers), 'jsonb'),
       key: options.key,
-      options: forJobs === '{}' ? undefined : cast(forJobs, 'jsonb'),
+      options: cast(forJobs && JSON.stringify(forJobs), 'jsonb'),
     })})`;
     // Otherwise the rule's first message would create a log queue.
     await this.declareQueue(queue, options.kind ?? 'work', {});

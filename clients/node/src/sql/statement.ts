@@ -1,18 +1,17 @@
 /**
- * Builds statements. Every value but a Buffer becomes a parameter of type text, and each is used once and in order, so
- * that the same statement runs on node-postgres, Knex and Prisma.
+ * Builds statements. Every value becomes a parameter of type text, and each is used once and in order, so that the
+ * same statement runs on node-postgres, Knex and Prisma.
  */
 type Scalar = string | number | boolean | null | undefined;
 
 export class Sql {
-  constructor(readonly parts: readonly string[], readonly values: readonly (Sql | Scalar | Buffer)[]) {}
+  constructor(readonly parts: readonly string[], readonly values: readonly (Sql | Scalar)[]) {}
 
   /** Returns the statement's text, and appends its parameters. */
-  compile(parameters: (string | Buffer | null)[]): string {
+  compile(parameters: (string | null)[]): string {
     let text = this.parts[0] ?? '';
     this.values.forEach((value, i) => {
       if (value instanceof Sql) text += value.compile(parameters);
-      else if (Buffer.isBuffer(value)) text += `$${parameters.push(value)}`;
       else text += `$${parameters.push(parameter(value))}::text`;
       text += this.parts[i + 1] ?? '';
     });
@@ -46,19 +45,6 @@ export function array(values: readonly Scalar[], type = 'text'): Sql {
 /** Like `array`, but faster. JSON has no control characters, so its own quoting is the same as that of an array. */
 export function jsonTexts(texts: readonly (string | undefined)[]): Sql {
   return sql`${`{${JSON.stringify(texts).slice(1, -1)}}`}::text[]`;
-}
-
-/** Like `array`, but faster: these need no quoting. */
-export function uuids(values: readonly string[]): Sql {
-  return sql`${`{${values.join(',')}}`}::uuid[]`;
-}
-
-/** In PostgreSQL's binary format, for node-postgres alone. Parsing them as text is a fifth of the cost of a job. */
-export function binaryUuids(values: readonly string[]): Sql {
-  const word = (value: number) => value.toString(16).padStart(8, '0');
-  // One dimension, no nulls, the type uuid, the length, the first index; then each element after its size.
-  const header = [1, 0, 2950, values.length, 1].map(word).join('');
-  return new Sql(['', '::uuid[]'], [Buffer.from([header, ...values].join(word(16)).replaceAll('-', ''), 'hex')]);
 }
 
 /** The arguments that are defined, by name, each after a comma. */

@@ -2,7 +2,8 @@ import type { Socket } from 'node:net';
 import { Client, DatabaseError } from 'pg';
 import type { ServerConfig } from '../cluster/address';
 import { SECOND } from '../duration';
-import { QueenError } from '../errors';
+import { ignore, QueenError } from '../errors';
+import { firstOf, hostsOf, refuseStandby } from '../hosts';
 import { ClusterCalls } from '../sql/cluster';
 import { ConsumerCalls } from '../sql/consumer';
 import { executorOf, type Execute } from '../sql/database';
@@ -16,11 +17,16 @@ export interface Patience {
   isOver(silence: number): boolean;
 }
 
-/** For a connection that is accepted and never answered, if the configuration has no timeout of its own. */
-const OPEN_LIMIT = 120 * SECOND;
+/** For a connection that is accepted and never answered, as by a pooler that is paused. */
+const OPENING: Patience = { interval: 3 * SECOND, isOver: (silence) => silence >= 30 * SECOND };
 
 /** What node-postgres has, but does not declare. */
-export type Session = Client & { processID: number; connection: { stream: Socket } };
+export type Session = Client & {
+  processID: number; binary: boolean; connection: { stream: Socket }; connectionParameters: ServerConfig;
+};
+
+/** A statement has passed its deadline. */
+export class Silence extends Error {}
 
 /** Is the connection gone? After a failover, a new one may also find the primary. */
 export function breaksConnection(error: unknown): boolean {
@@ -30,8 +36,6 @@ export function breaksConnection(error: unknown): boolean {
 
 /** One connection, for one statement at a time. It is opened when it is needed, and again after it has broken. */
 export class Connection {
-  /** How many statements have succeeded. */
-  answers = 0;
   isConnected = false;
   private session?: Session;
   private stale?: Session;
@@ -45,8 +49,27 @@ export class Connection {
   constructor(private config: ServerConfig, private readonly log: Logger) {}
 
   readonly executor = (patience: Patience): Execute => async (text, values) => {
-    if (this.stale && this.stale === this.session) this.drop();
-    const session = this.session ?? await this.open();
+    const session = await this.current();
+    return this.guarded(patience, () => executorOf(session)(text, values));
+  };
+
+  /** As the server, or a pooler, has announced it. */
+  async processId(): Promise<number> {
+    return (await this.current()).processID;
+  }
+
+  private current(): Session | Promise<Session> {
+    if (this.stale && this.stale === this.session) {
+      // Without a goodbye, the server would take the worker for dead.
+      this.stale.end().catch(ignore);
+      this.drop();
+    }
+    if (this.session) return this.session;
+    const hosts = hostsOf(this.config);
+    return firstOf(hosts, (host) => this.guarded(OPENING, () => this.open(host, hosts.length > 1)));
+  }
+
+  private async guarded<T>(patience: Patience, work: () => Promise<T>): Promise<T> {
     this.isBusy = true;
     this.statements++;
     if (this.watchdog?.patience !== patience) {
@@ -56,16 +79,14 @@ export class Connection {
       this.watchdog = { timer, patience };
     }
     try {
-      const rows = await executorOf(session)(text, values);
-      this.answers++;
-      return rows;
+      return await work();
     } catch (error) {
       if (breaksConnection(error)) this.drop();
       throw error;
     } finally {
       this.isBusy = false;
     }
-  };
+  }
 
   /** Breaks the connection, and with it the statement, if the server stays silent. One timer serves all statements. */
   private watch(patience: Patience): void {
@@ -79,7 +100,7 @@ export class Connection {
     this.silence = progress === this.progress ? this.silence + patience.interval : 0;
     this.progress = progress;
     if (this.silence === 0 || !patience.isOver(this.silence)) return;
-    socket.destroy(new Error(`the database has not answered for ${this.silence / SECOND} s`));
+    socket.destroy(new Silence(`the database has not answered for ${this.silence / SECOND} s`));
   }
 
   /**
@@ -98,19 +119,22 @@ export class Connection {
     this.drop();
   }
 
-  private async open(): Promise<Session> {
+  private async open(host: ServerConfig, isOneOfMany: boolean): Promise<Session> {
     if (this.closed) throw new QueenError('the worker has stopped');
-    const session = this.session = new Client(this.config) as Session;
+    const session = this.session = new Client(host) as Session;
+    // The configuration may be that of the application's pool. This timeout would end each wait.
+    session.connectionParameters.query_timeout = 0;
+    session.binary = false;
     session.on('error', () => {
       if (this.session === session) this.drop();
     });
     session.on('notice', ({ code, message = '' }) => {
       if (code?.startsWith('01')) this.log.warn(message);
     });
-    const limit = setTimeout(() => { this.drop(); }, OPEN_LIMIT);
     try {
       await session.connect();
       this.isConnected = true;
+      if (isOneOfMany) await refuseStandby(session);
       await new ConsumerCalls(executorOf(session)).useReadCommitted(session.processID);
       const { identity } = this.config;
       if (identity) await new ClusterCalls(executorOf(session)).assume(identity, session.processID);
@@ -118,8 +142,6 @@ export class Connection {
     } catch (error) {
       this.drop();
       throw error;
-    } finally {
-      clearTimeout(limit);
     }
   }
 
@@ -135,7 +157,7 @@ export class Connection {
   }
 
   /** Makes the statement that runs fail. The next one connects again. */
-  drop(): void {
+  private drop(): void {
     this.session?.connection.stream.destroy();
     this.session = undefined;
     this.isConnected = false;

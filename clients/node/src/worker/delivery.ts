@@ -1,14 +1,18 @@
-import { DAY, milliseconds, type Duration } from '../duration';
+import { DAY, milliseconds, SECOND, type Duration } from '../duration';
 import { toJson } from '../encoding';
 import { describe, Interruption, QueenError } from '../errors';
-import { ConsumerCalls, type Outcome, type TakenMessage } from '../sql/consumer';
+import { ConsumerCalls } from '../sql/consumer';
 import { executorOf, type Database } from '../sql/database';
 import type { ClusterNode, MessageHeaders, Priority } from '../types';
 import type { Abort } from './abort';
 import type { JobHold, LeaseHold } from './hold';
+import type { Verdict } from './protocol';
 
-function delayOf(delay: Duration): number {
-  return Math.min(Math.max(milliseconds(delay), 0), 365 * DAY);
+/** A larger result could fail the statement, and with it the reports on other jobs. */
+const MAX_RESULT_BYTES = 128 * 2 ** 20;
+
+function secondsOf(delay: Duration): number {
+  return Math.round(Math.min(Math.max(milliseconds(delay), 0), 365 * DAY)) / SECOND;
 }
 
 /** What jobs and the messages of a log have in common. */
@@ -22,18 +26,18 @@ export abstract class Delivery<T> {
   /** The same in every delivery, and after a redrive. Pass it to services that must act only once. */
   readonly idempotencyKey: string;
   /** @internal What the handler has chosen. It takes effect when the handler ends. */
-  declare verdict?: Outcome;
+  declare verdict?: Verdict;
   readonly #abort: Abort;
   readonly #node?: ClusterNode;
 
   /** @internal */
-  constructor(hold: JobHold | LeaseHold, taken: Omit<TakenMessage, 'message'>, message: T) {
-    this.id = taken.id;
+  constructor(hold: JobHold | LeaseHold, id: string, message: T, headers?: MessageHeaders | null, key?: string | null) {
+    this.id = id;
     this.queue = hold.source.queue;
     this.message = message;
-    this.headers = taken.headers;
+    this.headers = headers ?? {};
     this.attempt = hold.taken.attempt;
-    this.idempotencyKey = taken.idempotencyKey;
+    this.idempotencyKey = key ?? id;
     this.#abort = hold.abort;
     this.#node = hold.source.node;
   }
@@ -51,17 +55,18 @@ export abstract class Delivery<T> {
 
   /** Counts this attempt as failed, and makes the next after `delay`, or after the queue's own delay. */
   retry(delay?: Duration, error: unknown = 'the handler asked for a retry'): void {
-    this.verdict = { kind: 'failed', error: describe(error), delay: delay === undefined ? undefined : delayOf(delay) };
+    const seconds = delay === undefined ? undefined : secondsOf(delay);
+    this.verdict = { outcome: 'retry', error: describe(error), delay: seconds };
   }
 
-  /** Delivers it again after `delay`, without using an attempt. */
-  postpone(delay: Duration): void {
-    this.verdict = { kind: 'postponed', delay: delayOf(delay) };
+  /** Delivers it again after `delay`, without using an attempt. The reason shows as its last error. */
+  postpone(delay: Duration, reason: unknown = 'the handler asked for it'): void {
+    this.verdict = { outcome: 'postpone', error: describe(reason), delay: secondsOf(delay) };
   }
 
   /** Makes it a dead letter, however many attempts it has left. */
   fail(error: unknown = 'the handler gave up'): void {
-    this.verdict = { kind: 'dead', error: describe(error) };
+    this.verdict = { outcome: 'fail', error: describe(error) };
   }
 }
 
@@ -75,20 +80,22 @@ export class Job<T = unknown> extends Delivery<T> {
 
   /** @internal */
   constructor(hold: JobHold, message: T) {
-    super(hold, hold.taken, message);
-    const key = hold.taken.headers.queen_key;
+    super(hold, hold.taken.id, message, hold.taken.headers, hold.taken.idempotency_key);
+    const key = this.headers.queen_key;
     this.priority = hold.taken.priority;
     this.key = typeof key === 'string' ? key : null;
     this.#hold = hold;
   }
 
   get enqueuedAt(): Date {
-    return new Date(this.#hold.taken.enqueuedAt);
+    return new Date(Math.round(this.#hold.taken.enqueued_at / 1000));
   }
 
   /** Sets the result of a job in a batch. A handler of single jobs can return it instead. */
   setResult(result: unknown): void {
-    this.result = result === undefined ? undefined : toJson(result, 'the result');
+    const json = result === undefined ? undefined : toJson(result, 'the result');
+    if (json && Buffer.byteLength(json) > MAX_RESULT_BYTES) throw new TypeError('the result is larger than 128 MB');
+    this.result = json;
   }
 
   /**
@@ -99,12 +106,9 @@ export class Job<T = unknown> extends Delivery<T> {
     const hold = this.#hold;
     const calls = hold.source.node?.callsIn?.(transaction) ?? new ConsumerCalls(executorOf(transaction));
     if (result !== undefined) this.setResult(result);
-    hold.transaction = transaction;
-    const outcome: Outcome = { kind: 'completed', result: this.result };
-    const [done] = await hold.completing(() => calls.endJobs([{ taken: hold.taken, outcome }]));
-    if (done) return;
+    if (await hold.completing(() => calls.complete(hold.taken.id, hold.taken.lease, this.result))) return;
     hold.isLost = true;
-    hold.abort.fire(new Interruption('lost'));
+    hold.lose(new Interruption('lost'));
     throw new QueenError(`job ${this.id} was cancelled, is completed already, or its delivery has ended`, 'QN001');
   }
 }
@@ -118,10 +122,11 @@ export class Message<T = unknown> extends Delivery<T> {
 
   /** @internal */
   constructor(hold: LeaseHold, index: number, message: T) {
-    super(hold, hold.taken.messages[index] as TakenMessage, message);
+    const { ids, headers, idempotency_keys: keys } = hold.taken;
+    super(hold, ids[index] as string, message, headers?.[index], keys?.[index]);
     this.group = hold.source.group as string;
     this.partition = hold.taken.partition;
-    this.offset = hold.taken.firstOffset + index;
+    this.offset = hold.taken.offset + index;
     this.#hold = hold;
   }
 
@@ -131,10 +136,9 @@ export class Message<T = unknown> extends Delivery<T> {
    */
   async ack(transaction: Database): Promise<void> {
     const hold = this.#hold;
-    const { token, firstOffset, messages } = hold.taken;
+    const { lease, offset, ids } = hold.taken;
     const calls = hold.source.node?.callsIn?.(transaction) ?? new ConsumerCalls(executorOf(transaction));
-    const ack = () => calls.ack(token, this.offset);
-    hold.transaction = transaction;
-    await (this.offset === firstOffset + messages.length - 1 ? hold.completing(ack) : ack());
+    const ack = () => calls.ack(lease, this.offset);
+    await (this.offset === offset + ids.length - 1 ? hold.completing(ack) : ack());
   }
 }

@@ -1,49 +1,64 @@
+import { AsyncResource } from 'node:async_hooks';
+import { randomUUID } from 'node:crypto';
 import { BucketMap } from '../cluster/map';
 import type { Member } from '../cluster/member';
 import { HandlerNode } from '../cluster/transaction';
 import { DAY } from '../duration';
-import { ignore, messageOf } from '../errors';
+import { codeOf, ignore } from '../errors';
 import { ClusterCalls } from '../sql/cluster';
-import { ConsumerCalls } from '../sql/consumer';
-import { ProducerCalls } from '../sql/producer';
-import { Budget } from './budget';
-import { Dispatcher, type Settings } from './dispatcher';
+import { Declaration } from './declaration';
+import { Loop } from './loop';
 import type { Logger } from './options';
-import { prepare } from './retries';
+import { WorkerCalls } from './protocol';
+import { Runner } from './runner';
+import type { Settings } from './settings';
 
-/** A worker in a cluster: declares its queues through the proxy, and keeps a dispatcher for each node of the map. */
+/** A worker in a cluster: declares its queues through the proxy, and keeps a loop for each node of the map. */
 export class Fleet {
-  readonly budget: Budget;
-  readonly dispatchers = new Map<Member, Dispatcher>();
+  readonly loops = new Map<Member, Loop>();
   isStopping = false;
+  private readonly worker = randomUUID();
+  private readonly scope = new AsyncResource('QueenWorker');
+  private readonly runner: Runner;
   private readonly map: BucketMap;
-  private readonly consumer: ConsumerCalls;
-  private readonly producer: ProducerCalls;
+  private readonly proxy: WorkerCalls;
+  private readonly declaration: Declaration;
+  private readonly nodeDeclarations = new WeakMap<Member, Declaration>();
   private readonly results: Promise<number>[] = [];
-  /** The nodes that have got the declarations. */
+  /** The nodes on which the proxy has been asked to create the queues. */
   private readonly informed = new WeakSet<Member>();
   private isDeclaring = false;
-  /** What was last logged about the map, the declarations, and each node. */
+  /** What was last logged about the map, and each node. */
   private readonly troubles = new Map<string, string | undefined>();
 
   constructor(private readonly settings: Settings) {
-    this.budget = new Budget(settings.concurrency);
+    this.runner = new Runner(settings);
     // Each handler can have a transaction, even if all are on one node.
     this.map = new BucketMap({ max: settings.concurrency, ...settings.config }, settings.timing);
-    this.consumer = new ConsumerCalls(this.map.proxy.execute, { extension: 'queen_cluster' });
-    this.producer = new ProducerCalls(this.map.proxy.execute, 'queen_cluster');
+    this.proxy = new WorkerCalls(this.map.proxy.execute, { worker: this.worker, extension: 'queen_cluster' });
+    this.declaration = new Declaration(settings, settings.log);
+  }
+
+  /** Why the worker can take messages on no node. */
+  get obstacle(): string | undefined {
+    const obstacles = [...this.loops.values()].map((loop) => loop.obstacle);
+    return obstacles.includes(undefined) ? undefined : obstacles[0] ?? 'the worker is starting';
   }
 
   /** Fails, and closes the connections, if the worker could not work on any node. */
   async prepare(): Promise<void> {
     try {
-      await this.consumer.wait(this.settings.sources, 0);
       await this.map.load();
       await Promise.any(this.map.members.map(async (member) => {
         await member.probe();
         await new ClusterCalls(member.execute).checkNode(member.number, null);
       })).catch((error: unknown) => { throw (error as AggregateError).errors[0]; });
-      await this.declare();
+      for (const member of this.map.members) if (member.isUp) this.informed.add(member);
+      await this.declaration.send(this.proxy).catch((error: unknown) => {
+        if (codeOf(error) !== '42883' || this.settings.burst) throw error;
+        this.declaration.noteFailure(error);
+      });
+      await this.greetNodes();
     } catch (error) {
       this.map.close();
       if (!this.isStopping) throw error;
@@ -66,26 +81,43 @@ export class Fleet {
 
   stop(): void {
     this.isStopping = true;
-    if (this.dispatchers.size === 0) this.map.close();
-    for (const dispatcher of this.dispatchers.values()) dispatcher.stop();
+    if (this.loops.size === 0) this.map.close();
+    for (const loop of this.loops.values()) loop.stop();
   }
 
-  /** For a node that lacks a queue or a group. It returns at once, since the proxy may hang. */
-  inform(member: Member): void {
-    this.informed.delete(member);
-    if (this.isDeclaring || this.isStopping) return;
+  /** Fails for the application's own mistakes. The trouble of a single node is left to its loop. */
+  private async greetNodes(): Promise<void> {
+    const members = this.map.members.filter((member) => member.isUp);
+    const errors = await Promise.all(members.map((member) => this.declarationOn(member)
+      .sendFirst(new WorkerCalls(member.execute, { worker: this.worker })).catch((error: unknown) => error)));
+    for (const error of errors) {
+      const code = codeOf(error);
+      if (code === '42883' ? this.settings.burst : /^(22|42)/.test(code) && errors.every(Boolean)) throw error;
+    }
+  }
+
+  private declarationOn(member: Member): Declaration {
+    const declaration = this.nodeDeclarations.get(member) ?? new Declaration(this.settings, this.logOf(member), true);
+    this.nodeDeclarations.set(member, declaration);
+    return declaration;
+  }
+
+  /** Nothing waits for this, since the proxy may hang. */
+  private async declareIfDue(): Promise<void> {
+    if (this.isDeclaring || this.isStopping || performance.now() < this.declaration.dueAt) return;
     this.isDeclaring = true;
-    void this.declare().then(() => undefined, messageOf).then((trouble) => {
+    try {
+      await this.declaration.send(this.proxy);
+      // The queues that it has created still lack their options.
+      for (const [member, loop] of this.loops) {
+        this.declarationOn(member).request();
+        loop.wake();
+      }
+    } catch (error) {
+      if (this.loops.size) this.declaration.noteFailure(error);
+    } finally {
       this.isDeclaring = false;
-      this.report('declarations', trouble && `the queues could not be declared: ${trouble}; trying again`);
-    });
-  }
-
-  private async declare(): Promise<void> {
-    const { sources, log } = this.settings;
-    const reached = this.map.members.filter((member) => member.epoch !== null);
-    for (const source of sources) await prepare(source, this.consumer, this.producer, log);
-    for (const member of reached) this.informed.add(member);
+    }
   }
 
   private follow(): void {
@@ -93,28 +125,43 @@ export class Fleet {
     this.report('map', trouble && `${trouble}; going on with the last map`, 'the proxy answers again');
     for (const member of this.isStopping ? [] : members) {
       this.report(member.name, member.isUp ? undefined : member.absence, `${member.name} is back`);
-      if (!this.dispatchers.has(member)) this.attend(member);
-      if (member.isUp && !this.informed.has(member)) this.inform(member);
+      if (!this.loops.has(member)) this.attend(member);
+      if (!member.isUp || this.informed.has(member)) continue;
+      this.informed.add(member);
+      this.declaration.request();
     }
-    for (const [member, dispatcher] of this.dispatchers) {
-      if (!members.includes(member)) dispatcher.stop();
-      dispatcher.followNode();
+    void this.declareIfDue();
+    for (const [member, loop] of this.loops) {
+      if (!members.includes(member)) loop.stop();
+      loop.followNode();
     }
   }
 
+  private logOf({ name }: Member): Logger {
+    const write = (level: keyof Logger) => (message: string) => this.settings.log[level](`${name}: ${message}`);
+    return { info: write('info'), warn: write('warn') };
+  }
+
   private attend(member: Member): void {
-    const { settings } = this;
+    const { settings, worker, runner, scope } = this;
     const node = new HandlerNode(this.map, member);
-    const write = (level: keyof Logger) => (message: string) => settings.log[level](`${member.name}: ${message}`);
-    const log = { info: write('info'), warn: write('warn') };
+    const log = this.logOf(member);
     const sources = settings.sources.map((source) => ({ ...source, node }));
-    const dispatcher = new Dispatcher({ ...settings, log, sources }, this, member);
-    this.dispatchers.set(member, dispatcher);
+    const loop = new Loop({ ...settings, log, sources }, {
+      worker, runner, scope, member,
+      declaration: this.declarationOn(member),
+      onMissing: () => {
+        this.declaration.request();
+        void this.declareIfDue();
+      },
+      onBurstEnd: () => { this.stop(); },
+    });
+    this.loops.set(member, loop);
     this.introduce();
     // It begins when it knows the others of this map.
     this.results.push(Promise.resolve().then(async () => {
-      const unrecorded = await dispatcher.work();
-      this.dispatchers.delete(member);
+      const unrecorded = await loop.work();
+      this.loops.delete(member);
       this.introduce();
       if (this.isStopping) return unrecorded;
       log.info(`it has left the cluster${unrecorded ? `, before ${unrecorded} outcome(s) were recorded` : ''}`);
@@ -123,8 +170,8 @@ export class Fleet {
   }
 
   private introduce(): void {
-    const all = [...this.dispatchers.values()];
-    for (const dispatcher of all) dispatcher.peers = all.filter((other) => other !== dispatcher);
+    const all = [...this.loops.values()];
+    for (const loop of all) loop.peers = all.filter((other) => other !== loop);
   }
 
   private report(topic: string, trouble: string | undefined, relief?: string): void {

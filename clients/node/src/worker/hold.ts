@@ -1,31 +1,49 @@
-import type { Outcome, TakenJob, TakenLease } from '../sql/consumer';
+import { decode } from '../encoding';
+import type { Interruption } from '../errors';
 import { Abort } from './abort';
+import { encodeReport, type TakenJob, type TakenLease, type Verdict } from './protocol';
 import type { Source } from './source';
 
-/** A job or a lease, from when it is taken until its outcome is recorded. */
+export const COMPLETE: Verdict = { outcome: 'complete' };
+const REQUEUE: Verdict = { outcome: 'requeue' };
+
+/** A job or the lease of a partition, from when it is taken until its outcome is recorded. */
 abstract class AnyHold<Taken> {
-  /** What will be recorded. It is `returned` until the handler has said otherwise. */
-  outcome: Outcome = { kind: 'returned' };
+  verdict = REQUEUE;
   /** What the handler has thrown. */
   thrown?: { error: unknown };
   abort = new Abort();
-  isEnded = false;
+  run?: { noticeLoss(reason: Interruption): void };
+  /** It is `parked` while its handler has to wait for others. */
+  phase: 'taken' | 'parked' | 'running' | 'ended' = 'taken';
   isLost = false;
+  /** The server may have been promised that it will not start before the next heartbeat is answered. */
+  isPromised = false;
   /** The handler has completed it in a transaction of its own, which may or may not commit. */
   maybeCompleted = false;
   /** When that call returned; Infinity until then. */
   completedAt = Infinity;
-  /** The transaction in which the handler has last completed all or some of it. It is locked until that ends. */
-  transaction?: object;
-  /** Until when no other worker can get it, on the clock of `performance.now`. */
-  heldUntil = 0;
-  recordAt = 0;
-  /** A statement with its outcome is under way, so the other connection must leave it alone. */
+  /** When the statement that took or last extended it was sent. The lease runs from some moment after that. */
+  renewedAt = 0;
+  reportAt = 0;
+  /** A report on it is under way, so the other connection must leave it alone. */
   isSent = false;
-  /** How often recording its outcome has failed. */
+  /** Its outcome was in a call that failed, but may have committed. */
+  maybeReported = false;
+  /** How often its outcome has met a lock. */
   refusals = 0;
 
   constructor(readonly source: Source, readonly taken: Taken) {}
+
+  /** The reports, in JSON. */
+  abstract heartbeat(started?: false): string;
+  abstract outcome(): string;
+
+  /** Tells the handler that it is no longer its own. */
+  lose(reason: Interruption): void {
+    this.abort.fire(reason);
+    this.run?.noticeLoss(reason);
+  }
 
   /** Runs a call that completes all of it in the handler's transaction. */
   async completing<T>(call: () => Promise<T>): Promise<T> {
@@ -39,19 +57,55 @@ abstract class AnyHold<Taken> {
   }
 }
 
-export class JobHold extends AnyHold<TakenJob> {}
+export class JobHold extends AnyHold<TakenJob> {
+  message(): unknown {
+    return decode(this.taken.message, this.taken.payload);
+  }
+
+  heartbeat(started?: false): string {
+    return encodeReport({ id: this.taken.id, lease: this.taken.lease, outcome: 'extend', started });
+  }
+
+  outcome(): string {
+    const { id, lease } = this.taken;
+    // The usual report has nothing to escape, and this is several times faster.
+    if (this.verdict === COMPLETE) return `{"id":"${id}","lease":"${lease}","outcome":"complete"}`;
+    return encodeReport({ id, lease, ...this.verdict });
+  }
+}
 
 export class LeaseHold extends AnyHold<TakenLease> {
-  /** How many of its messages are completed. The outcome is that of the next one, if there is one. */
+  /** How many of its messages are completed. The verdict is on the next one, if there is one. */
   done = 0;
+
+  /** Of the message in hand. */
+  get offset(): number {
+    return this.taken.offset + Math.min(this.done, this.taken.ids.length - 1);
+  }
+
+  message(index: number): unknown {
+    return decode(this.taken.messages?.[index], this.taken.payloads?.[index]);
+  }
+
+  /** Also completes the messages that are done, so that they do not wait for a slow one. */
+  heartbeat(started?: false): string {
+    return encodeReport({ lease: this.taken.lease, outcome: 'extend', offset: this.offset, started });
+  }
+
+  outcome(): string {
+    return encodeReport({ lease: this.taken.lease, offset: this.offset, ...this.verdict });
+  }
 }
 
 export type Hold = JobHold | LeaseHold;
 
+/** The time at which this part of the lease has passed, on the clock of `performance.now`. */
+export function leaseUsedAt(hold: Hold, part: number): number {
+  return hold.renewedAt + hold.taken.lease_ms * part;
+}
+
 export function nameOf(hold: Hold): string {
   const queue = `queue ${JSON.stringify(hold.source.queue)}`;
   if (hold instanceof JobHold) return `job ${hold.taken.id} of ${queue}`;
-  const { partition, firstOffset, messages } = hold.taken;
-  const offset = firstOffset + Math.min(hold.done, messages.length - 1);
-  return `offset ${offset} in partition ${JSON.stringify(partition)} of ${queue}`;
+  return `offset ${hold.offset} in partition ${JSON.stringify(hold.taken.partition)} of ${queue}`;
 }

@@ -33,7 +33,7 @@ export interface RunOptions extends Pick<WorkerOptions, 'connection' | 'cluster'
 export interface WorkOptions<T> {
   /** How many of the worker's handlers may be this one. */
   concurrency?: number;
-  /** Interrupts a handler that takes longer, as a failed attempt. */
+  /** Interrupts a handler that takes longer, as a failed attempt. The default is the queue's `time_limit`. */
   timeout?: Duration;
   /** Checks or converts each message first. If it throws, the message becomes a dead letter at once. */
   parse?: (message: unknown) => T;

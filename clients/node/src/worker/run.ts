@@ -1,13 +1,13 @@
+import { AsyncResource } from 'node:async_hooks';
 import { isPromise } from 'node:util/types';
 import { SECOND } from '../duration';
-import { decode } from '../encoding';
 import { describe, Interruption, messageOf } from '../errors';
-import type { Outcome } from '../sql/consumer';
 import { inSpan } from '../tracing';
 import { Abort } from './abort';
 import { Job, Message } from './delivery';
-import { nameOf, type Hold, type JobHold, type LeaseHold } from './hold';
+import { COMPLETE, leaseUsedAt, nameOf, type Hold, type JobHold, type LeaseHold } from './hold';
 import type { HandlerCall, Logger, Middleware } from './options';
+import type { Verdict } from './protocol';
 import type { Source } from './source';
 import { Alarm } from './time';
 
@@ -22,6 +22,8 @@ export interface RunContext {
   readonly middleware: readonly Middleware[];
   readonly log: Logger;
   readonly isStopping: boolean;
+  /** The asynchronous context in which the worker was started. */
+  readonly scope: AsyncResource;
 }
 
 type Ending = { value: unknown } | { error: unknown };
@@ -43,54 +45,74 @@ class Call implements HandlerCall {
 const LOST = 'Lost: the lease was not extended in time; the event loop was blocked, or the database did not answer';
 
 /** A handler that returns after its signal may have done only a part of the work, so that completes nothing. */
-function outcomeOf(ending: Ending, reason: Interruption | undefined): Outcome {
-  if (reason?.kind === 'timeout') return { kind: 'failed', error: `Timeout: ${reason.message}` };
+function verdictOf(ending: Ending, reason: Interruption | undefined): Verdict {
+  if (reason?.kind === 'timeout') return { outcome: 'retry', error: `Timeout: ${reason.message}` };
   // It counts as an attempt, like any lease that ends. Otherwise a handler that blocks would run again forever.
-  if (reason?.kind === 'lost') return { kind: 'failed', error: LOST, delay: 0 };
-  if (reason) return { kind: 'returned' };
-  return 'error' in ending ? { kind: 'failed', error: describe(ending.error) } : { kind: 'completed' };
+  if (reason?.kind === 'lost') return { outcome: 'retry', error: LOST, delay: 0 };
+  if (reason) return { outcome: 'interrupt' };
+  return 'error' in ending ? { outcome: 'retry', error: describe(ending.error) } : COMPLETE;
 }
 
-/** Takes one of the worker's places, calls the handler, and sets the outcomes of its holds. It never rejects. */
+/** Calls the handler, and sets the verdicts of its holds. It never rejects. */
 export abstract class Run<H extends Hold = Hold> {
+  /** Called if the handler goes on after its grace, and the run with it. */
+  onOverdue?: () => void;
+  /** Ends with the handler, even if that is abandoned. Undefined from then on. */
+  handling?: Promise<void>;
   protected abort = new Abort();
-  private abandon?: (ending: Ending) => void;
-  private graceTimer?: NodeJS.Timeout;
+  /** Ends the call under way. */
+  private settle?: (ending: Ending) => void;
+  private graceTimers?: NodeJS.Timeout[];
 
   constructor(protected readonly context: RunContext, readonly source: Source, readonly holds: H[]) {}
 
   abstract start(): Promise<void>;
 
+  get partition(): string | undefined {
+    const { taken } = this.holds[0] as H;
+    return 'partition' in taken ? taken.partition : undefined;
+  }
+
+  /** The server delivers such a job by itself, so it is in no larger batch. */
+  get aloneFor(): number | undefined {
+    return this.holds[0]?.taken.alone_ms;
+  }
+
   interrupt(kind: Interruption['kind']): void {
     const reason = new Interruption(kind);
     for (const hold of this.holds) hold.abort.fire(reason);
+    this.signal(reason);
+  }
+
+  /** A batch as a whole is told when none of its deliveries is left. */
+  noticeLoss(reason: Interruption): void {
+    // They are lost in order, so looking at the last one first saves a large batch quadratic time.
+    if (this.holds.at(-1)?.abort.reason && this.holds.every((hold) => hold.abort.reason)) this.signal(reason);
+  }
+
+  /** Stops waiting for the handler, which has had its signal. */
+  abandon(): void {
+    this.settle?.({ error: this.abort.reason });
+  }
+
+  private signal(reason: Interruption): void {
     this.abort.fire(reason);
-    // A partition stays with a handler that ignores its timeout, or two would work on it at once.
-    if (kind === 'stop' || (kind === 'timeout' && this.source.group === undefined)) {
-      this.graceTimer ??= setTimeout(() => this.abandon?.({ error: reason }), GRACE);
-    } else if (kind === 'timeout') {
-      this.context.log.warn(`${nameOf(this.holds[0] as H)} has timed out; its partition waits until the handler ends`);
+    if (this.settle) (this.graceTimers ??= []).push(setTimeout(() => { this.endGrace(reason); }, GRACE));
+  }
+
+  private endGrace({ kind, message }: Interruption): void {
+    if (kind !== 'stop') {
+      const effect = this.partition === undefined ? '' : ', but its partition waits until it ends';
+      this.context.log.warn(
+        `the handler of ${nameOf(this.holds[0] as H)} ignores its signal (${message}); its slot is free${effect}`);
     }
-  }
-
-  /** Tells the handler that one delivery is no longer its own, and a batch as a whole when none is left. */
-  lose(hold: H, reason: Interruption): void {
-    hold.abort.fire(reason);
-    if (this.holds.every((other) => other.abort.reason)) this.abort.fire(reason);
-  }
-
-  /** Resolves with how `work` has ended, or earlier if the run is given up. */
-  protected async settle(work: Promise<unknown>): Promise<Ending> {
-    const ending = await new Promise<Ending>((resolve) => {
-      this.abandon = resolve;
-      work.then((value) => { resolve({ value }); }, (error: unknown) => { resolve({ error }); });
-    });
-    clearTimeout(this.graceTimer);
-    return ending;
+    // A run that goes on keeps a second handler from starting on its partition, or on the job that it has lost.
+    if (kind === 'stop' || (kind === 'timeout' && this.partition === undefined)) this.abandon();
+    else this.onOverdue?.();
   }
 
   protected async call(deliveries: (Job | Message)[]): Promise<Ending> {
-    const { queue, group, handler, timeout } = this.source;
+    const { queue, group, handler, timeout = this.holds[0]?.taken.time_limit_ms } = this.source;
     const call = new Call(queue, group, deliveries, this.abort);
     const next = async (i: number): Promise<unknown> => {
       const middleware = this.context.middleware[i];
@@ -98,13 +120,25 @@ export abstract class Run<H extends Hold = Hold> {
     };
     const alarm = timeout === undefined ? undefined : new Alarm(() => { this.interrupt('timeout'); });
     alarm?.ringBy(performance.now() + (timeout ?? 0));
-    const ending = await this.settle(inSpan(queue, deliveries, () => next(0)));
+    // AsyncLocalStorage.enterWith changes the current resource, so each call gets one of its own.
+    const scope = this.context.scope.runInAsyncScope(() => new AsyncResource('QueenHandler'));
+    const ending = await new Promise<Ending>((resolve) => {
+      this.settle = resolve;
+      const end = (how: Ending) => {
+        this.handling = undefined;
+        resolve(how);
+      };
+      this.handling = scope.runInAsyncScope(() => inSpan(queue, deliveries, () => next(0)))
+        .then((value) => { end({ value }); }, (error: unknown) => { end({ error }); });
+    });
+    this.settle = undefined;
+    this.graceTimers?.forEach(clearTimeout);
     alarm?.cancel();
     return ending;
   }
 
-  /** Returns the message as the handler expects it, or the outcome of one that is not. */
-  protected parse(message: unknown): { message: unknown } | { error: unknown; outcome: Outcome } {
+  /** Returns the message as the handler expects it, or the verdict on one that is not. */
+  protected parse(message: unknown): { message: unknown } | { error: unknown; verdict: Verdict } {
     try {
       if (!this.source.parse) return { message };
       const parsed = this.source.parse(message);
@@ -112,9 +146,9 @@ export abstract class Run<H extends Hold = Hold> {
       // Its rejection would end the process. The message is not to blame, so it waits for a repaired worker.
       parsed.catch(() => undefined);
       const error = new TypeError('parse has returned a promise; check the message in the handler instead');
-      return { error, outcome: { kind: 'failed', error: describe(error) } };
+      return { error, verdict: { outcome: 'retry', error: describe(error) } };
     } catch (error) {
-      return { error, outcome: { kind: 'dead', error: describe(error) } };
+      return { error, verdict: { outcome: 'fail', error: describe(error) } };
     }
   }
 }
@@ -123,25 +157,26 @@ export class JobRun extends Run<JobHold> {
   async start(): Promise<void> {
     const jobs = new Map<JobHold, Job>();
     for (const hold of this.holds) {
-      const parsed = this.parse(decode(hold.taken.json, hold.taken.base64));
+      if (hold.isLost) continue;
+      const parsed = this.parse(hold.message());
       if ('message' in parsed) {
         jobs.set(hold, new Job(hold, parsed.message));
       } else {
-        hold.outcome = parsed.outcome;
+        hold.verdict = parsed.verdict;
         hold.thrown = parsed;
       }
     }
     if (jobs.size === 0) return;
 
     const ending = await this.call([...jobs.values()]);
-    const common = outcomeOf(ending, undefined);
+    const common = verdictOf(ending, undefined);
     for (const [hold, job] of jobs) {
       const { reason } = hold.abort;
-      hold.outcome = reason ? outcomeOf(ending, reason) : job.verdict ?? common;
-      if (hold.outcome === common && 'error' in ending) hold.thrown = ending;
-      if (hold.outcome.kind !== 'completed') continue;
+      hold.verdict = reason ? verdictOf(ending, reason) : job.verdict ?? common;
+      if (hold.verdict === common && 'error' in ending) hold.thrown = ending;
+      if (hold.verdict !== COMPLETE) continue;
       if (this.source.batchSize === undefined && 'value' in ending) this.keepResult(hold, job, ending.value);
-      if (job.result !== undefined) hold.outcome = { kind: 'completed', result: job.result };
+      if (job.result !== undefined) hold.verdict = { outcome: 'complete', result: job.result };
     }
   }
 
@@ -157,50 +192,40 @@ export class JobRun extends Run<JobHold> {
 
 export class LeaseRun extends Run<LeaseHold> {
   async start(): Promise<void> {
-    const { partitions } = this.source;
     const hold = this.holds[0] as LeaseHold;
-    const { partition } = hold.taken;
-    const run = this.workAfter(partitions.get(partition), hold);
-    partitions.set(partition, run);
-    await run;
-    if (partitions.get(partition) === run) partitions.delete(partition);
-  }
-
-  /** `earlier` is a handler that has lost its lease on the same partition, and has not ended yet. */
-  private async workAfter(earlier: Promise<void> | undefined, hold: LeaseHold): Promise<void> {
-    if (earlier) await this.settle(earlier);
     const { source } = this;
-    const count = hold.taken.messages.length;
+    const count = hold.taken.ids.length;
     const turnEndsAt = performance.now() + TURN;
     while (hold.done < count && !hold.abort.reason && !this.context.isStopping) {
       const now = performance.now();
       // A handler that never yields keeps the heartbeats, and the alarm for the lease's end, from running.
-      if (hold.done > 0 && (now > turnEndsAt || now > hold.heldUntil - hold.taken.leaseTime / 3)) {
+      if (hold.done > 0 && (now > turnEndsAt || now > leaseUsedAt(hold, 1 / 2))) {
         source.leaseSize = hold.done;
         return;
       }
       this.abort = hold.abort = new Abort();
-      const outcome = await this.step(hold);
-      if (outcome.kind !== 'completed') {
-        hold.outcome = outcome;
+      const verdict = await this.step(hold);
+      if (verdict !== COMPLETE) {
+        hold.verdict = verdict;
         return;
       }
     }
     if (hold.done < count) return;
-    hold.outcome = { kind: 'completed' };
+    hold.verdict = COMPLETE;
     source.leaseSize = Math.min(Math.max(source.leaseSize, 2 * count), MAX_LEASE_SIZE);
   }
 
   /** Calls the handler with the next messages, and counts those that it completes. */
-  private async step(hold: LeaseHold): Promise<Outcome> {
+  private async step(hold: LeaseHold): Promise<Verdict> {
     const messages = [];
-    for (const taken of hold.taken.messages.slice(hold.done, hold.done + (this.source.batchSize ?? 1))) {
-      const parsed = this.parse(taken.message);
-      if ('outcome' in parsed) {
-        if (messages.length === 0) return parsed.outcome;
+    const end = Math.min(hold.done + (this.source.batchSize ?? 1), hold.taken.ids.length);
+    for (let index = hold.done; index < end; index++) {
+      const parsed = this.parse(hold.message(index));
+      if ('verdict' in parsed) {
+        if (messages.length === 0) return parsed.verdict;
         break;
       }
-      messages.push(new Message(hold, hold.done + messages.length, parsed.message));
+      messages.push(new Message(hold, index, parsed.message));
     }
 
     const ending = await this.call([...messages]);
@@ -211,8 +236,8 @@ export class LeaseRun extends Run<LeaseHold> {
       hold.done += messages.indexOf(chosen);
       return chosen.verdict;
     }
-    const outcome = outcomeOf(ending, reason);
-    if (outcome.kind === 'completed') hold.done += messages.length;
-    return outcome;
+    const verdict = verdictOf(ending, reason);
+    if (verdict === COMPLETE) hold.done += messages.length;
+    return verdict;
   }
 }

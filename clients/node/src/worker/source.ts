@@ -1,7 +1,6 @@
 import type { ConsumerCalls } from '../sql/consumer';
 import type { Database } from '../sql/database';
 import type { ClusterNode, QueueOptions } from '../types';
-import type { HandlerCall } from './options';
 
 /** A queue with its handler, and what the worker knows about it. Each node of a cluster has a shallow copy. */
 export interface Source {
@@ -15,15 +14,15 @@ export interface Source {
   readonly timeout?: number;
   readonly parse?: (message: unknown) => unknown;
   readonly queueOptions: QueueOptions;
-  readonly handler: (call: HandlerCall) => unknown;
-  /** `check` fails if the transaction is on another server. */
+  readonly handler: (call: { deliveries: readonly unknown[]; signal: AbortSignal }) => unknown;
+  /** The calls fail if the transaction is on another server. */
   readonly node?: ClusterNode & { callsIn?(transaction: Database): ConsumerCalls };
 
   /** It may have messages. */
   isReady: boolean;
   /** The last statement asked for many jobs, and got them all. */
   hasBacklog: boolean;
-  /** The places of its handlers that run, and those that statements under way may fill, on all nodes. */
+  /** The slots of its handlers that run, and those that statements under way may fill, on all nodes. */
   readonly load: { occupied: number };
   lastTurn: number;
   failures: number;
@@ -32,6 +31,6 @@ export interface Source {
   trouble?: string;
   /** How many messages of a partition the handler can be expected to finish in one turn. */
   leaseSize: number;
-  /** The run that was last started in each partition, until it ends. */
-  readonly partitions: Map<string, Promise<void>>;
+  /** The run that has each partition, until its handler ends. */
+  readonly partitions: Map<string, object>;
 }

@@ -1,15 +1,19 @@
-import { SECOND } from '../duration';
+import { MINUTE, SECOND } from '../duration';
 
 const LONGEST_TIMER = 2 ** 31 - 1;
 
 /** The library's own tests change these, so that they neither wait for them nor race against them. */
 export const DEFAULT_TIMING = {
-  /** A heartbeat also learns of a cancellation, so even a long lease gets one this often. */
-  heartbeat: 5 * SECOND,
+  /** The longest time between heartbeats, besides what the server asks for. */
+  heartbeat: Infinity,
+  /** How long a statement may be without an answer, beyond the timeout of a wait. */
+  deadline: 30 * SECOND,
   /** How long a statement may be without an answer while that endangers a lease. */
   silence: 3 * SECOND,
-  /** How long a source is at its concurrency before the worker stops looking at the others, and sleeps. */
-  shortWaits: 5 * SECOND,
+  /** The delay of a delivery that is given back because it must not run beside another. */
+  putOff: 5 * SECOND,
+  /** How long a handler that ignores its time limit keeps its job's next attempt from starting beside it. */
+  straggler: 5 * MINUTE,
   /** After the stop timeout and the handlers' grace: the time for recording the outcomes. */
   stopAllowance: 3 * SECOND,
   /** How often a cluster's map is read, and a node that is away is tried. */
@@ -51,4 +55,11 @@ export class Alarm {
 /** When to try again. Workers that have lost the server together do not all return at the same moment. */
 export function retryTime(failures: number, longest = 5000): number {
   return performance.now() + Math.min(25 * 2 ** failures, longest) * (1 - Math.random() / 2);
+}
+
+/** Waits for the work, but no longer than that. */
+export async function within(time: number, work: Promise<unknown>): Promise<void> {
+  let timer;
+  await Promise.race([work, new Promise((resolve) => { timer = setTimeout(resolve, time); })]);
+  clearTimeout(timer);
 }

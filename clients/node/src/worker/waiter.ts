@@ -1,129 +1,122 @@
 import { SECOND } from '../duration';
-import { codeOf } from '../errors';
-import { ConsumerCalls } from '../sql/consumer';
-import type { Connection, Patience } from './connection';
+import type { Connection } from './connection';
 import type { Source } from './source';
-import { retryTime } from './time';
+import { Alarm, retryTime } from './time';
 
-/** Behind a pooler, the wait of a worker that was killed can keep a server connection for this long. */
-const LONGEST_WAIT = 30 * SECOND;
+/** How long the connection stays free for a better use than a wait on no queues. */
+const PAUSE = 100;
 
-/** While some queues keep the worker busy, it notices within this time that others have messages. */
-const LOOK_INTERVAL = 100;
+/** A wake may not reach the wait: its connection may hang, or lead to a former primary. */
+const WAKE_INTERVAL = SECOND;
 
-const WAIT_PATIENCE: Patience = { interval: LONGEST_WAIT / 2, isOver: (silence) => silence > LONGEST_WAIT };
+/** What the waiter needs of its loop. */
+export interface WaitContext {
+  /** The sources to wait for now; undefined if the server cannot be waited on. */
+  wanted(): Source[] | undefined;
+  /** Sleeps in the server, and returns whether a source is ready. */
+  sleep(sources: Source[]): Promise<boolean>;
+  onFailure(error: unknown, isFirst: boolean): void;
+  onEnd(): void;
+}
 
-/** Sleeps in queen.wait_any on a connection of its own, and marks the sources that are ready. */
+/** Keeps the worker's second connection in queen.worker_wait, so that the server also learns of the worker's death. */
 export class Waiter {
-  private readonly calls: ConsumerCalls;
-  private isWaiting = false;
-  private isLent = false;
-  private waitAt = 0;
-  private lookAt = 0;
+  /** A pooler hides a death between statements, so then no handler may start without a wait. */
+  isPooled = false;
+  /** Ends with the statement under way. */
+  ended?: Promise<void>;
+  /** The sources of the wait under way; undefined during a take that does not sleep. */
+  private watched?: Set<Source>;
+  private wakeAt = 0;
+  private resumeAt = 0;
   /** The waits in a row after which nothing could be taken. */
   private vainWaits = 0;
   private failures = 0;
-  /** The time that has passed in short waits without news, while some sources were busy. */
-  private quietTime = 0;
-  /** The sources that the long wait in progress leaves out. */
-  private leftOut: Source[] = [];
-  private isInterrupted = false;
+  private isClosed = false;
+  private pauseEndsAt = 0;
+  // The loop may be held up by a statement of its own.
+  private readonly renewal = new Alarm(() => { this.wait(); });
 
-  constructor(
-    private readonly connection: Connection,
-    private readonly sources: Source[],
-    private readonly shortWaitsFor: number,
-    private readonly onNews: (error?: unknown) => void,
-  ) {
-    this.calls = new ConsumerCalls(connection.executor(WAIT_PATIENCE));
+  constructor(private readonly connection: Connection, private readonly context: WaitContext) {}
+
+  /** May the loop use the connection for a take? */
+  get isFree(): boolean {
+    return !this.ended && !this.isPooled && this.failures === 0 && this.connection.isConnected;
   }
 
-  /** Refuses a bad name, a missing right and a standby. */
-  async check(): Promise<void> {
-    await this.calls.wait(this.sources, 0);
+  /** Is one of the sources missing from the wait under way, if there is one? */
+  misses(sources: Source[]): boolean {
+    return sources.some((source) => !this.watched?.has(source));
   }
 
-  /** For a worker that has room and nothing to take. Returns when to call again, unless there is news before. */
-  wait(): number {
-    this.interruptIfOutdated();
-    // A source that is ready, but at its own concurrency, would end every wait at once.
-    const quiet = this.sources.filter((source) => !source.isReady);
-    if (this.isWaiting || this.isLent || quiet.length === 0) return Infinity;
-    if (performance.now() < this.waitAt) return this.waitAt;
-    const busy = this.sources.filter((source) => source.isReady);
-    if (busy.length === 0) this.quietTime = 0;
-    // A wait that leaves out a busy source must end when that one runs dry, and ending it early costs the connection.
-    // So the first waits are short, which is cheaper for a source that is busy only for a moment.
-    const isShort = busy.length > 0 && this.quietTime < this.shortWaitsFor;
-    if (!isShort) this.leftOut = busy;
-    void this.sleep(quiet, isShort ? LOOK_INTERVAL : LONGEST_WAIT);
-    return Infinity;
+  /** When to end the wait under way, because it leaves out a source. */
+  outdatedAt(): number {
+    return this.watched && this.misses(this.context.wanted() ?? []) ? this.wakeAt : Infinity;
   }
 
-  /** For a worker that is busy with some of its sources. */
-  look(): void {
-    this.interruptIfOutdated();
-    if (this.isWaiting || this.isLent || performance.now() < Math.max(this.lookAt, this.waitAt)) return;
-    if (this.sources.some((source) => !source.isReady)) void this.sleep(this.sources, 0);
+  /** The option `wake` for a call that is to end the wait. */
+  wake(): true | undefined {
+    if (!this.watched || performance.now() < this.wakeAt) return undefined;
+    this.wakeAt = performance.now() + WAKE_INTERVAL;
+    return true;
   }
 
-  /** Runs `use` and returns true, unless the connection is closed or needed for a wait or a look. */
-  async lend(use: () => Promise<void>): Promise<boolean> {
-    if (!this.isWaiting) this.look();
-    if (this.isWaiting || !this.connection.isConnected) return false;
-    this.isLent = true;
-    try {
-      await use();
-      return true;
-    } finally {
-      this.isLent = false;
+  /** Begins a wait, now or soon, unless the connection is in use. */
+  wait(): void {
+    const sources = this.ended || this.isClosed ? undefined : this.context.wanted();
+    if (!sources) return;
+    const beginAt = Math.max(this.resumeAt, sources.length || this.isPooled ? 0 : this.pauseEndsAt);
+    if (performance.now() < beginAt) {
+      this.renewal.ringBy(beginAt);
+      return;
     }
+    this.use(sources, async () => {
+      // A message that cannot be taken must not make the worker spin.
+      this.vainWaits = await this.context.sleep(sources) ? this.vainWaits + 1 : 0;
+      this.resumeAt = performance.now() + Math.min(Math.max(this.vainWaits - 3, 0) * 5, PAUSE);
+    });
+  }
+
+  /** Runs a statement on the connection. `sources` are those for which it sleeps. */
+  use(sources: Source[] | undefined, call: () => Promise<unknown>): void {
+    this.watched = sources && new Set(sources);
+    this.wakeAt = 0;
+    this.ended = call().then(() => { this.failures = 0; }, (error: unknown) => {
+      this.resumeAt = retryTime(++this.failures);
+      // The other connection takes messages meanwhile, if it can.
+      for (const source of sources ?? []) source.isReady = true;
+      if (!this.isClosed) this.context.onFailure(error, this.failures === 1);
+    }).then(() => {
+      this.ended = this.watched = undefined;
+      this.pauseEndsAt = performance.now() + PAUSE;
+      if (!this.isClosed) this.renewal.ringBy(this.pauseEndsAt);
+      this.context.onEnd();
+    });
   }
 
   tookMessages(): void {
     this.vainWaits = 0;
+    if (this.failures === 0) this.resumeAt = 0;
+    if (this.isPooled) this.wait();
+    else if (!this.ended && !this.isClosed) this.renewal.ringBy(performance.now() + PAUSE);
   }
 
-  /** Goes on with a new connection. */
+  /** Ends the pause after a failure, since the server answers again. */
+  resume(): void {
+    this.resumeAt = 0;
+    this.wait();
+  }
+
+  /** Goes on with a new connection, and no longer relies on the wait under way. */
   renew(): void {
-    if (this.isWaiting) this.interrupt();
-    else this.connection.renew();
+    this.connection.renew();
+    this.watched?.clear();
+    this.resumeAt = 0;
   }
 
-  private interruptIfOutdated(): void {
-    if (!this.leftOut.every((source) => source.isReady)) this.interrupt();
-  }
-
-  private interrupt(): void {
-    this.leftOut = [];
-    this.quietTime = 0;
-    this.isInterrupted = true;
-    this.connection.drop();
-  }
-
-  private async sleep(sources: Source[], timeout: number): Promise<void> {
-    let trouble;
-    this.isWaiting = true;
-    try {
-      const ready = await this.calls.wait(sources, timeout);
-      for (const source of ready) source.isReady = true;
-      if (sources.length === this.sources.length) this.failures = 0;
-      else if (ready.length === 0) this.quietTime += timeout;
-      // A message that cannot be taken must not make the worker spin.
-      this.vainWaits = ready.length ? this.vainWaits + 1 : 0;
-      this.waitAt = performance.now() + Math.min(Math.max(this.vainWaits - 3, 0) * 5, LOOK_INTERVAL);
-    } catch (error) {
-      // 57014 means that the role's statement_timeout is shorter than the wait.
-      if (!this.isInterrupted && codeOf(error) !== '57014') {
-        if (this.failures === 0) trouble = error;
-        this.waitAt = retryTime(++this.failures);
-        // The other connection takes messages meanwhile, if it can.
-        for (const source of sources) source.isReady = true;
-      }
-    }
-    this.lookAt = performance.now() + LOOK_INTERVAL;
-    this.leftOut = [];
-    this.isWaiting = this.isInterrupted = false;
-    this.onNews(trouble);
+  /** Begins no further wait. */
+  close(): void {
+    this.isClosed = true;
+    this.renewal.cancel();
   }
 }

@@ -1,15 +1,19 @@
 import { hostname } from 'node:os';
 import type { ClientConfig } from 'pg';
 import { milliseconds, SECOND } from '../duration';
-import { checkOptions, escapeCharacters, QueenError } from '../errors';
+import { checkOptions, escapeCharacters, ignore, QueenError } from '../errors';
 import { clientConfig, isDatabase } from '../sql/database';
-import type { AnyQueues, QueueName } from '../types';
+import { CRON_OPTIONS } from '../sql/producer';
+import type { AnyQueues, CronOptions, QueueName } from '../types';
+import { ruleOf, withOwner } from './declaration';
 import type { Job, Message } from './delivery';
-import { Dispatcher, type Settings } from './dispatcher';
 import { Fleet } from './fleet';
+import { serveHealth } from './health';
+import { Loop } from './loop';
 import type {
-  BatchOptions, ConsumeOptions, HandlerCall, Logger, Middleware, RunOptions, WorkerOptions, WorkOptions,
+  BatchOptions, ConsumeOptions, Logger, Middleware, RunOptions, WorkerOptions, WorkOptions,
 } from './options';
+import type { Settings } from './settings';
 import { DEFAULT_TIMING } from './time';
 
 const WORK_OPTIONS = ['concurrency', 'timeout', 'parse', 'queueOptions'];
@@ -40,6 +44,12 @@ function flag(value: unknown, name: string): boolean {
   throw new TypeError(`${name} must be true or false`);
 }
 
+/** A name as it comes back from the server. JavaScript may pass a number, or half of a surrogate pair. */
+function asText(name: string | number | null | undefined): string {
+  if (name === undefined || name === null) throw new TypeError('a queue needs a name');
+  return Buffer.from(String(name)).toString();
+}
+
 function configOf(connection: WorkerOptions['connection']): ClientConfig {
   if (isDatabase(connection)) {
     throw new TypeError('a worker opens its own connections; pass a URL or a configuration, such as pool.options');
@@ -58,7 +68,7 @@ export class Worker<Queues = AnyQueues> {
   /** @internal */
   readonly settings: Settings;
   /** @internal */
-  private dispatcher?: Dispatcher | Fleet;
+  private loop?: Loop | Fleet;
   private unrecorded = Promise.resolve(0);
 
   constructor(options: WorkerOptions = {}) {
@@ -70,6 +80,7 @@ export class Worker<Queues = AnyQueues> {
       stopTimeout: milliseconds(options.stopTimeout ?? 25 * SECOND),
       log: safely(options.logger ?? { info: toStandardError, warn: toStandardError }),
       sources: [],
+      rules: [],
       middleware: [],
       timing: { ...DEFAULT_TIMING },
     };
@@ -108,8 +119,25 @@ export class Worker<Queues = AnyQueues> {
     options: ConsumeOptions<Queues[Name]> & BatchOptions = {},
   ): this {
     checkOptions(options, [...CONSUME_OPTIONS, 'batchSize']);
-    const { group = 'default', batchSize = DEFAULT_BATCH_SIZE } = options;
-    return this.add(queue, handler, { ...options, group, batchSize });
+    const { group, batchSize = DEFAULT_BATCH_SIZE } = options;
+    return this.add(queue, handler, { ...options, group: group ?? 'default', batchSize });
+  }
+
+  /** Adds a cron rule, which the database runs. Once it has left the code, a worker of its work queue deletes it. */
+  cron<Name extends QueueName<Queues>>(
+    queue: Name, name: string, schedule: string, message: Queues[Name], options: CronOptions = {},
+  ): this {
+    const { rules } = this.settings;
+    checkOptions(options, CRON_OPTIONS);
+    if (this.loop) throw new Error('add cron rules before the worker starts');
+    if ([queue, name, schedule].some((text) => typeof text !== 'string')) {
+      throw new TypeError('the queue, name and schedule of a cron rule must be strings');
+    }
+    if (rules.some((rule) => rule.queue === queue && rule.name === name)) {
+      throw new Error(`queue "${queue}" has a cron rule "${name}" already`);
+    }
+    rules.push(ruleOf(queue, name, schedule, message, options));
+    return this;
   }
 
   /** Wraps every call of a handler. The middleware that is added first is the outermost. */
@@ -122,17 +150,22 @@ export class Worker<Queues = AnyQueues> {
   async start(options: RunOptions = {}): Promise<void> {
     const settings = this.settingsFor(options);
     const { sources, log } = settings;
-    if (this.dispatcher) throw new Error('the worker is running already');
+    if (this.loop) throw new Error('the worker is running already');
     if (sources.length === 0) throw new Error('the worker has no handlers; call work() or consume() first');
     for (const source of sources) source.isReady = true;
-    const dispatcher = this.dispatcher = settings.cluster ? new Fleet(settings) : new Dispatcher(settings);
-    const prepared = dispatcher.prepare();
-    this.unrecorded = prepared.then(() => dispatcher.work(), () => 0).finally(() => { this.dispatcher = undefined; });
+    const loop = this.loop = settings.cluster ? new Fleet(settings) : new Loop(settings);
+    const health = serveHealth(
+      process.env.QUEEN_HEALTH, () => (loop.isStopping ? 'the worker is stopping' : loop.obstacle));
+    const prepared = health.then(() => loop.prepare());
+    this.unrecorded = prepared.then(() => loop.work(), () => 0).finally(async () => {
+      await health.then((end) => { end(); }, ignore);
+      this.loop = undefined;
+    });
     await prepared.catch(async (error: unknown) => {
       await this.unrecorded;
       throw error;
     });
-    if (!dispatcher.isStopping) log.info(`worker started on ${listOf(sources)}`);
+    if (!loop.isStopping) log.info(`worker started on ${listOf(sources)}`);
   }
 
   /**
@@ -140,8 +173,8 @@ export class Worker<Queues = AnyQueues> {
    * messages back without using an attempt. Rejects if the database could not be told.
    */
   async stop(): Promise<void> {
-    if (!this.dispatcher) return;
-    this.dispatcher.stop();
+    if (!this.loop) return;
+    this.loop.stop();
     await this.stopped();
   }
 
@@ -152,7 +185,7 @@ export class Worker<Queues = AnyQueues> {
       firstAt ??= performance.now();
       // One Ctrl-C arrives twice under npm, which passes on the signal that the terminal also sends.
       if (signal === 'SIGINT' && performance.now() > firstAt + SECOND) process.exit(130);
-      this.dispatcher?.stop();
+      this.loop?.stop();
     };
     process.on('SIGTERM', onSignal).on('SIGINT', onSignal);
     try {
@@ -173,6 +206,7 @@ export class Worker<Queues = AnyQueues> {
     if (unknown !== undefined) throw new QueenError(`the worker has no handler for queue "${unknown}"`);
     return {
       ...settings, sources, burst,
+      rules: withOwner(settings.rules, settings.sources),
       config: options.connection === undefined ? settings.config : configOf(options.connection),
       cluster: flag(options.cluster ?? settings.cluster, 'cluster'),
       concurrency: count(concurrency, 'concurrency'),
@@ -191,14 +225,14 @@ export class Worker<Queues = AnyQueues> {
   ): this {
     const { sources } = this.settings;
     const { group, batchSize, concurrency, timeout, start = 'earliest' } = options;
-    if (this.dispatcher) throw new Error('add handlers before the worker starts');
+    if (this.loop) throw new Error('add handlers before the worker starts');
     if (typeof handler !== 'function') throw new TypeError(`the handler of queue "${queue}" is not a function`);
     if (sources.some((source) => source.queue === queue && source.group === group)) {
       throw new Error(`queue "${queue}" has a handler already${group === undefined ? '' : ` in group "${group}"`}`);
     }
     sources.push({
-      queue,
-      group,
+      queue: asText(queue),
+      group: group === undefined ? undefined : asText(group),
       start: start instanceof Date ? start.toISOString() : start,
       batchSize: batchSize === undefined ? undefined : count(batchSize, 'batchSize', 10_000),
       concurrency: concurrency === undefined ? Infinity : count(concurrency, 'concurrency'),
@@ -206,8 +240,8 @@ export class Worker<Queues = AnyQueues> {
       parse: options.parse,
       queueOptions: options.queueOptions ?? {},
       handler: batchSize === undefined
-        ? (call: HandlerCall) => (handler as (given: unknown) => unknown)(call.deliveries[0])
-        : (call: HandlerCall) => handler(call.deliveries as never, call.signal),
+        ? (call) => (handler as (given: unknown) => unknown)(call.deliveries[0])
+        : (call) => handler(call.deliveries as never, call.signal),
       isReady: true,
       hasBacklog: false,
       load: { occupied: 0 },

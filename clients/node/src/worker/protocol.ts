@@ -1,0 +1,178 @@
+/** The server's calls for workers. docs/writing-a-worker.md specifies them. */
+import { interval } from '../duration';
+import { escapeCharacters, translate } from '../errors';
+import { Calls, type Extension } from '../sql/calls';
+import { routed } from '../sql/cluster';
+import type { Execute } from '../sql/database';
+import { array, sql, type Sql } from '../sql/statement';
+import type { MessageHeaders, Priority } from '../types';
+
+export interface SourceName {
+  readonly queue: string;
+  /** Undefined for a work queue. */
+  readonly group?: string;
+}
+
+export function keyOf({ queue, group }: SourceName): string {
+  return group === undefined ? queue : `${queue}\0${group}`;
+}
+
+interface Taken extends SourceName {
+  lease: string;
+  lease_ms: number;
+  heartbeat_ms: number;
+  attempt: number;
+  /** In microseconds. */
+  enqueued_at: number;
+  after_crash?: boolean;
+  alone_ms?: number;
+  time_limit_ms?: number;
+}
+
+export interface TakenJob extends Taken {
+  id: string;
+  priority: Priority;
+  message?: unknown;
+  payload?: string;
+  headers?: MessageHeaders;
+  idempotency_key?: string;
+}
+
+export interface TakenLease extends Taken {
+  partition: string;
+  offset: number;
+  ids: string[];
+  messages?: unknown[];
+  payloads?: (string | null)[];
+  headers?: (MessageHeaders | null)[];
+  idempotency_keys?: (string | null)[];
+}
+
+/** The part of a report that ends a delivery. A delay is in seconds. */
+export interface Verdict {
+  readonly outcome: 'complete' | 'retry' | 'fail' | 'postpone' | 'requeue' | 'interrupt';
+  readonly result?: string;
+  readonly error?: string;
+  readonly delay?: number;
+}
+
+export interface Report extends Omit<Verdict, 'outcome'> {
+  outcome: Verdict['outcome'] | 'extend';
+  lease: string;
+  id?: string;
+  offset?: number;
+  started?: false;
+}
+
+/** A character that the database's encoding lacks would fail the whole statement. */
+export const encodeReport = (report: Report): string => escapeCharacters(JSON.stringify(report), /[\u0080-\uffff]/g);
+
+export interface Answer {
+  status: 'held' | 'done' | 'retrying' | 'dead' | 'cancelled' | 'lost' | 'locked' | 'invalid';
+  lease_ms?: number;
+  error?: string;
+}
+
+export interface Problem extends SourceName {
+  rule?: string;
+  sqlstate: string;
+  error: string;
+  hint?: string;
+}
+
+export interface Declared {
+  problems: Problem[];
+  removed: { queue: string; rule: string }[];
+  done?: boolean;
+}
+
+export interface Result {
+  answers: Answer[];
+  deliveries?: (TakenJob | TakenLease)[];
+  problems?: Problem[];
+  ready?: SourceName[];
+  more?: boolean;
+  declare?: boolean;
+  pooled?: boolean;
+}
+
+export interface CallOptions {
+  wake?: true;
+  state?: 'stopping' | 'stopped';
+  unanswered?: number[];
+}
+
+/** What a call may take. */
+export interface Demand {
+  slots: number;
+  take?: number;
+  batch_size?: number;
+  max_messages?: number;
+}
+
+export interface Caller {
+  /** Null for the helpers for tests. */
+  worker: string | null;
+  /** The node of a cluster to which the connection must lead. */
+  node?: number;
+  extension?: Extension;
+  /** Opens the connection if need be, and returns the process id that the server has announced. */
+  connect?: () => Promise<number>;
+}
+
+/** Each of the `reports` is in JSON already. */
+export class WorkerCalls extends Calls {
+  protected readonly right = 'consumer';
+
+  constructor(execute: Execute, private readonly caller: Caller) {
+    super(execute, caller.extension);
+  }
+
+  declare(declaration: string, options: { repeat?: boolean; uptime?: number; on_node?: boolean }): Promise<Declared> {
+    return this.result(sql`SELECT ${this.schema}.worker_declare(${this.caller.worker}::uuid, ${declaration}::jsonb,
+      ${JSON.stringify(options)}::jsonb)::text AS result`);
+  }
+
+  async report(reports: string[], options: CallOptions = {}): Promise<Result> {
+    return this.result(sql`SELECT queen.worker_report(${this.caller.worker}::uuid, ${listOf(reports)},
+      ${await this.options(options)})::text AS result`);
+  }
+
+  async take(source: SourceName, { slots, ...options }: Demand & CallOptions, reports: string[] = []): Promise<Result> {
+    const { worker, node } = this.caller;
+    // A consumer takes whatever the node has, so the epoch does not matter.
+    const names = node === undefined
+      ? namesOf([source]) : sql`ARRAY[${routed(source.queue, node, null)}], ${array([source.group])}`;
+    return this.result(sql`SELECT queen.worker_take(${worker}::uuid, ${names}, ${slots}::integer, ${listOf(reports)},
+      ${await this.options({ ...options, inline: true })})::text AS result`);
+  }
+
+  async wait(
+    sources: readonly SourceName[], timeout: number, { slots, ...options }: Demand & CallOptions = { slots: 0 },
+    reports: string[] = [],
+  ): Promise<Result> {
+    return this.result(sql`CALL queen.worker_wait(${this.caller.worker}::uuid, ${namesOf(sources)}, ${slots}::integer,
+      ${listOf(reports)}, ${interval(timeout)}::interval, ${await this.options({ ...options, inline: true })})`);
+  }
+
+  private async options(options: object): Promise<Sql> {
+    try {
+      return sql`${JSON.stringify({ ...options, backend_pid: await this.caller.connect?.() })}::jsonb`;
+    } catch (error) {
+      throw translate(error, this.right);
+    }
+  }
+
+  private async result<T>(statement: Sql): Promise<T> {
+    const [row] = await this.rows<{ result: string }>(statement);
+    return JSON.parse(row?.result ?? '') as T;
+  }
+}
+
+function listOf(reports: string[]): Sql {
+  return sql`${reports.length ? `[${reports.join(',')}]` : null}::json`;
+}
+
+function namesOf(sources: readonly SourceName[]): Sql {
+  return sql`${array(sources.map(({ queue }) => queue))}, ${array(sources.map(({ group }) => group))}`;
+}

@@ -1,0 +1,254 @@
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { SECOND } from '../duration';
+import { JobHold, type Hold } from './hold';
+import type { Leases } from './leases';
+import { JobRun, LeaseRun, type Run, type RunContext } from './run';
+import type { Settings } from './settings';
+import { Slots } from './slots';
+import { Alarm } from './time';
+
+/** Once handlers have kept the event loop for this many milliseconds, the next one waits for the worker's own work. */
+const STRETCH = 10;
+
+/** The turns of the event loop in which a loop reads an answer, and sends its next statement. */
+const TURNS_FOR_A_STATEMENT = 3;
+
+/** The loop that has taken a delivery. */
+export interface Owner extends RunContext {
+  readonly leases: Leases;
+  /** May others wait for its server? */
+  readonly isResponsive: boolean;
+  wake(): void;
+}
+
+const followsCrash = ({ taken }: Hold): boolean => taken.after_crash ?? false;
+
+/** Gives the deliveries of all loops their slots, and decides when their handlers start. */
+export class Runner {
+  readonly slots: Slots;
+  readonly owners = new Set<Owner>();
+  /** A handler has ended since a burst has last looked at all queues. */
+  hasWorked = false;
+  /** When the last delivery comes back that was put off because it could not run alone. */
+  putOffUntil = 0;
+  /** This includes those that go on without a slot. */
+  private readonly runs = new Map<Run, Owner>();
+  private readonly seated = new Set<Run>();
+  private readonly waiting = new Set<Run>();
+  /** Handlers that go on after their time limit, although their attempts have failed. */
+  private readonly stragglers = new Set<Run>();
+  private alone?: { run: Run; waitsUntil: number; endsAt?: number };
+  private readonly alarm = new Alarm(() => { this.announce(); });
+  private isAdvancing = false;
+  private isYielding = false;
+  private stretchEndsAt?: number;
+
+  constructor(private readonly settings: Settings) {
+    this.slots = new Slots(settings.concurrency);
+  }
+
+  get isEmpty(): boolean {
+    return this.runs.size === 0;
+  }
+
+  /** The slots that takes may fill. */
+  get room(): number {
+    return this.alone ? 0 : this.slots.free;
+  }
+
+  runsOf(owner: Owner): Run[] {
+    return [...this.runs.keys()].filter((run) => this.runs.get(run) === owner);
+  }
+
+  isBusyFor(owner: Owner): boolean {
+    for (const run of this.seated) if (this.runs.get(run) === owner) return true;
+    return false;
+  }
+
+  add(owner: Owner, holds: Hold[]): void {
+    let batch: JobRun | undefined;
+    for (const hold of this.withoutConflicts(owner, holds)) {
+      const { source } = hold;
+      let run: Run;
+      if (hold instanceof JobHold) {
+        if (batch?.source !== source || batch.holds.length === (source.batchSize ?? 1)) {
+          batch = new JobRun(owner, source, []);
+        }
+        run = batch;
+      } else {
+        run = new LeaseRun(owner, source, []);
+      }
+      hold.run = run;
+      if (run.holds.push(hold) > 1) continue;
+      this.runs.set(run, owner);
+      this.waiting.add(run);
+    }
+    this.advance();
+  }
+
+  /** Starts what may start now. */
+  advance(): void {
+    if (this.alone?.endsAt !== undefined) {
+      if (performance.now() >= this.alone.endsAt) this.alone = undefined;
+      else this.alarm.ringBy(this.alone.endsAt);
+    }
+    if (this.waiting.size === 0 || this.isAdvancing) return;
+    this.isAdvancing = true;
+    for (const run of this.waiting) if (this.isMoot(run)) this.finish(run);
+    for (const run of this.waiting) if (!this.seated.has(run)) this.seat(run);
+    for (const run of this.isYielding ? [] : this.waiting) {
+      if (!this.seated.has(run) || !this.mayStart(run)) continue;
+      this.waiting.delete(run);
+      // Each has a callback of its own, so that the time until its first real pause can be measured.
+      setImmediate(() => { this.start(run); });
+    }
+    this.isAdvancing = false;
+  }
+
+  /** For a loop that has ended. Sources outlive it, so its slots and partitions must be freed. */
+  remove(owner: Owner): void {
+    this.owners.delete(owner);
+    for (const run of this.runsOf(owner)) {
+      run.abandon();
+      this.finish(run);
+    }
+    if (this.owners.size === 0) this.alarm.cancel();
+  }
+
+  /** Gives back what must not run beside a handler of this worker, so that another worker can take it. */
+  private withoutConflicts(owner: Owner, holds: Hold[]): Hold[] {
+    if (holds.every(({ taken }) => taken.attempt === 1 && taken.alone_ms === undefined)) return holds;
+    const held = [...this.runs.keys()].flatMap((run) => run.holds);
+    const running = [...held, ...[...this.stragglers].flatMap((run) => run.holds)];
+    const ids = new Set(running.map((hold) => hold instanceof JobHold && hold.taken.id));
+    const { putOff } = this.settings.timing;
+    let hasSuspect = held.some((hold) => followsCrash(hold) && !hold.isLost);
+    return holds.filter((hold) => {
+      let error;
+      if (hold instanceof JobHold && ids.has(hold.taken.id)) {
+        error = 'its previous attempt is still running';
+      } else if (hold.taken.alone_ms !== undefined && hasSuspect) {
+        error = 'it must run alone after a crash, and its worker had another such delivery';
+        this.putOffUntil = performance.now() + putOff + SECOND;
+      } else {
+        hasSuspect ||= followsCrash(hold);
+        return true;
+      }
+      hold.verdict = { outcome: 'requeue', delay: putOff / SECOND, error };
+      owner.leases.end(hold);
+      return false;
+    });
+  }
+
+  private ownerOf(run: Run): Owner {
+    return this.runs.get(run) as Owner;
+  }
+
+  private isMoot(run: Run): boolean {
+    return this.ownerOf(run).isStopping || run.holds.every((hold) => hold.isLost);
+  }
+
+  /** Its slot may have gone to another node, and its partition may still have a handler that has lost its lease. */
+  private seat(run: Run): void {
+    const { source, partition, aloneFor } = run;
+    const isExcluded = this.alone !== undefined && (this.alone.endsAt !== undefined || aloneFor !== undefined);
+    const isBehind = partition !== undefined && source.partitions.has(partition);
+    if (isExcluded || isBehind || this.slots.freeFor(source) === 0) {
+      this.ownerOf(run).leases.park(run.holds);
+      return;
+    }
+    this.seated.add(run);
+    this.slots.occupy(source, 1);
+    if (partition !== undefined) source.partitions.set(partition, run);
+    if (aloneFor !== undefined) this.alone = { run, waitsUntil: performance.now() + aloneFor };
+  }
+
+  private mayStart(run: Run): boolean {
+    const { leases, isResponsive } = this.ownerOf(run);
+    if (run === this.alone?.run && performance.now() < this.alone.waitsUntil && this.hasOthersAtRisk()) {
+      this.alarm.ringBy(this.alone.waitsUntil);
+      leases.park(run.holds);
+    } else if (leases.confirm(run.holds)) {
+      return true;
+    }
+    // The other nodes need the slot.
+    if (!isResponsive && this.owners.size > 1) this.finish(run);
+    return false;
+  }
+
+  private hasOthersAtRisk(): boolean {
+    return this.slots.occupied > 1
+      || [...this.owners].some((owner) => owner.isResponsive && owner.leases.hasUnreported);
+  }
+
+  private start(run: Run): void {
+    if (!this.runs.has(run)) return;
+    if (this.isMoot(run)) {
+      this.finish(run);
+    } else if (this.mustYield() || !this.mayStart(run)) {
+      if (this.runs.has(run)) this.waiting.add(run);
+    } else {
+      if (run === this.alone?.run) this.alarm.ringBy(this.alone.endsAt = performance.now() + (run.aloneFor ?? 0));
+      for (const hold of run.holds) hold.phase = 'running';
+      run.onOverdue = () => { this.vacate(run); };
+      void run.start().then(() => { this.finish(run); });
+    }
+  }
+
+  /** Otherwise handlers that each block for a moment would together hold up heartbeats and outcomes. */
+  private mustYield(): boolean {
+    if (this.stretchEndsAt === undefined) {
+      this.stretchEndsAt = performance.now() + STRETCH;
+      setImmediate(() => { this.stretchEndsAt = undefined; });
+    } else if (!this.isYielding && performance.now() > this.stretchEndsAt) {
+      void this.yieldToLoops();
+    }
+    return this.isYielding;
+  }
+
+  private async yieldToLoops(): Promise<void> {
+    this.isYielding = true;
+    for (let turn = 0; turn < TURNS_FOR_A_STATEMENT; turn++) await nextTurn();
+    this.isYielding = false;
+    this.advance();
+  }
+
+  private finish(run: Run): void {
+    const { source, partition } = run;
+    const owner = this.runs.get(run);
+    if (!owner) return;
+    this.runs.delete(run);
+    this.waiting.delete(run);
+    for (const hold of run.holds) owner.leases.end(hold);
+    if (partition !== undefined) {
+      if (source.partitions.get(partition) === run) source.partitions.delete(partition);
+      // The partition's next message is free once this one is recorded.
+      source.isReady = true;
+    }
+    if (run.handling) this.rememberStraggler(run, run.handling);
+    this.hasWorked = true;
+    this.vacate(run);
+  }
+
+  /** A promise may never settle, and its job must still get its next attempt if there is no other worker. */
+  private rememberStraggler(run: Run, handling: Promise<void>): void {
+    const forget = () => {
+      clearTimeout(timer);
+      this.stragglers.delete(run);
+    };
+    const timer = setTimeout(forget, this.settings.timing.straggler).unref();
+    this.stragglers.add(run);
+    void handling.then(forget);
+  }
+
+  private vacate(run: Run): void {
+    if (this.seated.delete(run)) this.slots.occupy(run.source, -1);
+    if (run === this.alone?.run) this.alone = undefined;
+    this.announce();
+  }
+
+  private announce(): void {
+    this.advance();
+    for (const owner of this.owners) owner.wake();
+  }
+}

@@ -1,0 +1,25 @@
+import type { ClientConfig } from 'pg';
+import type { Logger, Middleware } from './options';
+import type { Source } from './source';
+import type { Timing } from './time';
+
+/** A cron rule, with all fields of its declaration. */
+export interface Rule {
+  queue: string;
+  name: string;
+  headers?: object;
+}
+
+/** A worker's options and handlers, checked and with their defaults. */
+export interface Settings {
+  config: ClientConfig;
+  cluster: boolean;
+  concurrency: number;
+  stopTimeout: number;
+  log: Logger;
+  sources: Source[];
+  rules: Rule[];
+  middleware: Middleware[];
+  timing: Timing;
+  burst?: boolean;
+}
