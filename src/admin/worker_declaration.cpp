@@ -149,22 +149,44 @@ set_up_group(const Declaration *declaration, const Source *source, const QueueRo
 		group_set_defaults(&group, defaults);
 }
 
-/* One end of the range of delays may lie beyond the server's other end. The library's is then declared with it. */
-Jsonb *
-with_whole_range(const QueueRow *row, Jsonb *options, Jsonb *defaults)
+/* The queue as it would be with nothing but these options and the library's defaults. */
+QueueRow
+queue_with(const Source *source, QueueKind kind, Jsonb *options)
 {
-	QueueRow alone = {.kind = row->kind};
-	const QueueOptions server;
+	Jsonb *defaults = source->defaults[(int) kind];
+	QueueRow alone = {.kind = kind};
 
 	memset(alone.nulls, true, sizeof(alone.nulls));
 	queue_set_extra(&alone, library_extra, defaults != nullptr ? JsonbToCString(nullptr, &defaults->root, 0) : "{}");
 	queue_options_merge(&alone, options);
-	if (alone.options.retry_delay_base > server.retry_delay_max ||
-		alone.options.retry_delay_max < server.retry_delay_base)
-		for (const char *name : {"retry_delay_base", "retry_delay_max"})
-			options =
-				jsonb_with(options, name, json_of(jsonb_member(DatumGetJsonbP(queue_options_jsonb(&alone)), name)));
-	return options;
+	return alone;
+}
+
+/* One end of the range of delays may lie beyond the other end that a declaration is checked against. Then both are declared. */
+Jsonb *
+with_whole_range(const Source *source, const QueueRow *row, Jsonb *options)
+{
+	const bool has_base = jsonb_member(options, "retry_delay_base") != nullptr;
+
+	if (has_base == (jsonb_member(options, "retry_delay_max") != nullptr))
+		return options;
+
+	const char *other = has_base ? "retry_delay_max" : "retry_delay_base";
+	Jsonb *declared = queue_extra(row, declared_extra);
+	const QueueRow given = queue_with(source, row->kind, options);
+	const auto lies_beyond = [&](const QueueOptions &range) {
+		return has_base ? given.options.retry_delay_base > range.retry_delay_max
+						: given.options.retry_delay_max < range.retry_delay_base;
+	};
+	/* a work queue's own library defaults give way by themselves */
+	const bool must_move = jsonb_member(declared, other) != nullptr
+							   ? lies_beyond(queue_with(source, row->kind, declared).options)
+							   : (row->kind == QueueKind::log || source->defaults[(int) QueueKind::work] == nullptr) &&
+									 lies_beyond(QueueOptions());
+
+	return must_move
+			   ? jsonb_with(options, other, json_of(jsonb_member(DatumGetJsonbP(queue_options_jsonb(&given)), other)))
+			   : options;
 }
 
 /* A repeat only fills gaps, as after the queue was dropped. */
@@ -174,14 +196,12 @@ declare_options(const Source *source, const QueueRow *row)
 	Jsonb *declared = queue_extra(row, declared_extra);
 	Jsonb *options = source->options;
 
-	if (row->kind == QueueKind::log)
-		options = with_whole_range(row, options, source->defaults[(int) QueueKind::log]);
 	jsonb_each_member(options, [&](const char *name, const JsonbValue *value) {
 		if (jsonb_member(declared, name) != nullptr ? source->is_repeat : value->type == jbvNull)
 			options = jsonb_without(options, name);
 	});
 	if (JB_ROOT_COUNT(options) > 0)
-		declare_queue(source, row->kind, options);
+		declare_queue(source, row->kind, with_whole_range(source, row, options));
 }
 
 void
@@ -337,6 +357,12 @@ queen_worker_declare(PG_FUNCTION_ARGS)
 	out->flag("done", !declaration.is_unfinished);
 	out->close('}');
 	roster_change(worker->key, [&](RosterEntry *entry) {
+		/* a process may run its worker again */
+		if (entry->stage == WorkerStage::stopped && !declaration.is_repeat)
+		{
+			entry->stage = WorkerStage::working;
+			entry->gone_at = 0;
+		}
 		entry->profile = worker->profile;
 		entry->uses_logs |= worker->uses_logs;
 		entry->declared_at = now;

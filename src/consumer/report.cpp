@@ -140,6 +140,8 @@ parse(Report *report)
 	NullableDatum fields[field_count];
 
 	json_object_read(report->given, "a report", report_fields, fields);
+	for (const ReportField flag : {field_once, field_extra_attempt})
+		fields[flag].isnull = !DatumGetBool(fields[flag].value);
 	if (fields[field_lease].isnull)
 		raise_null_argument("lease");
 	*verdict = {DatumGetUUIDP(fields[field_id].value), DatumGetUUIDP(fields[field_lease].value),
@@ -155,8 +157,11 @@ parse(Report *report)
 		raise_bad_report("outcome replace needs a job to send");
 	if (verdict->end == DeliveryEnd::extend && !report->sends.empty())
 		raise_bad_report("only the end of a delivery can send messages");
+	/* a delay is often computed from a clock or another service's answer, and must not cost an attempt */
 	if (!fields[field_delay].isnull)
-		verdict->delay = interval_in_range(DatumGetIntervalP(fields[field_delay].value), "delay", 0, max_message_delay);
+		verdict->delay = std::clamp<int64>(
+			interval_in_range(DatumGetIntervalP(fields[field_delay].value), "delay", PG_INT64_MIN, PG_INT64_MAX), 0,
+			max_message_delay);
 	if (DatumGetBool(fields[field_once].value))
 		verdict->phase = DeliveryPhase::once;
 	else if (!fields[field_started].isnull && !DatumGetBool(fields[field_started].value))
@@ -190,31 +195,12 @@ parse_as_failure(Report *report)
 	if (error != nullptr && error->type == jbvString)
 		reason = psprintf("%s; its error: %.*s", reason, error->val.string.len, error->val.string.val);
 	verdict->detail = CStringGetTextDatum(reason);
+	verdict->is_refused = true;
 	if (verdict->end != DeliveryEnd::fail)
-		verdict->end = verdict->phase == DeliveryPhase::once ? DeliveryEnd::fail : DeliveryEnd::retry;
+		verdict->end = DeliveryEnd::retry;
 }
 
-/* A push is written at the commit, when it is too late to refuse one report. So it can have no dedup_key. */
-void
-push(Jsonb *message)
-{
-	constexpr JsonField push_fields[] = {{"queue", TEXTOID},
-										 {"partition", TEXTOID},
-										 {"headers", JSONBOID},
-										 {"message", JSONBOID},
-										 {"payload", BYTEAOID}};
-	NullableDatum fields[lengthof(push_fields)];
-	const auto &[queue, partition, headers, json, payload] = fields;
-
-	json_object_read(message, "an element of send", push_fields, fields);
-	(void) sql_call(payload.isnull ? "SELECT queen.push($1, $2, $3, $4)" : "SELECT queen.push_bytes($1, $2, $3, $4)",
-					{{TEXTOID, queue.value},
-					 payload.isnull ? SqlArgument{JSONBOID, json.isnull ? jsonb_parse("null") : json.value}
-									: SqlArgument{BYTEAOID, payload.value},
-					 {TEXTOID, partition.value},
-					 {JSONBOID, headers.value}});
-}
-
+/* Only jobs can be sent: a push is written at the commit, when it is too late to refuse one report. */
 void
 send(Jsonb *message)
 {
@@ -222,8 +208,6 @@ send(Jsonb *message)
 
 	if (queue == nullptr || queue->type != jbvString)
 		raise_bad_report("each element of send must be an object with the name of a queue");
-	if (jsonb_member(message, "partition") != nullptr)
-		return push(message);
 	(void) sql_call("SELECT queen.enqueue_many($1, pg_catalog.jsonb_build_array($2))",
 					{{TEXTOID, name_datum({queue->val.string.val, queue->val.string.len})},
 					 {JSONBOID, JsonbPGetDatum(jsonb_without(message, "queue"))}});

@@ -3,6 +3,8 @@
  *
  * Raises. Locks: see report.cpp and take.cpp. The procedure commits before it sleeps. Runs in backends.
  */
+#include <algorithm>
+
 #include "consumer/list_wait.h"
 #include "consumer/queue_list.h"
 #include "consumer/roster.h"
@@ -109,7 +111,9 @@ begin(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno, int options)
 					   DatumGetBool(call->options[option_wake].value)};
 
 	for (Jsonb *take : json_array_read(json_field_jsonb(call->options[option_unanswered]), "unanswered"))
-		news.unanswered.append((uint32) pg_strtoint32(JsonbToCString(nullptr, &take->root, 0)));
+		/* of many in a row, only the first can have reached the server */
+		if (news.unanswered.count < (int) lengthof(call->worker.unanswered))
+			news.unanswered.append((uint32) pg_strtoint32(JsonbToCString(nullptr, &take->root, 0)));
 	if (news.id != nullptr)
 		call->worker = roster_enter(&news, &call->is_new);
 	call->pooled = news.backend_pid != 0 && news.backend_pid != MyProcPid;
@@ -128,6 +132,9 @@ begin_take(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno)
 	if (call->worker.stage != WorkerStage::working)
 		take->most = 0;
 	call->lessee.take = (uint32) count_option(call, option_take, PG_INT32_MAX, 0);
+	/* a sweep would take these deliveries back */
+	if (std::ranges::count(call->worker.unanswered, call->lessee.take) > 0)
+		call->lessee.take = 0;
 	take->batch_size = count_option(call, option_batch_size, max_pop_messages, 1);
 	take->max_messages = count_option(call, option_max_messages, max_pop_messages, max_pop_messages);
 	take->in_order = DatumGetBool(call->options[option_in_order].value);

@@ -35,6 +35,10 @@ SELECT declare('{"sources": [{"queue": "wd delay"}], "defaults": {"work": {"retr
 SELECT work('wd delay');
 SELECT report('{"on": 1, "outcome": "retry"}');
 
+-- One end of the range of delays moves the other, also one that an earlier release has declared.
+SELECT declare('{"sources": [{"queue": "wd range", "options": {"retry_delay_base": "1 h"}}]}'), chosen('wd range');
+SELECT declare('{"sources": [{"queue": "wd range", "options": {"retry_delay_max": 0.5}}]}'), chosen('wd range');
+
 -- In a log, a library's defaults hold for its own group only.
 SELECT declare('{"sources": [{"queue": "wd log", "group": "strict", "options": {"lease_time": "1 h"}}], "defaults": {"log": {"max_deliveries": 1}}}');
 SELECT declare('{"sources": [{"queue": "wd log", "group": "plain"}]}'), count(queen.push('wd log', '1', 'p'));

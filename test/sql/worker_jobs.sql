@@ -20,7 +20,7 @@ SELECT new_queue('wj mixed', 8, '{"keep_finished": "1 day"}');
 SELECT work('wj mixed');
 SELECT report('{"on": 8, "outcome": "extend"}', '{"on": 1, "outcome": "complete", "result": "[1]"}', '{"on": 2, "outcome": "retry", "error": "busy"}',
 	'{"on": 3, "outcome": "retry", "error": "later", "delay": 10800}', '{"on": 4, "outcome": "fail", "error": "never"}',
-	'{"on": 5, "outcome": "postpone", "delay": 3600, "error": "too many requests"}', '{"on": 6, "outcome": "requeue"}', '{"on": 7, "outcome": "interrupt"}');
+	'{"on": 5, "outcome": "postpone", "delay": 3600, "error": "too many requests"}', '{"on": 6, "outcome": "requeue", "delay": -0.001}', '{"on": 7, "outcome": "interrupt"}');
 SELECT jobs('wj mixed');
 
 -- A repeated report changes nothing, and a heartbeat does not hide the end that follows it.
@@ -32,9 +32,9 @@ SELECT report('{"on": 1, "outcome": "complete"}', '{"on": 2, "outcome": "retry"}
 SELECT new_queue('wj bad', 7), count(queen.create_queue('wj log'));
 SELECT work('wj bad');
 SELECT report('{"on": 1, "outcome": "complete"}', '{"on": 2, "outcome": "finish"}', '{"outcome": "complete"}',
-	'{"on": 3, "outcome": "complete", "result": "{"}', '{"on": 4, "outcome": "retry", "delay": -1, "error": "mine"}',
+	'{"on": 3, "outcome": "complete", "result": "{"}', '{"on": 4, "outcome": "retry", "delay": "soon", "error": "mine"}',
 	'{"on": 5, "outcome": "complete", "send": [{"queue": "wj bad", "message": 50}, {"queue": "wj log", "message": 51}]}',
-	'{"on": 6, "outcome": "extend", "send": [{"queue": "wj bad", "message": 60}]}', '{"on": 7, "outcome": "complete"}');
+	'{"on": 6, "outcome": "extend", "send": [{"queue": "wj bad", "message": 60}]}', '{"on": 7, "outcome": "complete", "extra_attempt": false}');
 -- jsonb would refuse the whole document for these characters
 SELECT queen.worker_report(worker(), replace(reports('{"on": 2, "outcome": "fail", "error": "X"}')::text, 'X', 'a\u0000b\ud800c\ud83d\ude00')::json) -> 'answers';
 SELECT jobs('wj bad');
@@ -44,13 +44,13 @@ SELECT queen.worker_report(NULL, format('[{"error": "%s"}]', repeat('\u4e2d', 30
 -- What an end sends commits with it, once, and may reuse the job's dedup key.
 SELECT new_queue('wj chain', 0), count(queen.enqueue('wj chain', '1', dedup_key => 'k'));
 SELECT work('wj chain');
-\set step '{"on": 1, "outcome": "complete", "send": [{"queue": "wj chain", "message": 2, "dedup_key": "k"}, {"queue": "wj log", "partition": "p", "message": 3}]}'
+\set step '{"on": 1, "outcome": "complete", "send": [{"queue": "wj chain", "message": 2, "dedup_key": "k"}, {"queue": "wj other", "message": 3}]}'
 BEGIN;
 SELECT report(:'step');
 ROLLBACK;
 SELECT report(:'step');
 SELECT report(:'step');
-SELECT jobs('wj chain'), stored('wj log', 'p');
+SELECT jobs('wj chain'), jobs('wj other');
 
 -- A framework's retry is the same job with new content, and leaves the queue's attempts for other failures.
 SELECT new_queue('wj framework', 1, '{"max_delivery_attempts": 1, "keep_finished": "1 day"}');
@@ -91,11 +91,12 @@ SELECT grow_old('wj crash');
 SELECT work('wj crash');
 SELECT jobs('wj crash');
 
--- A job that may start only once does not start again after a stop or a crash.
-SELECT new_queue('wj once', 2), count(*) FROM queen.enqueue_many('wj once', '[{"message": 3, "max_attempts": 1}]');
+-- A job that may start only once does not start again after a stop, a crash or a refused report.
+SELECT new_queue('wj once', 2), count(*) FROM queen.enqueue_many('wj once', '[{"message": 3, "max_attempts": 1}, {"message": 4}]');
 SELECT work('wj once');
 SELECT report('{"on": 1, "outcome": "extend", "once": true}', '{"on": 2, "outcome": "extend", "once": true}', '{"on": 2, "outcome": "interrupt"}',
-	'{"on": 3, "outcome": "interrupt", "error": "SIGTERM"}');
+	'{"on": 3, "outcome": "interrupt", "error": "SIGTERM"}', '{"on": 4, "outcome": "extend", "once": true}',
+	'{"on": 4, "outcome": "complete", "send": [{"queue": "wj log", "message": 1}]}');
 SELECT grow_old('wj once');
 SELECT work('wj once');
 SELECT jobs('wj once');
@@ -138,6 +139,7 @@ SELECT queen.revoke_consumer('regress_wj');
 DROP OWNED BY regress_wj;
 DROP ROLE regress_wj;
 
+SELECT queen.worker_report(NULL, 'null', 'null');
 SELECT attempts($$SELECT queen.worker_report(worker(), '{}')$$, $$SELECT queen.worker_report(worker(), '[]', '{"take": 1}')$$,
 	$$SELECT queen.worker_report(worker(), '[]', '{"state": "off"}')$$, $$SELECT queen.worker_take(worker(), '{a}', slots => 10001)$$,
 	$$SELECT queen.worker_take(worker(), '{a, b}', '{g}')$$, $$SELECT work('a', options => '{"batch_size": 0}')$$);

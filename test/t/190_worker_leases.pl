@@ -80,7 +80,7 @@ until_hours('1 6 6', 'a row that was locked is cut later');
 report($other, [ on('complete', @others, $held[0]) ]);
 sql(q{SELECT queen.enqueue_array('jobs', '{5, 6}'), queen.push('log', '2', 'p')});
 take($other, @$_) foreach [ 'jobs', 1, { take => 1 } ], [ 'jobs', 1, { take => 2 } ], [ 'log/g', 1, { take => 3 } ];
-report($other, [], { unanswered => [ 2, 3 ] });
+report($other, [], { unanswered => [ 2 .. 99 ] });
 until_hours('6', 'what unanswered takes have taken is given back');
 is(join(' ', map { $_->{attempt} } take($other, 'jobs', 1), take($other, 'log/g', 1)), '1 1', 'it has used no attempt');
 

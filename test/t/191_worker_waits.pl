@@ -45,6 +45,8 @@ sql(q{SELECT queen.enqueue('jobs', '1')});
 is(scalar take($worker, 'jobs', 1), 0, 'a call that was under way takes nothing more');
 report($worker, [], { state => 'stopped' });
 is(seen($worker, 'count(*)'), 0, 'a worker that has stopped leaves the view');
+declare($worker, {});
+is(seen($worker, 'state'), 'idle', 'it can start again');
 
 # A pooler gives the session to other clients, whose death says nothing about the worker.
 foreach my $case ([ 1, 'idle', 'a pooled' ], [ 'pg_backend_pid()', 'gone', 'a direct' ])

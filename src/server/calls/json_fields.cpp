@@ -59,11 +59,9 @@ convert(JsonbValue *value, Oid type)
 {
 	if (value->type == jbvBool && type == BOOLOID)
 		return BoolGetDatum(value->val.boolean);
-	if (value->type == jbvNumeric && type == INT8OID)
-		return DirectFunctionCall1(numeric_int8, NumericGetDatum(value->val.numeric));
 	if (value->type == jbvString && type != INT4OID && type != INT8OID && type != BOOLOID)
 		return from_string({value->val.string.val, (Size) value->val.string.len}, type);
-	if (value->type == jbvNumeric && (type == INTERVALOID || type == INT4OID))
+	if (value->type == jbvNumeric && (type == INTERVALOID || type == INT4OID || type == INT8OID))
 	{
 		const Datum number = DirectFunctionCall1(numeric_float8, NumericGetDatum(value->val.numeric));
 		Interval second = {USECS_PER_SEC};
@@ -71,7 +69,8 @@ convert(JsonbValue *value, Oid type)
 		if (type == INTERVALOID)
 			return DirectFunctionCall2(interval_mul, IntervalPGetDatum(&second), number);
 		if (DatumGetFloat8(number) == std::rint(DatumGetFloat8(number)))
-			return DirectFunctionCall1(dtoi4, number);
+			return type == INT4OID ? DirectFunctionCall1(dtoi4, number)
+								   : DirectFunctionCall1(numeric_int8, NumericGetDatum(value->val.numeric));
 	}
 
 	const char *shown = JsonbToCString(nullptr, &JsonbValueToJsonb(value)->root, 0);
@@ -92,6 +91,15 @@ raise_unknown(std::string_view name, std::span<const JsonField> fields, const ch
 					errmsg("unknown %s \"%.*s\"", what, pg_mbcliplen(name.data(), (int) name.size(), 64), name.data()),
 					errhint("Valid %ss are %sand %s.", what, valid, fields.back().name)));
 	pg_unreachable();
+}
+
+/* Many languages write an empty list or map as null. */
+bool
+is_absent(Jsonb *value)
+{
+	JsonbValue scalar;
+
+	return value == nullptr || (JsonbExtractScalar(&value->root, &scalar) && scalar.type == jbvNull);
 }
 
 } // namespace
@@ -133,7 +141,7 @@ void
 json_object_read(Jsonb *object, const char *name, std::span<const JsonField> fields, NullableDatum *values,
 				 const char *what)
 {
-	if (object == nullptr)
+	if (is_absent(object))
 		std::fill_n(values, fields.size(), NullableDatum{0, true});
 	else if (JB_ROOT_IS_OBJECT(object))
 		json_fields_read(&object->root, fields, values, what);
@@ -144,7 +152,7 @@ json_object_read(Jsonb *object, const char *name, std::span<const JsonField> fie
 std::span<Jsonb *>
 json_array_read(Jsonb *array, const char *name)
 {
-	if (array == nullptr)
+	if (is_absent(array))
 		return {};
 	if (!JB_ROOT_IS_ARRAY(array) || JB_ROOT_IS_SCALAR(array))
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s must be a JSON array", name)));

@@ -220,9 +220,12 @@ delivery_give_back(ReceiptReader *reader, const JobVerdict *verdict)
 		message_leave(&reader->messages, &row, queue->queue_id);
 		return {ReportStatus::locked};
 	}
-	if (said == DeliveryEnd::interrupt)
-		said = may_start_again(queue, &row) && verdict->phase != DeliveryPhase::once ? DeliveryEnd::requeue
-																					 : DeliveryEnd::fail;
+	if (verdict->phase == DeliveryPhase::once)
+		row.tag.phase = DeliveryPhase::once;
+	if ((said == DeliveryEnd::interrupt || verdict->is_refused) && !may_start_again(queue, &row))
+		said = DeliveryEnd::fail;
+	else if (said == DeliveryEnd::interrupt)
+		said = DeliveryEnd::requeue;
 	if (said == DeliveryEnd::requeue || said == DeliveryEnd::postpone)
 		row.attempts--;
 	else

@@ -31,6 +31,7 @@ struct JobVerdict
 	int64 delay = delay_of_queue;
 	const JobRevision *revision = nullptr;
 	DeliveryPhase phase = DeliveryPhase::running; /* as the worker says */
+	bool is_refused = false;					  /* the retry stands for another outcome, which could not be applied */
 	ReportAnswer answer = {};					  /* set by deliveries_end */
 
 	/* Was the receipt valid? */
