@@ -67,6 +67,16 @@ class FailureTest < QueenTest
     assert_equal [1, 2] * 3, all_seen
   end
 
+  test "a retry that has died in another queue also starts its count again" do
+    seen = @seen
+    script { (seen << executions) && (queue_name == "slow" ? raise(Queen::Fail) : retry_job(queue: "slow")) }
+    ScriptJob.perform_later
+    work_off(%w[default slow])
+    sql("SELECT queen.retry_dead('slow', before => 'infinity')")
+    work_off(["slow"])
+    assert_equal [1, 2, 1], all_seen
+  end
+
   test "a retry in another queue keeps its count and idempotency key, even if its dedup_key was used there" do
     configure("slow", dedup_until: "window", dedup_window: "1 day")
     NoteJob.set(queue: "slow", dedup_key: "a").perform_later("earlier")

@@ -3,6 +3,11 @@
 module Queen
   # One attempt at a job or at a message of a log. Jobs and consumers have it as +queen+.
   class Delivery
+    # The fields of a job, and the arrays in which a partition has them.
+    ARRAYS = { "id" => "ids", "message" => "messages", "payload" => "payloads", "headers" => "headers",
+               "idempotency_key" => "idempotency_keys" }.freeze
+    private_constant :ARRAYS
+
     attr_reader :queue, :message_id, :group, :partition, :offset, :successors, :time_limit
     attr_accessor :idempotency_key, :retries_exhausted
 
@@ -29,8 +34,8 @@ module Queen
       private
 
       def message_of(taken, index)
-        own = %w[id message payload headers idempotency_key].zip(%w[ids messages payloads headers idempotency_keys])
-        { **taken.slice("queue", "partition", "attempt"), **own.to_h { |one, all| [one, taken.dig(all, index)] },
+        own = ARRAYS.transform_values { |array| taken.dig(array, index) }
+        { **taken.slice("queue", "partition", "attempt"), **own,
           "consumer_group" => taken["group"], "msg_offset" => taken["offset"] + index }.compact
       end
     end
@@ -48,7 +53,7 @@ module Queen
     # Active Job counts its own retries, as executions.
     def attempt
       number = @row.fetch("attempt", 1).to_i
-      retries = headers["queen_retries"] if number > 1 && !offset
+      retries = headers[Successors::COUNT] if number > 1 && !offset
       retries.is_a?(Integer) ? (number - retries).clamp(1..number) : number
     end
 
@@ -78,8 +83,8 @@ module Queen
       raise Lost, "message #{message_id} is no longer this worker's"
     end
 
-    # A retry is reported as this attempt's outcome. After complete! it is too late for that, and it is a new job. A retry
-    # for an error still waits: it is due only if complete! is rolled back.
+    # A retry is reported as this attempt's outcome. After complete! it is too late for that, and it is a new job.
+    # A retry for an error still waits: it is due only if complete! is rolled back.
     def follow_with(successor) # :nodoc:
       @lease.completing? && !successor.error ? Successors.add(successor.job) : successors << successor
     end
@@ -87,11 +92,6 @@ module Queen
     def limit_time(seconds) # :nodoc:
       @time_limit = seconds
       @lease&.news&.post if seconds
-    end
-
-    # Whether it was a dead letter, and Active Job has not retried it since.
-    def revived? # :nodoc:
-      headers.key?("queen_redriven") && !headers.key?("queen_retries")
     end
 
     def label # :nodoc:

@@ -37,11 +37,16 @@ module Queen
       def job_data(delivery)
         data = decode(delivery) or raise Fail, NO_JOB
         check_class(data["job_class"])
-        data = data.except("executions", "exception_executions") if delivery.revived?
+        data = data.except("executions", "exception_executions") if revived?(delivery, data)
         delivery.idempotency_key = data.dig("queen", "idempotency_key") || delivery.idempotency_key
         { "job_id" => delivery.idempotency_key, "queue_name" => delivery.queue, "arguments" => [], "executions" => 0,
           "exception_executions" => {}, "enqueued_at" => Time.now.utc.iso8601(9) }
           .merge(data, "provider_job_id" => delivery.message_id)
+      end
+
+      # A retry that has lost the server's count was a dead letter, so Active Job's counts start again too.
+      def revived?(delivery, data)
+        data.dig("queen", "counted") && !delivery.headers.key?(Successors::COUNT)
       end
 
       # An unknown name raises NameError and is retried: the next deployment may know it.

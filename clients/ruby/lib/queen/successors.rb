@@ -6,6 +6,8 @@ module Queen
   module Successors
     # Has the id of the first job.
     HEADER = "retry_of"
+    # The header in which the server counts a job's retries. It removes it from a dead letter.
+    COUNT = "queen_retries"
 
     # What a call of retry_job has asked for.
     Request = Struct.new(:job, :delay, :error, :redefined, keyword_init: true)

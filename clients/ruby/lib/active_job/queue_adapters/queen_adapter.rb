@@ -51,7 +51,7 @@ module ActiveJob
       def message(job, options, idempotency_key)
         kept = { "dedup_key" => options[:dedup_key]&.then { |key| Queen::Codec.name(key) },
                  "ttl" => options[:ttl]&.to_f, "time_limit" => Queen::Codec.time_limit(options[:time_limit]),
-                 "idempotency_key" => idempotency_key }.compact
+                 "idempotency_key" => idempotency_key, "counted" => idempotency_key && true }.compact
         data = job.serialize.except("provider_job_id")
         data["queen"] = kept if kept.any?
         Queen::Codec.dump_job(data)
@@ -60,7 +60,7 @@ module ActiveJob
       def new_job(job, time, idempotency_key = nil)
         options = job.queen_options
         headers = options[:headers].to_h.stringify_keys.except(Queen::Successors::HEADER)
-        headers[Queen::Successors::HEADER] = idempotency_key if idempotency_key
+        headers.merge!(Queen::Successors::HEADER => idempotency_key, Queen::Successors::COUNT => 0) if idempotency_key
         Queen::NewJob.build(job.queue_name, message(job, options, idempotency_key),
                             priority: Queen::NewJob.priority_of(job.priority), deliver_at: time,
                             **options.except(:time_limit), headers:)

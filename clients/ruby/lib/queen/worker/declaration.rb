@@ -60,7 +60,8 @@ module Queen
         declaration = { name: ENV["PGAPPNAME"].presence || "queen-jobs", host: Socket.gethostname, pid: Process.pid,
                         library: "activejob-queen", version: VERSION, slots: @slots, defaults: "standard",
                         sources: list.map { |source| describe(source) }, cron: @sources.recurring.declaration }
-        @protocol.declare(declaration.compact, **(@repeat ? { repeat: true, uptime: (now - @started_at).round(3) } : {}))
+        options = @repeat ? { repeat: true, uptime: (now - @started_at).round(3) } : {}
+        @protocol.declare(declaration.compact, **options)
       rescue PG::DataException => e
         raise SetupError, name_setting(e) unless @repeat && list.equal?(served)
 
@@ -99,7 +100,8 @@ module Queen
         result.fetch("problems").each do |problem|
           queue, rule, sqlstate, error = problem.values_at("queue", "rule", "sqlstate", "error")
           what = rule ? "cron rule #{rule.inspect}" : "options of #{queue.inspect}"
-          warn_once "cannot #{'yet ' unless result['done']}declare the #{what}: #{Database.advise(sqlstate, error) || error}"
+          why = Database.advise(sqlstate, error) || error
+          warn_once "cannot #{'yet ' unless result['done']}declare the #{what}: #{why}"
         end
       end
 

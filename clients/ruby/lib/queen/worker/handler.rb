@@ -111,7 +111,7 @@ module Queen
       def early_outcome
         return Outcome.new(:retry, @delivery, @interrupt) if @interrupt.is_a?(TimeLimitExceeded)
         return Outcome.new(:retry, @delivery, Error.new("the job has ended its thread")) unless @lease.signalled?
-        return Outcome.new(:interrupt, @delivery, error: "its worker stopped while it was running") if @lease.interrupted?
+        return Outcome.new(:interrupt, @delivery) if @lease.interrupted?
 
         Outcome.new(:retry, @delivery, Error.new("the lease was not extended in time"), delay: 0)
       end

@@ -36,7 +36,8 @@ module Queen
       end
 
       def serve
-        IO.select(@servers + @requests.keys).first.each { |socket| @servers.include?(socket) ? accept(socket) : read(socket) }
+        readable, = IO.select(@servers + @requests.keys)
+        readable.each { |socket| @servers.include?(socket) ? accept(socket) : read(socket) }
       end
 
       # Clients that send nothing make way for new ones.

@@ -71,11 +71,11 @@ module Queen
       end
 
       def news_of(lease, answer)
-        return "has a result that was refused: #{answer.values_at('error', 'hint').compact.join('. ')}" if answer["error"]
+        return "had its result refused: #{answer.values_at('error', 'hint').compact.join('. ')}" if answer["error"]
 
         case answer["status"]
         when "lost", "cancelled" then too_late(lease)
-        when "dead" then "is a dead letter: #{lease.outcome.reason}"
+        when "dead" then "is a dead letter: #{lease.outcome.reason || 'its only attempt was interrupted'}"
         when "retrying" then "failed in attempt #{lease.attempt}: #{lease.outcome.reason}" if lease.outcome.error
         end
       end
