@@ -43,15 +43,17 @@ enum ReportField : int
 	field_priority,
 	field_ttl,
 	field_extra_attempt,
+	field_dedup_key,
 	field_count,
 };
 
 /* JSON comes as text, so that a value that cannot be parsed fails only its own report. */
 constexpr JsonField report_fields[field_count] = {
-	{"id", UUIDOID},	  {"lease", UUIDOID},	 {"outcome", TEXTOID},	 {"offset", INT8OID},
-	{"once", BOOLOID},	  {"error", TEXTOID},	 {"delay", INTERVALOID}, {"started", BOOLOID},
-	{"send", TEXTOID},	  {"result", TEXTOID},	 {"message", TEXTOID},	 {"payload", BYTEAOID},
-	{"headers", TEXTOID}, {"priority", TEXTOID}, {"ttl", INTERVALOID},	 {"extra_attempt", BOOLOID}};
+	{"id", UUIDOID},	   {"lease", UUIDOID},	  {"outcome", TEXTOID},	  {"offset", INT8OID},
+	{"once", BOOLOID},	   {"error", TEXTOID},	  {"delay", INTERVALOID}, {"started", BOOLOID},
+	{"send", TEXTOID},	   {"result", TEXTOID},	  {"message", TEXTOID},	  {"payload", BYTEAOID},
+	{"headers", TEXTOID},  {"priority", TEXTOID}, {"ttl", INTERVALOID},	  {"extra_attempt", BOOLOID},
+	{"dedup_key", TEXTOID}};
 
 /* In the order of their enums. */
 constexpr std::string_view outcome_words[] = {"complete", "retry",	   "fail",	  "requeue",
@@ -129,6 +131,8 @@ revision_of(const NullableDatum *fields, DeliveryEnd end)
 		revision->priority = priority_named(TextDatumGetCString(fields[field_priority].value));
 	if (!fields[field_ttl].isnull)
 		revision->ttl = interval_in_range(DatumGetIntervalP(fields[field_ttl].value), "ttl", min_ttl, max_ttl);
+	if (!fields[field_dedup_key].isnull)
+		revision->dedup_key = json_field_name(fields[field_dedup_key], "dedup_key");
 	revision->extra_attempt = DatumGetBool(fields[field_extra_attempt].value) && end == DeliveryEnd::retry;
 	return revision;
 }

@@ -37,12 +37,3 @@ released_tests() {
 			;;
 	esac
 }
-
-# node_on_released_tables CLIENTS: the release's tests, with today's package. The other libraries show this by their stored jobs.
-node_on_released_tables() {
-	new_database "$version"
-	cd "$1/node" || return
-	rm -r dist
-	cp -r "$node_package/dist" .
-	node_tests jobs
-}

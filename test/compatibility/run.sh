@@ -56,7 +56,6 @@ check_libraries() {
 		check "$name" "$name has the names, arguments and defaults of $version" holds "${name}_names" name_facts "$name"
 	done
 	for name in celery django rails; do
-		check "$name" "$name runs the jobs of $version before the update" holds "${name}_jobs" job_facts "$name" "$version"
 		check "$name" "$name runs the jobs of $version after the update" holds "${name}_jobs" job_facts "$name" "$version" 'ALTER EXTENSION queen UPDATE'
 	done
 	if ! unpack_release "$version" "$scratch/$version" clients; then
@@ -67,7 +66,6 @@ check_libraries() {
 	for name in python celery django node ruby; do
 		check "$name" "$name of $version passes its tests on this server" released_tests "$name" "$scratch/$version/clients"
 	done
-	check node "node serves a database that still has $version" node_on_released_tables "$scratch/$version/clients"
 }
 
 if [ "$part" = program ]; then

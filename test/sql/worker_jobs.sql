@@ -62,6 +62,16 @@ SELECT new.delivery -> 'id' = old.delivery -> 'id', new.delivery ->> 'priority',
 SELECT report('{"on": 11, "outcome": "retry", "error": "KeyError"}');
 SELECT message, attempts, error, headers ? 'queen_retries' FROM queen.list_dead('wj framework');
 
+-- It gives way to a duplicate that is yet to run, and does not lengthen the queue's delays.
+SELECT new_queue('wj twin', 0, '{"dedup_until": "delivered", "retry_delay": "exponential", "retry_delay_base": "1 h", "retry_delay_max": "1 day"}');
+SELECT count(queen.enqueue('wj twin', to_jsonb(n), dedup_key => n::text)) FROM generate_series(1, 2) n;
+SELECT work('wj twin');
+SELECT count(queen.enqueue('wj twin', '11', dedup_key => '1'));
+SELECT report('{"on": 1, "outcome": "retry", "extra_attempt": true, "delay": 0, "dedup_key": "1"}',
+	'{"on": 2, "outcome": "retry", "extra_attempt": true, "delay": 0, "dedup_key": "2"}');
+SELECT work('wj twin');
+SELECT report('{"on": 2, "outcome": "retry"}');
+
 -- Its retry in another queue leaves no dead letter, and a cancelled job has no successor.
 SELECT new_queue('wj replace', 4);
 SELECT work('wj replace');

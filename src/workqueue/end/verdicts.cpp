@@ -18,6 +18,7 @@
 #include "server/rights/rights.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/end/history.h"
+#include "workqueue/put/dedup.h"
 #include "workqueue/rows/delivery_rows.h"
 #include "workqueue/rows/message_content.h"
 #include "workqueue/rows/receipts.h"
@@ -80,6 +81,12 @@ end_of(const QueueRow *queue, const MessageRow *row, JobClaim claim, DeliveryEnd
 	return end == JobEnd::none && verdict == DeliveryEnd::fail ? JobEnd::failed : end;
 }
 
+Jsonb *
+headers_of(const MessageRow *row)
+{
+	return row->nulls[message_col_headers] ? nullptr : DatumGetJsonbP(row->values[message_col_headers]);
+}
+
 int64
 delay_of(const QueueRow *queue, const MessageRow *row, const JobVerdict *verdict)
 {
@@ -88,13 +95,10 @@ delay_of(const QueueRow *queue, const MessageRow *row, const JobVerdict *verdict
 		return 0;
 	if (verdict->delay != delay_of_queue)
 		return verdict->delay;
-	return verdict->end == DeliveryEnd::retry ? retry_delay_of(&queue->options, row->attempts) : 0;
-}
-
-Jsonb *
-headers_of(const MessageRow *row)
-{
-	return row->nulls[message_col_headers] ? nullptr : DatumGetJsonbP(row->values[message_col_headers]);
+	if (verdict->end != DeliveryEnd::retry)
+		return 0;
+	/* a framework's retries have delays of their own, and do not lengthen the queue's */
+	return retry_delay_of(&queue->options, Max(row->attempts - job_header_count(headers_of(row), retries_header), 1));
 }
 
 /* People choose a single attempt for work that must not be repeated. */
@@ -214,6 +218,9 @@ delivery_give_back(ReceiptReader *reader, const JobVerdict *verdict)
 	MessageRow row = reader->row;
 	DeliveryEnd said = verdict->end;
 
+	if (said == DeliveryEnd::retry && verdict->revision != nullptr && verdict->revision->dedup_key.size > 0 &&
+		work_dedup_has_passed(queue, verdict->revision->dedup_key, uuid_from_datum(row.values[message_col_id])))
+		said = DeliveryEnd::replace;
 	/* whether it may have a successor depends on how that transaction ends */
 	if (said == DeliveryEnd::replace && claim == JobClaim::held)
 	{

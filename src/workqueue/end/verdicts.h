@@ -18,6 +18,7 @@ struct JobRevision
 	Jsonb *headers;
 	int16 priority;
 	int64 ttl;
+	Name dedup_key;		/* a retry gives way to another job that waits with it */
 	bool extra_attempt; /* the framework counts this retry itself */
 };
 

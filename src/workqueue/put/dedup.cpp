@@ -301,6 +301,35 @@ work_dedup_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMes
 	return !refused;
 }
 
+bool
+work_dedup_has_passed(const QueueRow *queue, Name dedup_key, const core::Uuid &from)
+{
+	const core::Uuid key_hash = core::key_hash({(const uint8 *) dedup_key.data, (Size) dedup_key.size});
+	Relation table = open_table(Table::job_keys, RowExclusiveLock);
+	Relation index = open_index(table, {job_key_col_log_id + 1, job_key_col_hash + 1}, RowExclusiveLock);
+	Earlier holder;
+	const bool found = find_and_lock_row(table, index, {queue->log_id, &key_hash}, LockTupleExclusive,
+										 [&](TupleTableSlot *slot) { read_key(slot, &holder); });
+	PutTarget target;
+	TimerTable timers;
+
+	index_close(index, RowExclusiveLock);
+	table_close(table, NoLock);
+	if (!found || holder.id == from)
+		return false;
+	put_open(&target, &queue->tenant, name_from_cstring(queue->name), false);
+	timer_table_open(&timers, RowExclusiveLock);
+
+	const Fate fate = lock_earlier(&target, &timers, &holder);
+
+	if (fate == Fate::waiting || fate == Fate::retrying)
+		message_leave(&target.messages, &holder.row, queue->queue_id);
+	index_scan_close(&holder.scan);
+	timer_table_close(&timers);
+	put_close(&target);
+	return fate < Fate::running;
+}
+
 void
 work_dedup_continue(const QueueRow *queue, const core::Uuid &ended)
 {

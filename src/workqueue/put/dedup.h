@@ -25,6 +25,9 @@ DuplicateJob duplicate_job_argument(FunctionCallInfo fcinfo, int argno);
  */
 bool work_dedup_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMessage *message);
 
+/* Has a job's dedup_key passed to another job that is yet to run? Locks the key, and the caller must bound that wait. */
+bool work_dedup_has_passed(const QueueRow *queue, Name dedup_key, const core::Uuid &from);
+
 /* This transaction has ended a job: enqueue the duplicate that it dropped for it, if there is one. */
 void work_dedup_continue(const QueueRow *queue, const core::Uuid &ended);
 
