@@ -6,11 +6,15 @@ import sys
 
 if __name__ == "__main__":
     gc.disable()
+    options = json.loads(sys.argv[2])
+    from celery import maybe_patch_concurrency
+
+    maybe_patch_concurrency(["--pool", options.get("pool_cls", "solo")])
     from shop import app
 
     app.set_default()
     app.set_current()
-    service = getattr(app, sys.argv[1])(**json.loads(sys.argv[2]))
+    service = getattr(app, sys.argv[1])(**options)
     gc.freeze()
     gc.enable()
     if sys.argv[1] == "Beat":

@@ -6,16 +6,18 @@ import signal
 import sys
 import threading
 import time
+from contextvars import ContextVar
 
 import psycopg
 from celery import Celery, signals
-from celery.exceptions import Ignore, Reject
+from celery.exceptions import Ignore, Reject, WorkerShutdown
 from celery.worker.control import control_command
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
 
 NEWS = Exchange("news", "topic")
 _connections = {}
+_customer = ContextVar("customer", default=None)
 
 
 def sql(query, *params):
@@ -107,6 +109,41 @@ def make_app(url="queen://", **settings):
         finally:
             note(f"{token} retried")
 
+    @task("retry_once")
+    def retry_once(self, token, **options):
+        note(token, self.request.delivery_info["redelivered"])
+        if not self.request.retries:
+            self.retry(exc=OSError("the bank is away"), **options)
+
+    @task("fail_when_open")
+    def fail_when_open(self, token):
+        hold(self, token)
+        raise ValueError("no stock")
+
+    @task("replace_when_open")
+    def replace_when_open(self, token, queue):
+        hold(self, token)
+        return self.replace(record.s(f"{token} sent").set(queue=queue))
+
+    @task("send_and_hold")
+    def send_and_hold(self, token, **options):
+        app.send_task("add", [1, 2], ignore_result=True, **options)
+        hold(self, token)
+
+    @task("block")
+    def block(self, token):
+        """Lets no other greenlet run, and ignores SIGTERM in a process of the pool."""
+        if threading.current_thread() is threading.main_thread():
+            signal.signal(signal.SIGTERM, signal.SIG_IGN)
+        print(f"{token} blocks", file=sys.__stdout__, flush=True)
+        os.read(os.pipe()[0], 1)
+
+    @task("swap_customer")
+    def swap_customer(self, name):
+        before = _customer.get()
+        _customer.set(name)
+        return before
+
     @task("ignore")
     def ignore(self, token):
         note(token)
@@ -158,9 +195,23 @@ def notice_lost_processes_soon(sender, **_):
         sender.timer.call_repeatedly(0.1, sender.pool.maintain_pool)
 
 
-def note_receipt(request, **_):
-    job = request.message.lease.job
-    note(f"{job.queue} receipts", [job.id, job.receipt])
+def stop_before_the_start_is_read(**_):
+    """Makes a prefork worker stop when a process has begun a task, and the main process does not know it yet."""
+    from celery.concurrency.asynpool import ResultHandler
+
+    def receive(handler, *args, original=ResultHandler._recv_message):
+        if any(job._write_to for job in handler.cache.values()):
+            raise WorkerShutdown(0)
+        return original(handler, *args)
+
+    ResultHandler._recv_message = receive
+
+
+@signals.worker_init.connect
+def shorten_grace(**_):
+    from pg_queen.celery import _watch
+
+    _watch.GRACE = float(os.environ.get("SHOP_GRACE", _watch.GRACE))
 
 
 def routed_queues():
@@ -176,7 +227,7 @@ if "SHOP_SETTINGS" in os.environ:
     app = make_app(**json.loads(os.environ["SHOP_SETTINGS"]))
     if "SHOP_ROUTED" in os.environ:
         app.conf.task_queues = routed_queues()
-    if "SHOP_RECEIPTS" in os.environ:
-        signals.task_received.connect(note_receipt)
+    if "SHOP_HASTY" in os.environ:
+        signals.worker_init.connect(stop_before_the_start_is_read)
     if "SHOP_TRACED" in os.environ:
         import opentelemetry.trace  # noqa: F401

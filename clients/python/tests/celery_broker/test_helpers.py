@@ -40,11 +40,17 @@ def test_run_tasks_keeps_retries_in_the_transaction(shop, conn, queue):
     token = unique()
     shop.tasks["retry_twice"].delay(token, countdown=3600)
     assert run_tasks(conn, shop) == 1
-    assert_enqueued(conn, queue, {"task": "retry_twice"}, count=1)
+    [job] = assert_enqueued(conn, queue, {"task": "retry_twice"}, count=1)
+    assert job.state == "retrying" and job.last_error.startswith("KeyError: 'still missing'")
     assert run_tasks(conn, shop, scheduled=True) == 1
     with pytest.raises(KeyError, match="still missing"):
         run_tasks(conn, shop, scheduled=True)
     assert sql("SELECT count(*), count(DISTINCT value) FROM runs WHERE token = %s", token) == [(3, 1)]
+
+
+def test_run_tasks_runs_a_retry_without_a_delay(shop, conn):
+    shop.tasks["retry_once"].delay(unique(), countdown=0)
+    assert run_tasks(conn, shop) == 2
 
 
 def test_run_tasks_can_leave_failures_as_dead_letters(shop, conn, queue):

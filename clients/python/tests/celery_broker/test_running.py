@@ -1,5 +1,6 @@
 import json
 
+import psycopg
 import pytest
 from celery.exceptions import TaskRevokedError
 from shop import make_app, sql
@@ -91,6 +92,74 @@ def test_celery_owns_retries_and_they_keep_the_keys_and_the_trace(app, prefork):
     until(lambda: [job["state"] for job in jobs(queue) if token in str(job["message"])] == ["dead"])
     key = runs(token)[0][0]
     assert runs(token) == [[key, "ada", TRACEPARENT]] * 3 and key != result.id
+
+
+@pytest.mark.parametrize("throw", [True, False])
+def test_a_retry_is_the_same_job_with_its_error(app, worker, throw):
+    token, queue = unique(), worker.queue
+    options = {"countdown": 3600, "priority": 9, "throw": throw}
+    message = json.dumps({"task": "retry_once", "args": [token], "kwargs": options})
+    [(job_id,)] = sql("SELECT queen.enqueue(%s, %s, max_attempts => 1)::text", queue, message)
+    job = until(lambda: job_of(queue, job_id))
+    assert (job["message_id"], job["state"], job["attempts"], job["priority"]) == (job_id, "retrying", 1, "high")
+    assert job["last_error"].startswith("OSError: the bank is away\n" if throw else "celery.exceptions.Retry")
+    sql("SELECT queen.run_job(%s, %s)", queue, job_id)
+    until(lambda: not job_of(queue, job_id))
+    assert runs(token) == [False, False]
+
+
+def test_a_retry_with_another_queue_or_key_or_a_distant_time_is_a_new_job(app, prefork, queue):
+    def retry(options, **first):
+        arguments = {"token": unique(), "countdown": 3600, **options}
+        result = app.send_task("retry_once", kwargs=arguments, queue=prefork.queue, **first)
+        target = options.get("queue", prefork.queue)
+        until(lambda: job_of(target, result).get("state") in ("scheduled", "retrying"))
+        return [job["state"] for job in jobs(queue) + jobs(prefork.queue) if result.id in str(job["message"])]
+
+    assert retry({"queue": queue}) == retry({"key": "bob"}) == retry({"countdown": 10**9}) == ["scheduled"]
+    assert retry({}, dedup_key=unique()) == ["scheduled"]
+    assert retry({"dedup_key": (key := unique())}, dedup_key=key) == ["retrying"]
+
+
+def test_a_task_sends_at_once_but_its_callback_commits_with_its_outcome(app, worker, queue):
+    token, callback = unique(), app.signature("show", queue=queue)
+    result = app.send_task("send_and_hold", [token], {"queue": queue}, queue=worker.queue, link=callback)
+    until(lambda: runs(token))
+    with psycopg.connect() as conn:
+        job_id = job_of(worker.queue, result)["message_id"]
+        conn.execute("SELECT FROM queen.messages WHERE id = %s FOR UPDATE", [job_id])
+        open_gate(token)
+        result.get(PATIENCE)
+        assert [job["message"]["task"] for job in jobs(queue)] == ["add"]
+    until(lambda: not job_of(worker.queue, result))
+    assert [job["message"]["task"] for job in jobs(queue)] == ["add", "show"]
+
+
+def test_a_task_whose_callback_is_refused_is_a_dead_letter_after_one_run(app, solo):
+    sql("SELECT queen.create_queue(%s, 'log')", log := unique())
+    result = app.send_task("record", [token := unique()], queue=solo.queue, link=app.signature("show", queue=log))
+    assert log in dead_letter(solo.queue, result)["last_error"] and len(runs(token)) == 1
+
+
+def test_context_variables_end_with_their_task(app, worker):
+    assert not any(app.send_task("swap_customer", ["ada"], queue=worker.queue).get(PATIENCE) for _ in range(3))
+
+
+def test_a_task_that_a_lost_worker_of_1_2_had_started_is_not_run_again(app, solo):
+    with psycopg.connect() as conn:
+        message = json.dumps({"task": "record", "args": [token := unique()], "task_id": token})
+        conn.execute("SELECT queen.enqueue(%s, %s, priority => 'high')", [solo.queue, message])
+        conn.execute(
+            "SELECT queen.schedule('celery.started', message_id::text, 'null', delay => '7 days'),"
+            " queen.change_visibility(message_id, receipt, '0') FROM queen.dequeue(%s)",
+            [solo.queue],
+        )
+    assert "does not have acks_late" in dead_letter(solo.queue, token)["last_error"] and not runs(token)
+
+
+def test_the_server_shows_the_worker(prefork):
+    query = "SELECT library, pid, slots, queues FROM queen.pg_stat_queen_app_workers WHERE name = %s"
+    assert until(lambda: sql(query, prefork.node)) == [("celery", prefork.process.pid, 2, [prefork.queue])]
 
 
 @pytest.mark.parametrize("how", ["cancelled", "replaced"])

@@ -166,6 +166,22 @@ def test_a_task_without_a_route_is_refused(app):
         app.send_task("add", exchange="nowhere", routing_key="at.all")
 
 
+def test_a_name_is_not_cut_off_at_a_nul(app, queue):
+    with pytest.raises(psycopg.DataError):
+        app.send_task("add", queue=f"{queue}\0")
+
+
+@pytest.mark.any_celery
+def test_kombu_can_get_single_messages(queue):
+    with Connection("queen://") as conn, conn.SimpleQueue(queue) as simple:
+        simple.put({"order": 1})
+        simple.get_nowait().requeue()
+        message = simple.get_nowait()
+        assert message.payload == {"order": 1} and message.delivery_info["redelivered"]
+        message.ack()
+    assert not jobs(queue)
+
+
 def test_errors_say_what_to_do(queue):
     with pytest.raises(NotInstalled, match="CREATE EXTENSION queen"):
         make_app("queen:///postgres").send_task("add")

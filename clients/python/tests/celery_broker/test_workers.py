@@ -9,13 +9,23 @@ from celery.exceptions import TaskRevokedError
 from celery.utils import worker_direct
 from kombu import Connection
 from shop import NEWS, make_app, routed_queues, sql
-from workers import PATIENCE, Process, Worker, create_queue, dead_letter, job_of, jobs, open_gate, runs, unique, until
+from workers import (
+    PATIENCE,
+    Process,
+    Worker,
+    await_heartbeat,
+    create_queue,
+    dead_letter,
+    job_of,
+    jobs,
+    open_gate,
+    runs,
+    states,
+    unique,
+    until,
+)
 
 from pg_queen.celery import ConnectionLost, _calls, using
-
-
-def states(queue):
-    return sorted(job["state"] for job in jobs(queue))
 
 
 @pytest.mark.any_celery
@@ -46,23 +56,20 @@ def test_cancelling_the_job_stops_its_task(app):
 
 @pytest.mark.any_celery
 def test_after_kill_9_only_a_started_task_without_acks_late_is_not_run_again(app):
-    queue = create_queue(visibility_timeout=3600, retry_delay=0)
+    queue = create_queue(visibility_timeout=1, retry_delay=0)
     early, late, waiting = unique(), unique(), unique()
     result = app.send_task("hold", [early], queue=queue)
     app.send_task("hold_late", [late], queue=queue)
     app.send_task("record", [waiting], queue=queue, priority=0)
-    # As if an earlier worker had been lost with all three in its prefetch.
-    sql("SELECT queen.retry(message_id, receipt, '0') FROM queen.dequeue(%s, 3, '1 hour')", queue)
-    marks = "SELECT queen.peek_timer('celery.started', %s)"
-    with Worker(queue, pool="threads", env={"SHOP_RECEIPTS": "1"}) as worker:
-        until(lambda: runs(early) and runs(late) and sql(marks, job_of(queue, result)["message_id"]))
-        until(lambda: app.control.inspect([worker.node], timeout=PATIENCE).reserved()[worker.node])
-    for job_id, receipt in runs(f"{queue} receipts"):
-        sql("SELECT queen.change_visibility(%s, %s, '0')", job_id, receipt)
+    with Worker(queue, pool="threads"):
+        until(lambda: runs(early) and runs(late))
+        await_heartbeat(queue)
+    until(lambda: "running" not in states(queue))
+    assert [job["attempts"] for job in jobs(queue) if job["message"]["task"] == "record"] == [0]
     open_gate(early)
     open_gate(late)
     with Worker(queue):
-        assert "does not have acks_late" in dead_letter(queue, result)["last_error"]
+        until(lambda: "must not run twice" in (dead_letter(queue, result)["last_error"] or ""))
         until(lambda: states(queue) == ["dead"])
     assert [len(runs(token)) for token in (early, late, waiting)] == [1, 2, 1]
 
@@ -97,10 +104,13 @@ def test_sigterm_finishes_the_running_tasks_and_gives_back_the_rest(app, queue, 
     assert len(runs(token)) == running
 
 
-def test_sigquit_gives_back_tasks_with_acks_late_and_buries_the_others(app, queue):
+@pytest.mark.parametrize(
+    "pool", ["prefork", *(pytest.param(it, marks=pytest.mark.any_celery) for it in ("gevent", "eventlet"))]
+)
+def test_sigquit_gives_back_tasks_with_acks_late_and_buries_the_others(app, queue, pool):
     token = unique()
     early, late = (app.send_task(task, [token], queue=queue) for task in ("hold", "hold_late"))
-    with Worker(queue, pool="prefork") as worker:
+    with Worker(queue, pool=pool) as worker:
         until(lambda: len(runs(token)) == 2)
         until(lambda: len(app.control.inspect([worker.node], timeout=PATIENCE).active()[worker.node]) == 2)
         worker.process.send_signal(signal.SIGQUIT)
@@ -129,7 +139,7 @@ def test_sigquit_stops_a_worker_that_is_in_the_middle_of_a_send(app, queue):
 
 @pytest.mark.any_celery
 def test_a_task_that_has_outlasted_its_lease_is_not_run_again_by_its_worker(app):
-    queue, token = create_queue(visibility_timeout=1, max_delivery_attempts=1000), unique()
+    queue, token = create_queue(visibility_timeout=1, worker_timeout=0, max_delivery_attempts=1000), unique()
     result = app.send_task("hold_late", [token], queue=queue)
     with Worker(queue, pool="prefork") as worker:
         until(lambda: runs(token))
@@ -178,6 +188,7 @@ def test_losing_the_connection_in_the_middle_of_a_batch_leaves_no_job_stuck(app,
     app.send_task("add", queue=queue, priority=9)
 
     def lose_connection(*_):
+        monkeypatch.undo()
         raise ConnectionLost("the server has closed the connection")
 
     # The second job has been delivered before, so the worker asks whether it had started.
@@ -186,8 +197,9 @@ def test_losing_the_connection_in_the_middle_of_a_batch_leaves_no_job_stuck(app,
     with app.connection() as conn:
         channel = conn.channel()
         channel.basic_consume(queue, False, received.append, "tag")
-        conn.drain_events(timeout=PATIENCE)
-    assert [message.properties["priority"] for message in received] == [9]
+        while len(received) < 2:
+            conn.drain_events(timeout=PATIENCE)
+    assert [message.properties["priority"] for message in received] == [9, 0]
 
 
 @pytest.mark.any_celery

@@ -8,9 +8,11 @@ import sys
 import tempfile
 import time
 import uuid
-from contextlib import suppress
+from contextlib import contextmanager, suppress
+from importlib.util import find_spec
 from pathlib import Path
 
+import pytest
 from shop import sql
 
 PATIENCE = int(os.environ.get("PG_TEST_TIMEOUT_DEFAULT", 180))
@@ -48,6 +50,38 @@ def job_of(queue, result):
         job for job in jobs(queue) if isinstance(job["message"], dict) and job["message"].get("task_id") == task_id
     )
     return next(found, {})
+
+
+def states(queue):
+    return sorted(job["state"] for job in jobs(queue))
+
+
+def cancel(queue, result):
+    sql("SELECT queen.cancel_job(%s, %s)", queue, job_of(queue, result)["message_id"])
+
+
+def await_heartbeat(queue):
+    """Waits until the leases of all running jobs have been extended."""
+    [(latest,)] = sql("SELECT max(visible_until) FROM queen.list_jobs(%s, 'running', max_rows => 1000)", queue)
+    query = "SELECT min(visible_until) > %s FROM queen.list_jobs(%s, 'running', max_rows => 1000)"
+    until(lambda: sql(query, latest, queue)[0][0])
+
+
+class Role:
+    """A worker with these settings can be cut off from its broker, while its tasks still reach the database."""
+
+    def __init__(self):
+        self.name = unique("role")
+        self.settings = {"broker_url": f"queen://{self.name}@"}
+        sql(f"CREATE ROLE {self.name} LOGIN")
+        sql("SELECT queen.grant_producer(%s), queen.grant_consumer(%s)", self.name, self.name)
+
+    @contextmanager
+    def outage(self):
+        sql(f"ALTER ROLE {self.name} NOLOGIN")
+        until(lambda: not sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = %s", self.name))
+        yield
+        sql(f"ALTER ROLE {self.name} LOGIN")
 
 
 def dead_letter(queue, result):
@@ -98,11 +132,13 @@ class Process:
 
 
 class Worker(Process):
-    def __init__(self, queues, pool="solo", mingle=False, **options):
+    def __init__(self, queues, pool="solo", mingle=False, concurrency=2, **options):
+        if pool in ("gevent", "eventlet") and not find_spec(pool):
+            pytest.skip(f"not available: {pool}")
         self.node = unique("n") + "@test"
         self.queue = queues
         options.update(hostname=self.node, queues=queues or None, pool_cls=pool, without_mingle=not mingle)
-        super().__init__("Worker", concurrency=2, loglevel="INFO", **options)
+        super().__init__("Worker", concurrency=concurrency, loglevel="INFO", **options)
 
     def sessions(self):
         return sql("SELECT application_name, pid FROM pg_stat_activity WHERE application_name ^@ %s", self.node)

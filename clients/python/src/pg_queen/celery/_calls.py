@@ -1,50 +1,81 @@
-"""The transport's SQL, and the names of the log queues that it keeps."""
+"""The transport's SQL besides the worker protocol, and the names of the log queues that it keeps."""
 
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
 from .._calls import Call
+from .._worker.protocol import Report, Taken, encode
 
 ANSWERS = "celery.answers"
 BINDINGS = "celery.bindings"
 REPLIES = "celery.replies"
 REVOKED = "celery.revoked"
+# Workers of version 1.2 keep a timer here for each running task without acks_late.
 STARTED = "celery.started"
 EXCHANGE_PREFIX = "celery.exchange."
 
-# Celery retries failed tasks itself. A job is delivered again only if the process that had it was lost.
-TASK_QUEUE_OPTIONS = {"max_delivery_attempts": 10, "retry_delay": "1 second"}
 _LOG_OPTIONS: dict[str, object] = {
     # Answers to commands often come after the asker has left. They must go before monitoring takes them for a backlog.
     ANSWERS: {"retention": "20 seconds", "completed_retention": 0},
     REPLIES: {"retention": "1 day", "completed_retention": 0},
     REVOKED: {"retention": "1 year"},
-    STARTED: {"retention": 0},
 }
 _EXCHANGE_OPTIONS = {"retention": "5 minutes", "completed_retention": 0}
 
 # Asks for no flush at the commit, as a broker does not for transient messages.
 _TRANSIENT = "set_config('synchronous_commit', 'off', true)"
-# One job that an open transaction has locked, by cancelling it for instance, must not hold up all the others.
-# As a subquery, this condition is evaluated once, before anything else.
-_IMPATIENT = "(SELECT set_config('lock_timeout', '200', true)) <> ''"
+# A retry notes how many attempts its job has used. The envelope may be a string, with escaped quotes.
+_EARLIER_ATTEMPTS = re.compile(r'"queen_attempts\\?": ([0-9]{1,9})')
 
 
 class Job(NamedTuple):
-    """A row of queen.dequeue_any. Without a receipt, it names a job that could not be completed."""
+    """A delivery of the worker protocol. Times are in seconds."""
 
     message: str | None
     id: str
-    receipt: str | None
+    receipt: str
     queue: str
     attempt: int
     lease: float
     idempotency_key: str
     headers: str | None
     payload: str | None
+    heartbeat: float = 0
+    alone: float = 0
+    time_limit: float = 0
+    is_last: bool = False
+    after_crash: bool = False
+
+    @classmethod
+    def of(cls, taken: Taken) -> Job:
+        return cls(
+            taken.get("message"),
+            taken["id"],
+            taken["lease"],
+            taken["queue"],
+            taken["attempt"],
+            taken["lease_ms"] / 1000,
+            taken.get("idempotency_key", taken["id"]),
+            taken.get("headers"),
+            taken.get("payload"),
+            taken["heartbeat_ms"] / 1000,
+            taken.get("alone_ms", 0) / 1000,
+            taken.get("time_limit_ms", 0) / 1000,
+            "is_last" in taken,
+            "after_crash" in taken,
+        )
+
+    @property
+    def is_redelivery(self) -> bool:
+        """To Celery, a retry is a new message. The server drops its count of them when the attempts start anew."""
+        if self.attempt == 1:
+            return False
+        earlier = self.headers and '"queen_retries"' in self.headers and _EARLIER_ATTEMPTS.search(self.headers)
+        return self.after_crash or not earlier or self.attempt > int(earlier[1]) + 1
 
 
 class Entry(NamedTuple):
@@ -58,10 +89,6 @@ class Entry(NamedTuple):
 
 # Characters stay as they are, because a database in SQL_ASCII refuses their escapes.
 to_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
-
-
-def _uuids(values: Iterable[str]) -> str:
-    return "{" + ",".join(values) + "}"
 
 
 def text_array(values: Iterable[str]) -> str:
@@ -82,17 +109,13 @@ def identity() -> Call[list[Any]]:
     )
 
 
-def declare(queue: str, kind: str, options: object) -> Call[Any]:
+def declare_log(log: str) -> Call[Any]:
     """What the application has declared stays."""
     return Call(
-        "SELECT queen.declare_queue(%s::text, %s::text,"
+        "SELECT queen.declare_queue(%s::text, 'log',"
         " %s::text::jsonb || coalesce((SELECT declared FROM queen.describe_queues(%s::text)), '{}'))",
-        [queue, kind, to_json(options), queue],
+        [log, to_json(_LOG_OPTIONS.get(log, _EXCHANGE_OPTIONS)), log],
     )
-
-
-def log_options(log: str) -> object:
-    return _LOG_OPTIONS.get(log, _EXCHANGE_OPTIONS)
 
 
 def reply_log(name: str) -> str:
@@ -118,69 +141,8 @@ def push(log: str, partition: str, job: str, transient: bool) -> Call[Any]:
     )
 
 
-def take(queues: str, count: int, ids: Sequence[str], receipts: Sequence[str]) -> Call[list[Job]]:
-    """Completes jobs and takes the next. The driver pays for each column, so most of them travel in one."""
-    return Call(
-        "SELECT message::text, json_build_array(message_id, receipt, queue, attempt,"
-        " extract(epoch FROM visible_until - statement_timestamp()), queen.idempotency_key(message_id, headers),"
-        " headers::text, encode(payload, 'base64'))::text"
-        " FROM queen.dequeue_any(%s::text::text[], %s::text::int,"
-        f" message_ids => %s::text::uuid[], receipts => %s::text::uuid[]){' WHERE ' + _IMPATIENT if ids else ''}",
-        [queues, str(count), _uuids(ids), _uuids(receipts)],
-        lambda rows: [Job(message, *json.loads(rest)) for message, rest in rows],
-    )
-
-
-def settle(outcomes: Sequence[tuple[str, str, str, str | None]]) -> Call[list[str]]:
-    """Takes the id, receipt, action and error of each job. Returns the ids of those that are no longer ours."""
-    return Call(
-        "SELECT id::text FROM (SELECT (j->>0)::uuid, (j->>1)::uuid, j->>2, j->>3"
-        " FROM json_array_elements(%s::text::json) j) o(id, receipt, action, error)"
-        f" WHERE {_IMPATIENT} AND NOT CASE action WHEN 'complete' THEN queen.acknowledge(id, receipt)"
-        " WHEN 'fail' THEN queen.fail(id, receipt, error) WHEN 'reject' THEN queen.reject(id, receipt, error)"
-        " WHEN 'repeat' THEN queen.retry(id, receipt, '0', 'rejected by its consumer')"
-        " WHEN 'postpone' THEN queen.postpone(id, receipt, '1 second') ELSE queen.requeue(id, receipt) END",
-        [to_json(outcomes)],
-        _column,
-    )
-
-
-def extend(leases: Sequence[tuple[str, str, float]]) -> Call[list[str]]:
-    """Takes the id, receipt and seconds of each job. Returns the ids of those that are no longer ours."""
-    return Call(
-        f"SELECT j->>0 FROM json_array_elements(%s::text::json) j WHERE {_IMPATIENT} AND queen.change_visibility("
-        "(j->>0)::uuid, (j->>1)::uuid, least(make_interval(secs => (j->>2)::float8), '6 hours')) IS NULL",
-        [to_json(leases)],
-        _column,
-    )
-
-
-def max_attempts(job: Job) -> Call[list[int]]:
-    return Call(
-        "SELECT coalesce(substring(%s::text::jsonb->>'queen_max_attempts' FROM '^[0-9]{1,5}$'),"
-        " options->>'max_delivery_attempts')::int FROM queen.describe_queues(%s::text)",
-        [job.headers, job.queue],
-        _column,
-    )
-
-
-def is_withdrawn(queue: str, job_id: str) -> Call[bool]:
-    return Call(
-        "SELECT 1 FROM queen.describe_queues(%s::text) q, queen.get_job(q.queue, %s::text::uuid) j"
-        " WHERE j.wait_reason IN ('cancelling', 'replacing')",
-        [queue, job_id],
-        bool,
-    )
-
-
-def mark(started: Iterable[str], ended: Iterable[str]) -> Call[Any]:
-    """Notes which jobs have started, as timers: they are found by key, and a forgotten one goes away by itself."""
-    return Call(
-        f"SELECT (SELECT count(*) FROM unnest(%s::text::text[]) id, queen.schedule('{STARTED}', id, 'null',"
-        f" delay => '7 days')), (SELECT count(queen.cancel('{STARTED}', id)) FROM unnest(%s::text::text[]) id),"
-        f" {_TRANSIENT}",
-        [_uuids(started), _uuids(ended)],
-    )
+def report_in_test(report: Report) -> Call[Any]:
+    return Call("SELECT queen.worker_report(NULL, %s::text::json)::text", [encode([report])])
 
 
 def fail_if_marked(job: Job, error: str) -> Call[bool]:

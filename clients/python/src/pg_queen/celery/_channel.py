@@ -9,26 +9,48 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from time import monotonic
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 import kombu.message
-from kombu.exceptions import ChannelError
+from kombu.exceptions import ChannelError, OperationalError
 from kombu.transport.base import StdChannel
 
 from ..errors import NotAllowed, describe, storable
-from . import _calls, _format, _publishing, _tasks
+from . import _calls, _format, _node, _publishing, _tasks
 from ._calls import Entry
-from ._database import logger
+from ._database import Database
 from ._format import NoPriority, Parts
 from ._leases import Lease
-from ._pump import Feed, Intake
-from ._routing import Binding, is_reply_address, is_worker_direct, router_for
-from ._waiter import Target
-
-if TYPE_CHECKING:
-    from ._transport import Transport
+from ._log import logger
+from ._loop import Loop
+from ._protocol import take_one
+from ._routing import Binding, is_reply_address, router_for
+from ._sources import Feed, Intake, Target, screen
 
 Callback = Callable[["Message"], None]
+
+
+class Transport(Protocol):
+    """What a channel needs of its connection."""
+
+    database: Database
+    channels: list[Channel]
+    feeds: dict[str, Feed]
+    lowest_first: bool
+
+    @property
+    def is_inherited(self) -> bool:
+        ...
+
+    @property
+    def loop(self) -> Loop:
+        ...
+
+    def add_feed(self, queue: str, feed: Feed) -> None:
+        ...
+
+    def remove_feed(self, queue: str) -> None:
+        ...
 
 
 class Declared(NamedTuple):
@@ -73,7 +95,7 @@ def _why_rejected(message: Message) -> str:
     name = message.headers.get("task")
     if isinstance(error, KeyError) and error.args == (name,):
         return storable(f"celery.exceptions.NotRegistered: the worker has no task {name}")
-    if isinstance(error, KeyError | TypeError) and name is None and _tasks.in_worker():
+    if isinstance(error, KeyError | TypeError) and name is None and _node.in_worker():
         return 'InvalidTaskError: the message is not a task, such as {"task": "NAME", "args": [], "kwargs": {}}'
     return describe(error) if error else "rejected by its consumer"
 
@@ -82,6 +104,7 @@ class Channel(StdChannel):
     def __init__(self, transport: Transport, channel_id: int) -> None:
         self.connection: Transport | None = transport
         self.channel_id = channel_id
+        self.broker = transport.database.fingerprint
         self.closed = False
         self.events: dict[str, set[Any]] = {"basic_return": set()}
         self._transport = transport
@@ -142,7 +165,7 @@ class Channel(StdChannel):
                 if not exchange.endswith(".pidbox"):
                     self._router.bind(exchange, "#", None)
             except NotAllowed:
-                if not _tasks.in_worker():
+                if not _node.in_worker():
                     raise
             self._transport.add_feed(queue, feed)
         feed.bindings.add(Binding(type, routing_key, queue))
@@ -157,7 +180,7 @@ class Channel(StdChannel):
         if self._feed(queue):
             return sum(1 for _ in iter(lambda: self.basic_get(queue, no_ack=True), None))
         try:
-            return sum(self._database.execute(_calls.purge(queue)))
+            return sum(self._database.execute(_calls.purge(queue), patiently=True))
         except NotAllowed as error:
             raise NotAllowed(f"purging queue {queue!r} needs the right of queen.grant_admin('ROLE')") from error
 
@@ -165,7 +188,7 @@ class Channel(StdChannel):
         if self._feed(queue):
             self._transport.remove_feed(queue)
         elif not if_empty or self._database.execute(_calls.count_ready(queue)) in ([], [0]):
-            self._database.execute(_calls.drop(queue))
+            self._database.execute(_calls.drop(queue), patiently=True)
             self._router.unbind_all(queue=queue)
             self._router.queues.discard(queue)
 
@@ -204,10 +227,10 @@ class Channel(StdChannel):
     def basic_qos(self, prefetch_size: int = 0, prefetch_count: int = 0, apply_global: bool = False) -> None:
         self._intake.prefetch = prefetch_count
         if self._intake.consumers:
-            self._transport.pump.wake()
+            self._transport.loop.wake()
 
     def basic_consume(self, queue: str, no_ack: bool, callback: Callback, consumer_tag: str, **_: Any) -> str:
-        pump = self._transport.pump
+        loop = self._transport.loop
         if feed := self._feed(queue):
 
             def on_entry(entry: Entry) -> bool:
@@ -217,20 +240,20 @@ class Channel(StdChannel):
 
             feed.consumer, feed.is_ready = on_entry, True
         else:
-            if not is_worker_direct(queue):
-                self._database.declare(queue, "work", _calls.TASK_QUEUE_OPTIONS)
             self._intake.consumers[queue] = lambda lease: self._on_job(lease, no_ack, callback)
-            self._intake.changed()
-            if self._intake not in pump.intakes:
-                pump.intakes += (self._intake,)
-            if _tasks.in_worker():
+            self._intake.has_changed = True
+            if self._intake not in loop.mailbox.intakes:
+                loop.serve(_node.node_using(self._transport))
+                loop.mailbox.intakes += (self._intake,)
+            if _node.in_worker():
                 self._database.share_one_connection()
                 # A sender that is only a producer would create these without a retention.
                 self._database.declare_log(_calls.REVOKED)
                 self._database.declare_log(_calls.EXCHANGE_PREFIX + "celeryev")
         self._tags[consumer_tag] = queue
-        if pump.loop_bell:
-            pump.wake()
+        if loop.mailbox.bell or loop.node:
+            # Celery adds its queues one by one, and they are to be declared together.
+            loop.call_soon(loop.wake)
         return consumer_tag
 
     def basic_cancel(self, consumer_tag: str, **_: Any) -> None:
@@ -241,36 +264,33 @@ class Channel(StdChannel):
             feed.consumer = None
             return
         intake = self._intake
-        with self._transport.pump.leases.lock:
-            intake.consumers.pop(queue, None)
-            intake.changed()
-            unwanted = [lease for lease in intake.inbox if lease.job.queue == queue]
-            intake.inbox = deque(lease for lease in intake.inbox if lease.job.queue != queue)
-        if _tasks.is_stopping():
-            # Other workers need not wait for these until the running tasks are done.
-            unwanted = [
-                lease for lease in intake.unacked.copy() if lease.job.queue == queue and not lease.is_dispatched
-            ]
-        for lease in unwanted:
-            lease.settle("requeue")
+        intake.consumers.pop(queue, None)
+        intake.has_changed = True
+        for lease in intake.unacked.copy():
+            if lease.job.queue == queue and lease.on_settle is None:  # its consumer has not got it
+                lease.settle("requeue")
+        self._transport.loop.wake_soon()
 
     def basic_get(self, queue: str, no_ack: bool = False, **_: Any) -> Message | None:
-        pump = self._transport.pump
+        loop = self._transport.loop
         if feed := self._feed(queue):
             if not feed.unread:
-                pump.fetch(feed)
+                feed.fetch(self._database)
             while feed.unread:
                 if message := self._from_entry(feed, feed.unread.popleft(), no_ack):
                     return message
             return None
         while True:
-            pump.flush()
+            loop.flush()
             now = monotonic()
-            jobs = self._database.execute(_calls.take(_calls.text_array([queue]), 1, [], []))
-            if not jobs:
+            if not (jobs := take_one(self._database, queue)):
                 return None
-            for lease in pump.leases.admit(jobs, now):
-                pump.wake()
+            lease = Lease(loop.leases, jobs[0], now)
+            screen(self._database, [lease])
+            if lease.is_open:
+                lease.may_start()
+                loop.leases.hold(lease)
+                loop.wake()
                 if message := self._from_job(lease, no_ack):
                     return message
 
@@ -291,34 +311,41 @@ class Channel(StdChannel):
     def _from_job(self, lease: Lease, no_ack: bool) -> Message | None:
         try:
             parts = _format.decode(lease.job)
-            message = Message(self, parts, lease.receipt, lease.job.attempt > 1)
+            message = Message(self, parts, lease.job.receipt, lease.job.is_redelivery)
         except Exception as error:
             logger.error("Job %s of queue %r cannot be read, and is dead: %r", lease.job.id, lease.job.queue, error)
             lease.settle("fail", describe(error))
             return None
         message.lease = lease
         if parts.is_task:
-            message.properties["queen_job"] = [lease.job.queue, lease.job.id]
+            message.properties["queen_attempt"] = lease.job.attempt
             message.eta, message.headers["eta"] = message.headers.get("eta"), None
             if lease.is_revoked:
                 _tasks.revoke(parts.headers["id"])
         if no_ack:
             lease.settle("complete")
         else:
-            self._unacked[lease.receipt] = message
-            lease.on_settle = partial(self._unacked.pop, lease.receipt, None)
+            self._unacked[lease.job.receipt] = message
+            lease.on_settle = partial(self._unacked.pop, lease.job.receipt, None)
         return message
 
     def _on_job(self, lease: Lease, no_ack: bool, callback: Callback) -> None:
         if message := self._from_job(lease, no_ack):
             try:
                 callback(message)
+            except OperationalError:
+                # The task is revoked or unknown, and an outage keeps Celery from sending that as its result.
+                if lease.is_dispatched or not _node.in_worker():
+                    raise
+                lease.settle("requeue")
             except Exception as error:
                 # Celery would stop over a message that it cannot make sense of, and so would the next worker.
-                if lease.is_dispatched or not _tasks.in_worker():
+                if lease.is_dispatched or not _node.in_worker():
                     raise
                 logger.exception("Job %s of queue %r cannot be run, and is dead", lease.job.id, lease.job.queue)
                 lease.settle("fail", describe(error))
+            if not lease.is_watched and lease.is_open:
+                lease.may_start()
 
     def message_to_python(self, message: Message) -> Message:
         return message
@@ -326,7 +353,7 @@ class Channel(StdChannel):
     def _answered(self, tag: str) -> Message | None:
         """Returns the message, unless its task has started: then it is how the task ends that settles the job."""
         message = self._unacked.pop(tag, None)
-        return None if message is None or (message.lease and message.lease.is_started) else message
+        return None if message is None or (message.lease and message.lease.is_dispatched) else message
 
     def basic_ack(self, delivery_tag: str, multiple: bool = False) -> None:
         tags = list(self._unacked) if multiple and delivery_tag in self._unacked else [delivery_tag]
@@ -364,6 +391,6 @@ class Channel(StdChannel):
             for tag in list(self._tags):
                 self.basic_cancel(tag)
             self.basic_recover()
-            pump = self._transport.pump
-            pump.intakes = tuple(intake for intake in pump.intakes if intake is not self._intake)
-            pump.flush()
+            loop = self._transport.loop
+            loop.mailbox.intakes = tuple(intake for intake in loop.mailbox.intakes if intake is not self._intake)
+            loop.flush()

@@ -1,328 +1,337 @@
-"""The jobs that a connection has taken: their heartbeats, their outcomes, and what is done about redeliveries."""
+"""The jobs that a connection holds, and what is still to be reported about them.
+
+There is no lock. Celery runs a whole cold shutdown inside a signal handler, which would keep any lock of the code that
+it has interrupted. So other threads only set flags and append to queues, and the loop's thread does the rest.
+"""
 
 from __future__ import annotations
 
-import threading
 from collections import deque
-from collections.abc import Callable, Iterator
-from time import monotonic
-from typing import Literal
+from collections.abc import Callable, Iterable
+from math import inf
+from time import monotonic, time
+from typing import Any
 
-from psycopg.errors import LockNotAvailable, UntranslatableCharacter
-
-from .._calls import Call
-from ..errors import NotAllowed
-from . import _calls
+from .._worker.protocol import Answer, Kind, Report
 from ._calls import Job
-from ._database import Database, logger
-
-Action = Literal["complete", "fail", "reject", "repeat", "requeue", "postpone"]
+from ._log import warn_later
 
 # Shorter tasks are recorded as done about as soon as they could be recorded as started.
 _MARK_AFTER = 0.01
-_LONGEST_HEARTBEAT = 5.0
-_LOCKED_INTERVAL = 1.0
-_MOST_LATE = 1000
-_INTERRUPTED = (
+# A job that is held as not started costs a round trip when it starts, which pays only if tasks are slower than this.
+_PROMISE_AFTER = 0.1
+_LOCKED_INTERVAL = 0.25
+_STAND_BACK = 5
+_MOST_FORMER = 1000
+INTERRUPTED = (
     "WorkerLostError: the worker was lost while it ran this task, which may have done some or all of its work."
     " It was not run again, because it does not have acks_late"
 )
+_STOPPED = "WorkerLostError: the task was stopped while it ran, and has only one attempt"
+
+Batch = list[tuple["Lease", Report]]
 
 
 class Lease:
     """A job, from its delivery until its outcome is recorded."""
 
+    is_lost = False
+    is_cancelled = False
+    is_revoked = False
+    # Celery has made a request of it, which will ask before it starts.
+    is_watched = False
+    # The task has been passed to the pool; it has not yet ended there.
+    is_dispatched = False
+    is_running = False
+    at_most_once = False
+    # It has been extended as started; the start waits for that.
+    is_confirmed = False
+    awaits_answer = False
+    # When to report again, after another transaction has had the job locked.
+    locked_until = 0.0
+    # Called in the loop's thread when the job is cancelled or lost, and when it may have become free to start.
+    on_loss: Callable[[], None] | None = None
+    on_answer: Callable[[], None] | None = None
+    on_settle: Callable[[], object] | None = None
+    # Frees the job's share of the prefetch count.
+    on_release: Callable[[], None] | None = None
+
     def __init__(self, leases: Leases, job: Job, taken_at: float) -> None:
-        self.leases = leases
-        self.job = job
-        self.receipt = job.receipt or ""
-        self.extended_at = taken_at
-        self.outcome: tuple[Action, str | None] | None = None
-        # When to try again, if another transaction has had the job locked.
-        self.locked_until = 0.0
-        self.is_lost = False
-        self.is_marked = False
-        self.is_revoked = False
-        self.is_cancelled = False
-        # Celery has passed the task to its pool; the pool has begun it.
-        self.is_dispatched = False
-        self.is_started = False
-        self.at_most_once = False
-        self.on_cancel: Callable[[], None] | None = None
-        self.on_settle: Callable[[], object] | None = None
-        # Frees the job's place in the prefetch count.
-        self.on_release: Callable[[], None] | None = None
+        self.leases, self.job = leases, job
+        self.extended_at, self.length = taken_at, job.lease
+        self.is_starting = False
+        # Where threads compete, dict.setdefault lets the first one decide.
+        self._first: dict[str, Any] = {}
 
     @property
-    def is_valid(self) -> bool:
-        return not self.is_lost and self.outcome is None and monotonic() < self.extended_at + self.job.lease
+    def outcome(self) -> Report | None:
+        return self._first.get("outcome")
+
+    @property
+    def is_open(self) -> bool:
+        return not self.is_lost and "outcome" not in self._first
+
+    @property
+    def has_expired(self) -> bool:
+        return monotonic() >= self.extended_at + self.length
+
+    @property
+    def is_fresh(self) -> bool:
+        """Even a lease that the server has cut lasts for three heartbeats."""
+        return monotonic() < self.extended_at + 3 * self.job.heartbeat
+
+    @property
+    def is_undecided(self) -> bool:
+        return not self._first
+
+    def promise(self) -> bool:
+        """Returns whether the job is sure to wait for the server's answer before it starts."""
+        return self._first.setdefault("promised", True) and not self.is_starting
+
+    def may_start(self, confirm: bool = False) -> bool:
+        """If the server must hear of the start first, asks it and returns false; on_answer follows."""
+        confirm |= self._first.setdefault("promised", False)
+        self.is_starting = True
+        if (self.is_confirmed or not confirm) and self.is_fresh and not self.leases.is_cut_off:
+            self.awaits_answer = False
+            return True
+        if not self.awaits_answer:
+            self.awaits_answer = True
+            self.leases.extend_now(self)
+        return False
 
     def release(self) -> None:
-        with self.leases.lock:
-            on_release, self.on_release = self.on_release, None
+        on_release, self.on_release = self.on_release, None
         if on_release:
             on_release()
 
-    def settle(self, action: Action, error: str | None = None) -> None:
-        """The first outcome counts."""
-        self.leases.settle(self, action, error)
-        self.release()
-        on_settle, self.on_settle = self.on_settle, None
-        if on_settle:
-            on_settle()
+    def settle(self, outcome: Kind, error: str | None = None, **fields: Any) -> None:
+        """Takes the fields of a report, and `eta`, a time of time.time, for its delay. The first outcome counts."""
+        fields["outcome"] = outcome
+        if error is not None:
+            fields["error"] = error
+        if self._first.setdefault("outcome", fields) is fields:
+            self.leases.settled(self)
+            self.release()
+            on_settle, self.on_settle = self.on_settle, None
+            if on_settle:
+                on_settle()
 
-    def repeat(self) -> None:
+    def repeat(self, **fields: Any) -> None:
         """Only the first time uses an attempt, by which the next delivery is known to be a redelivery."""
-        self.settle("repeat" if self.job.attempt == 1 else "requeue")
+        self.settle("requeue" if self.job.is_redelivery else "retry", "rejected by its consumer", delay=0, **fields)
 
     def abandon(self) -> None:
-        if self.is_started and self.at_most_once:
-            self.settle("fail", _INTERRUPTED)
+        if self.is_dispatched:
+            self.settle("interrupt", INTERRUPTED if self.at_most_once else _STOPPED, once=self.at_most_once)
         else:
             self.settle("requeue")
 
+    def extension(self) -> Report:
+        report: Report = {"id": self.job.id, "lease": self.job.receipt, "outcome": "extend"}
+        if self.promise():
+            report["started"] = False
+        elif self.at_most_once:
+            report["once"] = True
+        return report
+
+    def verdict(self) -> Report:
+        return verdict_on(self.job, self._first["outcome"])
+
+
+def verdict_on(job: Job, outcome: Report) -> Report:
+    """A retry's delay is computed last, so that the time for which its report has waited counts."""
+    report = {"id": job.id, "lease": job.receipt, **outcome}
+    if "eta" in report:
+        report["delay"] = round(max(report.pop("eta") - time(), 0), 3)
+    return report
+
 
 class Leases:
-    """Any thread may settle and start leases. The methods that record this belong to the pump's thread."""
-
-    def __init__(self, database: Database, on_change: Callable[[], None]) -> None:
-        self.lock = threading.RLock()
-        self._database = database
-        self._on_change = on_change
-        self._held: dict[str, Lease] = {}
-        self._settled: list[Lease] = []
+    def __init__(self, wake: Callable[[], None], wake_soon: Callable[[], None]) -> None:
+        # The last call has failed.
+        self.is_cut_off = False
+        self._wake, self._wake_soon = wake, wake_soon
+        self._held: set[Lease] = set()
+        self._settled: dict[Lease, None] = {}
+        self._urgent: set[Lease] = set()
         self._to_mark: deque[tuple[float, Lease]] = deque()
-        self._to_unmark: list[str] = []
-        self._may_mark = True
-        self._may_read_revoked = True
-        # Tasks that have outlasted their lease, during an outage. If their jobs come again, they need not run again.
-        self._late: dict[str, Lease] = {}
-        self._next_heartbeat = float("inf")
-        self._on_last_attempt: Lease | None = None
+        # By job: tasks that have outlasted their lease. If their jobs come again, they must not run again.
+        self._former: dict[str, Lease] = {}
+        self._next_heartbeat = self._promise_at = inf
+        self._alone: tuple[Lease, float] | None = None
 
-    @property
-    def may_take(self) -> bool:
-        """A job on its last attempt has probably killed workers before, and must take no other job with it."""
-        lease = self._on_last_attempt
-        return lease is None or lease.outcome is not None or lease.is_lost
+    # ---- for any thread ----
 
-    def held(self) -> list[Lease]:
-        with self.lock:
-            return list(self._held.values())
+    def held(self) -> set[Lease]:
+        return self._held.copy()
 
     @property
     def is_empty(self) -> bool:
-        return not self._held and not self.has_news
+        return not self._held
 
     @property
-    def has_news(self) -> bool:
-        return bool(self._settled or self._to_unmark)
+    def has_outcomes(self) -> bool:
+        return bool(self._settled)
 
-    def settle(self, lease: Lease, action: Action, error: str | None) -> None:
-        with self.lock:
-            if lease.outcome is not None:
-                return
-            lease.outcome, lease.on_cancel = (action, error), None
-            if not lease.is_lost:
-                self._settled.append(lease)
-        self._on_change()
+    def hold(self, lease: Lease) -> None:
+        self._held.add(lease)
+        self._next_heartbeat = min(self._next_heartbeat, lease.extended_at + lease.job.heartbeat)
 
-    def start(self, lease: Lease) -> None:
-        lease.is_started = True
+    def settled(self, lease: Lease) -> None:
+        if not lease.is_lost:
+            self._settled[lease] = None
+            self._wake_soon()
+
+    def extend_now(self, lease: Lease) -> None:
+        self._urgent.add(lease)
+        self._wake()
+
+    def started(self, lease: Lease) -> None:
+        now = monotonic()
+        self._promise_at = now + _PROMISE_AFTER
         if lease.at_most_once:
-            if self._may_mark:
-                self._to_mark.append((monotonic() + _MARK_AFTER, lease))
+            if not lease.is_confirmed:
+                self._to_mark.append((now + _MARK_AFTER, lease))
             lease.release()
 
-    def mark_now(self, lease: Lease) -> None:
-        self._mark([lease], [])
-
-    def admit(self, jobs: list[Job], taken_at: float) -> Iterator[Lease]:
-        """Yields the leases of those jobs that are to be run: one by one, so that an error leaves none held in vain."""
-        revoked = self._find_revoked(jobs)
-        for job in jobs:
-            if job.attempt > 1 and (self._resume(job, taken_at) or self._fail_if_started(job)):
-                continue
-            lease = Lease(self, job, taken_at)
-            lease.is_revoked = job.id in revoked
-            is_last = job.attempt > 1 and job.attempt >= self._max_attempts(job)
-            # Of the jobs that were lost together, any may be the one that kills workers.
-            must_wait = is_last and any(it.job.attempt > 1 and it.outcome is None for it in self.held())
-            self._hold(lease)
-            if must_wait:
-                lease.settle("postpone")
-                continue
-            if is_last:
-                self._on_last_attempt = lease
-            yield lease
-
-    def _find_revoked(self, jobs: list[Job]) -> list[str]:
-        """Other tasks rarely wait for long enough that it would be worth a statement."""
-        scheduled = [job for job in jobs if job.headers and '"eta' in job.headers]
-        try:
-            if scheduled and self._may_read_revoked:
-                return self._database.execute(_calls.find_revoked(scheduled))
-        except NotAllowed as error:
-            self._may_read_revoked = False
-            self._database.warn_once("This worker does not know which tasks were revoked before it started", error)
-        return []
-
-    def _hold(self, lease: Lease) -> None:
-        with self.lock:
-            if earlier := self._held.get(lease.job.id):
-                self._lose(earlier)
-            self._held[lease.job.id] = lease
-            self._next_heartbeat = min(self._next_heartbeat, _heartbeat_of(lease))
-
-    def _lose(self, lease: Lease) -> None:
-        with self.lock:
-            lease.is_lost = True
-            if self._held.get(lease.job.id) is lease:
-                del self._held[lease.job.id]
-            if lease in self._settled:
-                self._settled.remove(lease)
-            if lease.is_dispatched:
-                self._late[lease.job.id] = lease
-                if len(self._late) > _MOST_LATE:
-                    del self._late[next(iter(self._late))]
-
-    def _resume(self, job: Job, taken_at: float) -> bool:
-        with self.lock:
-            if earlier := self._held.get(job.id):
-                self._lose(earlier)
-            lease = self._late.pop(job.id, None)
-            if lease is None or job.attempt <= lease.job.attempt:
-                return False
-            lease.job, lease.receipt, lease.extended_at, lease.is_lost = job, job.receipt or "", taken_at, False
-            self._hold(lease)
-            if lease.outcome:
-                self._settled.append(lease)
-        self._on_change()
-        return True
-
-    def _fail_if_started(self, job: Job) -> bool:
-        try:
-            return self._may_mark and self._database.execute(_calls.fail_if_marked(job, _INTERRUPTED))
-        except NotAllowed:
-            return False
-
-    def _max_attempts(self, job: Job) -> int:
-        return min(self._database.execute(_calls.max_attempts(job)), default=1)
-
-    def completions(self) -> list[Lease]:
-        """Returns the outcomes that a dequeue can record on its way."""
-        with self.lock:
-            return [lease for lease in self._settled if _is_plain_completion(lease)]
-
-    def _unless_locked(
-        self, leases: list[Lease], call: Callable[[list[Lease]], Call[list[str]]]
-    ) -> tuple[list[Lease], list[str]]:
-        """Returns the leases that were not locked, and the ids of those among them that are no longer ours."""
-        if not (leases := [lease for lease in leases if lease.locked_until <= monotonic()]):
-            return [], []
-        try:
-            return leases, self._database.execute(call(leases))
-        except LockNotAvailable:
-            if len(leases) == 1:
-                leases[0].locked_until = monotonic() + _LOCKED_INTERVAL
-                return [], []
-        middle = len(leases) // 2
-        first, second = (self._unless_locked(half, call) for half in (leases[:middle], leases[middle:]))
-        return first[0] + second[0], first[1] + second[1]
-
-    def record(self, completions: bool = True) -> None:
-        with self.lock:
-            leases = [lease for lease in self._settled if completions or not _is_plain_completion(lease)]
-        try:
-            self.recorded(*self._unless_locked(leases, _settling))
-        except UntranslatableCharacter:
-            # The database's encoding lacks a character of an error.
-            for lease in leases:
-                if lease.outcome and (text := lease.outcome[1]):
-                    lease.outcome = lease.outcome[0], text.encode("ascii", "backslashreplace").decode()
-            self.recorded(*self._unless_locked(leases, _settling))
-
-    def recorded(self, leases: list[Lease], refused: list[str]) -> None:
-        with self.lock:
-            done = set(leases)
-            self._settled = [lease for lease in self._settled if lease not in done]
-            for lease in leases:
-                if lease.job.id in refused:
-                    self._lose(lease)
-                    continue
-                self._held.pop(lease.job.id, None)
-                if lease.is_marked:
-                    self._to_unmark.append(lease.job.id)
-
-    def record_starts(self) -> None:
-        now = monotonic()
-        while self._to_mark and (self._to_mark[0][1].outcome or self._to_mark[0][1].is_marked):
-            self._to_mark.popleft()
-        due = [lease for moment, lease in self._to_mark.copy() if moment <= now]
-        ended = self._to_unmark[:]
-        if due or ended:
-            self._mark([lease for lease in due if lease.outcome is None], ended)
-            del self._to_unmark[: len(ended)]
-            for _ in due:
-                self._to_mark.popleft()
-
-    def _mark(self, started: list[Lease], ended: list[str]) -> None:
-        if not self._may_mark:
-            return
-        try:
-            self._database.declare_log(_calls.STARTED)
-            self._database.execute(_calls.mark((lease.job.id for lease in started), ended))
-        except NotAllowed as error:
-            self._may_mark = False
-            self._database.warn_once("If this worker is lost, its tasks will run again even without acks_late", error)
-            return
-        for lease in started:
-            lease.is_marked = True
-
-    def heartbeat(self) -> list[Callable[[], None]]:
-        """Extends the leases if one is due. Returns what must be done about the jobs that were cancelled."""
-        now = monotonic()
-        if now < self._next_heartbeat:
-            return []
-        leases = self.held()
-        cancelled = []
-        if any(_heartbeat_of(lease) <= now for lease in leases):
-            leases, refused = self._unless_locked(leases, _extending)
-            for lease in leases:
-                if lease.job.id not in refused:
-                    lease.extended_at = now
-                    continue
-                if lease.is_valid:
-                    lease.is_cancelled = True
-                    cancelled += [lease.on_cancel] if lease.on_cancel else []
-                    self._to_unmark += [lease.job.id] if lease.is_marked else []
-                elif lease.outcome is None:
-                    logger.warning("The lease of job %s in queue %r has run out", lease.job.id, lease.job.queue)
-                self._lose(lease)
-        with self.lock:
-            self._next_heartbeat = min(map(_heartbeat_of, self._held.values()), default=float("inf"))
-        return cancelled
+    def keep_alone(self, lease: Lease) -> None:
+        self._alone = lease, monotonic() + lease.job.alone
 
     @property
+    def no_takes_until(self) -> float:
+        return self._alone[1] if self._alone and self._alone[0].is_open else 0
+
+    # ---- for the loop ----
+
+    def admit(self, job: Job, taken_at: float) -> Lease | None:
+        """Returns the lease, if the job is to be run."""
+        for earlier in self.held() if job.attempt > 1 or self._former else ():
+            if earlier.job.id == job.id:
+                self._lose(earlier, cancelled=False)
+        former = self._former.get(job.id)
+        if former and former.is_lost and job.after_crash and job.attempt == former.job.attempt + 1:
+            self._resume(former, job, taken_at)
+            return None
+        has_rival = job.alone and any(it.job.after_crash and it.is_open for it in self.held())
+        self.hold(lease := Lease(self, job, taken_at))
+        if former and former.is_running:
+            lease.settle("requeue", "an earlier run of this task has not ended yet", delay=_STAND_BACK)
+        elif has_rival:
+            lease.settle("requeue", "it must run alone, because it may be what kills workers", delay=_STAND_BACK)
+        else:
+            self._former.pop(job.id, None)
+            self._promise_at = taken_at + _PROMISE_AFTER
+            if job.alone:
+                self.keep_alone(lease)
+            if job.is_last or job.after_crash:
+                # It cannot afford to lose an attempt by another task's crash.
+                lease.promise()
+                self._urgent.add(lease)
+            return lease
+        return None
+
+    def _resume(self, lease: Lease, job: Job, taken_at: float) -> None:
+        del self._former[job.id]
+        lease.job, lease.extended_at, lease.length, lease.is_lost = job, taken_at, job.lease, False
+        self.hold(lease)
+        self._urgent.add(lease)
+        if lease.outcome:
+            self.settled(lease)
+
+    def forget(self, lease: Lease) -> None:
+        self._held.discard(lease)
+        self._urgent.discard(lease)
+        self._settled.pop(lease, None)
+        if lease.is_running or (lease.is_lost and lease.is_dispatched):
+            self._former[lease.job.id] = lease
+            if len(self._former) > _MOST_FORMER:
+                del self._former[min(self._former, key=lambda job: self._former[job].is_running)]
+
+    def _lose(self, lease: Lease, cancelled: bool) -> None:
+        if not cancelled and lease.is_dispatched and not lease.is_fresh:
+            warn_later("The lease of job %s in queue %r has run out", lease.job.id, lease.job.queue)
+        lease.is_cancelled, lease.is_lost = cancelled, True
+        self.forget(lease)
+        lease.release()
+        for callback in (lease.on_loss, lease.on_answer):
+            if callback:
+                callback()
+
     def next_duty(self) -> float:
-        if self._to_unmark:
-            return 0
-        with self.lock:
-            retries = [lease.locked_until for lease in self._settled if lease.locked_until]
-        return min(self._next_heartbeat, self._to_mark[0][0] if self._to_mark else float("inf"), *retries)
+        """Returns when a report is due, other than a new outcome."""
+        while self._to_mark and not self._to_mark[0][1].is_open:
+            self._to_mark.popleft()
+        if not self._held:
+            return inf
+        return min(
+            self._next_heartbeat,
+            self._promise_at,
+            self._to_mark[0][0] if self._to_mark else inf,
+            *(lease.locked_until for lease in self._urgent.copy()),
+            *(lease.locked_until for lease in self._settled.copy() if lease.locked_until),
+        )
 
+    def batch(self) -> Batch:
+        """Returns the reports that are due. They stay so until they are answered."""
+        now = monotonic()
+        while self._to_mark and self._to_mark[0][0] <= now:
+            self._urgent.add(self._to_mark.popleft()[1])
+        if now >= self._promise_at:
+            self._promise_at = inf
+            self._urgent.update([lease for lease in self.held() if lease.is_undecided])
+        if now >= self._next_heartbeat or self.is_cut_off:
+            self._plan_heartbeats(now)
+        extended = (it for it in self._due(self._urgent.copy(), now) if it.locked_until or it not in self._settled)
+        batch = [(lease, lease.extension()) for lease in extended]
+        return batch + [(lease, lease.verdict()) for lease in self._due(self._settled.copy(), now)]
 
-def _is_plain_completion(lease: Lease) -> bool:
-    return lease.outcome == ("complete", None) and not lease.locked_until
+    def _due(self, leases: Iterable[Lease], now: float) -> Iterable[Lease]:
+        for lease in leases:
+            if lease not in self._held:
+                self._urgent.discard(lease)
+                self._settled.pop(lease, None)
+            elif lease.locked_until <= now:
+                yield lease
 
+    def _plan_heartbeats(self, now: float) -> None:
+        """Leases that are nearly due come along, so that there are at most two such calls in an interval."""
+        self._next_heartbeat = inf
+        for lease in self.held():
+            last = lease.extended_at
+            if self.is_cut_off or now >= last + lease.job.heartbeat / 2:
+                self._urgent.add(lease)
+                last = now
+            self._next_heartbeat = min(self._next_heartbeat, last + lease.job.heartbeat)
 
-def _settling(leases: list[Lease]) -> Call[list[str]]:
-    return _calls.settle([(lease.job.id, lease.receipt, *lease.outcome) for lease in leases if lease.outcome])
+    def answered(self, batch: Batch, answers: list[Answer], sent_at: float) -> None:
+        self.is_cut_off = False
+        for (lease, report), answer in zip(batch, answers, strict=True):
+            status, job = answer["status"], lease.job
+            if "error" in answer and status != "locked":
+                warn_later("The report on job %s in queue %r was refused: %s", job.id, job.queue, answer["error"])
+            if status == "held":
+                self._extended(lease, "started" not in report, sent_at, answer["lease_ms"] / 1000)
+            elif status == "locked":
+                lease.locked_until = monotonic() + _LOCKED_INTERVAL
+                if lease.awaits_answer and (on_answer := lease.on_answer):
+                    # The tasks behind it must not wait for that transaction.
+                    lease.settle("requeue")
+                    on_answer()
+            elif status in ("done", "retrying", "dead"):
+                self.forget(lease)
+            elif not lease.is_lost:
+                # A cancellation with force leaves no trace, but nothing else ends a fresh lease.
+                self._lose(lease, status == "cancelled" or lease.is_fresh)
 
-
-def _extending(leases: list[Lease]) -> Call[list[str]]:
-    return _calls.extend([(lease.job.id, lease.receipt, lease.job.lease) for lease in leases])
-
-
-def _heartbeat_of(lease: Lease) -> float:
-    return max(lease.extended_at + min(lease.job.lease / 3, _LONGEST_HEARTBEAT), lease.locked_until)
+    def _extended(self, lease: Lease, as_started: bool, sent_at: float, length: float) -> None:
+        lease.extended_at, lease.length = sent_at, length
+        self._urgent.discard(lease)
+        if as_started:
+            lease.is_confirmed = True
+            if lease.awaits_answer:
+                lease.awaits_answer = False
+                if on_answer := lease.on_answer:
+                    on_answer()
+        elif lease.is_starting:
+            self._urgent.add(lease)

@@ -1,11 +1,11 @@
-"""Sends a message: with queen's options, to its queues, and in the caller's transaction if there is one."""
+"""Sends a message: with queen's options, to its queues, and with the caller's transaction or the task's end."""
 
 from __future__ import annotations
 
 import json
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from datetime import datetime, timezone
 from typing import Any
@@ -13,12 +13,11 @@ from typing import Any
 from psycopg.errors import UndefinedObject
 
 from .. import _drivers
-from .._calls import Call
 from .._encoding import to_name
 from .._tracing import with_trace
 from ..errors import Error, NotAllowed, storable
-from . import _calls, _format, _tasks
-from ._database import Database
+from . import _calls, _ending, _format, _node, _tasks
+from ._database import ConnectionLost, Database
 from ._format import Parts
 from ._routing import is_reply_address, router_for
 
@@ -68,16 +67,44 @@ def _django_transaction(database: Database) -> Any:
     return None
 
 
-def _send(database: Database, call: Call[Any], transactional: bool) -> None:
+def _send(database: Database, job: str, queues: list[str], log: str | None, transactional: bool) -> None:
+    chosen = _connection.get() if transactional else _FROM_DJANGO
     conn = test_connection.get()
     if conn is None and transactional:
-        conn = _connection.get()
-    if conn is _FROM_DJANGO:
-        conn = _django_transaction(database)
-    if conn is None:
-        database.execute(call)
-    else:
-        _drivers.execute(conn, call)
+        conn = _django_transaction(database) if chosen is _FROM_DJANGO else chosen
+    ending, cause = _ending.current(database.fingerprint) or (None, None)
+    if ending and (cause == "retry" or (conn is None and chosen is _FROM_DJANGO)):
+        fields = json.loads(job)
+        (ending.retries if cause == "retry" else ending.sends).extend({**fields, "queue": it} for it in queues)
+        if log:
+            with suppress(ConnectionLost):
+                database.declare_log(log)
+            ending.sends.append(_log_element(log, "Default", job))
+        return
+    calls = [_calls.enqueue(queues, job)] if queues else []
+    if log:
+        database.declare_log(log)
+        calls.append(_calls.push(log, "Default", job, transient=False))
+    for call in calls:
+        if conn is None:
+            database.execute(call, patiently=True)
+        else:
+            _drivers.execute(conn, call)
+
+
+def _log_element(log: str, partition: str, job: str) -> _ending.Element:
+    content = {name: value for name, value in json.loads(job).items() if name in ("message", "payload", "headers")}
+    return {**content, "queue": log, "partition": partition}
+
+
+def _reply(database: Database, log: str, address: str, job: str, transient: bool) -> None:
+    """Somebody waits for a result, even that of a cancelled job. So only an outage makes it go with the outcome."""
+    try:
+        _notify(database, log, address, job, transient)
+    except ConnectionLost:
+        if not (found := _ending.current(database.fingerprint)):
+            raise
+        found[0].sends.append(_log_element(log, address, job))
 
 
 def _priority(number: object, lowest_first: bool) -> str:
@@ -94,6 +121,9 @@ def _options(parts: Parts, lowest_first: bool) -> dict[str, Any]:
     for name in ("key", "dedup_key", "on_duplicate"):
         if (value := properties.pop(name, None)) is not None:
             options[name] = to_name(value)
+    if "dedup_key" in options:
+        # A delivery does not show the key, and a retry without it must be another job.
+        properties["queen_dedup_key"] = options["dedup_key"]
     if options.get("on_duplicate", "drop") not in ("drop", "replace", "error"):
         raise ValueError('on_duplicate must be "drop", "replace" or "error"')
     if parts.is_task:
@@ -116,8 +146,6 @@ def publish(database: Database, parts: Parts, lowest_first: bool) -> None:
     is_transient = parts.properties.get("delivery_mode") == 1
     # A retry is followed by an exception, which rolls the task's own transaction back. The retry must outlive that.
     transactional = not (parts.is_task and _tasks.continue_current_task(parts))
-    if not transactional and _tasks.is_unwanted_retry(parts, database):
-        return
     if is_task:
         parts.headers = dict(with_trace(parts.headers) or {})
 
@@ -125,7 +153,7 @@ def publish(database: Database, parts: Parts, lowest_first: bool) -> None:
     router = router_for(database)
     if not is_task and is_reply_address(routing_key) and router.type_of(exchange) in ("direct", None):
         job = _format.encode(parts, {})
-        _notify(database, _calls.reply_log(exchange), routing_key, job, is_transient)
+        _reply(database, _calls.reply_log(exchange), routing_key, job, is_transient)
         return
     if exchange.endswith(".pidbox") and not parts.headers.get("compression"):
         _record_revocation(database, parts)
@@ -135,13 +163,10 @@ def publish(database: Database, parts: Parts, lowest_first: bool) -> None:
             raise Unroutable(f"no queue is bound to {exchange!r} for the key {routing_key!r}: add one to task_queues")
         return
     job = _format.encode(parts, _options(parts, lowest_first))
-    if queues:
-        _send(database, _calls.enqueue(queues, job), transactional)
     log = _calls.EXCHANGE_PREFIX + exchange
-    if to_log and is_task:
-        database.declare_log(log)
-        _send(database, _calls.push(log, "Default", job, transient=False), transactional)
-    elif to_log:
+    if queues or is_task:
+        _send(database, job, queues, log if to_log and is_task else None, transactional)
+    if to_log and not is_task:
         _notify(database, log, "Default", job, True)
 
 
@@ -168,7 +193,7 @@ def _notify(database: Database, log: str, partition: str, job: str, transient: b
     try:
         database.execute(_calls.push(log, partition, job, transient))
     except NotAllowed as error:
-        if not _tasks.in_worker():
+        if not _node.in_worker():
             raise
         database.refused.add(log)
         database.warn_once("This worker sends no events, rpc:// results or answers to commands", error)

@@ -7,15 +7,16 @@ listen to an exchange are expiring consumer groups of its log, and those for rep
 from __future__ import annotations
 
 import re
+import time
 from dataclasses import dataclass
 from time import monotonic
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from celery import current_app
 
 from ..errors import NotAllowed
-from . import _calls
-from ._database import Database
+from . import _calls, _ending
+from ._database import ConnectionLost, Database
 
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _DIRECT_EXCHANGE = "C.dq2"
@@ -60,6 +61,7 @@ class _Exchange:
     # The stored bindings and the offset to read on from are replaced together, so threads need no lock.
     log: tuple[frozenset[Binding], int | None] = (frozenset(), None)
     read_at: float = float("-inf")
+    was_read: bool = False
     readable: bool = True
 
     @property
@@ -89,14 +91,26 @@ class Router:
         now, (stored, offset) = monotonic(), exchange.log
         if exchange.readable and now - exchange.read_at >= max_age:
             try:
-                changes = self._database.execute(_calls.read_bindings(name, offset))
+                changes = self._read(name, offset, exchange.was_read)
             except NotAllowed:
                 exchange.readable, changes = False, []
             for position, change in changes:
                 binding = {Binding(change["type"], change["routing_key"], change["queue"])}
                 stored, offset = stored | binding if change["bound"] else stored - binding, position + 1
-            exchange.log, exchange.read_at = (stored, offset), now
+            exchange.log, exchange.read_at, exchange.was_read = (stored, offset), now, True
         return exchange
+
+    def _read(self, name: str, offset: int | None, was_read: bool) -> list[tuple[int, Any]]:
+        """A task's end outlasts an outage: it uses the bindings that were read last, or else waits."""
+        while True:
+            try:
+                return self._database.execute(_calls.read_bindings(name, offset))
+            except ConnectionLost:
+                if not _ending.current(self._database.fingerprint):
+                    raise
+                if was_read:
+                    return []
+                time.sleep(1)
 
     def forget(self) -> None:
         """Makes the next message look for new bindings."""
@@ -114,6 +128,9 @@ class Router:
                     self._database.execute(_calls.write_binding(name, {**binding._asdict(), "bound": bound}))
                 except NotAllowed as error:
                     self._database.warn_once("Other processes will not learn of this one's bindings", error)
+                except ConnectionLost:
+                    if not _ending.current(self._database.fingerprint):
+                        raise
                 self._refresh(name, 0)
         keep = bound and binding not in exchange.stored
         exchange.local = exchange.local | {binding} if keep else exchange.local - {binding}

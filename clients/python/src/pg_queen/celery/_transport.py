@@ -12,10 +12,12 @@ import psycopg
 from kombu.transport import base
 
 from ..errors import Error
-from . import _calls, _url
+from . import _calls, _ending, _url
 from ._channel import Channel
 from ._database import ConnectionLost, database_for
-from ._pump import Bell, Feed, Pump
+from ._loop import Loop
+from ._sources import Feed
+from ._waiter import Bell
 
 
 class Transport(base.Transport):
@@ -40,20 +42,20 @@ class Transport(base.Transport):
         self.database = database_for(*_url.conninfo_of(client))
         self.channels: list[Channel] = []
         self.feeds: dict[str, Feed] = {}
-        self._pump = Pump(self.database)
+        self._loop = Loop(self.database)
         self._channel_ids = itertools.count(1)
         self._hub: Any = None
 
     @property
     def is_inherited(self) -> bool:
         """After a fork, the jobs, groups and sockets are still the parent's."""
-        return self._pump.pid != os.getpid()
+        return self._loop.pid != os.getpid()
 
     @property
-    def pump(self) -> Pump:
+    def loop(self) -> Loop:
         if self.is_inherited:
-            self._pump, self.feeds, self._hub = Pump(self.database), {}, None
-        return self._pump
+            self._loop, self.feeds, self._hub = Loop(self.database), {}, None
+        return self._loop
 
     def driver_version(self) -> str:
         return psycopg.__version__
@@ -62,7 +64,8 @@ class Transport(base.Transport):
         return _url.url_of(self.client, include_password, mask)
 
     def establish_connection(self) -> Transport:
-        self.database.attach(self, connect=True)
+        # What a task's end sends goes with its outcome, even while the database is away.
+        self.database.attach(self, connect=not _ending.current(self.database.fingerprint))
         return self
 
     def create_channel(self, connection: Transport) -> Channel:
@@ -78,19 +81,19 @@ class Transport(base.Transport):
             channel.close()
         if not self.is_inherited:
             self.unregister_from_event_loop(connection, self._hub)
-            self._pump.close()
+            self._loop.close()
             for queue in list(self.feeds):
                 self.remove_feed(queue)
         self.database.detach(self)
 
     def add_feed(self, queue: str, feed: Feed) -> None:
-        pump = self.pump
+        loop = self.loop
         self.feeds[queue] = feed
-        pump.feeds = tuple(self.feeds.values())
+        loop.mailbox.feeds = tuple(self.feeds.values())
 
     def remove_feed(self, queue: str) -> None:
         log, group, partition = self.feeds.pop(queue).target
-        self.pump.feeds = tuple(self.feeds.values())
+        self.loop.mailbox.feeds = tuple(self.feeds.values())
         if partition is None:
             # Otherwise the group expires.
             with suppress(Error, psycopg.Error):
@@ -98,25 +101,25 @@ class Transport(base.Transport):
 
     def drain_events(self, connection: Transport, timeout: float | None = None, **_: Any) -> None:
         deadline = None if timeout is None else monotonic() + timeout
-        while self.pump.wait(None if deadline is None else deadline - monotonic()):
-            if self.pump.deliver():
+        while self.loop.mailbox.wait(None if deadline is None else deadline - monotonic()):
+            if self.loop.mailbox.deliver():
                 return
         raise TimeoutError("timed out")
 
     def register_with_event_loop(self, connection: Transport, loop: Any) -> None:
-        pump = self.pump
-        bell = pump.loop_bell = pump.loop_bell or Bell()
+        mailbox = self.loop.mailbox
+        bell = mailbox.bell = mailbox.bell or Bell()
 
         def on_readable() -> None:
             bell.clear()
-            pump.deliver()
+            mailbox.deliver()
 
         self._hub = loop
         loop.add_reader(bell.fileno(), on_readable)
-        pump.wake()
+        self.loop.call_soon(self.loop.wake)
 
     def unregister_from_event_loop(self, connection: Transport, loop: Any) -> None:
-        bell, self._pump.loop_bell = self._pump.loop_bell, None
+        bell, self._loop.mailbox.bell = self._loop.mailbox.bell, None
         if bell:
             loop.remove(bell.fileno())
             bell.close()

@@ -2,89 +2,131 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import selectors
+import socket
+from contextlib import suppress
+from math import inf
 from time import monotonic
-from typing import Any, NamedTuple
 
-import psycopg
-from psycopg.adapt import Transformer
-from psycopg.pq import ExecStatus
+from psycopg.errors import QueryCanceled
 
-from ..errors import translate
-from ._calls import text_array
-from ._database import ConnectionLost, Database
+from .._worker.protocol import NO_SOURCES, Sources
+from ._database import Database
+from ._protocol import Protocol
+from ._sources import Target
 
-_GRACE = 15.0
+# A server that has not preloaded queen cannot end a wait, and a connection that has gone silent does not say so.
+_WAKE_TIMEOUT = 2.0
+
+_Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 
 
-class Target(NamedTuple):
-    queue: str
-    group: str = "default"
-    partition: str | None = None
+class Bell:
+    """Wakes a thread that waits for sockets."""
+
+    def __init__(self) -> None:
+        self._reader, self._writer = socket.socketpair()
+        self._reader.setblocking(False)
+        self._is_ringing = False
+
+    def fileno(self) -> int:
+        return self._reader.fileno()
+
+    def ring(self) -> None:
+        if not self._is_ringing:
+            self._is_ringing = True
+            with suppress(OSError):
+                self._writer.send(b"!")
+
+    def clear(self) -> None:
+        with suppress(BlockingIOError):
+            self._reader.recv(4096)
+        self._is_ringing = False
+
+    def close(self) -> None:
+        self._reader.close()
+        self._writer.close()
 
 
 class Waiter:
-    def __init__(self, database: Database) -> None:
-        self._database = database
-        self._conn: psycopg.Connection[Any] | None = None
-        self._is_sending = False
-        self._ready: list[Target] = []
-        self.targets: frozenset[Target] = frozenset()
-        self.ends_at = 0.0
+    """A worker uses worker_wait. Who only waits for replies or events is no worker, and needs no updated server."""
+
+    def __init__(self, database: Database, protocol: Protocol) -> None:
+        self._conn = database.new_connection()
+        self._protocol = protocol
+        self._targets: frozenset[Target] = frozenset()
+        self._sources = NO_SOURCES
+        self._is_worker = False
+        self._ends_at = 0.0
+        self._give_up_at = inf
 
     @property
-    def overdue_at(self) -> float:
-        return self.ends_at + _GRACE if self.targets else float("inf")
+    def is_waiting(self) -> bool:
+        return self._conn.is_busy
 
-    @property
-    def is_sending(self) -> bool:
-        return self._is_sending
+    def covers(self, targets: frozenset[Target]) -> bool:
+        return self.is_waiting and targets <= self._targets
 
-    def fileno(self) -> int:
-        return self._conn.pgconn.socket if self._conn else -1
-
-    def start(self, targets: Sequence[Target], seconds: float) -> None:
+    def start(self, targets: frozenset[Target], seconds: float) -> None:
         """The server waits for many queues, or for one partition. The caller must look after the rest."""
-        self._conn = self._conn or self._database.connect()
-        whole = [target for target in targets if target.partition is None]
-        if whole:
-            sql = "CALL queen.wait_any($1, $2, $3)"
-            params = [text_array(it.queue for it in whole), text_array(it.group for it in whole), f"{seconds} s"]
+        self._is_worker, self._ends_at, self._give_up_at = self._protocol.is_spoken, monotonic() + seconds, inf
+        whole = frozenset(target for target in targets if target.partition is None)
+        if not whole and not self._is_worker:
+            self._targets = frozenset([one := min(targets)])
+            params = [one.queue, one.group, f"{seconds} s", one.partition]
+            self._conn.send("CALL queen.wait($1, $2, $3, $4)", params, seconds)
+            return
+        if whole != self._targets:
+            self._targets, self._sources = whole, Sources((it.queue, it.group or None) for it in sorted(whole))
+        if self._is_worker:
+            self._protocol.session.start_wait(self._conn, self._sources, timeout=seconds)
         else:
-            sql = "CALL queen.wait($1, $2, $3, $4)"
-            params = [targets[0].queue, targets[0].group, f"{seconds} s", targets[0].partition or ""]
-        self._conn.pgconn.send_query_params(sql.encode(), [param.encode() for param in params])
-        self._is_sending = bool(self._conn.pgconn.flush())
-        self.targets, self.ends_at = frozenset(whole or targets[:1]), monotonic() + seconds
+            self._conn.send("CALL queen.wait_any($1, $2, $3)", [*self._sources.arrays, f"{seconds} s"], seconds)
 
-    def poll(self) -> list[Target] | None:
-        """Returns the targets that are ready, or None if the wait goes on."""
-        assert self._conn
-        pgconn = self._conn.pgconn
-        self._is_sending = bool(pgconn.flush())
-        pgconn.consume_input()
-        while not pgconn.is_busy():
-            result = pgconn.get_result()
-            if result is None:
-                ready, self._ready, self.targets = self._ready, [], frozenset()
-                return ready
-            if result.status == ExecStatus.TUPLES_OK:
-                loader = Transformer(self._conn)
-                loader.set_pgresult(result)
-                row = loader.load_row(0, tuple) or ()
-                if len(row) == 2:
-                    self._ready = [Target(queue, group or "default") for queue, group in zip(*row, strict=True)]
-                elif row[0]:
-                    self._ready = list(self.targets)
-                continue
-            error = psycopg.errors.error_from_result(result)
-            if not isinstance(error, psycopg.errors.QueryCanceled):
-                raise translate(error) or error
-        if monotonic() > self.overdue_at:
-            raise ConnectionLost("the server does not answer")
-        return None
+    def end_soon(self) -> None:
+        if not self.is_waiting or self._give_up_at != inf:
+            return
+        if self._is_worker:
+            self._protocol.report(wake=True)
+            self._give_up_at = monotonic() + _WAKE_TIMEOUT
+        elif self._ends_at > monotonic() + 1:
+            # A cancel request would block this thread, and some versions of pgbouncer crash on one.
+            self.close()
+
+    def sleep(self, bell: Bell, until: float) -> frozenset[Target]:
+        """Returns the targets that are worth a look, if the wait ends before the bell rings or the time has come."""
+        conn = self._conn
+        overdue_at = min(conn.overdue_at, self._give_up_at) if conn.is_busy else inf
+        with _Selector() as selector:
+            selector.register(bell.fileno(), selectors.EVENT_READ, bell)
+            if conn.is_busy:
+                events = selectors.EVENT_READ | (selectors.EVENT_WRITE if conn.is_sending else 0)
+                selector.register(conn.fileno(), events, conn)
+            woken = [key.data for key, _ in selector.select(max(min(until, overdue_at) - monotonic(), 0))]
+        if bell in woken:
+            bell.clear()
+        ready: frozenset[Target] = frozenset()
+        if conn in woken or monotonic() >= overdue_at:
+            with suppress(QueryCanceled):  # the role's statement_timeout is shorter than the wait
+                ready = self._poll()
+            if conn.is_busy and monotonic() >= self._give_up_at:
+                self.close()
+        return ready
+
+    def _poll(self) -> frozenset[Target]:
+        if not self._is_worker:
+            return frozenset() if self._conn.poll() in (None, "", "f", "{}") else self._targets
+        result = self._protocol.session.poll(self._conn) or {}
+        self._protocol.log_problems(result)
+        # A group that has expired is created again by its next fetch.
+        found = result.get("ready", []) + [problem for problem in result.get("problems", ()) if "group" in problem]
+        return frozenset(Target(it["queue"], it.get("group", "")) for it in found)
+
+    def finish(self, bell: Bell) -> None:
+        """A worker's last report has ended its wait. The server would log a connection that is closed before that."""
+        deadline = monotonic() + 0.5
+        while self._is_worker and self.is_waiting and monotonic() < deadline:
+            self.sleep(bell, deadline)
 
     def close(self) -> None:
-        conn, self._conn, self._ready, self.targets = self._conn, None, [], frozenset()
-        if conn:
-            conn.close()
+        self._conn.close()

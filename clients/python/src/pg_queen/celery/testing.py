@@ -14,10 +14,12 @@ from kombu.serialization import prepare_accept_content
 
 from .._app import App
 from .._deliveries import Fail, Job
-from .._drivers import Connection
+from .._drivers import Connection, execute
 from ..errors import describe
 from ..testing import run_jobs
-from . import _calls, _format, _publishing
+from . import _calls, _ending, _format, _publishing
+from ._leases import verdict_on
+from ._watch import RETRIED, error_of
 
 __all__ = ["run_tasks"]
 
@@ -35,10 +37,13 @@ def run_tasks(
     With scheduled, the tasks that wait for their time at the call run, too, such as retries. The first error of a task
     is raised; without raise_errors the task becomes a dead letter.
     """
+    database = getattr(app.connection_for_write().transport, "database", None)
+    has_retried = False
 
     def run(job: Job[Any]) -> None:
+        nonlocal has_retried
         try:
-            _run_task(app, job)
+            has_retried |= _run_task(conn, app, job, database.fingerprint if database else "")
         except Exception as error:
             if raise_errors:
                 raise
@@ -49,15 +54,20 @@ def run_tasks(
         handlers.work(queue)(run)
     token = _publishing.test_connection.set(conn)
     try:
-        return run_jobs(conn, handlers, scheduled=scheduled, raise_errors=raise_errors)
+        count = run_jobs(conn, handlers, scheduled=scheduled, raise_errors=raise_errors)
+        # A retry without a delay is ready, but run_jobs runs no job twice.
+        while has_retried:
+            has_retried = False
+            count += run_jobs(conn, handlers, raise_errors=raise_errors)
+        return count
     finally:
         _publishing.test_connection.reset(token)
 
 
-def _run_task(app: Any, job: Job[Any]) -> None:
-    """Uses a worker's tracer. Task.apply would run retries and chains at once, and send nothing."""
-    text, headers = json.dumps(job.message), json.dumps(job.headers)
-    row = _calls.Job(text, str(job.id), None, job.queue, job.attempt, 0, str(job.idempotency_key), headers, None)
+def _run_task(conn: Connection, app: Any, job: Job[Any], broker: str) -> bool:
+    """Returns whether it is retried. Uses a worker's tracer: Task.apply would run retries and chains at once."""
+    text, headers, key = json.dumps(job.message), json.dumps(job.headers), str(job.idempotency_key)
+    row = _calls.Job(text, str(job.id), str(job.receipt), job.queue, job.attempt, 0, key, headers, None)
     parts = _format.decode(row)
     message = kombu.Message(
         parts.body,
@@ -70,9 +80,17 @@ def _run_task(app: Any, job: Job[Any]) -> None:
     )
     request = Request(message, app=app)
     if request.revoked():
-        return
+        return False
     args, kwargs, canvas = message.payload
     trace = build_tracer(request.name, request.task, app=app)
-    failure = trace(request.id, args, kwargs, {**request.request_dict, **canvas}).info
-    if failure and failure.state in (states.FAILURE, states.REJECTED):
-        raise failure.retval
+    result = _ending.run(broker, trace, request.id, args, kwargs, {**request.request_dict, **canvas})
+    result, ending = result if isinstance(result, _ending.Ended) else (result, _ending.Ending(broker))
+    if result.info and result.info.state in (states.FAILURE, states.REJECTED):
+        for retry in ending.retries:
+            execute(conn, _calls.enqueue([retry.pop("queue")], _calls.to_json(retry)))
+        raise result.info.retval
+    if ending.retries:
+        error = error_of(result.retval)[1] if result.info else RETRIED
+        outcome = {"error": error, **ending.retry(job.queue, parts.properties)}
+        execute(conn, _calls.report_in_test(verdict_on(row, outcome)))
+    return bool(ending.retries)

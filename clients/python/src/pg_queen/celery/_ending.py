@@ -1,0 +1,121 @@
+"""Collects what a task's end sends: its retry, the next step of its chain, its callbacks or its replacement.
+
+They travel with the task's result to the worker's main process, and commit there with the job's outcome.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar, copy_context
+from dataclasses import dataclass, field
+from datetime import datetime
+from time import time
+from types import FrameType
+from typing import Any, Literal, NamedTuple
+
+from .._worker.protocol import Report
+from ._calls import to_json
+
+# The server's limit for the delay of a report, less a margin. A new job can be scheduled for any time.
+_LONGEST_DELAY = 364 * 86400
+
+Element = dict[str, Any]
+Cause = Literal["retry", "end"]
+
+
+@dataclass
+class Ending:
+    # The fingerprint of the database that the job is in.
+    broker: str
+    # The task itself is not running, so all that is sent belongs to its end.
+    is_over: bool = False
+    sends: list[Element] = field(default_factory=list)
+    # There is one for each queue that the retry is routed to.
+    retries: list[Element] = field(default_factory=list)
+
+    def fields(self) -> Report:
+        """For a report. With `once`, a send that the server refuses makes a dead letter, not a second run."""
+        sends = self.retries + self.sends
+        return {"send": to_json(sends), "once": True} if sends else {}
+
+    def retry(self, queue: str, properties: dict[str, Any]) -> Report:
+        """The job goes on as its own retry, unless that differs in what cannot be changed."""
+        job = self.retries[0]
+        eta = datetime.fromisoformat(job["deliver_at"]).timestamp() if "deliver_at" in job else 0
+        own = queue, properties.get("key"), properties.get("queen_dedup_key")
+        if (job["queue"], job.get("key"), job.get("dedup_key")) != own or eta > time() + _LONGEST_DELAY:
+            return {"outcome": "replace", **self.fields()}
+        content = {"payload": job["payload"]} if "payload" in job else {"message": to_json(job["message"])}
+        return {
+            **Ending(self.broker, sends=self.retries[1:] + self.sends).fields(),
+            **content,
+            "outcome": "retry",
+            "extra_attempt": True,
+            "once": True,
+            "headers": to_json(job["headers"]),
+            "priority": job["priority"],
+            "eta": eta,
+        }
+
+
+class Ended(NamedTuple):
+    """Stands in for the result of a task whose end has sent something."""
+
+    result: Any
+    ending: Ending
+
+
+_current: ContextVar[Ending | None] = ContextVar("pg_queen.celery.ending", default=None)
+_has_caches = ContextVar("pg_queen.celery.has_caches", default=False)
+
+
+@contextmanager
+def collecting(ending: Ending) -> Iterator[None]:
+    token = _current.set(ending)
+    try:
+        yield
+    finally:
+        _current.reset(token)
+
+
+def run(broker: str, trace: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+    """Stands in front of Celery's tracer in the pool. The context variables that a task sets end with it."""
+    if not _has_caches.get() and (django := sys.modules.get("django.core.cache")):
+        # Django keeps a thread's cache clients in its context. Those that a task created would connect for each task.
+        _has_caches.set(True)
+        with suppress(Exception):
+            django.caches.all()
+    context, ending = copy_context(), Ending(broker)
+    context.run(_current.set, ending)
+    result = context.run(trace, *args, **kwargs)
+    return Ended(result, ending) if ending.sends or ending.retries else result
+
+
+def current(broker: str) -> tuple[Ending, Cause] | None:
+    """Says whether the caller is a part of a task's end. What the task's own code sends is not."""
+    ending = _current.get()
+    if ending is None or ending.broker != broker:
+        return None
+    cause = "end" if ending.is_over else _cause(sys._getframe(1))
+    return (ending, cause) if cause else None
+
+
+def _cause(frame: FrameType | None) -> Cause | None:
+    """Celery sends no signal between a task's return and its callbacks, so only the stack can tell."""
+    cause: Cause | None = None
+    tracer, callee, has_failed = None, "", False
+    while frame and frame.f_code is not run.__code__:
+        module, name = frame.f_globals.get("__name__"), frame.f_code.co_name
+        if module == "celery.app.task" and name in ("retry", "replace"):
+            cause = cause or ("retry" if name == "retry" else "end")
+        elif module == "celery.app.builtins" and name == "unlock_chord":
+            cause = cause or "end"
+        elif module == "celery.app.trace" and "state" in frame.f_code.co_varnames and name == "trace_task":
+            # The outermost one counts, since the task may run others eagerly.
+            tracer, has_failed = frame, callee == "on_error"
+        frame, callee = frame.f_back, name
+    if frame is None or tracer is None:
+        return None  # a thread that has inherited the task's context
+    return cause or ("end" if has_failed or tracer.f_locals.get("state") else None)

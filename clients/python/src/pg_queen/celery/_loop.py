@@ -1,0 +1,382 @@
+"""The thread that takes messages for a connection's consumers and reports what became of them.
+
+It goes on while a task blocks Celery's main thread, and rides out the loss of the database, so that Celery need not
+restart its consumer and running tasks keep their jobs. It runs none of the application's code, not even its logging.
+"""
+
+from __future__ import annotations
+
+import atexit
+import os
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from math import inf
+from time import monotonic
+from typing import Any
+
+import psycopg
+from celery import signals
+
+from .._retries import backoff
+from .._threads import start_thread
+from .._worker.protocol import LONGEST_WAIT
+from ..errors import Error, NotAllowed, NotInstalled, Outdated, sqlstate, translate
+from . import _log, _node
+from ._calls import Job
+from ._database import Database
+from ._leases import Lease, Leases
+from ._mailbox import Mailbox
+from ._protocol import AWAITING_UPDATE, Protocol, refusal
+from ._sources import Feed, Intake, Target, screen
+from ._waiter import Bell, Waiter
+
+# How long outcomes and free slots are collected, so that one commit serves several tasks.
+_LINGER = 0.005
+# The length of a wait that leaves out a source and cannot be woken.
+_SHORT_WAIT = 0.25
+# How often a source is asked while the wait in progress does not cover it.
+_STOPGAP = 0.025
+_IDLE_EXIT = 10.0
+_FLUSH_TIMEOUT = 10.0
+# Longer than it takes to give up on a statement and on several hosts.
+_STUCK_AFTER = 180.0
+
+
+class Loop:
+    def __init__(self, database: Database) -> None:
+        self.pid = os.getpid()
+        self.leases = Leases(self.wake, self.wake_soon)
+        self.mailbox = Mailbox(self.wake)
+        self.node: _node.Node | None = None
+        self._database = database
+        self._lifecycle = threading.RLock()
+        self._reported = threading.Event()
+        self._bell: Bell | None = None
+        self._due = inf
+        self._next_stopgap = 0.0
+        self._has_taken = False
+        self._is_closed = False
+        self._turned_at = monotonic()
+        self._trouble: str | None = "the worker is starting"
+
+    # ---- for other threads ----
+
+    def serve(self, node: _node.Node | None) -> None:
+        if node:
+            self.node, node.loop = node, self
+
+    def wake(self) -> None:
+        if (bell := self._bell) and self.node:
+            bell.ring()  # a worker's thread stays until nothing is left, so signal handlers need no lock
+            return
+        with self._lifecycle:
+            if self._bell is None:
+                if not self._is_needed():
+                    self._due = inf
+                    return
+                self._bell, self._turned_at = Bell(), monotonic()
+                _running.add(self)
+                start_thread("loop", partial(self._run, self._bell))
+            self._bell.ring()
+
+    def wake_soon(self) -> None:
+        if self._due == inf:
+            self._due = monotonic() + _LINGER
+            self.wake()
+
+    def call_soon(self, call: Callable[[], object]) -> None:
+        self.mailbox.calls.append(call)
+        self.mailbox.announce()
+
+    def why_not_live(self) -> str | None:
+        return "the worker's loop is stuck" if self._bell and monotonic() > self._turned_at + _STUCK_AFTER else None
+
+    def why_not_ready(self) -> str | None:
+        return "the worker is not consuming" if self._is_closed else self._trouble
+
+    def flush(self) -> None:
+        """Waits until the outcomes are recorded. A worker waits only at its end, as its pool must be looked after."""
+        deadline = monotonic() + _FLUSH_TIMEOUT
+        while not self.node and monotonic() < deadline:
+            self._reported.clear()
+            if not self.leases.has_outcomes:
+                return
+            self._due = 0
+            self.wake()
+            self._reported.wait(1)
+
+    def close(self) -> None:
+        """The thread stays for as long as tasks are running."""
+        self._is_closed = True
+        self.flush()
+        self.wake()
+
+    def finish(self) -> None:
+        """Gives back what is left. In a warm shutdown, waits for the database for as long as a lease may be valid."""
+        self._is_closed = True
+        for lease in self.leases.held():
+            lease.abandon()
+        self.wake()
+        deadline = monotonic() + (1 if self.leases.is_empty else _FLUSH_TIMEOUT)
+        while self in _running and (monotonic() < deadline or self._is_worth_waiting()):
+            time.sleep(0.1 if self.leases.is_cut_off else 0.005)
+        _running.discard(self)
+        _log.flush()
+        if not self.leases.is_empty:
+            _log.logger.warning("The outcomes of some jobs could not be recorded; they count as lost with this worker")
+
+    def _is_worth_waiting(self) -> bool:
+        is_warm = self.node is not None and not _node.is_terminating()
+        return is_warm and not all(lease.has_expired for lease in self.leases.held())
+
+    # ---- the thread ----
+
+    def _is_wanted(self) -> bool:
+        return not self._is_closed and (self.node is not None or self.mailbox.is_attended)
+
+    def _is_needed(self) -> bool:
+        return self._is_wanted() or not self.leases.is_empty
+
+    def _run(self, bell: Bell) -> None:
+        protocol = self._protocol = Protocol(self._database)
+        waiter = self._waiter = Waiter(self._database, protocol)
+        with self._database.precedence():
+            self._turn_while_needed(bell)
+            with suppress(Error, psycopg.Error):
+                if protocol.is_spoken:
+                    protocol.session.state = "stopped"
+                    protocol.report()
+                    waiter.finish(bell)
+            waiter.close()
+        bell.close()
+        with self._lifecycle:
+            if self._bell is None:
+                _running.discard(self)
+
+    def _turn_while_needed(self, bell: Bell) -> None:
+        failures, needed_at = 0, monotonic()
+        while True:
+            now = self._turned_at = monotonic()
+            if self._is_needed():
+                needed_at = now
+            elif (self._is_closed or now >= needed_at + _IDLE_EXIT) and self._retire():
+                return
+            try:
+                self._work()
+                if self._is_closed and self.leases.is_empty:
+                    continue
+                until = min(self._plan_wait(), self._next_duty(), needed_at + _IDLE_EXIT)
+                self._trouble = AWAITING_UPDATE if self._protocol.is_outdated else None
+                if ready := self._waiter.sleep(bell, min(until, now + 1) if failures else until):
+                    for source in self._sources():
+                        source.is_ready |= not ready.isdisjoint(source.targets)
+                if failures:
+                    _log.warn_later("Connected to the broker again")
+                failures = 0
+            except Exception as error:
+                failures += 1
+                self._recover(translate(error) or error, failures)
+
+    def _retire(self) -> bool:
+        with self._lifecycle:
+            if not self._is_needed():
+                self._bell, self._due = None, inf
+            return self._bell is None
+
+    def _sources(self) -> list[Intake | Feed]:
+        return [*self.mailbox.intakes, *self.mailbox.feeds]
+
+    def _recover(self, error: Exception, failures: int) -> None:
+        self.leases.is_cut_off, self._trouble = True, f"the database cannot be used: {error}"
+        for source in self._sources():
+            source.is_ready = True
+        if _is_permanent(error) and self._is_wanted() and not self.mailbox.calls:
+            self.call_soon(partial(_raise, error))
+        elif failures & (failures - 1) == 0:
+            _log.warn_later("Cannot use the broker, trying again: %s", error)
+        time.sleep(backoff(failures, 5.0 if self.leases.is_empty else 1.0))
+
+    def _work(self) -> None:
+        if monotonic() >= self._due:
+            self._due = inf
+        if self.node and self.node.is_stopping:
+            self._stop_taking()
+        if self.leases.is_cut_off and self._protocol.is_spoken:
+            self._report(even_nothing=True)
+            self._waiter.end_soon()  # it may be waiting on a server that is no more
+        self._declare()
+        takers = [it for it in self._intakes() if it.is_ready and self._may_take(it) and not it.arrivals]
+        for intake in takers:
+            self._take(intake)
+        if not takers and (self._due == inf or monotonic() >= self.leases.next_duty()):
+            self._report()
+        for intake in self.mailbox.intakes:
+            if intake.arrivals:
+                screen(self._database, intake.arrivals)
+                intake.inbox.extend(intake.arrivals)
+                intake.arrivals = []
+                self.mailbox.announce()
+        for feed in self._feeds():
+            if feed.is_ready and feed.room > 0:
+                self._fetch(feed)
+        if not self.node:
+            self._reported.set()
+        self._database.close_spare_connections()
+
+    def _stop_taking(self) -> None:
+        """Other workers need not wait for the prefetched tasks until the running ones are done."""
+        for lease in self.leases.held():
+            if lease.promise():
+                lease.settle("requeue")
+        if not self._protocol.session.state:
+            self._protocol.session.state = "stopping"
+            self._report(even_nothing=self._protocol.is_spoken)
+
+    def _is_worker(self) -> bool:
+        return bool(self.node or self.mailbox.intakes or not self.leases.is_empty)
+
+    def _declare(self) -> None:
+        protocol = self._protocol
+        for intake in self.mailbox.intakes:
+            if intake.has_changed and intake.consumers and not protocol.session.state:
+                protocol.session.declare_at = 0
+            if intake.has_changed:
+                intake.refresh()
+        if protocol.is_due_to_declare and self._is_worker():
+            was_spoken = protocol.is_spoken
+            protocol.declare(self.node, [queue for it in self.mailbox.intakes for queue, _ in it.sources.pairs])
+            if protocol.is_spoken and not was_spoken:
+                self._waiter.end_soon()
+
+    def _intakes(self) -> list[Intake]:
+        is_taking = self._is_wanted() and self._protocol.is_spoken and not self._protocol.session.state
+        return [intake for intake in self.mailbox.intakes if intake.targets] if is_taking else []
+
+    def _feeds(self) -> list[Feed]:
+        return [feed for feed in self.mailbox.feeds if feed.consumer] if self._is_wanted() else []
+
+    def _may_take(self, source: Intake | Feed) -> bool:
+        if isinstance(source, Feed):
+            return source.room > 0
+        has_room = source.is_hungry or (source.room > 0 and self._due == inf)
+        return has_room and monotonic() >= self.leases.no_takes_until
+
+    def _report(self, even_nothing: bool = False) -> None:
+        now, batch = monotonic(), self.leases.batch()
+        if batch or even_nothing:
+            self.leases.answered(batch, self._protocol.report([report for _, report in batch])["answers"], now)
+
+    def _take(self, intake: Intake) -> None:
+        self._due = inf
+        now, batch, slots = monotonic(), self.leases.batch(), max(intake.room, 1)
+        result = self._protocol.take(intake.sources, slots, [report for _, report in batch])
+        self.leases.answered(batch, result["answers"], now)
+        deliveries = result["deliveries"]
+        intake.is_ready, self._has_taken = len(deliveries) == slots or "more" in result, bool(deliveries)
+        for delivery in deliveries:
+            if lease := self.leases.admit(Job.of(delivery), now):
+                lease.on_release = partial(self._release, intake, lease)
+                intake.unacked.add(lease)
+                intake.arrivals.append(lease)
+                if lease.job.queue not in intake.consumers:
+                    lease.settle("requeue")
+                elif not self.node:
+                    lease.may_start()  # only a Celery worker asks before it starts a job
+        if (error := refusal(result, len(intake.targets))) and not intake.has_changed:
+            self.call_soon(partial(_raise, error))
+
+    def _release(self, intake: Intake, lease: Lease) -> None:
+        intake.unacked.discard(lease)
+        self.wake_soon()
+        if intake.is_hungry and (bell := self._bell):
+            bell.ring()
+
+    def _fetch(self, feed: Feed) -> None:
+        try:
+            feed.fetch(self._database)
+        except NotAllowed as error:
+            if not _node.in_worker():
+                raise
+            feed.consumer = None
+            self._database.warn_once("This worker gets no commands", error)
+        if feed.unread:
+            self.mailbox.announce()
+
+    def _next_duty(self) -> float:
+        alone_until = self.leases.no_takes_until
+        return min(
+            self._due,
+            self.leases.next_duty(),
+            self._protocol.session.declare_at if self._is_worker() else inf,
+            alone_until if alone_until > self._turned_at else inf,
+        )
+
+    def _plan_wait(self) -> float:
+        """Lets the waiter sleep on the sources that were found empty. Returns when there is more to do."""
+        now, waiter, mailbox = monotonic(), self._waiter, self.mailbox
+        sources: list[Intake | Feed] = [*self._intakes(), *self._feeds()]
+        empty = [source for source in sources if not source.is_ready]
+        is_worker = self._protocol.is_spoken
+        if not (is_worker or self.node or mailbox.bell) and (mailbox.drain_ends is None or mailbox.has_mail()):
+            empty = []
+        if (empty or is_worker) and not waiter.is_waiting:
+            targets = frozenset[Target]().union(*(source.targets for source in empty))
+            seconds = LONGEST_WAIT if is_worker else self._patience(targets, len(empty) == len(sources))
+            if seconds > _STOPGAP:
+                waiter.start(targets, seconds)
+        if any(source.is_ready and self._may_take(source) for source in sources):
+            return now
+        uncovered = [source for source in empty if not waiter.covers(source.targets)]
+        if not uncovered:
+            return inf
+        # While tasks keep coming, each report takes the next ones, which is cheaper than to wait for each.
+        is_busy = self._has_taken and all(isinstance(source, Intake) for source in uncovered)
+        if not is_busy and not (is_worker and all(isinstance(it, Feed) and it.target.partition for it in uncovered)):
+            waiter.end_soon()
+        if now < self._next_stopgap:
+            return self._next_stopgap
+        self._next_stopgap = now + (_LINGER if is_busy else _STOPGAP)
+        for source in uncovered:
+            source.is_ready = True
+        return now
+
+    def _patience(self, targets: frozenset[Target], are_all: bool) -> float:
+        """The server logs each wait that is broken off, so a program that asks only once waits only for that long."""
+        has_partition = any(target.partition for target in targets)
+        if not are_all or (has_partition and len(targets) > 1):
+            # No wait covers them all, and a long one would be broken off at once.
+            return _SHORT_WAIT
+        if self.mailbox.is_persistent or ((self.mailbox.bell or self.node) and not has_partition):
+            return LONGEST_WAIT
+        return round(min((self.mailbox.drain_ends or 0) - monotonic() - 2 * _STOPGAP, LONGEST_WAIT), 3)
+
+
+def _raise(error: Exception) -> None:
+    raise error
+
+
+def _is_permanent(error: Exception) -> bool:
+    return isinstance(error, NotAllowed | NotInstalled | Outdated) or (sqlstate(error) or "")[:2] in ("22", "42")
+
+
+_running: set[Loop] = set()
+
+
+@signals.worker_shutdown.connect
+def _on_shutdown(sender: Any, **_: Any) -> None:
+    """A worker that restarts itself after SIGHUP, or runs in multiprocessing, would not get as far as _on_exit."""
+    if node := _node.node_of(sender):
+        for loop in list(_running):
+            if loop.node is node and loop.pid == os.getpid():
+                loop.finish()
+        node.end_health_checks()
+
+
+@atexit.register
+def _on_exit() -> None:
+    for loop in list(_running):
+        if loop.pid == os.getpid():
+            loop.finish()

@@ -1,0 +1,65 @@
+"""Celery's pools, as far as the transport must tell them apart."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from typing import Any
+
+_KINDS = {f"celery.concurrency.{kind}": kind for kind in ("prefork", "thread", "solo", "gevent", "eventlet")}
+
+
+class Pool:
+    def __init__(self, pool: Any) -> None:
+        self.celery = pool
+        kind = next((_KINDS[it.__module__] for it in type(pool).__mro__ if it.__module__ in _KINDS), None)
+        # This pool is given a task only when a process is free, and reports its start after the fact.
+        self.is_prefork = kind == "prefork"
+        self.is_green = kind in ("gevent", "eventlet")
+        self.has_threads = kind == "thread" or self.is_green
+        self.has_time_limits = kind in ("prefork", "gevent")
+        self._kind = kind
+        self._apply, pool.on_apply = pool.on_apply, self._apply_wrapped
+        if self.is_prefork and pool.flush:
+            self._flush, pool.flush = pool.flush, self._flush_unsent
+
+    @property
+    def size(self) -> int:
+        """Celery itself keeps tasks from a prefork pool that is full."""
+        if self.is_green:
+            return self.celery._pool.size
+        return self.celery.limit if self._kind in ("thread", "solo") else sys.maxsize
+
+    def resize(self, change: int) -> None:
+        """Makes up for a thread or greenlet whose task cannot be stopped."""
+        if self.is_green:
+            self.celery.grow(change)
+        else:
+            self.celery.executor._max_workers += change
+            self.celery.limit += change
+
+    def _apply_wrapped(self, target: Callable[..., Any], *args: Any, **options: Any) -> Any:
+        wrap = _method_beside(options.get("accept_callback"), "wrap_tracer")
+        return self._apply(wrap(target) if wrap else target, *args, **options)
+
+    def _flush_unsent(self) -> None:
+        """When its consumer stops, Celery forgets tasks that a process already has. They would run a second time."""
+        cache = self.celery._pool._cache if self.celery._pool else {}
+        before = cache.copy()
+        self._flush()
+        for key, job in before.items():
+            if key not in cache and not job.ready() and (skip := _method_beside(job._accept_callback, "skip_task")):
+                if was_sent(job):
+                    cache[key] = job
+                else:
+                    skip()
+
+
+def was_sent(job: Any) -> bool:
+    """Has the prefork pool written the task to a process?"""
+    return bool(job._accepted or job._write_to)
+
+
+def _method_beside(callback: object, name: str) -> Any:
+    """A task's callbacks are all that the pool has of its request."""
+    return getattr(getattr(callback, "__self__", None), name, None)

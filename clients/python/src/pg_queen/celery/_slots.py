@@ -1,0 +1,122 @@
+"""Decides when a task that Celery wants to start is passed to the pool."""
+
+from __future__ import annotations
+
+import threading
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from itertools import islice
+from time import monotonic
+from typing import Protocol
+
+from ._leases import Lease
+from ._node import Node
+from ._pool import Pool
+
+# The solo pool runs tasks in the main thread, which must also get to commands and signals.
+_LONGEST_TURN = 0.01
+
+
+class _Task(Protocol):
+    lease: Lease
+
+    def dispatch(self) -> bool:
+        ...
+
+    def skip_task(self) -> None:
+        ...
+
+
+def call_later(seconds: float, call: Callable[[], object]) -> threading.Timer:
+    """Celery's own timers stand still while a solo task runs, and during a shutdown."""
+    timer = threading.Timer(seconds, call)
+    timer.daemon = True
+    with suppress(RuntimeError):  # the interpreter is exiting
+        timer.start()
+    return timer
+
+
+class Slots:
+    def __init__(self, node: Node) -> None:
+        self.node = node
+        self.pool = Pool(node.controller.pool)
+        self.running: set[_Task] = set()
+        self._waiting: deque[_Task] = deque()
+        self._advancing = threading.Lock()
+        self._is_called = False
+        # The task that waits for the others to end, or that they wait for, and until when.
+        self._alone: _Task | None = None
+        self._alone_until = 0.0
+
+    def add(self, task: _Task) -> None:
+        self._waiting.append(task)
+        self._advance()
+
+    def ended(self, task: _Task) -> None:
+        self.running.discard(task)
+        self.advance_soon()
+
+    def advance_soon(self) -> None:
+        """For any thread."""
+        if self._waiting and not self._is_called:
+            self._is_called = True
+            self.node.call_soon(self._advance)
+
+    def _advance(self) -> None:
+        self._is_called = False
+        # Skipping a task makes Celery add the next one at once, which must not become a recursion.
+        if not self._advancing.acquire(blocking=False):
+            self.advance_soon()
+            return
+        try:
+            deadline = monotonic() + _LONGEST_TURN
+            while self._waiting and self._start_some():
+                if monotonic() > deadline:
+                    self.advance_soon()
+                    break
+        finally:
+            self._advancing.release()
+
+    def _start_some(self) -> bool:
+        has_moved = False
+        for task in list(islice(self._waiting, max(self.pool.size - len(self.running), 0))):
+            lease = task.lease
+            if lease.is_open and not self.node.is_stopping:
+                if not self._has_turn(task):
+                    break
+                # A greenlet may never let the loop record its start, and a redelivered task may have killed a worker.
+                if not lease.may_start(lease.at_most_once and (self.pool.is_green or lease.job.is_redelivery)):
+                    if lease.job.alone:
+                        break
+                    continue
+            self._waiting.remove(task)
+            self._start(task)
+            has_moved = True
+        return has_moved
+
+    def _start(self, task: _Task) -> None:
+        if task.lease.is_open and not self.node.is_stopping:
+            self.running.add(task)
+            if task.lease.job.alone:
+                self._keep_alone(task)
+            if task.dispatch():
+                return
+        task.skip_task()
+        if semaphore := self.node.controller.semaphore:
+            semaphore.release()
+
+    def _has_turn(self, task: _Task) -> bool:
+        if self._alone in self.running and monotonic() < self._alone_until:
+            return False
+        if not task.lease.job.alone:
+            return True
+        if self._alone is not task:
+            self._keep_alone(task)
+        return task is self._waiting[0] and (not self.running or monotonic() >= self._alone_until)
+
+    def _keep_alone(self, task: _Task) -> None:
+        lease = task.lease
+        self._alone, self._alone_until = task, monotonic() + lease.job.alone
+        lease.leases.keep_alone(lease)
+        call_later(lease.job.alone + 0.1, self.advance_soon)

@@ -1,0 +1,357 @@
+"""Follows a task from its receipt to its end, and settles its job.
+
+To a broker, Celery acknowledges a task before it starts, or after it has failed. So a job is instead held until its
+task ends, and settled from the callbacks of the task's request.
+"""
+
+from __future__ import annotations
+
+import atexit
+import signal
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import Any
+from weakref import WeakValueDictionary
+
+from celery import signals
+from celery.exceptions import (
+    Ignore,
+    Reject,
+    Retry,
+    TaskRevokedError,
+    Terminated,
+    WorkerLostError,
+    WorkerShutdown,
+    WorkerTerminate,
+)
+from kombu.exceptions import OperationalError
+
+from ..errors import describe, storable
+from . import _ending, _node
+from ._ending import Ended, Ending
+from ._leases import Lease
+from ._log import logger
+from ._pool import was_sent
+from ._slots import Slots, call_later
+
+# How long a task that has been told to stop keeps its slot.
+GRACE = 5.0
+RETRIED = "celery.exceptions.Retry: the task has asked for a retry"
+_LONGEST_STACK = 16000
+
+# By delivery tag.
+watches: WeakValueDictionary[str, Watch] = WeakValueDictionary()
+
+
+def error_of(info: Any) -> tuple[BaseException, str]:
+    """The stack of another process exists only as text."""
+    error = info.exception
+    if type(error).__name__ == "ExceptionWithTraceback":
+        error = error.exc
+    shown: Any = error.exc if isinstance(error, Retry) and isinstance(error.exc, BaseException) else error
+    if hasattr(shown, "exc_cls_name"):
+        summary = f"{shown.exc_module}.{shown.exc_cls_name}: {', '.join(map(str, shown.exc_args))}"[:2000]
+    else:
+        summary = describe(shown).partition("\n")[0]
+    return error, storable(f"{summary}\n{str(info.traceback).rstrip()[-_LONGEST_STACK:]}")
+
+
+class Watch:
+    """Stands in front of some methods of one request, so it works with any Request class of the application."""
+
+    _METHODS = "execute_using_pool on_accepted on_success on_failure on_timeout reject terminate cancel".split()
+
+    _is_requeued = False
+    _is_revoked = False
+    _is_interrupted = False
+    _is_skipped = False
+    _is_stopped = False
+    _has_spare_slot = False
+    _timer: threading.Timer | None = None
+    _prefork_job: Any = None
+
+    def __init__(self, request: Any, lease: Lease, slots: Slots) -> None:
+        self.lease, self._request, self._slots, self._pool = lease, request, slots, slots.pool
+        self._original = type(request)
+        self._ending = Ending(request.message.channel.broker, is_over=True)
+        watches[lease.job.receipt] = self
+        lease.at_most_once = not request.task.acks_late
+        lease.on_loss, lease.on_answer = self._on_loss, slots.advance_soon
+        for name in self._METHODS:
+            setattr(request, name, getattr(self, name))
+
+    # ---- the start ----
+
+    def execute_using_pool(self, pool: Any, **_: Any) -> None:
+        self._slots.add(self)
+
+    def dispatch(self) -> bool:
+        """Returns whether the pool has got the task."""
+        lease, request = self.lease, self._request
+        lease.is_dispatched = lease.is_running = True
+        try:
+            if lease.job.time_limit:
+                self._limit_time(lease.job.time_limit)
+            job = self._original.execute_using_pool(request, self._pool.celery)
+        except TaskRevokedError:
+            lease.settle("complete")
+            return False
+        except (TypeError, ValueError) as error:
+            # Celery reads some headers only now, and one that is malformed would stop every worker in turn.
+            lease.settle("fail", describe(error))
+            return False
+        except OperationalError:  # the task is revoked, and its rpc:// result could not be sent
+            return False
+        if self._pool.is_prefork:
+            self._prefork_job = job
+            return job is not None  # a closed pool drops it
+        return True
+
+    def _limit_time(self, of_queue: float) -> None:
+        request, controller = self._request, self._slots.node.controller
+        hard, soft = request.time_limits
+        hard = hard or request.task.time_limit or controller.time_limit
+        soft = soft or request.task.soft_time_limit or controller.soft_time_limit
+        limit = hard or soft or of_queue
+        if not self._pool.has_time_limits:
+            self._timer = call_later(limit, partial(self._on_time_limit, limit))
+        elif not hard:
+            request.time_limits = (max(limit, of_queue) + GRACE, limit) if self._pool.is_prefork else (limit, None)
+
+    def skip_task(self) -> None:
+        self._is_skipped, self.lease.is_dispatched = True, False
+        self._drop()
+        self.lease.settle("requeue")
+
+    def skip_if_unsent(self) -> None:
+        if self._prefork_job and not was_sent(self._prefork_job):
+            self.skip_task()
+
+    def on_accepted(self, pid: int, time_accepted: float) -> Any:
+        if self._pool.has_threads and (not self.lease.is_open or self._slots.node.is_stopping):
+            return self.skip_task()
+        self.lease.leases.started(self.lease)
+        return self._original.on_accepted(self._request, pid, time_accepted)
+
+    def wrap_tracer(self, trace: Callable[..., Any]) -> Callable[..., Any]:
+        return partial(self._run_in_thread if self._pool.has_threads else _ending.run, self._ending.broker, trace)
+
+    def _run_in_thread(self, *args: Any, **kwargs: Any) -> Any:
+        """These pools call nothing if an exception, such as MemoryError, gets past Celery's tracer."""
+        try:
+            return None if self._is_skipped else _ending.run(*args, **kwargs)
+        except (Exception, WorkerShutdown, WorkerTerminate) as error:
+            self._drop()
+            self.lease.settle("fail", describe(error))
+            raise
+
+    # ---- the end ----
+
+    def _end(self) -> None:
+        lease = self.lease
+        lease.is_running, lease.on_loss, self._prefork_job = False, None, None
+        # Without these cycles, the request is freed at once.
+        for name in self._METHODS:
+            vars(self._request).pop(name, None)
+        if self._timer:
+            self._timer.cancel()
+        self._return_spare_slot()
+        self._slots.ended(self)
+
+    def _drop(self) -> None:
+        """Ends a task whose end Celery does not see."""
+        from celery.worker.state import task_ready
+
+        task_ready(self._request)
+        self._end()
+
+    def _complete_or_retry(self, error: str) -> None:
+        ending, lease = self._ending, self.lease
+        if ending.retries:
+            lease.settle(error=error, **ending.retry(lease.job.queue, self._request.message.properties))
+        else:
+            lease.settle("complete", **ending.fields())
+
+    def _settle_killed(self) -> None:
+        if self._is_revoked:
+            self.lease.settle("complete", **self._ending.fields())
+        else:
+            self.lease.abandon()
+
+    def on_success(self, result: Any, **kwargs: Any) -> Any:
+        if self._is_skipped:
+            return None
+        if isinstance(result, Ended):
+            result, self._ending = result
+            self._ending.is_over = True
+        if hasattr(result, "exception"):
+            # Pools without processes report sys.exit() and the like here, in a form that Celery cannot unpack.
+            return self.on_failure(result)
+        if result[0] is False and self._pool.is_green:
+            # That is how they report a killed greenlet; a task that has returned has a 0.
+            self._drop()
+            return self._settle_killed()
+        if not result[0]:
+            self._end()
+            self._complete_or_retry(RETRIED)
+        return self._original.on_success(self._request, result, **kwargs)
+
+    def reject(self, requeue: bool = False) -> Any:
+        self._is_requeued = requeue and not self._request.acknowledged
+        return self._original.reject(self._request, requeue=requeue)
+
+    def on_failure(self, info: Any, *args: Any, **kwargs: Any) -> Any:
+        lease = self.lease
+        try:
+            # If the task's process is lost, it is here that Celery sends the errbacks.
+            with _ending.collecting(self._ending):
+                return self._original.on_failure(self._request, info, *args, **kwargs)
+        finally:
+            self._end()
+            error, text = error_of(info)
+            is_killed = isinstance(error, Terminated) or (isinstance(error, WorkerLostError) and _node.is_terminating())
+            if isinstance(error, Retry | Ignore):
+                self._complete_or_retry(text)
+            elif is_killed or self._is_interrupted:
+                self._settle_killed()
+            elif not self._is_requeued:
+                lease.settle("fail", text, **self._ending.fields())
+            elif isinstance(error, Reject):
+                lease.repeat(**self._ending.fields())
+            else:
+                lease.settle("retry", text, **self._ending.fields())
+
+    def on_timeout(self, soft: bool, timeout: float) -> Any:
+        if soft or not self.lease.is_running:
+            # The prefork pool has reported a failure already, and would not kill the process after an error here.
+            with suppress(OperationalError):
+                return self._original.on_timeout(self._request, soft, timeout)
+            return None
+        self._end()
+        return self._time_out(timeout)
+
+    def _time_out(self, limit: float) -> None:
+        task, ending = self._request.task, Ending(self._ending.broker, is_over=True)
+        try:
+            with _ending.collecting(ending):
+                self._original.on_timeout(self._request, False, limit)
+        finally:
+            is_repeated = task.acks_late and not task.acks_on_failure_or_timeout
+            error = f"TimeLimitExceeded: the task ran for more than {limit:g} seconds"
+            self.lease.settle("retry" if is_repeated else "fail", error, **ending.fields())
+
+    # ---- stopping it early ----
+
+    def terminate(self, *args: Any, **kwargs: Any) -> Any:
+        self._is_revoked = True
+        return self._original.terminate(self._request, *args, **kwargs)
+
+    def cancel(self, *args: Any, **kwargs: Any) -> None:
+        """A cold shutdown calls this in a signal handler. In the solo pool, its error would become the task's."""
+        self._is_interrupted = True
+        try:
+            self._original.cancel(self._request, *args, **kwargs)
+        except NotImplementedError:
+            self._is_interrupted = False
+        except OperationalError:
+            self._request._already_cancelled = True
+
+    def _on_time_limit(self, limit: float) -> None:
+        if self.lease.is_running:
+            try:
+                self._time_out(limit)
+            finally:
+                self._stop()
+
+    def _on_loss(self) -> None:
+        lease = self.lease
+        if lease.is_running and lease.is_cancelled:
+            call_later(0, self._stop)
+        elif lease.is_running:
+            # If this worker takes the job again, the task can go on.
+            call_later(GRACE, lambda: self._stop() if lease.is_lost else None)
+
+    def _stop(self) -> None:
+        """Runs in a thread of its own."""
+        lease = self.lease
+        if self._is_stopped or not lease.is_running:
+            return
+        self._is_stopped = True
+        if self._pool.has_threads:
+            call_later(GRACE, self._add_spare_slot)
+        if lease.is_lost and lease.at_most_once and not lease.is_cancelled:
+            return  # nobody else will run it, so to kill it would only leave its work half done
+        if self._pool.is_prefork:
+            call_later(GRACE, partial(self._in_main_thread, partial(self._kill, getattr(signal, "SIGKILL", None))))
+            self._in_main_thread(self._kill)
+        elif self._pool.is_green:
+            self._kill()
+
+    def _in_main_thread(self, call: Callable[[], None]) -> None:
+        """There, the process cannot get its next task meanwhile. Nor can it once that thread has stopped consuming."""
+        first = threading.Lock()
+
+        def call_once() -> None:
+            if first.acquire(blocking=False):
+                call()
+
+        self._slots.node.call_soon(call_once)
+        call_later(0 if self._slots.node.is_stopping else 1, call_once)
+
+    def _kill(self, signum: int | None = None) -> None:
+        request = self._request
+        if not self.lease.is_running:
+            return
+        with suppress(NotImplementedError, OperationalError):
+            if self.lease.is_cancelled and signum is None:
+                self.terminate(self._pool.celery)
+            elif request.worker_pid:
+                # The result is left to the next run.
+                request._already_cancelled = self._is_interrupted = True
+                self._pool.celery.terminate_job(request.worker_pid, signum)
+
+    def _add_spare_slot(self) -> None:
+        if self.lease.is_running:
+            self._pool.resize(1)
+            self._has_spare_slot = True
+            if not self.lease.is_running:
+                self._return_spare_slot()
+            self._slots.advance_soon()
+            logger.warning("Task %s goes on though it was told to stop; its slot is free", self._request.humaninfo())
+
+    def _return_spare_slot(self) -> None:
+        if vars(self).pop("_has_spare_slot", False):
+            self._pool.resize(-1)
+
+
+def watch_of(context: Any) -> Watch | None:
+    return watches.get((getattr(context, "properties", None) or {}).get("delivery_tag", ""))
+
+
+@signals.task_received.connect
+def _on_received(sender: Any, request: Any, **_: Any) -> None:
+    lease, controller = getattr(request.message, "lease", None), sender.controller
+    if lease and (node := _node.node_of(controller)):
+        if request.message.eta:
+            request.request_dict["eta"] = request.message.eta
+        if not hasattr(controller, "_queen_slots"):
+            controller._queen_slots = Slots(node)
+            # It must come before the loop gives up the remaining jobs, and so is registered later.
+            atexit.register(_skip_unsent)
+        Watch(request, lease, controller._queen_slots)
+        # Another strategy, such as that of celery-batches, may run the task without its request.
+        lease.is_watched = request.task.Strategy == "celery.worker.strategy:default"
+
+
+def _skip_unsent() -> None:
+    """A cold shutdown leaves tasks in the prefork pool that no process has seen."""
+    for watch in list(watches.values()) if _node.in_main_process() else ():
+        watch.skip_if_unsent()
+
+
+@signals.task_revoked.connect
+def _on_revoked(request: Any, **_: Any) -> None:
+    if watch := watch_of(request):
+        watch.lease.settle("complete")

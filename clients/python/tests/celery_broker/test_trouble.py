@@ -1,0 +1,141 @@
+"""Outages, shutdowns at a bad moment, and tasks that block. Each of these starts a worker of its own."""
+
+import signal
+
+import psycopg
+import pytest
+from shop import sql
+from workers import (
+    PATIENCE,
+    Role,
+    Worker,
+    await_heartbeat,
+    cancel,
+    create_queue,
+    dead_letter,
+    job_of,
+    jobs,
+    open_gate,
+    runs,
+    states,
+    unique,
+    until,
+)
+
+from pg_queen.celery import using
+
+
+@pytest.fixture
+def queue():
+    """Its leases are long, and their heartbeats frequent."""
+    return create_queue(visibility_timeout=1)
+
+
+@pytest.mark.parametrize("pool", ["prefork", pytest.param("gevent", marks=pytest.mark.any_celery)])
+def test_what_the_ends_of_tasks_send_outlasts_an_outage(app, queue, pool):
+    token, role = unique(), Role()
+    sent = app.signature("record", [f"{token} sent"], queue=queue, immutable=True)
+    retried = app.send_task("retry_when_open", [token], queue=queue)
+    chained = app.send_task("hold", [token], queue=queue, chain=[sent], link=sent)
+    app.send_task("fail_when_open", [token], queue=queue, link_error=sent)
+    app.send_task("replace_when_open", [token, queue], queue=queue)
+    with Worker(queue, pool, concurrency=4, settings=role.settings) as worker:
+        until(lambda: len(runs(token)) == 4)
+        with role.outage():
+            open_gate(token)
+            until(lambda: all(f"] {end}" in worker.log() for end in ("retry", "succeeded", "raised", "ignored")))
+        chained.get(PATIENCE)
+        until(lambda: states(queue) == ["dead", "retrying"])
+    assert job_of(queue, retried)["state"] == "retrying"
+    assert len(runs(token)) == len(runs(f"{token} sent")) == 4
+
+
+@pytest.mark.any_celery
+def test_a_worker_that_is_stopped_during_an_outage_waits_to_record_its_outcomes(app, queue):
+    token, role = unique(), Role()
+    for _ in range(2):
+        app.send_task("hold", [token], queue=queue)
+    with Worker(queue, settings=role.settings) as worker:
+        until(lambda: runs(token))
+        with role.outage():
+            worker.process.terminate()
+            until(lambda: "] succeeded" in worker.log())
+        assert worker.wait() == 0
+    assert [(job["state"], job["attempts"]) for job in jobs(queue)] == [("ready", 0)]
+
+
+@pytest.mark.any_celery
+def test_hundreds_of_prefetched_tasks_can_be_skipped(app, queue):
+    app.send_task("hold", [token := unique()], queue=queue, priority=9)
+    sql("""SELECT queen.enqueue(%s, '{"task": "show"}') FROM generate_series(1, 400)""", queue)
+    with Worker(queue, "prefork", concurrency=1, prefetch_multiplier=500) as worker:
+        until(lambda: worker.log().count("] received") == 401)
+        prefetched = "queen.list_jobs(%s, max_rows => 1000) WHERE priority = 'medium'"
+        sql(f"SELECT queen.cancel_job(queue, message_id) FROM {prefetched}", queue)
+        until(lambda: len(jobs(queue)) == 1)
+        open_gate(token)
+        assert app.send_task("add", [1, 2], queue=queue).get(PATIENCE) == 3
+
+
+@pytest.mark.any_celery
+def test_a_send_that_waits_holds_up_no_heartbeat_and_no_other_task(app, queue):
+    role, options = Role(), {"queue": create_queue(), "dedup_key": "one"}
+    sql(f"ALTER ROLE {role.name} SET queen.flush_timeout = '10min'")
+    blocked = "SELECT 1 FROM pg_stat_activity WHERE usename = %s AND wait_event_type = 'Lock'"
+    with Worker(queue, "threads", settings=role.settings), psycopg.connect() as conn:
+        with using(conn):
+            app.send_task("add", [1, 2], **options)
+        app.send_task("send_and_hold", [unique()], options, queue=queue)
+        until(lambda: sql(blocked, role.name))
+        await_heartbeat(queue)
+        assert app.send_task("add", [1, 2], queue=queue).get(PATIENCE) == 3
+        assert sql(blocked, role.name)
+
+
+@pytest.mark.any_celery
+def test_the_start_of_a_greenlet_is_recorded_before_it_can_block(app, queue):
+    result = app.send_task("block", [token := unique()], queue=queue)
+    with Worker(queue, "gevent") as worker:
+        until(lambda: f"{token} blocks" in worker.log())
+    dead_letter(queue, result)
+
+
+def test_a_task_that_a_process_has_just_begun_is_not_given_back_at_a_shutdown(app, queue):
+    app.send_task("record", [token := unique()], queue=queue)
+    with Worker(queue, "prefork", concurrency=1, env={"SHOP_HASTY": "1"}) as worker:
+        assert worker.wait() == 0
+    assert len(runs(token)) == 1 and not jobs(queue)
+
+
+def test_a_task_is_cancelled_during_a_shutdown_even_if_it_ignores_sigterm(app, queue):
+    result = app.send_task("block", [token := unique()], queue=queue)
+    state = "SELECT state FROM queen.pg_stat_queen_app_workers WHERE name = %s"
+    with Worker(queue, "prefork", concurrency=1, env={"SHOP_GRACE": "0.1"}) as worker:
+        until(lambda: f"{token} blocks" in worker.log())
+        worker.process.terminate()
+        until(lambda: sql(state, worker.node) == [("stopping",)])
+        cancel(queue, result)
+        assert worker.wait() == 0
+    assert not jobs(queue)
+
+
+@pytest.mark.any_celery
+def test_sigquit_does_not_fail_the_task_of_a_solo_worker(app, queue):
+    app.send_task("hold_late", [token := unique()], queue=queue)
+    with Worker(queue) as worker:
+        until(lambda: runs(token))
+        worker.process.send_signal(signal.SIGQUIT)
+        until(lambda: "Cold shutdown" in worker.log())
+        open_gate(token)
+        worker.wait()
+    assert not jobs(queue)
+
+
+@pytest.mark.any_celery
+@pytest.mark.parametrize("pool", ["prefork", "threads", "eventlet"])
+def test_the_time_limit_of_the_queue_frees_the_slot(app, queue, pool):
+    limited = create_queue(time_limit=1)
+    with Worker(f"{queue},{limited}", pool, concurrency=1, env={"SHOP_GRACE": "0.1"}):
+        result = app.send_task("hold", [unique()], queue=limited)
+        assert "TimeLimitExceeded" in dead_letter(limited, result)["last_error"]
+        assert app.send_task("add", [1, 2], queue=queue).get(PATIENCE) == 3
