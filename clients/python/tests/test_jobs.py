@@ -34,7 +34,8 @@ def test_a_result_that_cannot_be_encoded_does_not_repeat_the_work(db, q, jobs, d
 
 def test_the_handler_chooses_the_outcome(db, q, jobs, drain):
     q.create(retry_delay="1 hour")
-    errors = [KeyError("a\0b\udcff"), Retry(timedelta(days=30), "busy"), Postpone(86400), Fail("no"), SystemExit(1)]
+    errors = [KeyError("a\0b\udcff"), Retry(timedelta(days=30), "busy"), Postpone(86400, "closed")]
+    errors += [Fail("no"), SystemExit(1)]
 
     @jobs.work(q.name)
     def handle(job):
@@ -46,7 +47,7 @@ def test_the_handler_chooses_the_outcome(db, q, jobs, drain):
     assert raised.state == exited.state == "retrying"
     assert raised.last_error.startswith("KeyError: 'a\\x00b\\udcff'\nTraceback") and "in handle" in raised.last_error
     assert (retried.last_error, (retried.run_at - retried.created_at).days) == ("busy", 30)
-    assert (postponed.state, postponed.attempts) == ("scheduled", 0)
+    assert (postponed.state, postponed.attempts, postponed.last_error) == ("scheduled", 0, "postponed: closed")
     assert (failed.state, failed.last_error) == ("dead", "no")
 
 

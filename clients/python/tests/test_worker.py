@@ -179,7 +179,7 @@ def test_a_worker_deletes_the_cron_rules_that_its_app_no_longer_has(db, q, jobs,
     earlier, neighbour = pg_queen.App(), pg_queen.App()
     for app in (earlier, jobs):
         app.work(q.name)(print)
-        app.cron(q.name, "kept", "0 0 29 2 *")
+        app.cron(q.name, "kept", "0 0 29 2 *", b"\0\xff", headers={"h": 1}, ttl=60)
     earlier.cron(q.name, "removed", "0 0 29 2 *")
     neighbour.work(f"{q.name} of another app")(print)
     neighbour.cron(q.name, "of another app", "0 0 29 2 *")
@@ -188,6 +188,7 @@ def test_a_worker_deletes_the_cron_rules_that_its_app_no_longer_has(db, q, jobs,
         pg_queen.Worker(app, burst=True).run()
     drain()
     assert q.column("SELECT timer_key FROM queen.list_crons(%s)") == ["kept", "of an admin", "of another app"]
+    assert q.column("SELECT payload FROM queen.list_jobs(%s) WHERE timer_key = 'kept'") == [b"\0\xff"]
 
 
 def test_a_worker_names_the_queue_or_rule_that_is_invalid(q, jobs, drain):

@@ -3,12 +3,11 @@
 import json
 import os
 
-from pg_queen import _retries, _worker
+from pg_queen._worker import leases, loop
 
 # No test depends on the speed of the machine, or waits five seconds for a heartbeat.
-_retries.WORK_DEFAULTS["visibility_timeout"] = "1 hour"
-_worker._RECORDING_TIME = 3600
-_worker.leases._LONGEST_HEARTBEAT_INTERVAL = 0.1
+loop._RECORDING_TIME = 3600
+leases.Lease.heartbeat_interval = 0.1
 
 changes = json.loads(os.environ.get("SETTINGS", "{}"))
 

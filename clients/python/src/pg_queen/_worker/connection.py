@@ -34,6 +34,10 @@ _SET_UP = (
 _WRONG_SERVER = ("08", "25006", "57P", "QN005")
 
 
+class NoAnswer(psycopg.OperationalError):
+    """A statement has passed its deadline, and may still commit."""
+
+
 class Connection:
     """Connects on demand, and again after an error that calls for it. For one thread at a time.
 
@@ -152,7 +156,7 @@ class Connection:
                 self._result = result
         # If it was this process that stood still, the rest of the answer is on its way.
         if monotonic() >= self.overdue_at and not await_sockets([self], 0.1):
-            raise psycopg.OperationalError(f"the database has not answered within {DEADLINE:g} seconds")
+            raise NoAnswer(f"the database has not answered within {DEADLINE:g} seconds")
         return None
 
 

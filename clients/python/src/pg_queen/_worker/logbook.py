@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import logging
-from queue import SimpleQueue
+from contextlib import suppress
+from queue import Empty, SimpleQueue
 
 log = logging.getLogger("pg_queen")
 
@@ -32,8 +33,13 @@ class Logbook(logging.Logger):
 
     def write_until_closed(self) -> None:
         admitted = 0
-        while record := self._records.get():
+        while record := self._next():
             log.handle(record)
             if self._records.qsize() <= 1 and (dropped := self._dropped - admitted):
                 admitted += dropped
                 log.warning("dropped %d log records, because the log could not keep up", dropped)
+
+    def _next(self) -> logging.LogRecord | None:
+        while True:
+            with suppress(Empty):  # a signal that has reached another thread is handled only when this one wakes up
+                return self._records.get(timeout=1)

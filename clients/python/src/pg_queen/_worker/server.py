@@ -15,7 +15,7 @@ from .._app import Conninfo, Handler
 from .._retries import backoff
 from ..errors import Error, NotAllowed, NotInstalled, Outdated, sqlstate
 from .channel import Channel
-from .connection import Connection
+from .connection import Connection, NoAnswer
 from .declaration import Problems, Refused, introduce, missing_right
 from .inbox import Inbox
 from .leases import Lease, Leases
@@ -79,6 +79,8 @@ class Trouble:
     def _is_fatal(self, error: Exception) -> bool:
         if isinstance(error, NotAllowed):  # a burst could never tell that nothing is ready
             return self._shared.burst or not self._shared.is_started
+        if isinstance(error, NoAnswer):  # as from a paused pooler, which is no sign of wrong settings
+            return False
         is_lasting = isinstance(error, (NotInstalled, Outdated, Refused))
         return is_lasting or (self._is_essential and not self._shared.is_started)
 

@@ -7,12 +7,10 @@ from collections.abc import Callable
 from functools import partial
 from time import monotonic
 
-import psycopg
-
 from .._app import Conninfo
 from .._retries import backoff
 from .channel import Channel
-from .connection import Connection
+from .connection import Connection, NoAnswer
 from .inbox import Inbox
 from .protocol import LONGEST_WAIT, Result, Session
 from .sources import Source, SourceSet, names_of
@@ -73,7 +71,7 @@ class Waiter:
             if now < self._deaf_at:
                 return self._deaf_at
             self.channel.close()
-            self._fail(psycopg.OperationalError("the connection that waits for messages does not answer"))
+            self._fail(NoAnswer("the connection that waits for messages does not answer"))
             return 0
         if not self.channel.is_free:
             return math.inf
@@ -84,7 +82,8 @@ class Waiter:
             return math.inf
         was_new = self.is_new
         # A full worker must not get the wake-ups that others could use. But one that was woken has room now and then.
-        self._start(set(self._sources.ready if has_room or self._is_woken else self._sources.all))
+        wants_work = (has_room or self._is_woken) and not self._session.state
+        self._start(set(self._sources.ready if wants_work else self._sources.all))
         return 0 if was_new else math.inf
 
     def hear(self, result: Result) -> None:

@@ -63,13 +63,16 @@ class RunningWorkerTests(TransactionTestCase):
         self.assertIn(f"ERROR Task id={broken.id} path=shop.tasks.break_connection state=FAILED", self.worker.log())
         self.assertNotEqual(wait_for(tasks.session.using(max_attempts=1).enqueue()).return_value, first)
 
+    def test_tasks_share_no_cache_client(self):
+        self.assertEqual([wait_for(tasks.use_cache_client.enqueue()).return_value for _ in range(2)], [False, False])
+
     def test_a_running_task_learns_of_its_cancellation(self):
         result = wait_for(tasks.wait_for_cancellation.enqueue(), "RUNNING")
         self.assertEqual((result.attempts, result.finished_at), (1, None))
         self.assertEqual(default_task_backend.cancel(result.id), "cancelling")
         self.assertIs(wait_for(result).errors[-1].exception_class, Cancelled)
         wait_for(tasks.echo.enqueue())
-        self.assertEqual(Note.objects.get().text, "cancelled")
+        wait_until(Note.objects.filter(text="cancelled").exists)
         self.assertNotIn(f"{result.id} path=shop.tasks.wait_for_cancellation state=SUCCESSFUL", self.worker.log())
 
     def test_an_async_task_is_interrupted_by_its_cancellation(self):
@@ -105,13 +108,17 @@ class WorkerTests(TransactionTestCase):
     def setUp(self):
         self.addCleanup(clear_tasks)
 
-    def test_sigterm_gives_a_running_task_back_after_the_stop_timeout(self):
+    def test_sigterm_gives_a_running_task_back_after_the_stop_timeout_unless_it_has_one_attempt(self):
         with worker("--stop-timeout=0") as process:
             result = wait_for(tasks.wait_for_cancellation.enqueue(), "RUNNING")
+            only = tasks.sleep_for_ever.using(max_attempts=1).enqueue()
+            wait_until(Note.objects.exists)
             process.send_signal(signal.SIGTERM)
             self.assertEqual(process.wait(PATIENCE), 0)
         result.refresh()
         self.assertEqual((result.status, result.attempts), ("READY", 0))
+        only.refresh()
+        self.assertEqual((only.status, only.errors[0].exception_class), ("FAILED", WorkerLost))
 
     def test_the_task_of_a_killed_worker_runs_again(self):
         result = tasks.die_once.enqueue()

@@ -2,6 +2,7 @@ import asyncio
 import os
 import signal
 
+from django.core.cache import caches
 from django.db import connection, transaction
 from django.tasks import task
 
@@ -118,6 +119,14 @@ def note_exactly_once(text):
     with transaction.atomic(durable=True):
         Note.objects.create(text=text)
         current_job().complete(connection, text)
+
+
+@task
+def use_cache_client():
+    """Returns whether another task has used the same client."""
+    client = caches["default"]
+    was_used, client.is_used = hasattr(client, "is_used"), True
+    return was_used
 
 
 @task

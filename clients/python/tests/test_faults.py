@@ -1,0 +1,182 @@
+"""Handlers, logs and servers that misbehave."""
+
+import contextvars
+import http.client
+import logging
+import os
+import socket
+import stat
+import threading
+from contextlib import closing
+
+import psycopg
+import pytest
+from support import PATIENCE, Reports, until
+
+import pg_queen
+from pg_queen._drivers import open_connection
+from pg_queen._worker.connection import Connection
+
+
+@pytest.fixture
+def go_on(start):
+    """It is set at the latest before the workers stop."""
+    event = threading.Event()
+    yield event
+    event.set()
+
+
+@pytest.fixture
+def no_grace(monkeypatch):
+    monkeypatch.setattr("pg_queen._worker.slots._GRACE", 0)
+
+
+@pytest.fixture
+def probe(monkeypatch):
+    with socket.socket() as reserved:
+        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reserved.bind(("127.0.0.1", 0))
+        address = f"127.0.0.1:{reserved.getsockname()[1]}"
+        monkeypatch.setenv("QUEEN_HEALTH", address)
+
+        def get(path):
+            with closing(http.client.HTTPConnection(address, timeout=PATIENCE)) as client:
+                client.request("GET", path)
+                return client.getresponse().status
+
+        yield get
+
+
+def test_a_cancelled_handler_that_goes_on_loses_its_slot(db, q, jobs, start, go_on, no_grace, quick_heartbeats):
+    reports = Reports()
+    jobs.work(q.name)(lambda job: reports.put(job.id) or go_on.wait())
+    first, second = pg_queen.enqueue_many(db, q.name, [1, 2])
+    start(concurrency=1)
+    assert reports.next() == first
+    pg_queen.cancel_job(db, q.name, first)
+    assert reports.next() == second
+
+
+def test_a_retry_does_not_run_beside_its_overdue_attempt(db, q, jobs, start, go_on, no_grace):
+    q.create(retry_delay=0)
+    jobs.work(q.name, timeout=0.01)(lambda job: go_on.wait())
+    job_id = pg_queen.enqueue(db, q.name, 1)
+    start()
+    until(lambda: "is still running" in (pg_queen.get_job(db, q.name, job_id).last_error or ""))
+
+
+def test_an_overdue_handler_of_a_log_loses_its_slot_but_keeps_its_partition(db, q, other, jobs, start, go_on, no_grace):
+    reports = Reports()
+    jobs.consume(q.name, timeout=0.01)(lambda message: reports.put("message") or go_on.wait())
+    jobs.work(other.name)(lambda job: reports.put("job"))
+    pg_queen.push(db, q.name, 1)
+    start(concurrency=1)
+    reports.next()
+    pg_queen.enqueue(db, other.name, 1)
+    assert reports.next() == "job"
+    assert q.column("SELECT state FROM queen.lag(%s, 'default')") == ["leased"]
+
+
+def test_a_stop_does_not_repeat_a_job_with_a_single_attempt(db, q, jobs, start, monkeypatch):
+    monkeypatch.setattr("pg_queen._worker.loop._RECORDING_TIME", PATIENCE)
+    reports = Reports()
+    jobs.work(q.name)(lambda job: reports.put(job.is_last_attempt) or job.cancelled.wait(PATIENCE))
+    pg_queen.enqueue(db, q.name, 1, max_attempts=1)
+    worker = start(stop_timeout=0)
+    assert reports.next() is True
+    worker.finish()
+    assert q.dead() == [(1, "its worker stopped while it was running")]
+
+
+def test_a_job_that_may_crash_waits_for_the_other_handlers(db, q, jobs, start, go_on):
+    q.create(visibility_timeout="1 hour")
+    reports = Reports()
+    jobs.work(q.name)(lambda job: reports.put((job.message, go_on.is_set())) or go_on.wait())
+    job_id = pg_queen.enqueue(db, q.name, "suspect", max_attempts=3)
+    q.column("SELECT queen.retry(message_id, receipt, '0', 'an ordinary error') FROM queen.dequeue(%s)")
+    [receipt] = q.column("SELECT receipt FROM queen.dequeue(%s)")
+    pg_queen.enqueue(db, q.name, "healthy")
+    worker = start()
+    assert reports.next() == ("healthy", False)
+    db.execute("SELECT queen.change_visibility(%s, %s, '0')", [job_id, receipt])
+    until(lambda: any(task.leases[0].is_promised for task in worker._loop.slots.waiting))
+    go_on.set()
+    assert reports.next() == ("suspect", True)
+
+
+def test_a_log_that_blocks_holds_up_no_work(db, q, jobs, start, go_on, monkeypatch):
+    monkeypatch.setattr(logging.getLogger("pg_queen"), "filters", [lambda record: go_on.wait()])
+    jobs.work(q.name)(lambda job: pg_queen.Fail("no"))
+    pg_queen.enqueue_many(db, q.name, range(3))
+    start(concurrency=1)
+    until(lambda: len(q.dead()) == 3)
+
+
+def test_a_handler_inherits_no_context_variables(db, q, jobs, drain):
+    client, seen = contextvars.ContextVar("client", default=None), []
+    client.set("of the main thread")
+    jobs.work(q.name)(lambda job: seen.append(client.get()))
+    pg_queen.enqueue(db, q.name, 1)
+    drain()
+    assert seen == [None]
+
+
+def test_a_take_whose_answer_is_lost_costs_no_attempt(db, q, jobs, start, monkeypatch):
+    reports, read = Reports(), Connection._read
+
+    def lose_the_first_delivery(conn):
+        if (result := read(conn)) and result.ntuples and b'"lease"' in (result.get_value(0, 0) or b""):
+            monkeypatch.setattr(Connection, "_read", read)
+            raise psycopg.OperationalError("the connection broke")
+        return result
+
+    monkeypatch.setattr(Connection, "_read", lose_the_first_delivery)
+    jobs.work(q.name)(lambda job: reports.put(job.attempt))
+    pg_queen.enqueue(db, q.name, 1, max_attempts=1)
+    start()
+    assert reports.next() == 1 and Connection._read is read
+
+
+def test_a_connection_is_given_up_at_the_deadline_of_its_statement(db, table, monkeypatch):
+    conn = Connection("")
+    conn.open()
+    monkeypatch.setattr("pg_queen._worker.connection.DEADLINE", 0)
+    with db.transaction(), pytest.raises(psycopg.OperationalError, match="has not answered"):
+        db.execute(f"LOCK {table}")
+        conn.run(f"TABLE {table}")
+    assert not conn.is_open
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_child_process_lets_go_of_the_socket():
+    with closing(Connection("")) as conn:
+        descriptor = conn.open().fileno()
+        if not (child := os.fork()):
+            os._exit(stat.S_ISSOCK(os.fstat(descriptor).st_mode))
+        assert os.waitpid(child, 0)[1] == 0
+        assert conn.run("SELECT 1") == "1"
+
+
+def test_of_several_hosts_only_one_that_can_write_is_chosen(db):
+    with pytest.raises(pg_queen.CannotConnect, match="read-only"):
+        open_connection("", host=f"{db.info.host},{db.info.host}", options="-c default_transaction_read_only=on")
+
+
+def test_workers_share_the_health_check_and_show_who_they_are(db, q, jobs, start, go_on, probe):
+    reports = Reports()
+    jobs.work(q.name)(lambda job: reports.put(None) or go_on.wait())
+    pg_queen.enqueue_many(db, q.name, [1, 2])
+    workers = [start(concurrency=1, name=q.name, stop_timeout=PATIENCE) for _ in range(2)]
+    reports.next(), reports.next()
+    query = "SELECT pid, library, version, slots, held FROM queen.pg_stat_queen_app_workers WHERE name = %s"
+    assert db.execute(query, [q.name]).fetchall() == [(os.getpid(), "pg-queen", pg_queen.__version__, 1, 1)] * 2
+    assert (probe("/ready"), probe("/other")) == (200, 404)
+    workers[1].stop()
+    assert (probe("/live"), probe("/ready")) == (200, 503)
+
+
+def test_an_invalid_address_for_the_health_check_is_refused(q, jobs, drain, monkeypatch):
+    monkeypatch.setenv("QUEEN_HEALTH", "yes")
+    jobs.work(q.name)(print)
+    with pytest.raises(pg_queen.Error, match="PORT or HOST:PORT"):
+        drain()
