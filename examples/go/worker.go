@@ -199,9 +199,7 @@ func (p *protocol) call(deadline time.Duration, sql string, options object, argu
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), deadline)
 	defer cancel()
-	if !strings.Contains(sql, "worker_declare") {
-		options["backend_pid"] = int32(p.conn.PgConn().PID())
-	}
+	options["backend_pid"] = int32(p.conn.PgConn().PID())
 	if err = p.conn.QueryRow(ctx, sql, workerID, encode(options), argument).Scan(&r); err != nil {
 		p.conn.Close(ctx)
 		p.failed(err)
@@ -227,7 +225,7 @@ func (p *protocol) failed(err error) {
 	if errors.As(err, &refusal) && refusal.Code == "42883" {
 		reason = "waiting for ALTER EXTENSION queen UPDATE"
 	} else if refusal != nil { // a bad name or password, no such database or extension, a missing right
-		p.refused = slices.Contains([]string{"22", "28", "3D", "3F", "42"}, refusal.Code[:2])
+		p.refused = refusal.Code == "22023" || slices.Contains([]string{"28", "3D", "3F", "42"}, refusal.Code[:2])
 	}
 	if trouble.Swap(reason) != reason {
 		log.Print(reason)
@@ -282,7 +280,7 @@ func (l leases) settle(j job, outcome object) {
 		}
 	}
 	if a.Error != "" {
-		log.Printf("%s: the server refused the outcome: %q", j.ID, a.Error)
+		log.Printf("%s: the server refused a part of the report: %q", j.ID, a.Error)
 	}
 	if reason := outcome["error"]; reason != nil {
 		log.Printf("%s, attempt %d: %q (%s)", j.ID, j.Attempt, reason, a.Status)
@@ -342,7 +340,7 @@ func (l *loop) run() {
 		if l.declare() && !w.idle.Load() && l.step(&w) {
 			continue
 		}
-		if l.db.refused {
+		if l.db.refused && !l.repeat { // a worker that has once worked keeps trying
 			os.Exit(1)
 		}
 		select {

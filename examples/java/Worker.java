@@ -152,9 +152,7 @@ public class Worker {
         Map<String, String> call(int seconds, String sql, Object argument, Map<String, ?> options) {
             try (PreparedStatement statement = connection().prepareStatement(sql)) {
                 var all = new HashMap<String, Object>(options);
-                if (!sql.contains("worker_declare")) {
-                    all.put("backend_pid", conn.unwrap(PGConnection.class).getBackendPID());
-                }
+                all.put("backend_pid", conn.unwrap(PGConnection.class).getBackendPID());
                 conn.setNetworkTimeout(Runnable::run, seconds * 1000);
                 statement.setObject(1, worker);
                 statement.setObject(2, argument);
@@ -200,7 +198,7 @@ public class Worker {
         void failed(SQLException e) {
             boolean outdated = "42883".equals(e.getSQLState());
             // A bad name or password, no such database or extension, a missing right.
-            refused = !outdated && String.valueOf(e.getSQLState()).matches("(22|28|3D|3F|42)...");
+            refused = !outdated && String.valueOf(e.getSQLState()).matches("22023|(28|3D|3F|42)...");
             String reason = outdated ? "waiting for ALTER EXTENSION queen UPDATE" : e.toString();
             if (!reason.equals(trouble.getAndSet(reason))) {
                 log(reason);
@@ -273,7 +271,7 @@ public class Worker {
                 }
             }
             if (answer.containsKey("error")) {
-                log(delivery.get("id") + ": the server refused the outcome: " + answer.get("error"));
+                log(delivery.get("id") + ": the server refused a part of the report: " + answer.get("error"));
             }
             if (!answer.get("status").equals("done") || outcome.containsKey("error")) {
                 log("%s, attempt %s: %s (%s)".formatted(delivery.get("id"), delivery.get("attempt"),
@@ -362,7 +360,7 @@ public class Worker {
                 if (declare() && !waiter.idle && step()) {
                     continue;
                 }
-                if (db.refused) {
+                if (db.refused && !repeat) { // a worker that has once worked keeps trying
                     exit(1);
                 }
                 waiter.ready.poll(1000, MILLISECONDS);

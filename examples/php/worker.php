@@ -208,9 +208,7 @@ class Protocol
         $this->conn ??= @pg_connect($settings, PGSQL_CONNECT_FORCE_NEW) ?: $this->failed(error_get_last()['message']);
         if ($this->conn) {
             $this->deadline = now() + $seconds;
-            if (!str_contains($sql, 'worker_declare')) {
-                $options['backend_pid'] = pg_get_pid($this->conn);
-            }
+            $options['backend_pid'] = pg_get_pid($this->conn);
             @pg_send_query_params($this->conn, $sql, [State::$id, $argument, self::json($options)]);
         }
     }
@@ -258,7 +256,7 @@ class Protocol
     private function failed(string $error, string $sqlstate = ''): null
     {
         // A bad name, no such extension, a missing right.
-        $this->refused = $sqlstate !== '42883' && preg_match('/^(22|3F|42)/', $sqlstate);
+        $this->refused = $sqlstate !== '42883' && preg_match('/^(22023|3F|42)/', $sqlstate);
         $reason = $sqlstate === '42883' ? 'waiting for ALTER EXTENSION queen UPDATE' : $error;
         if (State::$trouble !== $reason) {
             say(State::$trouble = $reason);
@@ -336,7 +334,7 @@ class Leases
             }
         }
         if (isset($answer->error)) {
-            say("$job->id: the server refused the outcome: $answer->error");
+            say("$job->id: the server refused a part of the report: $answer->error");
         }
         if ($answer->status !== 'done' || isset($outcome['error'])) {
             say("$job->id, attempt $job->attempt: " . ($outcome['error'] ?? $outcome['outcome']) . " ($answer->status)");
@@ -376,7 +374,7 @@ class Loop
     {
         while (!State::stopping()) {
             $goesOn = $this->declare() && !$this->waiter->idle && $this->step();
-            if ($this->db->refused) {
+            if ($this->db->refused && !$this->repeat) { // a worker that has once worked keeps trying
                 exit(1);
             }
             $this->waiter->tend($goesOn ? 0 : 1);
