@@ -1,11 +1,11 @@
 """Scenarios for what a handler is told, and what becomes of its answer."""
 from service import DELAY, DONE, FAIL, POSTPONE, RAISE, RETRY, Answer
-from trial import EVENTS, GROUP, JOBS, Failure, Trial
+from trial import EVENTS, GROUP, HOUR, JOBS, Failure, Trial, needs
 
 TRACE = {"traceparent": "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
          "tracestate": "rojo=00f067aa0ba902b7,congo=t61rcWkgMzE"}
 DAY = 86400
-LIMITED = {"role": "consumer", "extra_queue": "undeclared", "stop_timeout": 1}  # one worker for two scenarios
+LIMITED = {"role": "consumer", "extra_queue": "undeclared", "stop_timeout": 1}  # one worker for several scenarios
 
 
 def transaction(t: Trial) -> None:
@@ -129,9 +129,28 @@ def retry(t: Trial) -> None:
     put_off(t, "retried", RETRY, ["1", "2"], "retry delivers again after the handler's delay, as the next attempt")
 
 
+@needs("postponing")
 def postpone(t: Trial) -> None:
-    if not t.lacks("postponing"):
-        put_off(t, "postponed", POSTPONE, ["1", "1"], "postpone delivers again after the delay, as the same attempt")
+    put_off(t, "postponed", POSTPONE, ["1", "1"], "postpone delivers again after the delay, as the same attempt")
+
+
+@needs("a framework's retries")
+def framework_retry(t: Trial) -> None:
+    t.work()
+    t.configure(attempts=1)     # the framework's own limit is three
+    [name] = t.occupy("jobs-framework")
+    job = t.jobs("message_id")[name]
+    t.service.answers[name] = RETRY._replace(retry_after=HOUR)
+    t.service.release(name)
+    for attempt in (1, 2):
+        t.wait_for("the attempt is recorded", lambda: t.jobs("state").get(name) not in ("ready", "running"))
+        found = t.jobs("message_id, state, attempts, strpos(last_error, 'busy') > 0")
+        t.check(found == {name: (job, "retrying", attempt, True)},
+                f"a framework's retry {attempt} is the same job, with a failed attempt and its error", found)
+        t.sql("SELECT queen.run_job(%s, %s)", JOBS, job)
+    t.drain()
+    t.check(t.dead("message_id, attempts") == {name: (job, 3)}, "after the framework's last, it is a dead letter",
+            t.dead("message_id, attempts"))
 
 
 def outlive(t: Trial, queue: str, seconds: int) -> None:
@@ -153,9 +172,8 @@ def outlive(t: Trial, queue: str, seconds: int) -> None:
     t.wait_for("the job has been retried for long enough", enough)
 
 
+@needs("retry defaults")
 def defaults(t: Trial) -> None:
-    if t.lacks("retry defaults"):
-        return
     t.work()
     outlive(t, "defaults", 2 * DAY)
     t.say("ok", "by default, a job is retried for days")

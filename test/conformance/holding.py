@@ -1,11 +1,10 @@
-"""Scenarios for how a worker holds messages, and how it lets go of them."""
-import signal
+"""Scenarios for how a worker holds messages."""
 from collections.abc import Callable
 
-from handling import LIMITED, surround
+from handling import surround
 from servers import PATIENCE
 from service import RAISE
-from trial import EVENTS, GROUP, HOUR, JOBS, SESSIONS, Failure, Trial
+from trial import EVENTS, GROUP, JOBS, SESSIONS, WAITING, Failure, Trial
 
 
 def fill(t: Trial, label: str, backlog: int) -> tuple[list[str], list[str]]:
@@ -14,7 +13,7 @@ def fill(t: Trial, label: str, backlog: int) -> tuple[list[str], list[str]]:
     Returns the names of all, and of those that the handlers have for sure.
     """
     names, started = [], []
-    for queue in reversed(t.queues):    # the log first: jobs take all places that are left
+    for queue in reversed(t.queues):    # the log first: jobs take all slots that are left
         batch = [f"{queue}-{label}-{n}" for n in range(backlog)]
         t.service.hold(*batch)
         t.send(batch)
@@ -90,10 +89,10 @@ def connections(t: Trial) -> None:
 
 
 def idle(t: Trial) -> None:
-    quiet = 0.4 if t.port != t.server_port else 2   # behind a pooler, waits last a second
+    quiet = 0.4 if t.is_pooled else 2   # behind a pooler, waits last a second
     t.wait_for(f"all workers wait, and have started no statement for {quiet} s", lambda: t.sql(f"""
         SELECT 1 FROM {SESSIONS} HAVING max(query_start) < now() - interval '{quiet} s'
-            AND count(*) FILTER (WHERE state = 'active' AND query LIKE '%queen.worker_wait%') = {len(t.workers)}"""))
+            AND count(*) FILTER (WHERE {WAITING}) = {len(t.workers)}"""))
     held = [worker.connections(t.port) for worker in t.workers]
     t.check(all(1 <= n <= 2 for n in held), "idle workers wait without polling, on at most two connections", held)
     t.terminate()
@@ -101,52 +100,8 @@ def idle(t: Trial) -> None:
     t.say("ok", "an idle worker exits with 0 after SIGTERM")
 
 
-def check_given_back(t: Trial, names: list[str], what: str) -> None:
-    """Takes all that is left, which has to be exactly those, in their first attempt."""
-    t.end_sessions()
-    leased = t.leased()
-    found = t.select_messages("attempt", "queen.dequeue(%s, 1000), queen.acknowledge(message_id, receipt)", JOBS)
-    found |= t.select_messages("attempt", "queen.pop(%s, %s, max_messages => 1000, auto_ack => true)", EVENTS, GROUP)
-    t.check(not leased and found == dict.fromkeys(names, 1), what, f"still leased: {list(leased)}; attempts: {found}")
-
-
-def stop(t: Trial) -> None:
-    """Nothing tells when a worker has noticed the signal, so it gets one answer at a time, and has to leave some."""
-    def step() -> bool:
-        t.service.allow(1)
-        return t.exited()
-
-    t.work()
-    names, started = fill(t, "stop", 200)
-    t.terminate()
-    [(goal,)] = t.sql("SELECT now() + make_interval(secs => %s)", HOUR + 1)
-    t.wait_for("the worker extends its leases after SIGTERM",
-               lambda: t.exited() or all(t.leased().get(name, goal) >= goal for name in started))
-    t.service.allow(0)
-    t.service.release(*names)
-    t.wait_for("the worker exits after SIGTERM", step)
-    t.await_exit()
-    t.service.reset()
-    left = [name for name in names if name not in t.service.succeeded]
-    t.check(t.service.succeeded >= set(started) and not any(t.counts(left).values()),
-            "after SIGTERM, the worker finishes what it has started, and exits with 0", t.counts(left))
-    t.check({name.partition("-")[0] for name in left} == set(t.queues), "it takes no more")
-    check_given_back(t, left, "what it has finished is completed, and the rest is ready, with no attempt used")
-
-
-def stop_timeout(t: Trial) -> None:
-    if t.lacks("ending work early"):
-        return
-    t.work(**LIMITED)
-    names, _ = fill(t, "unfinished", 8)
-    t.terminate(signal.SIGQUIT if t.lacks("a stop timeout") else signal.SIGTERM)
-    t.await_exit()
-    t.service.release(*names)
-    check_given_back(t, names, "after the stop timeout, it gives all back with no attempt used, and exits with 0")
-
-
 def crash(t: Trial) -> None:
-    """The harness does the killing. Handlers that run side by side would die together whatever a worker does."""
+    """The harness does the killing. The neighbours are those that the worker has fetched and not yet started."""
     t.work(processes=0)
     t.configure(attempts=2)
     bad, names = surround(t, "deadly")
@@ -160,11 +115,7 @@ def crash(t: Trial) -> None:
             t.wait_for("the worker is killed or done", lambda: t.drained() or t.service.busy_with(deadly))
             if t.service.busy_with(deadly):
                 t.crash()
-    t.kill()    # it may be too young to handle SIGTERM
-    t.end_sessions()
-    # a job whose last attempt has timed out is dead before it has a dead letter
-    dead = {*t.dead(), *t.select_messages("state", "queen.list_jobs(%s, 'dead')", JOBS)}
+    dead = {*t.dead(), *t.dead_jobs()}
     t.check(dead == set(bad) and t.service.succeeded >= set(names) - dead,
             "a message that kills the process becomes a dead letter, and none of its batch does",
             (dead, t.counts(names)))
-    t.sql("SELECT queen.delete_dead(%s, before => 'infinity')", JOBS)

@@ -46,7 +46,7 @@ def report(subject: Subject, directory: Path, with_baseline: bool) -> None:
         t.work()
         t.service.release(*t.begin("first"))
         t.drain()
-        t.producer.kill()
+        t.end_producers()
         measure(t, subject.title)
     finally:
         t.close()

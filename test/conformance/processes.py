@@ -3,6 +3,7 @@ import contextlib
 import os
 import signal
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 
@@ -26,6 +27,21 @@ class Process(subprocess.Popen):
         if self.returncode is None:     # after that, the pid may be somebody else's
             os.killpg(self.pid, signal.SIGKILL)
             self.wait()
+
+    def poll(self) -> int | None:
+        """Takes the children of a process that has ended with it, as its container would."""
+        with contextlib.suppress(ChildProcessError):
+            if self.returncode is None and os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT):
+                self.kill()
+        return self.returncode
+
+    @contextlib.contextmanager
+    def frozen(self) -> Iterator[None]:
+        os.killpg(self.pid, signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            os.killpg(self.pid, signal.SIGCONT)
 
     def connections(self, port: int) -> int:
         files = set()

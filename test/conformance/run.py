@@ -2,67 +2,86 @@
 """Drives every worker through the same scenarios: `queen work`, the libraries, and the plain SQL workers of examples/.
 Inside tools/with_program.sh and tools/with_server.sh; prints "ok …" and "not ok …". README.md says how it works.
 
-run.py [--pooled] [--only SCENARIO,…] [--tiers TIER,…] [SUBJECT…]
+run.py [--pooled] [--quick | --sample N] [--only SCENARIO,…] [--list] [SUBJECT…]
 run.py --has SUBJECT     whether what the subject needs is installed
 
 --pooled       through pgbouncer in transaction mode
---tiers        only the subjects of these tiers
+--quick        the part of "make check"
+--sample       each scenario with N subjects, beyond that part. They are drawn from SEED, or else from the commit
+--list         only prints the scenarios of each subject
 MESSAGES=300   the length of the stream, for each subject and kind of queue; at least 100
 """
 import argparse
 import contextlib
 import os
 import signal
+import subprocess
 import sys
 import tempfile
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import handling
-import holding
-import stream
+import matrix
+from matrix import FIRST, LAST, SCENARIOS
 from servers import Pooler, Postgres
-from subjects import SUBJECTS
-from trial import ROLES, Trial
+from subjects import SUBJECTS, available
+from trial import ROLES, Step, Trial
 
-# Those that can share a worker come first. Connections are counted before a handler has any of its own.
-SCENARIOS = {scenario.__name__: scenario for scenario in (
-    handling.transaction, holding.connections, handling.trace, handling.poison, handling.undecodable, handling.fail,
-    handling.retry, handling.postpone, handling.defaults, holding.long_work, holding.cancel, holding.stop,
-    handling.consumer_right, holding.stop_timeout, holding.crash)}
 MESSAGES = int(os.environ.get("MESSAGES", 300))
 
 
-def each(trials: list[Trial], step: Callable[[Trial], None]) -> list[Trial]:
+def each(trials: list[Trial], step: Step) -> list[Trial]:
     """Lets all take the step at once, and returns those that succeed."""
     with ThreadPoolExecutor(len(SUBJECTS)) as threads:
         return [trial for trial, ok in zip(trials, threads.map(lambda trial: trial.run(step), trials)) if ok]
 
 
-def play(trial: Trial, scenarios: list[str]) -> None:
-    trial.declare_lacks()
-    for name in scenarios:
-        trial.run(lambda t: (t.clear(), SCENARIOS[name](t)))
+def play(trials: list[Trial], plan: matrix.Plan, server: Postgres, pooler: Pooler | None) -> None:
+    def together(name: str, *arguments: object) -> None:
+        if players := each([t for t in trials if name in plan[t.subject]], lambda t: t.enter(name)):
+            SCENARIOS[name](players, each, *arguments)
+
+    def apart(trial: Trial) -> None:
+        for name in plan[trial.subject]:
+            if SCENARIOS[name] not in (FIRST, LAST):
+                trial.run(lambda t: (t.enter(name), SCENARIOS[name](t)))
+        trial.kill()
+
+    together(FIRST.__name__)
+    each(trials, apart)
+    together(LAST.__name__, server, pooler, MESSAGES)
 
 
 def parse_arguments() -> argparse.Namespace:
-    scenarios = [*SCENARIOS, "stream"]
-    tiers = {subject.tier for subject in SUBJECTS.values()}
-    usage = f"{__doc__}\nsubjects: {' '.join(SUBJECTS)}\nscenarios: {' '.join(scenarios)}"
+    usage = f"{__doc__}\nsubjects: {' '.join(SUBJECTS)}\nscenarios: {' '.join(SCENARIOS)}"
     parser = argparse.ArgumentParser(usage=usage)
     parser.add_argument("--has", choices=SUBJECTS)
     parser.add_argument("--pooled", action="store_true")
-    parser.add_argument("--only", type=lambda text: text.split(","), default=scenarios)
-    parser.add_argument("--tiers", type=lambda text: text.split(","), default=tiers)
-    parser.add_argument("subjects", nargs="*", default=list(SUBJECTS))
+    parser.add_argument("--list", action="store_true")
+    part = parser.add_mutually_exclusive_group()
+    part.add_argument("--quick", action="store_true")
+    part.add_argument("--sample", type=int, choices=range(1, len(SUBJECTS) + 1), metavar="N")
+    parser.add_argument("--only", type=lambda text: text.split(","), default=[])
+    parser.add_argument("subjects", nargs="*")
     arguments = parser.parse_args()
-    if unknown := {*arguments.only} - {*scenarios} | {*arguments.subjects} - {*SUBJECTS} | {*arguments.tiers} - tiers:
+    if unknown := {*arguments.only} - {*SCENARIOS} | {*arguments.subjects} - {*SUBJECTS}:
         parser.error(f"unknown: {' '.join(unknown)}")
-    if not arguments.has and ("QUEEN_SERVER_DATA" not in os.environ or MESSAGES < 100):
+    if not arguments.has and not arguments.list and ("QUEEN_SERVER_DATA" not in os.environ or MESSAGES < 100):
         parser.error("it needs a server of its own, and at least 100 messages")
-    arguments.subjects = [name for name in arguments.subjects if SUBJECTS[name].tier in arguments.tiers]
     return arguments
+
+
+def choose(arguments: argparse.Namespace) -> matrix.Plan:
+    subjects, scenarios = (matrix.QUICK_SUBJECTS, matrix.QUICK_SCENARIOS) if arguments.quick else (SUBJECTS, SCENARIOS)
+    plan = matrix.whole(available(arguments.subjects or list(subjects)), arguments.only or list(scenarios))
+    if arguments.sample:
+        seed = matrix.default_seed()
+        print(f"# SEED={seed}", flush=True)
+        plan = matrix.sample(plan, arguments.sample, seed)
+    if arguments.sample or arguments.list:
+        for subject, names in plan.items():
+            print(f"# --only {','.join(names)} {subject.name}", flush=True)
+    return {subject: names for subject, names in plan.items() if names}
 
 
 def main() -> None:
@@ -74,25 +93,27 @@ def main() -> None:
     arguments = parse_arguments()
     if arguments.has:
         sys.exit(bool(SUBJECTS[arguments.has].missing()))
+    plan = choose(arguments)
+    if arguments.list:
+        return
     trials: list[Trial] = []
     for number in (signal.SIGINT, signal.SIGTERM):  # the subjects have sessions of their own, and get no Ctrl-C
         signal.signal(number, interrupt)
     with tempfile.TemporaryDirectory(prefix="queen.") as directory, contextlib.ExitStack() as cleanup:
-        server = Postgres(f"max_worker_processes={16 + 2 * len(SUBJECTS)}")
+        # A send waits for as long as a scenario likes, and only the workers' commits wait for a standby.
+        server = Postgres(f"max_worker_processes={16 + 2 * len(SUBJECTS)}", f"max_connections={50 + 20 * len(plan)}",
+                          "queen.flush_timeout=10min", "synchronous_commit=local")
         server.create_roles(ROLES)
+        subprocess.run(["psql", "-Xq", "-p", str(server.port), "-c", "ALTER ROLE worker SET synchronous_commit = on"],
+                       check=True)
         pooler = Pooler(directory, server, ROLES) if arguments.pooled else None
         if pooler:
             cleanup.callback(pooler.stop)
-        for name in arguments.subjects:
-            if (missing := SUBJECTS[name].missing()) and not (os.environ.get("CI") and SUBJECTS[name].in_debian):
-                print(f"ok {name} # SKIP not available: {missing}", flush=True)
-            else:
-                trials.append(Trial(SUBJECTS[name], Path(directory), server.port, (pooler or server).port))
-                cleanup.callback(trials[-1].close)
-        prepared = each(trials, Trial.prepare)
-        each(prepared, lambda trial: play(trial, [name for name in SCENARIOS if name in arguments.only]))
-        if "stream" in arguments.only:
-            stream.run(prepared, server, pooler, MESSAGES, each)
+        for subject in plan:
+            trials.append(Trial(subject, Path(directory), server.port, (pooler or server).port))
+            trials[-1].declare_lacks()
+            cleanup.callback(trials[-1].close)
+        play(each(trials, Trial.prepare), plan, server, pooler)
     sys.exit(any(trial.failures for trial in trials))
 
 

@@ -1,11 +1,12 @@
 """PostgreSQL and pgbouncer, which a test can stop and start. The tests of the program use them, too."""
+import contextlib
 import os
 import shutil
 import signal
 import socket
 import subprocess
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 AS_USER = f"{TOP}/tools/as_user.sh"
@@ -31,14 +32,13 @@ class Postgres:
     """The server of tools/with_server.sh, moved to a free TCP port, because JDBC has no Unix sockets."""
 
     def __init__(self, *settings: str) -> None:
-        self.port = free_port()
+        self.port, self.data = free_port(), os.environ["QUEEN_SERVER_DATA"]
         self.settings = ("fsync=off", *settings)    # no test here cuts the power
         self.stop()
         self.start()
 
     def pg_ctl(self, *arguments: str) -> None:
-        subprocess.run([AS_USER, "pg_ctl", "-s", "-t", str(PATIENCE), "-D", os.environ["QUEEN_SERVER_DATA"],
-                        *arguments], cwd="/", check=True)
+        subprocess.run([AS_USER, "pg_ctl", "-s", "-t", str(PATIENCE), "-D", self.data, *arguments], cwd="/", check=True)
 
     def start(self) -> None:
         options = f"-h 127.0.0.1 -p {self.port}" + "".join(f" -c {setting}" for setting in self.settings)
@@ -58,14 +58,20 @@ class Pooler:
     Clients log in as one of `roles`. Without those, all act as the superuser.
     """
 
-    def __init__(self, directory: str, server: Postgres, roles: Sequence[str] = ()) -> None:
-        self.directory, self.port = directory, free_port()
+    def __init__(self, directory: str, server: Postgres, roles: Sequence[str] = (), size: int = 20) -> None:
+        self.directory, self.port, self.roles, self.size = directory, free_port(), roles, size
         # a copy, because the server's user need not be able to read the checkout
         shutil.copy(f"{TOP}/build/unpacked/usr/sbin/pgbouncer", directory)
         with open(f"{directory}/roles", "w", encoding="utf-8") as out:
             out.writelines(f'"{role}" ""\n' for role in roles)
-        user, authentication = ("", "trust") if roles else (f"user={os.environ['PGUSER']}", "any")
-        with open(f"{directory}/pgbouncer.ini", "w", encoding="utf-8") as out:
+        self.configure(server)
+        for name in (".", "pgbouncer", "pgbouncer.ini", "roles"):
+            os.chmod(f"{directory}/{name}", 0o755)
+        self.start()
+
+    def configure(self, server: Postgres) -> None:
+        user, authentication = ("", "trust") if self.roles else (f"user={os.environ['PGUSER']}", "any")
+        with open(f"{self.directory}/pgbouncer.ini", "w", encoding="utf-8") as out:
             out.write(f"""[databases]
 * = host={os.environ['PGHOST']} port={server.port} {user}
 [pgbouncer]
@@ -75,14 +81,24 @@ unix_socket_dir =
 auth_type = {authentication}
 auth_file = roles
 max_client_conn = 500
+default_pool_size = {self.size}
 pool_mode = transaction
 server_reset_query_always = 1
 server_login_retry = 1
 ignore_startup_parameters = extra_float_digits
 """)
-        for name in (".", "pgbouncer", "pgbouncer.ini", "roles"):
-            os.chmod(f"{directory}/{name}", 0o755)
-        self.start()
+
+    def follow(self, server: Postgres) -> None:
+        self.configure(server)
+        self.process.send_signal(signal.SIGHUP)
+
+    @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        self.process.send_signal(signal.SIGUSR1)
+        try:
+            yield
+        finally:
+            self.process.send_signal(signal.SIGUSR2)
 
     def log(self) -> list[str]:
         with open(f"{self.directory}/pgbouncer.log", encoding="utf-8", errors="replace") as log:

@@ -23,7 +23,7 @@ class Answer(NamedTuple):
 DONE = Answer(204)
 RAISE = Answer(500, b"no \xff amount \0 given")     # PostgreSQL stores neither of these bytes in a text
 RETRY = Answer(500, b"busy", DELAY)
-POSTPONE = Answer(429, b"", DELAY)
+POSTPONE = Answer(429, b"slow down", DELAY)
 FAIL = Answer(422, b"no such customer")
 
 
@@ -33,6 +33,9 @@ class Delivery:
     key: str | None
     attempt: str | None
     trace: tuple[str | None, str | None]
+    worker: str             # the path of its WORK_URL
+    pid: int | None         # of the process in which the handler runs
+    inherited: str | None   # the message whose handler has left something in this one's context
     began: float = dataclasses.field(default_factory=time.monotonic)
     ended: float = math.inf
     answer: Answer | None = None    # stays None if the handler hangs up
@@ -129,7 +132,8 @@ class Request(http.server.BaseHTTPRequestHandler):
             raise ConnectionAbortedError
         header = self.headers.get
         delivery = Delivery(json.loads(body)["name"], header("Idempotency-Key"), header("Queen-Attempt"),
-                            (header("traceparent"), header("tracestate")))
+                            (header("traceparent"), header("tracestate")), self.path[1:],
+                            int(header("Handler-Pid", 0)) or None, header("Inherited"))
         self.server.deliver(delivery, self.connection)
         if not delivery.answer:
             raise ConnectionAbortedError

@@ -1,5 +1,4 @@
--- The database of one subject.
-CREATE EXTENSION queen;
+-- The database of one subject, once it has the extension.
 SELECT queen.grant_producer('producer'), queen.grant_consumer('consumer'), queen.grant_producer('worker'), queen.grant_consumer('worker');
 
 SELECT queen.create_queue('jobs', 'work'), queen.create_queue('events', 'log');
@@ -9,3 +8,5 @@ SELECT queen.declare_queue('idle0', 'work', '{"max_delivery_attempts": 3}');
 -- below the first delay that a library would declare
 SELECT queen.declare_queue('idle1', 'work', '{"retry_delay_max": "1 second"}');
 SELECT queen.create_queue('idle2', 'work', '{"retry_delay_max": "1 second"}');
+-- the same as the server's defaults
+SELECT queen.create_queue('idle4', 'work', '{"max_delivery_attempts": 5, "retry_delay_base": 1, "retry_delay_max": 60}');

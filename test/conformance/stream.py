@@ -9,7 +9,7 @@ from holding import idle
 from outage import refusing
 from servers import PATIENCE, Pooler, Postgres
 from service import DONE
-from trial import EVENTS, Trial
+from trial import EVENTS, Each, Trial
 
 PARTITIONS = 10
 
@@ -39,7 +39,6 @@ class Stream:
 
     def start(self) -> None:
         self.t.work(processes=0)
-        self.t.clear()
         self.t.leases_ended.clear()
         self.t.work(processes=2 if self.t.lacks("concurrency") else 1)
 
@@ -121,8 +120,7 @@ class Stream:
         t.check(not overlaps, "no partition is worked by two at once", overlaps)
 
 
-def run(trials: list[Trial], server: Postgres, pooler: Pooler | None, messages: int,
-        each: Callable[[list[Trial], Callable[[Trial], None]], list[Trial]]) -> None:
+def stream(trials: list[Trial], each: Each, server: Postgres, pooler: Pooler | None, messages: int) -> None:
     """The subjects take each step together, so that they share the restarts. One that fails drops out."""
     def together(*steps: Callable[[Stream], None]) -> None:
         def take(trial: Trial) -> None:

@@ -2,34 +2,39 @@
 import os
 import shutil
 import subprocess
-import tempfile
-import threading
 import uuid
 from collections.abc import Mapping
 from typing import NamedTuple
 
 from servers import TOP
+from versions import CURRENT, Version, need, once, scratch_directory
 
 PROGRAMS = f"{TOP}/test/conformance/programs"
-BUILT = tempfile.TemporaryDirectory(prefix="queen.")    # its own, because several runs may share the checkout
 DEBIAN_PYTHON = "/usr/bin/python3"
-PYTHON = {"PYTHONPATH": f"{TOP}/clients/python/src:{PROGRAMS}"}
+
+PLAIN_SQL, RAILS, NODE = ("go", "java", "php"), ("activejob", "activejob_13"), ("node", "node_batch")
+CELERY = ("celery", "celery_threads", "celery_solo", "celery_gevent", "celery_eventlet")
+PYTHON = ("python", "asyncio", "python_batch", "django")
 
 # What a worker cannot do by its nature. The scenarios leave out nothing else.
-PLAIN_SQL, CELERY = ("go", "java", "php"), ("celery", "celery_threads")
 LACKS = {
     "logs": dict.fromkeys((*CELERY, "django"), "the framework has only tasks")
     | dict.fromkeys(PLAIN_SQL, "the example works only jobs"),
-    "concurrency": dict.fromkeys(PLAIN_SQL, "the example takes one job at a time"),
+    "concurrency": dict.fromkeys((*PLAIN_SQL, "celery_solo"), "it runs one job at a time"),
     "decoding": dict.fromkeys(("program", *PLAIN_SQL), "it passes every message on as it is"),
-    "retry defaults": {"program": "it leaves the options of a queue to its operator"}
-    | dict.fromkeys(CELERY, "a task's own options decide on its retries"),
+    "own handlers": dict.fromkeys(("program", *PLAIN_SQL), "the application's code runs behind a URL"),
+    "retry defaults": dict.fromkeys(CELERY, "a task's own options decide on its retries"),
+    "the queue's retries": dict.fromkeys(CELERY, "only Celery retries a task that has raised"),
+    "a framework's retries": dict.fromkeys(("program", *PYTHON, *NODE, *PLAIN_SQL), "all its retries are queen's"),
+    "sending": dict.fromkeys(("program", *PYTHON, *NODE, *RAILS, *PLAIN_SQL),
+                             "it has no chains, and handlers send on the application's connections"),
+    "cron rules": dict.fromkeys(("program", *PLAIN_SQL), "rules are declared apart from the worker")
+    | dict.fromkeys(CELERY, "Celery has beat"),
     "postponing": dict.fromkeys(CELERY, "Celery counts every retry"),
     "a stop timeout": dict.fromkeys(CELERY, "whoever runs the worker sends SIGQUIT instead"),
     "ending work early": {"celery_threads": "this pool of Celery's waits for its threads"},
+    "abandoning a handler": {"celery_solo": "the task runs in the worker's main thread"},
 }
-
-needing, needed = threading.Lock(), dict[str, str]()
 
 Start = tuple[list[str], dict[str, str]]    # a command, and what it needs in its environment
 
@@ -39,17 +44,24 @@ class Settings(NamedTuple):
     concurrency: int = 4
     stop_timeout: int = 3600
     extra_queue: str = "defaults"   # a work queue without options of the operator's
+    port: int | None = None         # in place of the trial's
+    rules: str = ""                 # the names of its cron rules
+    version: Version = CURRENT
+    untuned: bool = False           # with the worker's own defaults, and on two work queues
 
     @property
     def work_queues(self) -> list[str]:
-        return ["jobs", self.extra_queue, *(f"idle{n}" for n in range(98))]
+        return ["jobs", self.extra_queue, *(f"idle{n}" for n in range(0 if self.untuned else 98))]
+
+    def tuning(self, *options: object) -> list[str]:
+        return [] if self.untuned else list(map(str, options))
 
     def options(self) -> list[str]:
-        return ["--concurrency", str(self.concurrency), "--stop-timeout", str(self.stop_timeout)]
+        return self.tuning("--concurrency", self.concurrency, "--stop-timeout", self.stop_timeout)
 
     def variables(self) -> dict[str, str]:
-        return {"QUEUES": ",".join(self.work_queues), "CONCURRENCY": str(self.concurrency),
-                "STOP_TIMEOUT": str(self.stop_timeout)}
+        return {"QUEUES": ",".join(self.work_queues), "RULES": self.rules,
+                **dict(zip(("CONCURRENCY", "STOP_TIMEOUT"), self.tuning(self.concurrency, self.stop_timeout)))}
 
 
 def succeeds(*command: str) -> bool:
@@ -59,90 +71,98 @@ def succeeds(*command: str) -> bool:
         return False
 
 
-def need(what: str) -> str:
-    """What tools/need_WHAT.sh prints. It runs once, although several subjects ask for it at the same time."""
-    with needing:
-        if what not in needed:
-            needed[what] = subprocess.check_output([f"{TOP}/tools/need_{what}.sh"], text=True).strip()
-        return needed[what]
+def python_path(version: Version) -> dict[str, str]:
+    return {"PYTHONPATH": f"{version.tree()}/clients/python/src:{PROGRAMS}"}
 
 
 class Subject:
     in_debian = True    # so CI has all that it needs, and may not skip it
+    has_libpq_hosts = True  # it reads a list of hosts from PGHOST and PGPORT
 
-    def __init__(self, name: str, title: str, tier: str = "more") -> None:
-        assert tier in ("quick", "more", "long"), f"no suite runs the tier {tier}"
-        self.name, self.title, self.tier = name, title, tier
+    def __init__(self, name: str, title: str) -> None:
+        self.name, self.title = name, title
 
     def has(self, ability: str) -> bool:
         return self.name not in LACKS[ability]
 
     def missing(self) -> str | None:
-        """What is not installed, and cannot be had by `build`."""
+        """What is not installed, and cannot be fetched or built."""
         return None
-
-    def build(self) -> None:
-        pass
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
         raise NotImplementedError
 
-    def producer(self) -> Start:
+    def producer(self, version: Version) -> Start:
         return [DEBIAN_PYTHON, "-B", f"{PROGRAMS}/sql_producer.py"], {}
 
 
 class Program(Subject):
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
-        return [os.environ["QUEEN_PROGRAM"], "work", "events", *settings.work_queues, "--group", "billing",
-                "--concurrency", str(settings.concurrency), "--stop-timeout", f"{settings.stop_timeout}s",
-                "--timeout", "1h", "--url", environment["WORK_URL"]], {}
+        options = settings.tuning("--concurrency", settings.concurrency, "--stop-timeout", f"{settings.stop_timeout}s")
+        if settings.version is CURRENT:
+            options += settings.tuning("--retries", "standard", "--on-429", "pause-key")
+        return [settings.version.program(), "work", "events", *settings.work_queues, "--group", "billing", *options,
+                "--url", environment["WORK_URL"]], {}
 
 
 class Python(Subject):
     """On Debian's packages alone."""
 
-    def __init__(self, name: str, title: str, module: str, tier: str) -> None:
-        super().__init__(name, title, tier)
+    def __init__(self, name: str, title: str, module: str) -> None:
+        super().__init__(name, title)
         self.module = module
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
         return ([DEBIAN_PYTHON, "-B", "-m", "pg_queen", "work", f"{self.module}:app", *settings.options()],
-                settings.variables() | PYTHON)
+                python_path(settings.version))
 
-    def producer(self) -> Start:
-        return [DEBIAN_PYTHON, "-B", "-m", self.module], PYTHON
+    def producer(self, version: Version) -> Start:
+        return [DEBIAN_PYTHON, "-B", "-m", self.module], python_path(version)
 
 
 class Node(Subject):
-    in_debian = False
-    path = {"NODE_PATH": f"{TOP}/build/npm/node_modules"}
+    in_debian = has_libpq_hosts = False
 
     def missing(self) -> str | None:
         return None if shutil.which("npm") else "npm"
 
-    def build(self) -> None:
-        need("npm")
+    def variables(self, version: Version) -> dict[str, str]:
+        return {"NODE_PATH": f"{TOP}/build/npm/node_modules", "PG_QUEEN": f"{version.node_package()}/dist",
+                "BATCHES": "1" if self.name == "node_batch" else ""}
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
-        return (["node", f"{TOP}/build/node/dist/cli.js", "work", f"{PROGRAMS}/node_worker.js"],
-                settings.variables() | self.path | {"BATCHES": "1" if self.name == "node_batch" else ""})
+        return (["node", f"{settings.version.node_package()}/dist/cli.js", "work", f"{PROGRAMS}/node_worker.js"],
+                self.variables(settings.version))
 
-    def producer(self) -> Start:
-        return ["node", f"{PROGRAMS}/node_producer.js"], self.path
+    def producer(self, version: Version) -> Start:
+        return ["node", f"{PROGRAMS}/node_producer.js"], self.variables(version)
 
 
 class ActiveJob(Subject):
-    command = ["/usr/bin/ruby", "-I", f"{TOP}/clients/ruby/lib", f"{PROGRAMS}/rails_app.rb"]
+    def ruby(self) -> str:
+        return "/usr/bin/ruby"
+
+    def command(self, version: Version) -> list[str]:
+        return [self.ruby(), "-I", f"{version.tree()}/clients/ruby/lib", f"{PROGRAMS}/rails_app.rb"]
 
     def missing(self) -> str | None:
         gems = "%w[pg railties activejob activerecord].each { |name| gem name }"
         return None if succeeds("/usr/bin/ruby", "-e", gems) else "Rails"
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
-        return [*self.command, "work", "events", *settings.work_queues, *settings.options(), "--batch-size", "10"], {}
+        return [*self.command(settings.version), "work", "events", *settings.work_queues, *settings.options(),
+                *settings.tuning("--batch-size", 10)], {}
 
-    def producer(self) -> Start:
-        return [*self.command, "produce"], {}
+    def producer(self, version: Version) -> Start:
+        return [*self.command(version), "produce"], {}
+
+
+class NewerActiveJob(ActiveJob):
+    def ruby(self) -> str:
+        return need("ruby")
+
+    def missing(self) -> str | None:
+        return None if succeeds(f"{TOP}/tools/need_ruby.sh") else "Debian 13's Ruby"
 
 
 def conda_python() -> str:
@@ -151,22 +171,27 @@ def conda_python() -> str:
 
 class Django(Subject):
     in_debian = False
-    variables = PYTHON | {"DJANGO_SETTINGS_MODULE": "django_project.settings"}
+    variables = {"DJANGO_SETTINGS_MODULE": "django_project.settings"}
 
     def missing(self) -> str | None:
         return None if shutil.which("micromamba") else "micromamba"
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
-        return ([conda_python(), "-B", "-m", "django", "queen_worker", *settings.options(),
-                 *(f"--queue={queue}" for queue in settings.work_queues)], settings.variables() | self.variables)
+        queues = [f"--queue={queue}" for queue in settings.work_queues]
+        return ([conda_python(), "-B", "-m", "django", "queen_worker", *settings.options(), *queues],
+                self.variables | python_path(settings.version))
 
-    def producer(self) -> Start:
-        return [conda_python(), "-B", "-m", "django_project.producer"], Settings().variables() | self.variables
+    def producer(self, version: Version) -> Start:
+        return ([conda_python(), "-B", "-m", "django_project.producer"],
+                Settings().variables() | self.variables | python_path(version))
 
 
 class Celery(Subject):
-    """Debian's, with its default pool of processes."""
-    pool = "prefork"
+    """Debian's."""
+
+    def __init__(self, name: str, pool: str) -> None:
+        super().__init__(name, "Celery, processes" if pool == "prefork" else f"Celery, {pool}")
+        self.pool = pool
 
     def python(self) -> str:
         return DEBIAN_PYTHON
@@ -175,17 +200,18 @@ class Celery(Subject):
         return None if succeeds(DEBIAN_PYTHON, "-c", "import celery") else "Celery"
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
-        return [self.python(), "-B", "-m", "celery", "--app", "celery_app", "worker", "--without-mingle",
-                "--hostname", f"{uuid.uuid4()}@test", "--pool", self.pool, "--concurrency", str(settings.concurrency),
-                "--queues", ",".join(settings.work_queues)], PYTHON
+        # several solo workers stand in for one with several slots, so none may hoard jobs
+        slots = (settings.concurrency,) if self.has("concurrency") else (1, "--prefetch-multiplier", 1)
+        return [self.python(), "-B", "-m", "celery", "--app", "celery_app", "worker", "--pool", self.pool,
+                "--hostname", f"{uuid.uuid4()}@test", "--queues", ",".join(settings.work_queues),
+                *settings.tuning("--without-mingle", "--concurrency", *slots)], python_path(settings.version)
 
-    def producer(self) -> Start:
-        return [self.python(), "-B", "-m", "celery_app"], PYTHON
+    def producer(self, version: Version) -> Start:
+        return [self.python(), "-B", "-m", "celery_app"], python_path(version)
 
 
 class CondaCelery(Celery):
     in_debian = False
-    pool = "threads"
 
     def python(self) -> str:
         return conda_python()
@@ -201,31 +227,38 @@ class Go(Subject):
     def missing(self) -> str | None:
         return None if os.access(f"{self.root}/usr/bin/go", os.X_OK) else "Go with pgx 5"
 
-    def build(self) -> None:
+    @once
+    def build(self, version: Version) -> str:
         """Debian's packages of Go libraries are found in GOPATH mode."""
-        subprocess.run([f"{self.root}/usr/bin/go", "build", "-o", f"{BUILT.name}/worker", "."],
-                       cwd=f"{TOP}/examples/go", check=True,
+        program = f"{scratch_directory()}/worker"
+        subprocess.run([f"{self.root}/usr/bin/go", "build", "-o", program, "."],
+                       cwd=f"{version.tree()}/examples/go", check=True,
                        env={**os.environ, "GO111MODULE": "off", "CGO_ENABLED": "0", "GOFLAGS": "-buildvcs=false",
                             "GOPATH": f"{self.root}/usr/share/gocode", "GOCACHE": f"{self.root}/cache"})
+        return program
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
-        return [f"{BUILT.name}/worker", *settings.work_queues], settings.variables()
+        return [self.build(settings.version), *settings.work_queues], {}
 
 
 class Java(Subject):
+    has_libpq_hosts = False
     driver = "/usr/share/java/postgresql.jar"
 
     def missing(self) -> str | None:
         return None if os.path.exists("/usr/bin/javac") and os.path.exists(self.driver) else "Java with JDBC"
 
-    def build(self) -> None:
-        subprocess.run(["/usr/bin/javac", "-J-XX:TieredStopAtLevel=1", "-d", BUILT.name,
-                        f"{TOP}/examples/java/Worker.java"], check=True)
+    @once
+    def build(self, version: Version) -> str:
+        classes = scratch_directory()
+        subprocess.run(["/usr/bin/javac", "-J-XX:TieredStopAtLevel=1", "-cp", self.driver, "-d", classes,
+                        f"{version.tree()}/examples/java/Worker.java"], check=True)
+        return classes
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
         url = "jdbc:postgresql://{PGHOST}:{PGPORT}/{PGDATABASE}?user={PGUSER}".format_map(environment)
-        return (["/usr/bin/java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", f"{self.driver}:{BUILT.name}",
-                 "Worker", *settings.work_queues], settings.variables() | {"JDBC_URL": url})
+        return ["/usr/bin/java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp",
+                f"{self.driver}:{self.build(settings.version)}", "Worker", *settings.work_queues], {"JDBC_URL": url}
 
 
 class Php(Subject):
@@ -234,22 +267,33 @@ class Php(Subject):
         return None if succeeds("/usr/bin/php", "-r", absent) else "PHP with pgsql and curl"
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
-        return ["/usr/bin/php", f"{TOP}/examples/php/worker.php", *settings.work_queues], settings.variables()
+        return ["/usr/bin/php", f"{settings.version.tree()}/examples/php/worker.php", *settings.work_queues], {}
 
 
-# The tier long has variants of other subjects, which the suite conformance_pooled leaves out.
 SUBJECTS = {subject.name: subject for subject in (
-    Program("program", "queen work", tier="quick"),
-    Python("python", "Python, threads", "python_threads", tier="quick"),
-    Python("asyncio", "Python, asyncio", "python_asyncio", tier="long"),
-    Python("python_batch", "Python, batches", "python_batches", tier="long"),
-    Celery("celery", "Celery, processes"),
-    CondaCelery("celery_threads", "Celery, threads", tier="long"),
+    Program("program", "queen work"),
+    Python("python", "Python, threads", "python_threads"),
+    Python("asyncio", "Python, asyncio", "python_asyncio"),
+    Python("python_batch", "Python, batches", "python_batches"),
+    Celery("celery", "prefork"),
+    *(CondaCelery(f"celery_{pool}", pool) for pool in ("threads", "solo", "gevent", "eventlet")),
     Django("django", "Django"),
     Node("node", "Node"),
-    Node("node_batch", "Node, batches", tier="long"),
+    Node("node_batch", "Node, batches"),
     ActiveJob("activejob", "Active Job"),
+    NewerActiveJob("activejob_13", "Active Job, Debian 13"),
     Go("go", "Go"),
     Java("java", "Java"),
     Php("php", "PHP"),
 )}
+
+
+def available(names: list[str]) -> list[Subject]:
+    """Reports the others as skipped."""
+    found = []
+    for subject in map(SUBJECTS.get, names):
+        if not (os.environ.get("CI") and subject.in_debian) and (missing := subject.missing()):
+            print(f"ok {subject.name} # SKIP not available: {missing}", flush=True)
+        else:
+            found.append(subject)
+    return found

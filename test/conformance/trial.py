@@ -1,11 +1,13 @@
 """One subject with its database, service and processes: what the scenarios are written with."""
+import contextlib
 import json
 import os
 import re
 import signal
 import subprocess
+import time
 import traceback
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -13,34 +15,55 @@ from processes import Process
 from servers import PATIENCE, until
 from service import Service
 from subjects import LACKS, Settings, Subject
+from versions import CURRENT, Version
 
 JOBS, EVENTS, GROUP = "jobs", "events", "billing"   # a work queue, a log, and the workers' consumer group
 ROLES = ("producer", "consumer", "worker")          # the last has the rights of both others
 HOUR = 3600
+NAME = re.compile(r"\b(jobs|events|defaults|undeclared|limited|idle\d+)-[\w-]+")
+PROBE = "00000000-0000-0000-0000-000000000001"      # the harness's own id as a worker
 SESSIONS = "pg_stat_activity WHERE datname = current_database() AND usename IN ('worker', 'consumer')"
-MOST_FAILURES = 3   # each may have cost all of our patience
+WAITING = "state = 'active' AND query LIKE '%queen.worker_wait%'"
+MOST_FAILURES = max(3, 600 // PATIENCE)   # each may have cost all of our patience
 
 
 class Failure(Exception):
     pass
 
 
+Step = Callable[["Trial"], None]
+Each = Callable[[list["Trial"], Step], list["Trial"]]   # lets all take a step, and returns those that succeed
+
+
+def needs(*abilities: str) -> Callable[[Step], Step]:
+    """Marks a scenario that is not for the subjects that lack one of these."""
+    def mark(scenario: Step) -> Step:
+        scenario.needs = abilities
+        return scenario
+    return mark
+
+
 class Trial:
     """A message is known by its name, which begins with that of its queue and a hyphen."""
 
-    def __init__(self, subject: Subject, directory: Path, server_port: int, port: int) -> None:
+    def __init__(self, subject: Subject, directory: Path, server_port: int, port: int,
+                 service: Service | None = None) -> None:
         self.subject, self.server_port, self.port = subject, server_port, port
         self.directory = directory / subject.name
         self.directory.mkdir()
+        (self.directory / "worker.log").touch()
         self.queues = [JOBS, EVENTS] if subject.has("logs") else [JOBS]
-        self.service = Service()
+        self.service = service or Service()
+        self.is_pooled = port != server_port
+        self.scenario = ""
+        self.logged = 0     # the length of the workers' log before the scenario
         self.failures = 0
         self.interrupted = False
         self.conn: Any = None
-        self.producer: Process | None = None
+        self.producers: dict[Version, Process] = {}
         self.workers: list[Process] = []
         self.ending: list[Process] = []     # those that have got SIGTERM
-        self.settings = Settings()          # of the workers
+        self.settings: Settings | None = Settings()     # of the workers, if they are all alike
         self.leases_ended: set[str] = set()  # the messages that end_leases has made available again
         self.environment = {
             **{name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")},
@@ -49,7 +72,8 @@ class Trial:
     # ---- verdicts ----
 
     def say(self, verdict: str, what: str) -> None:
-        print(f"{verdict} {self.subject.name}: {what}\n", end="", flush=True)   # one write: threads share stdout
+        cell = f"{self.subject.name} {self.scenario}".strip()
+        print(f"{verdict} {cell}: {what}\n", end="", flush=True)   # one write: threads share stdout
 
     def check(self, right: object, what: str, found: object = "") -> None:
         if not right:
@@ -64,7 +88,8 @@ class Trial:
             if self.subject.name in reasons:
                 self.say("#", f"without {ability}: {reasons[self.subject.name]}")
 
-    def wait_for(self, what: str, condition: Callable[[], object], patience: float = PATIENCE) -> None:
+    def wait_for(self, what: str, condition: Callable[[], object], patience: float = PATIENCE,
+                 pause: float = 0.04) -> None:
         def reached() -> object:
             if self.interrupted:
                 raise Failure(f"interrupted before {what}")
@@ -72,10 +97,10 @@ class Trial:
                 if worker.poll() is not None:
                     raise Failure(f"the worker ended with status {worker.returncode} before {what}")
             return condition()
-        if not until(reached, patience, pause=0.04):
+        if not until(reached, patience, pause):
             raise Failure(f"waited in vain until {what}")
 
-    def run(self, step: Callable[["Trial"], None]) -> bool:
+    def run(self, step: Step) -> bool:
         """Returns whether the step succeeded. If not, the next one starts afresh."""
         if self.failures >= MOST_FAILURES or self.interrupted:
             return False
@@ -93,21 +118,45 @@ class Trial:
         """The ends of the logs, without the indented lines of stack traces."""
         words = ""
         for path in sorted(self.directory.glob("*.log")):
-            lines = [line for line in path.read_text("utf-8", "replace").splitlines() if line[:1].strip()]
+            text = self.log() if path.stem == "worker" else path.read_text("utf-8", "replace")
+            lines = [line for line in text.splitlines() if line[:1].strip()]
             words += "".join(f"\n    {path.stem}: {line[:300]}" for line in lines[-8:])
         return words
 
     # ---- the database, as its superuser ----
 
     def prepare(self) -> None:
-        self.subject.build()
         subprocess.run(["createdb", "-p", str(self.server_port), "-T", "template0", self.subject.name], check=True)
+        self.install()
+
+    def install(self, version: str | None = None) -> None:
+        self.sql("CREATE EXTENSION queen" + (f" VERSION '{version}'" if version else ""))
         self.sql(Path(__file__).with_name("setup.sql").read_text("utf-8"))
 
-    def sql(self, query: str, *arguments: object) -> list[Any]:
+    def connect(self, **parameters: object) -> Any:
         import psycopg2     # not at the top: --has runs before it is installed
+        return psycopg2.connect(**{"dbname": self.subject.name, "port": self.server_port, **parameters})
+
+    @contextlib.contextmanager
+    def uncommitted(self, query: str, *arguments: object) -> Iterator[None]:
+        """Runs the query in a transaction that stays open meanwhile, and is then rolled back."""
+        with contextlib.closing(self.connect()) as conn:
+            conn.cursor().execute(query, arguments)
+            yield
+
+    @contextlib.contextmanager
+    def outage(self) -> Iterator[None]:
+        """Of this database alone, and for all but its superuser."""
+        self.sql(f"ALTER DATABASE {self.subject.name} CONNECTION LIMIT 0")
+        try:
+            self.end_sessions()
+            yield
+        finally:
+            self.sql(f"ALTER DATABASE {self.subject.name} CONNECTION LIMIT -1")
+
+    def sql(self, query: str, *arguments: object) -> list[Any]:
         if not self.conn:
-            self.conn = psycopg2.connect(dbname=self.subject.name, port=self.server_port)
+            self.conn = self.connect()
             self.conn.autocommit = True
         with self.conn.cursor() as cursor:
             cursor.execute(query, arguments or None)
@@ -118,16 +167,38 @@ class Trial:
             self.conn.close()
             self.conn = None
 
-    def configure(self, lease: int = HOUR, attempts: int = 20) -> None:
+    def configure(self, lease: int = HOUR, attempts: int = 20, **options: object) -> None:
         """Leases last an hour, so that none is lost by chance on a slow machine."""
-        both = {"worker_timeout": 0, "retry_delay": 0}
+        both = {"worker_timeout": 0, "time_limit": HOUR, "retry_delay": 0, **options}
         self.sql("SELECT queen.configure(%s, %s), queen.configure(%s, %s)",
                  JOBS, json.dumps({"visibility_timeout": lease, "max_delivery_attempts": attempts, **both}),
                  EVENTS, json.dumps({"lease_time": lease, "max_deliveries": attempts, **both}))
 
-    def clear(self) -> None:
+    def lease_as_by_default(self, lease: int = 1, **options: Any) -> None:
+        """A lease is long while its worker lives, and is cut to so many seconds when that is gone."""
+        def is_long() -> bool:
+            [(_, taken)] = self.sql("SELECT queen.enqueue('probe', '0'), queen.worker_take(%s, '{probe}')", PROBE)
+            return any(delivery["lease_ms"] > 30_000 for delivery in taken["deliveries"])
+
+        self.wait_for("the database's keeper watches workers", is_long)
+        self.sql("SELECT queen.purge_queue('probe')")
+        self.configure(lease, worker_timeout=HOUR, **options)
+
+    def let_pass(self, seconds: float) -> None:
+        """For what has to last at least so long. More does no harm."""
+        end = time.monotonic() + seconds
+        self.wait_for(f"{seconds} s have passed", lambda: time.monotonic() > end, PATIENCE + seconds)
+
+    def purge(self) -> None:
+        self.sql("SELECT queen.purge_queue(%s), queen.purge_queue(%s)", JOBS, EVENTS)
+
+    def enter(self, scenario: str) -> None:
+        self.scenario = scenario
+        self.logged += len(self.log())
+        self.service.reset()
         if self.failures:
-            self.sql("SELECT queen.purge_queue(%s), queen.purge_queue(%s)", JOBS, EVENTS)
+            self.purge()
+        self.sql("SELECT queen.delete_dead(%s, before => 'infinity')", JOBS)
         self.sql("DELETE FROM queen.dead_letters")
         self.configure()
 
@@ -135,7 +206,7 @@ class Trial:
         """By name, which is found in whatever format a framework has."""
         rows = self.sql(f"SELECT coalesce(message::text, encode(payload, 'escape')), {columns} FROM {source}",
                         *arguments)
-        return {found[0] if (found := re.search(r"\b(jobs|events|defaults|undeclared)-[\w-]+", content)) else content:
+        return {found[0] if (found := NAME.search(content)) else content:
                 values[0] if len(values) == 1 else tuple(values) for content, *values in rows}
 
     def jobs(self, columns: str, queue: str = JOBS) -> dict[str, Any]:
@@ -145,16 +216,19 @@ class Trial:
     def dead(self, columns: str = "error") -> dict[str, Any]:
         return self.select_messages(columns, "unnest(%s) queue, queen.list_dead(queue)", self.queues)
 
+    def dead_jobs(self, queue: str = JOBS) -> dict[str, str | None]:
+        """With their errors. One whose last attempt has timed out is dead before it has a dead letter."""
+        return self.select_messages("last_error", "queen.list_jobs(%s, 'dead', max_rows => 10000)", queue)
+
     def leased(self) -> dict[str, Any]:
         """The messages that workers hold, with the end of their lease."""
         return self.select_messages("until", """(
-            SELECT coalesce(message, message_text::jsonb), payload, visible_at
-                FROM queen.messages WHERE receipt IS NOT NULL
+            SELECT message, payload, visible_until FROM queen.list_jobs(%s, 'running', max_rows => 1000)
             UNION ALL SELECT m.message, m.payload, c.lease_until
                 FROM queen.log_cursors c JOIN queen.log_partitions p USING (partition_id),
                     queen.peek(%s, p.name, committed + 1, (batch_end - committed)::int) m
                 WHERE c.lease IS NOT NULL AND batch_end > committed) AS leased (message, payload, until)
-            WHERE until > now()""", EVENTS)
+            WHERE until > now()""", JOBS, EVENTS)
 
     def end_leases(self) -> None:
         """As if an hour had passed without a heartbeat. A lease that a worker takes meanwhile stays."""
@@ -181,35 +255,76 @@ class Trial:
     # ---- the subject's processes ----
 
     def send(self, names: Iterable[str], partition: Callable[[str], str] = lambda name: "customer",
-             commit: bool = True, headers: dict[str, str] | None = None) -> None:
+             commit: bool = True, headers: dict[str, str] | None = None, key: Callable[[str], str] | None = None,
+             version: Version = CURRENT) -> None:
         """In one transaction, with the subject's own producer."""
-        rows = [{"queue": (queue := name.partition("-")[0]), "message": {"name": name}, "headers": headers or {},
-                 "partition": partition(name) if queue == EVENTS else None} for name in names]
-        if not self.producer:
-            command, environment = self.subject.producer()
-            self.producer = Process(command, self.environment | {"PGUSER": "producer"} | environment,
-                                    self.directory / "producer.log", stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-            os.set_blocking(self.producer.stdout.fileno(), False)
-        self.producer.stdin.write(json.dumps({"rows": rows, "commit": commit}).encode() + b"\n")
-        self.producer.stdin.flush()
-        self.wait_for("the producer answers", lambda: self.producer.stdout.read(1) or self.producer.poll() is not None,
+        def row(name: str) -> dict[str, object]:
+            queue, options = name.partition("-")[0], {"headers": headers or {}}
+            if key:
+                options["key"] = key(name)
+            if "-once" in name and queue != EVENTS:
+                options["max_attempts"] = 1
+            return {"queue": queue, "message": {"name": name}, "options": options,
+                    "partition": partition(name) if queue == EVENTS else None}
+
+        rows, producer = list(map(row, names)), self.producer(version)
+        producer.stdin.write(json.dumps({"rows": rows, "commit": commit}).encode() + b"\n")
+        producer.stdin.flush()
+        self.wait_for("the producer answers", lambda: producer.stdout.read(1) or producer.poll() is not None,
                       PATIENCE + len(rows) / 20)
-        if self.producer.poll() is not None:
-            raise Failure(f"the producer ended with status {self.producer.returncode}")
+        if producer.poll() is not None:
+            raise Failure(f"the producer ended with status {producer.returncode}")
+
+    def producer(self, version: Version) -> Process:
+        if version not in self.producers:
+            command, environment = self.subject.producer(version)
+            process = Process(command, self.environment | {"PGUSER": "producer"} | environment,
+                              self.directory / "producer.log", stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+            os.set_blocking(process.stdout.fileno(), False)
+            self.producers[version] = process
+        return self.producers[version]
+
+    def end_producers(self) -> None:
+        while self.producers:
+            self.producers.popitem()[1].kill()
+
+    def spawn(self, settings: Settings, variables: dict[str, str] | None = None, **streams: int) -> Process:
+        environment = {**self.environment, **settings.variables(), "PGUSER": settings.role,
+                       "PGPORT": str(settings.port or self.port), **(variables or {})}
+        command, more = self.subject.worker(settings, environment)
+        return Process(command, environment | more, self.directory / "worker.log", **streams)
 
     def work(self, processes: int = 1, **settings: Any) -> None:
         """Sees to it that such workers run. Starting one is slow, so those of the last scenario stay if they fit."""
         if Settings(**settings) != self.settings or len(self.workers) > processes:
-            self.terminate()
-            self.await_exit()
+            self.kill()
+            self.end_sessions()
         self.settings = Settings(**settings)
-        environment = self.environment | {"PGUSER": self.settings.role}
         while len(self.workers) < processes:
-            command, more = self.subject.worker(self.settings, environment)
-            self.workers.append(Process(command, environment | more, self.directory / "worker.log"))
+            self.workers.append(self.spawn(self.settings))
+
+    def work_on(self, messages: int, **settings: Any) -> None:
+        """Sees to it that so many can be in progress at once."""
+        self.work(messages if self.lacks("concurrency") else 1, **settings)
+
+    def add_worker(self, settings: Settings = Settings(), variables: dict[str, str] | None = None,
+                   **streams: int) -> Process:
+        """One that the next scenario does not inherit."""
+        self.settings = None
+        self.workers.append(self.spawn(settings, variables, **streams))
+        return self.workers[-1]
+
+    def shown(self, worker: Process) -> dict[str, Any]:
+        """Its row in the view of workers, if it has declared itself."""
+        rows = self.sql("""SELECT to_jsonb(w) FROM queen.pg_stat_queen_app_workers w WHERE pid = %s
+            ORDER BY last_call DESC""", worker.pid)
+        return rows[0][0] if rows else {}
+
+    def waits(self) -> int:
+        return len(self.sql(f"SELECT 1 FROM {SESSIONS} AND {WAITING}"))
 
     def log(self) -> str:
-        return (self.directory / "worker.log").read_text("utf-8", "replace")
+        return (self.directory / "worker.log").read_text("utf-8", "replace")[self.logged:]
 
     def reach(self, *names: str) -> None:
         self.wait_for(f"the handler has {' and '.join(names)}", lambda: all(map(self.service.busy_with, names)))
@@ -222,15 +337,35 @@ class Trial:
         self.reach(*names)
         return names
 
+    def occupy(self, *names: str) -> list[str]:
+        """Gives each a handler of its own, which is held up. They are sent one by one, or they might form a batch."""
+        self.service.hold(*names)
+        for name in names:
+            self.send([name])
+            self.reach(name)
+        return list(names)
+
+    def attempts(self, names: Iterable[str]) -> dict[str, list[str | None]]:
+        return {name: [delivery.attempt for delivery in self.service.deliveries(name)] for name in names}
+
+    def finish_once(self, names: list[str], what: str) -> None:
+        """Lets the handlers end. Each message must have been completed by its first attempt."""
+        self.service.release(*names)
+        self.drain()
+        wrong = {name: attempts for name, attempts in self.attempts(names).items()
+                 if attempts != ["1"] or name not in self.service.succeeded}
+        self.check(not wrong and not self.dead_jobs(), what, f"attempts: {wrong}; dead: {self.dead_jobs()}")
+
     def counts(self, names: Iterable[str]) -> dict[str, int]:
         return {name: len(self.service.deliveries(name)) for name in names}
 
     def once(self, names: Iterable[str]) -> bool:
         return set(self.counts(names).values()) == {1}
 
-    def terminate(self, number: int = signal.SIGTERM) -> None:
-        self.ending, self.workers = self.ending + self.workers, []
-        for worker in self.ending:
+    def terminate(self, number: int = signal.SIGTERM, only: Process | None = None) -> None:
+        for worker in [only] if only else list(self.workers):
+            self.workers.remove(worker)
+            self.ending.append(worker)
             worker.send_signal(number)
 
     def exited(self) -> bool:
@@ -256,7 +391,5 @@ class Trial:
 
     def close(self) -> None:
         self.kill()
-        if self.producer:
-            self.producer.kill()
-            self.producer = None
+        self.end_producers()
         self.disconnect()

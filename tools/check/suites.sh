@@ -27,19 +27,21 @@ define tidy               long  lines   lint       "clang-tidy"
 
 # They start in this order: the longest come first, so that none of them is left alone at the end.
 servers=yes libraries=test,python,celery,gem,npm
+define conformance_all    long  lines   $libraries,examples "all workers in all scenarios"
+define conformance_pooled long  lines   $libraries,examples "the same, through a pooler"
+define bad_day            long  lines   $libraries,examples "workers with default settings, through deployments, outages and a failover"
 define tap_long           long  prove   test,network "load, clusters, updates, and what else takes its time"
 define clients_more       more  lines   $libraries "the libraries for Node and Rails, Celery, Django, and the newest Python"
 define tap_more           more  prove   test       "what tap tests, in more detail"
 define cli_more           more  lines   test,sanitizers "all commands of the program"
 define pages              more  lines   test,sanitizers,browser "the pages of queen ui, in Chromium"
-define conformance_more   more  lines   $libraries,examples "all workers but queen work and Python's, killed and disconnected"
+define conformance_more   more  lines   $libraries,examples "a sample of all workers in all scenarios, drawn from the commit or SEED"
 define compatibility_all  long  lines   $libraries "compatibility_more, with all tests of the released libraries"
 define tap                quick prove   test       "crashes, standbys, the hot-list, limits, dumps"
 define cli                quick lines   test       "the program queen, and acting through its pages"
 define regress_hotlist    quick regress build      "every SQL function, with queen preloaded"
 define regress            more  regress build      "every SQL function, without preloading"
 define monitoring         more  lines   test,lint  "dashboard and alerts, asked of a real Prometheus"
-define conformance_pooled more  lines   $libraries,examples "the workers, through a pooler"
 define clients_package    more  lines   $libraries "the libraries' packages, installed into empty projects"
 define compatibility_more more  lines   $libraries "names and stored jobs of the released libraries, and their main tests on this server"
 define docs               quick lines   docs       "the examples of the manual"
@@ -52,7 +54,7 @@ define conformance        quick lines   docs       "queen work and Python's work
 define compatibility      quick lines   test       "commands, output, addresses and exports of the released program"
 
 # These only repeat other suites in another setting, so CI leaves them to "make check-release".
-repeated_suites="clang asan tsan conformance_pooled compatibility_all"
+repeated_suites="clang asan tsan conformance_all conformance_pooled bad_day compatibility_all"
 
 has_servers() { [ "${suite_servers[$1]}" = yes ]; }
 list_suites() { for suite in "${all_suites[@]}"; do printf '%-20s %-6s %s\n' "$suite" "${suite_tier[$suite]}" "${suite_about[$suite]}"; done; }
@@ -105,9 +107,11 @@ suite_docs_pooled() { served test/docs/run.sh --pooled; }
 suite_monitoring() { served -c queen.collect_interval=1s test/monitoring/live.py; }
 suite_soak() { SOAK_SECONDS=${SOAK_SECONDS:-30} tools/soak.sh; }
 
-suite_conformance() { served test/conformance/run.py --tiers quick; }
-suite_conformance_more() { served test/conformance/run.py --tiers more,long; }
-suite_conformance_pooled() { served test/conformance/run.py --tiers quick,more --pooled; }
+suite_conformance() { served test/conformance/run.py --quick; }
+suite_conformance_more() { served test/conformance/run.py --sample 2; }
+suite_conformance_all() { served test/conformance/run.py; }
+suite_conformance_pooled() { served test/conformance/run.py --pooled; }
+suite_bad_day() { served test/bad_day/run.py --keep "$out/bad_day"; }
 
 suite_compatibility() { served test/compatibility/run.sh program; }
 suite_compatibility_more() { served test/compatibility/run.sh libraries; }
@@ -127,5 +131,6 @@ suite_clients_more() {
 suite_clients_package() { clients package "quick more long"; }
 suite_clients_lint() {
 	for library in python node ruby; do "test/clients/$library.sh" lint || failed=1; done
+	test/conformance/lint.sh || failed=1
 	return "$failed"
 }

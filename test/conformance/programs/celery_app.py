@@ -7,11 +7,12 @@ import pg_queen.celery
 from common import post, request, transactions
 
 app = Celery(broker="queen://")
-app.conf.update(task_acks_late=True, task_reject_on_worker_lost=True, broker_connection_retry_on_startup=True)
+app.conf.update(broker_connection_retry_on_startup=True)
 
 
-@app.task(name="deliver", bind=True, max_retries=2)     # Celery owns retries; the scenarios need three attempts
-def deliver(self, message):
+def call(self, message):
+    if "-sending" in message["name"]:
+        deliver.apply_async([{"name": "jobs-sent"}], queue="jobs", dedup_key="contested")
     response = post(request(message, pg_queen.celery.idempotency_key(), self.request.retries + 1, self.request),
                     pg_queen.celery.is_cancelled)
     if response.status == 422:
@@ -20,11 +21,23 @@ def deliver(self, message):
         raise self.retry(exc=RuntimeError(response.text), countdown=response.retry_after or 0)
 
 
+# Celery owns retries; the scenarios need three attempts. By its default, a task that was cut short is not repeated.
+deliver = app.task(name="deliver", bind=True, max_retries=2, acks_late=True, reject_on_worker_lost=True)(call)
+deliver_once = app.task(name="deliver_once", bind=True, max_retries=2)(call)
+
+
+def send(queue, message, max_attempts=None, **options):
+    step = (deliver_once if max_attempts == 1 else deliver).si(message).set(queue=queue, **options)
+    if "-chain" in message["name"]:
+        step |= deliver.si({"name": f"{message['name']}-next"}).set(queue=queue)
+    step.apply_async()
+
+
 def produce():
     for rows, commit in transactions():
         with psycopg.connect(prepare_threshold=None) as conn, pg_queen.celery.using(conn):
             for row in rows:
-                deliver.apply_async([row["message"]], queue=row["queue"], headers=row["headers"])
+                send(row["queue"], row["message"], **row["options"])
             if not commit:
                 conn.rollback()
 

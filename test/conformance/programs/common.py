@@ -1,4 +1,6 @@
 """What the subjects in Python share: how they talk to the harness."""
+import contextvars
+import ctypes
 import json
 import os
 import select
@@ -8,7 +10,10 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 QUEUES = os.environ.get("QUEUES", "jobs").split(",")
+RULES = os.environ.get("RULES", "").split()
 SERVICE = urlsplit(os.environ["WORK_URL"])
+
+tenant = contextvars.ContextVar("tenant", default=None)
 
 
 class Response(NamedTuple):
@@ -32,9 +37,11 @@ def decode(message):
 def request(message, key, attempt, headers):
     body = json.dumps(message)
     fields = {"Content-Length": len(body), "Idempotency-Key": key, "Queen-Attempt": attempt,
-              "traceparent": headers.get("traceparent"), "tracestate": headers.get("tracestate")}
+              "traceparent": headers.get("traceparent"), "tracestate": headers.get("tracestate"),
+              "Handler-Pid": os.getpid(), "Inherited": tenant.get()}
+    tenant.set(message["name"])
     head = "".join(f"{name}: {value}\r\n" for name, value in fields.items() if value is not None)
-    return f"POST / HTTP/1.0\r\n{head}\r\n{body}".encode()
+    return f"POST {SERVICE.path} HTTP/1.0\r\n{head}\r\n{body}".encode()
 
 
 def parse(response):
@@ -46,10 +53,32 @@ def parse(response):
 
 def post(request, signalled=lambda: False):
     """Hangs up, and raises, as soon as the handler is signalled."""
+    name = tenant.get()
+    if "-forking" in name:
+        leave_child()
     with socket.create_connection((SERVICE.hostname, SERVICE.port)) as connection:
         connection.sendall(request)
+        if "-blocking" in name:
+            block_until_readable(connection)
         while not select.select([connection], [], [], 0.05)[0]:
-            if signalled():
+            if "-deaf" not in name and signalled():
                 raise InterruptedError("the handler was signalled")
         with connection.makefile("rb") as stream:
             return parse(stream.read())
+
+
+def leave_child():
+    if os.fork() == 0:
+        ctypes.PyDLL(None).sleep(3600)  # time.sleep would let the parent's greenlets go on here
+        os._exit(0)
+
+
+class PollFd(ctypes.Structure):
+    _fields_ = [("fd", ctypes.c_int), ("events", ctypes.c_short), ("revents", ctypes.c_short)]
+
+
+def block_until_readable(connection):
+    """A call through PyDLL keeps the interpreter lock, so no other thread or greenlet runs."""
+    readable = 1    # POLLIN, which eventlet may have removed from select
+    while ctypes.PyDLL(None).poll(ctypes.byref(PollFd(connection.fileno(), readable)), 1, -1) < 1:
+        pass

@@ -1,7 +1,7 @@
 // Sends what the harness asks for, in a transaction of node-postgres.
 const readline = require('node:readline');
 const { Client } = require('pg');
-const { Queen } = require('pg-queen');
+const { Queen } = require(process.env.PG_QUEEN);
 
 async function produce() {
   for await (const line of readline.createInterface({ input: process.stdin })) {
@@ -10,8 +10,9 @@ async function produce() {
     await client.connect();
     const queen = new Queen(client);
     await client.query('BEGIN');
-    for (const { queue, message, partition, headers } of rows) {
-      await (partition ? queen.push(queue, message, { partition, headers }) : queen.enqueue(queue, message, { headers }));
+    for (const { queue, message, partition, options: { headers, key, max_attempts: maxAttempts } } of rows) {
+      if (partition) await queen.push(queue, message, { partition, headers });
+      else await queen.enqueue(queue, message, { headers, key, maxAttempts });
     }
     await client.query(commit ? 'COMMIT' : 'ROLLBACK');
     await client.end();

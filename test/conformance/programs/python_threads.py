@@ -2,14 +2,14 @@
 import psycopg
 
 import pg_queen
-from common import QUEUES, decode, post, request, transactions
+from common import QUEUES, RULES, decode, post, request, transactions
 
 
 def obey(response):
     if response.status == 422:
         raise pg_queen.Fail(response.text)
     if response.status == 429:
-        raise pg_queen.Postpone(response.retry_after)
+        raise pg_queen.Postpone(response.retry_after, response.text)
     if response.retry_after:
         raise pg_queen.Retry(response.retry_after, response.text)
     if response.status >= 300:
@@ -25,7 +25,13 @@ def make_app(handler):
     for queue in QUEUES:
         app.work(queue, decode=decode)(handler)
     app.consume("events", group="billing", decode=decode)(handler)
+    add_rules(app)
     return app
+
+
+def add_rules(app):
+    for rule in RULES:
+        app.cron("idle3", rule, "0 0 29 2 *", {"name": rule})
 
 
 def produce():
@@ -33,10 +39,9 @@ def produce():
         with psycopg.connect(prepare_threshold=None) as conn:
             for row in rows:
                 if row["partition"]:
-                    pg_queen.push(conn, row["queue"], row["message"], partition=row["partition"],
-                                  headers=row["headers"])
+                    pg_queen.push(conn, row["queue"], row["message"], partition=row["partition"], **row["options"])
                 else:
-                    pg_queen.enqueue(conn, row["queue"], row["message"], headers=row["headers"])
+                    pg_queen.enqueue(conn, row["queue"], row["message"], **row["options"])
             if not commit:
                 conn.rollback()
 

@@ -2,6 +2,7 @@
 
 # A Rails application in one file. `rails_app.rb work ARGUMENT…` is its queen-jobs, `rails_app.rb produce` the producer.
 ENV["DATABASE_URL"] = "postgresql:///#{ENV.fetch("PGDATABASE")}?prepared_statements=false"
+require "fiddle"
 require "json"
 require "logger"
 require "socket"
@@ -17,10 +18,21 @@ class App < Rails::Application
   config.logger = Logger.new($stderr, level: :warn)
   config.log_level = :warn
   config.active_job.queue_adapter = :queen
+  rule = { class: "PostJob", args: [{ "name" => "rule" }], queue: "idle3", cron: "0 0 29 2 *" }
+  config.queen.recurring = ENV["RULES"].split.to_h { |name| [name, rule] } unless ENV.fetch("RULES", "").empty?
 end
 App.initialize!
 
+class Current < ActiveSupport::CurrentAttributes
+  attribute :tenant, :delay
+end
+
 module Harness
+  class Flaky < StandardError; end
+
+  # It keeps the interpreter lock, so no other thread runs.
+  POLL = Fiddle::Function.new(Fiddle::Handle::DEFAULT["poll"], [Fiddle::TYPE_VOIDP, Fiddle::TYPE_LONG, Fiddle::TYPE_INT],
+                              Fiddle::TYPE_INT, need_gvl: true)
   SERVICE = URI(ENV.fetch("WORK_URL"))
 
   def self.call(message, queen)
@@ -29,7 +41,10 @@ module Harness
     delay = head[/^Retry-After: (\d+)/, 1]&.to_i
     body.force_encoding(Encoding::UTF_8)
     raise Queen::Fail, body if status == 422
-    raise Queen::Postpone.new(delay: delay) if status == 429
+    raise Queen::Postpone.new(body, delay: delay) if status == 429
+
+    Current.delay = delay
+    raise Flaky, body if delay && message["name"].include?("-framework")
     raise Queen::Retry.new(body, delay: delay) if delay
     raise body if status >= 300
   end
@@ -37,16 +52,31 @@ module Harness
   def self.post(message, queen)
     body = JSON.generate(message)
     fields = { "Content-Length" => body.bytesize, "Idempotency-Key" => queen.idempotency_key,
-               "Queen-Attempt" => queen.attempt, **queen.headers.slice("traceparent", "tracestate") }
+               "Queen-Attempt" => queen.attempt, "Handler-Pid" => Process.pid, "Inherited" => Current.tenant,
+               **queen.headers.slice("traceparent", "tracestate") }.compact
+    name = Current.tenant = message["name"]
+    fork { sleep 3600 } if name.include?("-forking")
     TCPSocket.open(SERVICE.host, SERVICE.port) do |socket|
-      socket.write("POST / HTTP/1.0\r\n#{fields.map { |name, value| "#{name}: #{value}\r\n" }.join}\r\n#{body}")
-      (raise "the handler was signalled" if queen.cancelled?) until socket.wait_readable(0.05)
+      socket.write("POST #{SERVICE.path} HTTP/1.0\r\n#{fields.map { "#{_1}: #{_2}\r\n" }.join}\r\n#{body}")
+      await(socket, name, queen)
       socket.read
+    end
+  end
+
+  def self.await(socket, name, queen)
+    if name.include?("-blocking")
+      nil until POLL.call([socket.fileno, IO::READABLE, 0].pack("iss"), 1, -1) == 1
+    elsif name.include?("-deaf")
+      Thread.handle_interrupt(Object => :never) { nil until socket.wait_readable(0.05) }
+    else
+      (raise "the handler was signalled" if queen.cancelled?) until socket.wait_readable(0.05)
     end
   end
 end
 
 class PostJob < ActiveJob::Base
+  retry_on Harness::Flaky, attempts: 3, wait: ->(_) { Current.delay }
+
   def perform(message) = Harness.call(message, queen)
 end
 
@@ -67,11 +97,11 @@ $stdin.each_line do |line|
   request = JSON.parse(line)
   ActiveRecord::Base.transaction do
     request["rows"].each do |row|
-      queue, message, partition, headers = row.values_at("queue", "message", "partition", "headers")
+      queue, message, partition, options = row.values_at("queue", "message", "partition", "options")
       if partition
-        Queen.push(queue, message, partition: partition, headers: headers)
+        Queen.push(queue, message, partition: partition, **options.symbolize_keys)
       else
-        PostJob.set(queue: queue, headers: headers).perform_later(message)
+        PostJob.set(queue: queue, **options.symbolize_keys).perform_later(message)
       end
     end
     raise ActiveRecord::Rollback unless request["commit"]

@@ -9,11 +9,11 @@ from common import transactions
 for rows, commit in transactions():
     with contextlib.closing(psycopg2.connect("")) as conn, conn.cursor() as cursor:
         for row in rows:
-            arguments = [row["queue"], Json(row["message"]), Json(row["headers"])]
             if row["partition"]:
-                cursor.execute("SELECT queen.push(%s, %s, headers => %s, partition => %s)",
-                               [*arguments, row["partition"]])
+                cursor.execute("SELECT queen.push(%s, %s, %s, headers => %s)",
+                               [row["queue"], Json(row["message"]), row["partition"], Json(row["options"]["headers"])])
             else:
-                cursor.execute("SELECT queen.enqueue(%s, %s, headers => %s)", arguments)
+                cursor.execute("SELECT queen.enqueue_many(%s, %s)",
+                               [row["queue"], Json([{"message": row["message"], **row["options"]}])])
         if commit:
             conn.commit()

@@ -10,6 +10,6 @@ from django_project.tasks import deliver  # noqa: E402
 for rows, commit in transactions():
     with transaction.atomic():
         for row in rows:
-            deliver.using(queue_name=row["queue"], headers=row["headers"]).enqueue(row["message"])
+            deliver.using(queue_name=row["queue"], **row["options"]).enqueue(row["message"])
         transaction.set_rollback(not commit)
     connection.close()

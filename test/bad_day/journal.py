@@ -1,0 +1,78 @@
+"""The service that the day's handlers call. It plays each job's part, and records all runs outside the database."""
+import dataclasses
+import math
+import select
+import socket
+import time
+from collections.abc import Callable
+
+from jobs import KINDS, kind_of
+from service import DONE, Answer, Delivery, Service, hung_up
+
+
+@dataclasses.dataclass
+class Death:
+    worker: str
+    pid: int | None     # if only this process of the worker's pool has died
+    at: float = dataclasses.field(default_factory=time.monotonic)
+
+    def hits(self, run: Delivery) -> bool:
+        return run.worker == self.worker and self.pid in (None, run.pid)
+
+
+class Journal(Service):
+    def __init__(self, crash: Callable[[Delivery], None]) -> None:
+        super().__init__()
+        self.crash = crash
+        self.running: dict[socket.socket, Delivery] = {}
+        self.doomed: list[Delivery] = []    # runs that are about to crash
+        self.deaths: list[Death] = []
+        self.stops: dict[str, float] = {}   # when each worker got SIGTERM
+
+    def deliver(self, run: Delivery, client: socket.socket) -> None:
+        kind, earlier = kind_of(run.name), self.begin(run, client)
+        if len(earlier) < kind.crashes:
+            self.doomed.append(run)
+            if stays(client, kind.seconds):
+                self.crash(run)
+                stays(client, math.inf)
+            self.doomed.remove(run)
+        elif stays(client, (KINDS["plain"] if earlier else kind).seconds):
+            # a crash is to meet as many neighbours as the worker has slots
+            while any(other.worker == run.worker for other in self.doomed) and stays(client, 0.1):
+                pass
+            failed = sum(other.answer is not None for other in earlier)
+            self.end(client, kind.answer(failed))
+        self.end(client, None)
+
+    def begin(self, run: Delivery, client: socket.socket) -> list[Delivery]:
+        """Returns the job's earlier runs. Those that were abandoned end first, however late their threads notice."""
+        with self.changed:
+            for other in list(filter(hung_up, self.running)):
+                self.end(other, None)
+            earlier = self.deliveries(run.name)
+            if not hung_up(client):
+                run.began, self.running[client] = time.monotonic(), run
+            else:
+                run.ended = run.began
+            self.by_name[run.name].append(run)
+            return earlier
+
+    def end(self, client: socket.socket, answer: Answer | None) -> None:
+        with self.changed:
+            if run := self.running.pop(client, None):
+                run.answer, run.ended = None if hung_up(client) else answer, time.monotonic()
+                self.last_active = run.ended
+                if run.answer == DONE:
+                    self.succeeded.add(run.name)
+
+    def runs(self) -> list[Delivery]:
+        with self.changed:
+            return sorted((run for runs in self.by_name.values() for run in runs), key=lambda run: run.began)
+
+
+def stays(client: socket.socket, seconds: float) -> bool:
+    """Waits for so long, unless the handler hangs up."""
+    poll = select.poll()
+    poll.register(client, select.POLLIN)
+    return not poll.poll(None if seconds == math.inf else seconds * 1000)

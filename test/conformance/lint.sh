@@ -1,0 +1,20 @@
+#!/usr/bin/env bash
+# lint.sh: no worker keeps its own version of what the server decides. Prints "ok …" and "not ok …".
+. "$(dirname "$0")/../../tools/env.sh"
+cd "$TOP"
+
+workers=(cli/src/worker clients/python/src/pg_queen/{_worker,celery} clients/node/src/worker clients/ruby/lib/queen/worker* examples/{go,java,php})
+libraries=(cli/src/worker clients/{python/src,node/src,ruby/lib} examples/{go,java,php})
+
+# absent WHAT PATTERN PATH…: a path that has moved is a finding, too
+absent() { verdict "$1" "$(grep -rnIE -- "$2" "${@:3}" 2>&1 || true)"; }
+
+absent "no worker sets lock_timeout" 'lock_timeout' "${libraries[@]}"
+# elsewhere, the libraries show it to the application
+absent "no worker reads last_error" 'last_error' "${workers[@]}"
+absent "no worker has a table of delays" \
+	"retry_(delay_base|delay_max|jitter)['\"]? *(:|=>|=) *['\"]?[0-9]|(interval|float8)\[\]\) *\[|DELAYS\b" "${libraries[@]}"
+absent "workers take and end deliveries only by the protocol" \
+	'queen\.(dequeue|pop|wait_any|nack|reject|retry|postpone|change_visibility|extend|heartbeat)\w*\(' "${workers[@]}"
+
+exit "$failed"

@@ -1,0 +1,66 @@
+"""The scenarios, and which of them a run plays with which subject."""
+import collections
+import os
+import random
+import subprocess
+
+import declaring
+import handling
+import holding
+import isolating
+import stopping
+import stream
+import surviving
+from servers import TOP
+from subjects import Subject
+
+# These need the whole server, so their subjects take each step together.
+FIRST, LAST = surviving.stalled_commit, stream.stream
+
+# Those that can share a worker come first. Connections are counted before a handler has any of its own.
+SCENARIOS = {scenario.__name__: scenario for scenario in (
+    FIRST, handling.transaction, holding.connections, handling.trace, handling.poison, handling.undecodable,
+    handling.fail, handling.retry, handling.postpone, handling.framework_retry, handling.defaults,
+    declaring.saved_options, holding.long_work, holding.cancel, isolating.context, isolating.bad_jobs,
+    isolating.time_limit, isolating.hung_cancelled, surviving.lease_runs_out, isolating.bad_queue, surviving.blocked,
+    surviving.outage, surviving.retry_in_outage, surviving.waiting_send, isolating.locked,
+
+    stopping.stop, stopping.stop_busy, stopping.stop_cancelled, stopping.stop_in_outage, declaring.view,
+    isolating.postponed_partition, surviving.killed, handling.consumer_right, declaring.chosen_options,
+    stopping.stop_timeout, stopping.stop_once, holding.crash, isolating.crash_beside, surviving.paused_pooler,
+    surviving.small_pool, surviving.lost_answer, surviving.silence, surviving.blocked_log, declaring.cron,
+    declaring.open_creation, declaring.health, declaring.released, declaring.outdated, LAST)}
+
+QUICK_SUBJECTS = ["program", "python"]
+QUICK_SCENARIOS = """transaction connections trace poison undecodable fail retry postpone defaults long_work cancel
+    context locked stop consumer_right stop_timeout crash stream""".split()
+
+# The first has to compile a release's program.
+NOT_SAMPLED = {("program", "released"), *((name, scenario) for name in QUICK_SUBJECTS for scenario in QUICK_SCENARIOS)}
+
+Plan = dict[Subject, list[str]]
+
+
+def whole(subjects: list[Subject], scenarios: list[str]) -> Plan:
+    return {subject: [name for name, scenario in SCENARIOS.items()
+                      if name in scenarios and all(map(subject.has, getattr(scenario, "needs", ())))]
+            for subject in subjects}
+
+
+def sample(plan: Plan, size: int, seed: str) -> Plan:
+    """Gives each scenario to so many subjects, those with the fewest so far, which leaves no subject out."""
+    chance, drawn = random.Random(seed), collections.defaultdict(set)
+    for name in chance.sample(list(SCENARIOS), len(SCENARIOS)):
+        able = [subject for subject in plan if name in plan[subject] and (subject.name, name) not in NOT_SAMPLED]
+        for subject in sorted(able, key=lambda subject: (len(drawn[subject]), chance.random()))[:size]:
+            drawn[subject].add(name)
+    return {subject: [name for name in names if name in drawn[subject]] for subject, names in plan.items()}
+
+
+def default_seed() -> str:
+    """SEED, or else one that is the same for the same commit."""
+    try:
+        return os.environ.get("SEED") or str(int(subprocess.check_output(
+            ["git", "-C", TOP, "-c", f"safe.directory={TOP}", "rev-parse", "HEAD"], stderr=subprocess.DEVNULL)[:7], 16))
+    except (OSError, subprocess.CalledProcessError):
+        return "1"
