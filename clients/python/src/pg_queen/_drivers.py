@@ -215,24 +215,6 @@ def open_connection(conninfo: str | Callable[[], psycopg.Connection[Any]], **kwa
     return conn
 
 
-def connect(conninfo: str | Callable[[], psycopg.Connection[Any]] = "", **kwargs: Any) -> psycopg.Connection[Any]:
-    """Like open_connection, with READ COMMITTED and a name."""
-    conn = open_connection(conninfo, **kwargs)
-    try:
-        # A pooler makes up the process id that it announces; behind one, the setting would reach other clients.
-        isolation = (
-            "SELECT set_config('default_transaction_isolation', 'read committed', false)"
-            " WHERE pg_backend_pid() = %s::text::bigint"
-        )
-        execute(conn, Call(isolation, [str(conn.info.backend_pid)]))
-        if not conn.info.parameter_status("application_name"):  # a pooler keeps this one setting for each client
-            execute(conn, Call("SELECT set_config('application_name', %s::text, false)", [process_name("pg-queen")]))
-    except BaseException:
-        conn.close()
-        raise
-    return conn
-
-
 def parameters(conninfo: str, kwargs: dict[str, Any]) -> dict[str, Any]:
     defaults = {**_CONNECTION_DEFAULTS, "fallback_application_name": process_name("pg-queen")}
     if "PGCONNECT_TIMEOUT" in os.environ:

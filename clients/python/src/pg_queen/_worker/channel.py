@@ -78,6 +78,7 @@ class Channel:
                 else:
                     conn.close()
             self._inbox.post(partial(conclude, callback))
+            del callback  # an error refers to this frame, and that cycle would keep a refused connection's socket open
 
         self._lent_until, self._has_returned = monotonic() + _LONGEST_LOAN, False
         try:
