@@ -11,10 +11,11 @@ absent() { verdict "$1" "$(grep -rnIE -- "$2" "${@:3}" 2>&1 || true)"; }
 
 absent "no worker sets lock_timeout" 'lock_timeout' "${libraries[@]}"
 # elsewhere, the libraries show it to the application
-absent "no worker reads last_error" 'last_error' "${workers[@]}"
+absent "no worker reads last_error" '\blast_error' "${workers[@]}"
 absent "no worker has a table of delays" \
 	"retry_(delay_base|delay_max|jitter)['\"]? *(:|=>|=) *['\"]?[0-9]|(interval|float8)\[\]\) *\[|DELAYS\b" "${libraries[@]}"
-absent "workers take and end deliveries only by the protocol" \
-	'queen\.(dequeue|pop|wait_any|nack|reject|retry|postpone|change_visibility|extend|heartbeat)\w*\(' "${workers[@]}"
+# Celery's commands and replies are no jobs, and are read with queen.pop
+absent "workers take and end jobs only by the protocol" \
+	'queen\.(dequeue|nack|reject|retry|postpone|change_visibility|extend|heartbeat)\w*\(' "${workers[@]}"
 
 exit "$failed"

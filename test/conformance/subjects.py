@@ -32,7 +32,7 @@ LACKS = {
     | dict.fromkeys(CELERY, "Celery has beat"),
     "postponing": dict.fromkeys(CELERY, "Celery counts every retry"),
     "a stop timeout": dict.fromkeys(CELERY, "whoever runs the worker sends SIGQUIT instead"),
-    "ending work early": {"celery_threads": "this pool of Celery's waits for its threads"},
+    "ending work early": dict.fromkeys(("celery_threads", "celery_solo"), "this pool of Celery's waits for its tasks"),
     "abandoning a handler": {"celery_solo": "the task runs in the worker's main thread"},
 }
 
