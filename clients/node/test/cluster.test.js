@@ -159,6 +159,8 @@ test('mistakes get clear errors', async (t) => {
   await assert.rejects(send(at(PROXY, 'postgres')), /queen_cluster is not installed/);
   await assert.rejects(send({ ...asShop(), password: 'wrong' }), { code: '28P01' });
   await assert.rejects(clusterWorker(t, { connection: at(ports[0]) }).work('q', () => {}).start(), /add_node/);
+  await assert.rejects(clusterWorker(t).work('q', () => {}, { queueOptions: { typo: 1 } }).start(), { code: '22023' });
+  await assert.rejects(clusterWorker(t).consume('q', () => {}).start(), /use worker\.work/);
   const worker = createWorker(t, { connection: at(PROXY) }).work(unique(), () => {});
   await worker.run({ burst: true });
   assert.equal(worker.lines.filter((line) => line.includes('is a proxy')).length, 1);
@@ -311,6 +313,33 @@ test('a stopped node fails only its own calls, and gets the declarations when it
   await until(() => seen.length === 5);
   await until(async () => (await column(asShop(ports[1]),
     "SELECT options -> 'max_delivery_attempts' FROM queen.describe_queues($1)", queue))[0] === 25);
+});
+
+test('a worker that is stopped while a node is down records its outcomes when that is back', async (t) => {
+  const [queue, running, release] = [unique(), gate(), gate()];
+  const worker = clusterWorker(t, { timing: { slow: HOUR, stopAllowance: 0 } });
+  await worker.work(queue, () => running.open() ?? release, { queueOptions }).start();
+  await addJobs(1, queue);
+  await running;
+  await column(at(ports[1]), 'CHECKPOINT');
+  let stopped;
+  await whileStopped('nodes[1]', async () => {
+    await until(() => !isUp(worker.loop, 1));
+    release.open();
+    stopped = worker.stop();
+  });
+  await stopped;
+  assert.deepEqual(await column(asShop(ports[1]), "SELECT attempts FROM queen.list_jobs($1, 'completed')", queue), [1]);
+});
+
+test("a worker's cron rule is on one node, until it leaves the code", async (t) => {
+  const queue = unique();
+  const release = () => clusterWorker(t, { connection: at(PROXY) }).work(queue, () => {});
+  const rules = () => admin('SELECT timer_key FROM queen_cluster.list_crons($1)', queue);
+  await release().cron(queue, 'yearly', '@yearly', 1).run({ burst: true });
+  assert.deepEqual(await rules(), ['yearly']);
+  await release().run({ burst: true });
+  assert.deepEqual(await rules(), []);
 });
 
 test('a group that a node lacks is subscribed through the proxy', async (t) => {

@@ -2,9 +2,10 @@ const assert = require('node:assert/strict');
 const { test } = require('node:test');
 const { Client } = require('pg');
 const { Queen } = require('pg-queen');
+const { Connection } = require('../dist/worker/connection');
 const {
-  aborted, changeRights, createProxy, createRole, createWorker, gate, inTransaction, isWaiting, lag, logQueue, queen,
-  range, reaches, rows, sessions, shown, unique, until, value, workQueue,
+  aborted, block, changeRights, createProxy, createRole, createWorker, deliveriesOf, expire, gate, inTransaction,
+  intercept, isWaiting, lag, logQueue, queen, range, reaches, rows, sessions, shown, unique, until, value, workQueue,
 } = require('./support');
 
 const timing = { heartbeat: 50 };
@@ -94,7 +95,7 @@ test('a handler that blocks the event loop for longer than its lease uses up its
   const queue = await logQueue({ lease_time: '1 s', worker_timeout: 0, max_deliveries: 1 });
   await queen.push(queue, 1);
   await createWorker(t, { concurrency: 1 }).consume(queue, async ({ signal }) => {
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1100);
+    block(1100);
     await aborted(signal);
   }).start();
   await until(() => value('SELECT count(*) = 1 FROM queen.list_dead($1)', queue));
@@ -110,6 +111,87 @@ test('a connection that hangs is replaced when a lease is in danger', async (t) 
   assert.ok(Number(/for ([\d.]+) s/.exec(line)[1]) < 2, line);
   await reaches(queue, await queen.enqueue(queue, 2), 'completed');
   await worker.stop();
+});
+
+test('time in which the event loop is blocked does not count against a statement', async (t) => {
+  const connection = new Connection({}, console);
+  t.after(() => connection.close());
+  const silences = [];
+  const isOver = (silence) => {
+    if (silences.push(silence) === 1) block(50);
+    return silences.length === 2;
+  };
+  await assert.rejects(connection.executor({ interval: 5, isOver })("CALL queen.wait('nothing')", []), /not answered/);
+  assert.ok(silences[1] <= 10, String(silences));
+});
+
+test("the settings of the application's pool do not end a worker's statements", async (t) => {
+  const queue = await workQueue();
+  await createWorker(t, { connection: { query_timeout: 1, binary: true } }).work(queue, () => {}).start();
+  await reaches(queue, await queen.enqueue(queue, 1), 'completed');
+});
+
+for (const call of ['take', 'wait']) {
+  test(`a job that is lost with the answer to a ${call} comes back without using an attempt`, async (t) => {
+    const queue = await workQueue({ max_delivery_attempts: 1 });
+    let broken;
+    intercept(t, async (send, statement) => {
+      const answer = await send();
+      if (broken || deliveriesOf(answer).length === 0) return answer;
+      broken = statement.call;
+      throw new Error('Connection terminated unexpectedly');
+    });
+    const worker = createWorker(t).work(queue, () => {});
+    if (call === 'wait') await worker.start().then(() => until(() => isWaiting(worker)));
+    const id = await queen.enqueue(queue, 1);
+    if (call === 'take') await worker.start();
+    await reaches(queue, id, 'completed');
+    assert.equal(broken, call);
+  });
+}
+
+test('a job whose take was answered after its lease does not start', async (t) => {
+  const [queue, attempts] = [await workQueue(), []];
+  const id = await queen.enqueue(queue, 1);
+  intercept(t, async (send) => {
+    const answer = await send();
+    if (deliveriesOf(answer)[0]?.attempt !== 1) return answer;
+    await expire(id);
+    return { rows: [{ result: answer.rows[0].result.replace(/"lease_ms": ?\d+/, '"lease_ms":0') }] };
+  });
+  await createWorker(t).work(queue, (job) => attempts.push(job.attempt)).start();
+  await reaches(queue, id, 'completed');
+  assert.deepEqual(attempts, [2]);
+});
+
+test('a full worker waits, too, and behind a pooler before its handler starts', async (t) => {
+  let [waits, isPooled] = [0];
+  intercept(t, async (send, { call }) => {
+    waits += call === 'wait';
+    const answer = await send().finally(() => { waits -= call === 'wait'; });
+    return isPooled ? { rows: [{ result: answer.rows[0].result.replace('{', '{"pooled":true,') }] } : answer;
+  });
+  for (isPooled of [true, false]) {
+    const queue = await workQueue();
+    const id = await queen.enqueue(queue, 1);
+    const worker = createWorker(t, { concurrency: 1 }).work(queue, () => (isPooled ? waits : until(() => waits)));
+    await worker.start();
+    assert.equal((await reaches(queue, id, 'completed')).result, 1);
+    await worker.stop();
+  }
+});
+
+test('a worker that is stopped during an outage records its outcomes after it', async (t) => {
+  const [queue, proxy] = [await workQueue(), await createProxy(t)];
+  const worker = createWorker(t, { connection: proxy.connection, timing: { stopAllowance: 0 } });
+  await worker.work(queue, () => proxy.set('down')).start();
+  const id = await queen.enqueue(queue, 1);
+  const refused = await until(() => proxy.refused);
+  const stopped = worker.stop();
+  await until(() => proxy.refused > refused + 4);
+  proxy.set('up');
+  await stopped;
+  assert.equal((await queen.getJob(queue, id)).state, 'completed');
 });
 
 test('an outcome that is reached during an outage is recorded after it, and work goes on', async (t) => {
@@ -256,10 +338,13 @@ test('an error is recorded even if the encoding of the database lacks its charac
   await client.connect();
   await client.query('CREATE EXTENSION queen');
   const own = new Queen(client);
-  const worker = createWorker(t, { connection: { database } }).work('jobs', (job) => job.fail('5 €'));
+  const worker = createWorker(t, { connection: { database } })
+    .work('jobs', (job) => (job.message ? job.fail('5 €') : '5 €'));
   await worker.start();
   const id = await own.enqueue('jobs', 1);
   assert.equal(await until(async () => (await own.getJob('jobs', id)).lastError), '5 \\u20ac');
+  await own.enqueue('jobs', 0);
+  await until(() => worker.lines.some((line) => line.includes('is completed without its result')));
   await Promise.all([worker.stop(), client.end()]);
   await rows(`DROP DATABASE ${database} WITH (FORCE)`);
 });

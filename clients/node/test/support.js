@@ -166,11 +166,11 @@ function intercept(t, hook) {
 
 const deliveriesOf = (answer) => JSON.parse(answer.rows[0].result).deliveries ?? [];
 
-/** Ends the leases of the jobs, as if their time had passed. */
-const expire = (...ids) => rows(
-  "SELECT queen.change_visibility(id, receipt, '1 microsecond') FROM queen.messages WHERE id = ANY ($1)", ids);
+/** Ends a job's lease without a verdict, as after a crash. */
+const expire = (id) => rows(
+  "SELECT queen.change_visibility(message_id, receipt, '0') FROM queen.messages WHERE message_id = $1", id);
 
-const block = (milliseconds) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, milliseconds) && undefined;
+const block = (time) => { Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, time); };
 
 /** The options of a test that needs a package. */
 function needs(name) {

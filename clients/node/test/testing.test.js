@@ -54,6 +54,14 @@ test('runJobs rethrows the error of a handler, or reports it', async () => {
   });
 });
 
+test('runJobs gives a job the attempts that the worker would give it', () => withRollback(pool, async (tx) => {
+  const queue = unique();
+  const worker = new Worker().work(queue, (job) => job.retry(0), { queueOptions: { max_delivery_attempts: 2 } });
+  await queen.using(tx).enqueue(queue, 1);
+  const reports = [...await runJobs(tx, worker), ...await runJobs(tx, worker)];
+  assert.deepEqual(reports.map(({ outcome }) => outcome), ['failed', 'dead']);
+}));
+
 test("a handler's transaction on its node is a savepoint", (t) => withRollback(pool, async (tx) => {
   const [queue, next] = [await workQueue(), await workQueue()];
   await queen.using(tx).enqueueMany(queue, [0, 1]);

@@ -61,6 +61,8 @@ export async function work(pool: Pool) {
   worker.work('mail', (job) => job.message.total);
   // @ts-expect-error the handler of another queue
   worker.work('mail', (job: Job<Queues['orders']>) => job.id);
+  // @ts-expect-error a rule with the message of another queue
+  worker.cron('orders', 'nightly', '@daily', { to: 'ada' });
   // @ts-expect-error a parser for another type
   worker.work('mail', () => {}, { parse: () => 7 });
   // @ts-expect-error a field of another queue

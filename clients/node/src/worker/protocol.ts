@@ -130,12 +130,12 @@ export class WorkerCalls extends Calls {
 
   declare(declaration: string, options: { repeat?: boolean; uptime?: number; on_node?: boolean }): Promise<Declared> {
     return this.result(sql`SELECT ${this.schema}.worker_declare(${this.caller.worker}::uuid, ${declaration}::jsonb,
-      ${JSON.stringify(options)}::jsonb)::text AS result`);
+      ${JSON.stringify(options)}::jsonb)${this.column}`);
   }
 
   async report(reports: string[], options: CallOptions = {}): Promise<Result> {
     return this.result(sql`SELECT queen.worker_report(${this.caller.worker}::uuid, ${listOf(reports)},
-      ${await this.options(options)})::text AS result`);
+      ${await this.options(options)})${this.column}`);
   }
 
   async take(source: SourceName, { slots, ...options }: Demand & CallOptions, reports: string[] = []): Promise<Result> {
@@ -144,7 +144,7 @@ export class WorkerCalls extends Calls {
     const names = node === undefined
       ? namesOf([source]) : sql`ARRAY[${routed(source.queue, node, null)}], ${array([source.group])}`;
     return this.result(sql`SELECT queen.worker_take(${worker}::uuid, ${names}, ${slots}::integer, ${listOf(reports)},
-      ${await this.options({ ...options, inline: true })})::text AS result`);
+      ${await this.options({ ...options, inline: true })})${this.column}`);
   }
 
   async wait(
@@ -153,6 +153,11 @@ export class WorkerCalls extends Calls {
   ): Promise<Result> {
     return this.result(sql`CALL queen.worker_wait(${this.caller.worker}::uuid, ${namesOf(sources)}, ${slots}::integer,
       ${listOf(reports)}, ${interval(timeout)}::interval, ${await this.options({ ...options, inline: true })})`);
+  }
+
+  /** Knex and Prisma would parse JSON themselves. A worker's own connection saves the server that copy. */
+  private get column(): Sql {
+    return this.caller.worker === null ? sql`::text AS result` : sql` AS result`;
   }
 
   private async options(options: object): Promise<Sql> {

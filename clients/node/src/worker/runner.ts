@@ -117,7 +117,9 @@ export class Runner {
 
   /** Gives back what must not run beside a handler of this worker, so that another worker can take it. */
   private withoutConflicts(owner: Owner, holds: Hold[]): Hold[] {
-    if (holds.every(({ taken }) => taken.attempt === 1 && taken.alone_ms === undefined)) return holds;
+    // A job that an admin runs again starts over with its first attempt.
+    const hasOverdue = this.stragglers.size > 0 || this.runs.size > this.seated.size;
+    if (!hasOverdue && holds.every(({ taken }) => taken.attempt === 1 && !taken.after_crash)) return holds;
     const held = [...this.runs.keys()].flatMap((run) => run.holds);
     const running = [...held, ...[...this.stragglers].flatMap((run) => run.holds)];
     const ids = new Set(running.map((hold) => hold instanceof JobHold && hold.taken.id));
