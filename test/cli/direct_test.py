@@ -378,16 +378,18 @@ def later_queue(_):
     """a log that appears later gets the group on all nodes; failures are recorded on their node"""
     with Worker(db, "later", "-g", "g", "--", "sh", "-c", "exit 65") as worker:
         for node in nodes:
-            await_session(node, "query LIKE 'CALL queen.wait_any%' AND wait_event_type = 'Extension'")
+            await_session(node, "query LIKE 'CALL queen.worker_wait%' AND wait_event_type = 'Extension'")
+        equal(sorted(row["node"] for row in db.rows("workers", "later", "--processes")), [0, 1, 2])
         db.queen("send", "later", "--create", "log", "-m", "{}")
         equal(worker.outcomes(1), [("later", 1, "dead")])
         wait(lambda: all(node.session().rows("SELECT FROM queen.list_groups('later')") for node in nodes))
+        contains(db.rows("configure", "later"), {"option": "worker_timeout", "value": "00:05:00", "source": "server"})
         worker.stop()
 
 
 @test
 def hung_for_work(_):
-    """a node that hangs unnoticed by the proxy keeps no place, no heartbeat and no stop waiting"""
+    """a node that hangs unnoticed by the proxy keeps no slot, no heartbeat and no stop waiting"""
     create("hung", "work")
     enqueue(nodes[1], "hung", 1, 1)
     with Worker(db, "hung", "--stop-timeout", "1h", "--", *HELD) as worker:
@@ -408,7 +410,7 @@ def hung_for_work(_):
 
 @test
 def late_messages(_):
-    """messages that come after their places have gone to others wait for one"""
+    """messages that come after their slots have gone to others wait for one"""
     create("slow", "work")
     enqueue(nodes[1], "slow", 1)
     with stalled(nodes[1], "UPDATE ON queen.messages") as release, Worker(db, "slow", "--", *HELD) as worker:
@@ -519,7 +521,7 @@ def moving_address():
 def replaced_for_work(_):
     """work leaves a replaced primary that runs on"""
     create("left", "work")
-    old, waiting = nodes[2], "query LIKE 'CALL queen.wait_any%'"
+    old, waiting = nodes[2], "query LIKE 'CALL queen.worker_wait%'"
     with moving_address() as fail_over, Worker(db, "left", "--", "true") as worker:
         await_session(old, waiting)
         fail_over()

@@ -11,8 +11,8 @@ import threading
 from pathlib import Path
 
 from harness import Pooler, Postgres, contains, equal, main, test
-from workers import (HELD, TRACEPARENT, Endpoint, Worker, children_named, create, dead, end_sessions, is_running,
-                     is_waiting, lines, next_attempts, send, wait)
+from workers import (ANY_PORT, HELD, TRACEPARENT, Endpoint, Worker, children_named, create, dead, end_sessions,
+                     is_running, is_waiting, lines, next_attempts, send, wait)
 
 BOTH = ["jobs", "log"]
 DONE = [("jobs", 1, "completed"), ("log", 1, "completed")]
@@ -41,7 +41,7 @@ def outlasting(db):
     def outlasts(lease):
         """A stall may cost a worker its lease whatever it does, so the next round has a longer one."""
         db.sql("SELECT queen.drop_queue(queue) FROM queen.describe_queues()")
-        create(db, lease=lease)
+        create(db, lease=lease, worker_timeout=0)
         send(db, 1)
         with Endpoint(lambda request: answer.wait() and 204) as endpoint, \
                 Worker(db, *BOTH, "-c", "4", "--", *HELD) as programs, \
@@ -63,7 +63,7 @@ def outlasting(db):
 @test
 def suspended(db):
     """the programs of a suspended worker are killed before another worker gets their messages"""
-    create(db, lease=2, attempts=1000)
+    create(db, lease=2, attempts=1000, worker_timeout=0)
     send(db, 1)
     with Worker(db, *BOTH, "-c", "2", "--", *HELD) as first:
         pids = first.started(2)
@@ -134,7 +134,7 @@ def serializable(db):
 @test
 def long_outage(db):
     """work is ended when its lease cannot be extended, and a stop does not wait for the server"""
-    create(db, lease=2, attempts=1000)
+    create(db, lease=2, attempts=1000, worker_timeout=0)
     send(db, 1)
     with Endpoint(lambda request: threading.Event().wait()) as endpoint, \
             Worker(db, *BOTH, "-c", "2", "--stop-timeout", "0", "--", *HELD) as programs, \
@@ -150,6 +150,54 @@ def long_outage(db):
         finally:
             server.start()
         equal(requests.log(1)[0]["error"], "the lease could not be extended in time")
+
+
+@test
+def stop_in_outage(db):
+    """in an outage the worker is live but not ready, and if it is stopped it still records its verdicts afterwards"""
+    create(db)
+    send(db, 1)
+    with Worker(db, *BOTH, "-c", "2", "--stop-timeout", "1h", "--", *HELD, QUEEN_HEALTH=ANY_PORT) as worker:
+        pids = worker.started(2)
+        server.stop()
+        try:
+            worker.wait(lambda: worker.probe("/ready") == (503, "the database does not answer"))
+            worker.process.terminate()
+            worker.let_go()
+            worker.wait(lambda: worker.probe("/ready") == (503, "the worker is stopping"))
+            wait(lambda: not any(map(is_running, pids)))
+            equal(worker.probe("/live"), (200, "ok"))
+        finally:
+            server.start()
+        worker.end()
+        equal(worker.outcomes(), DONE)
+
+
+@test
+def unanswered(db):
+    """a take that commits after its connection has broken uses no attempt"""
+    def standby(name):
+        db.sql("ALTER SYSTEM SET synchronous_standby_names = %s", name)
+        db.sql("SELECT pg_reload_conf()")
+
+    def is_stalled():
+        db.sql("SELECT queen.enqueue('jobs', '1')", options="-c synchronous_commit=local")
+        return db.sql("SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query ~ 'worker_take'")
+
+    create(db, attempts=1)
+    with Endpoint(lambda request: answer.wait() and 204) as endpoint, \
+            Worker(db, "jobs", "-c", "200", "--url", endpoint.url) as worker:
+        answer = threading.Event()
+        worker.wait(lambda: is_waiting(db))
+        standby("away")
+        try:
+            worker.wait(is_stalled)
+            end_sessions(db)
+        finally:
+            standby("")
+        count = db.value("SELECT count(*) FROM queen.list_jobs('jobs')")
+        answer.set()
+        equal(set(worker.outcomes(count)), {DONE[0]})
 
 
 @test
@@ -217,7 +265,7 @@ def mix(db):
             UNION ALL SELECT 1 FROM queen.count_messages('jobs') WHERE ready + in_flight > 0""")
 
     chance, effects, total, partitions = random.Random(SEED), {}, 0, 6
-    create(db, lease=2, attempts=1000)
+    create(db, lease=2, attempts=1000, worker_timeout=0)
     db.sql("SELECT queen.subscribe('log', 'default'), queen.subscribe('log', 'hooks')")
     with contextlib.ExitStack() as stack:
         events = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="queen.")), "events")

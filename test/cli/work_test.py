@@ -160,6 +160,19 @@ def missing_command(db):
 
 
 @test
+def missing_first(db):
+    """a job that ends with status 127 before any other has run fails alone"""
+    create(db, attempts=1)
+    send(db, 127, 127, 0, queues=["jobs"])
+    equal(sorted(row["outcome"] for row in drain(db, "jobs", "--", *EXIT)), ["completed", "dead", "dead"])
+    send(db, *[127] * 100, 0, queues=["jobs"])
+    contains(db.error("work", "jobs", "--", *EXIT), "could not start")
+    equal(db.sql("SELECT attempts, last_error FROM queen.list_jobs('jobs', 'scheduled')"),
+          [(0, "postponed: exit status 127")] * 100)
+    equal(db.rows("work", "jobs", "-n", "1", "--", *EXIT)[0]["outcome"], "completed")
+
+
+@test
 def timeout(db):
     """a timeout ends the program's group, even if it ignores SIGTERM or then exits with 0"""
     create(db, attempts=1)
@@ -220,7 +233,7 @@ def concurrency(db):
 
 @test
 def shares(db):
-    """queues take turns, and one with slow messages gets no more than its share of the places"""
+    """queues take turns, and one with slow messages gets no more than its share of the slots"""
     create(db)
     send(db, *range(20))
     db.sql("SELECT queen.enqueue_batch('more', '[1, 2, 3]')")
@@ -246,9 +259,10 @@ def late_queue(db):
 
 @test
 def graceful(db):
-    """after SIGTERM or SIGINT the worker finishes what runs, and takes no more"""
+    """after SIGTERM, SIGINT or SIGHUP the worker finishes what runs, and takes no more"""
     create(db)
-    for number in (signal.SIGTERM, signal.SIGINT):
+    signal.signal(signal.SIGHUP, signal.SIG_DFL)    # in case the tests run under nohup
+    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         db.sql("SELECT queen.purge_queue('jobs'), queen.purge_queue('log')")
         send(db, 1, 2)
         with Worker(db, *BOTH, "-c", "2", "--stop-timeout", "1h", "--", *HELD) as worker:

@@ -1,9 +1,11 @@
 """queen work with a URL."""
 # tier: more
 import base64
+import hashlib
 import hmac
 import itertools
 import json
+import socket
 import ssl
 import subprocess
 import tempfile
@@ -123,7 +125,7 @@ def retry_after(db):
 
 @test
 def partition_waits(db):
-    """in a log, Retry-After holds back the partition, but not the others"""
+    """in a log, Retry-After holds back the partition even after the worker has stopped, but not the others"""
     create(db)
     for status in (500, 429):
         send(db, status, 200, queues=["log"], partition=str(status))
@@ -131,11 +133,9 @@ def partition_waits(db):
             with Worker(db, "log", "--url", endpoint.url) as worker:
                 worker.wait(lambda: endpoint.requests)
                 send(db, 200, queues=["log"], partition="other")
-                if status == 500:
-                    worker.log(2)
-                equal(db.sql("SELECT 1 FROM queen.pop('log', partition => %s)", str(status)), [])
+                equal(worker.log(2)[1]["partition"], "other")
                 worker.stop()
-    equal(db.sql("SELECT message, attempt FROM queen.pop('log', partition => '429')"), [(429, 1)])
+        equal(db.sql("SELECT 1 FROM queen.pop('log', partition => %s)", str(status)), [])
 
 
 @test
@@ -191,7 +191,7 @@ def to_blame(db):
 
 @test
 def failing(db):
-    """while every message fails, the worker tries one at a time, with growing pauses"""
+    """while every message fails its only attempt, the worker tries one at a time, with growing pauses"""
     create(db, attempts=1)
     send(db, *range(1000), queues=["jobs"])
     with Endpoint(lambda request: 500) as endpoint, Worker(db, "jobs", "--url", endpoint.url) as worker:
@@ -199,6 +199,79 @@ def failing(db):
         # the pauses so far make 1.5 s; a slow machine only makes them longer
         assert db.value("SELECT max(dead_at) - min(dead_at) > '1.4 s' FROM queen.list_dead('jobs')")
         assert len(dead(db)) < 30
+
+
+@test
+def bad_batch(db):
+    """while every message fails, retries are held back, and untried messages go on"""
+    create(db, attempts=1000, retry_delay="1 hour")
+    send(db, *[500] * 50, 200, queues=["jobs"])
+    with Endpoint(lambda request: int(request.body)) as endpoint, Worker(db, "jobs", "--url", endpoint.url) as worker:
+        equal(worker.log(51)[50]["outcome"], "completed")
+        contains(worker.notes(), "failed in a row")
+        db.sql("SELECT queen.run_job('jobs', message_id) FROM queen.list_jobs('jobs')")
+        equal({(row["outcome"], row["error"]) for row in worker.log(101)[51:]},
+              {("failed", "HTTP status 500"),
+               ("returned", "held back while all requests fail; the latest: HTTP status 500")})
+
+
+@test
+def limited_key(db):
+    """one key's Retry-After stops no other key, and with --on-429 pause-key its other jobs are not posted"""
+    create(db)
+    for options, refusals in ([], 20), (["--on-429", "pause-key"], 1):
+        db.sql("""SELECT queen.enqueue('jobs', '429', key => 'busy'), queen.enqueue('jobs', '200', key => 'other')
+            FROM generate_series(1, 20)""")
+        with Endpoint(lambda request: (int(request.body), {"Retry-After": "3600"}, b"")) as endpoint:
+            with Worker(db, "jobs", *options, "--url", endpoint.url) as worker:
+                equal(worker.outcomes(40), [("jobs", 1, "completed")] * 20 + [("jobs", 1, "returned")] * 20)
+                equal(worker.notes().count("--on-429 pause-key"), 0 if options else 1)
+        equal(len(endpoint.requests), 20 + refusals)
+
+
+@test
+def gone(db):
+    """410 is dead at once"""
+    create(db)
+    send(db, 1)
+    with Endpoint(lambda request: 410) as endpoint:
+        equal([row["outcome"] for row in drain(db, endpoint, *BOTH)], ["dead"] * 2)
+
+
+@test
+def broken_reuse(db):
+    """a request whose reused connection breaks is not repeated behind the worker's back"""
+    answers = iter([204, None, 204])
+    create(db)
+    send(db, 1, 2, queues=["log"])
+    with Endpoint(lambda request: next(answers)) as endpoint:
+        equal([row["outcome"] for row in drain(db, endpoint, "log")], ["completed", "returned", "completed"])
+
+
+@test
+def silent_tunnel(db):
+    """a tunnel that the proxy never opens costs no attempt"""
+    create(db, attempts=1)
+    send(db, 1)
+    with socket.create_server(("127.0.0.1", 0)) as proxy:
+        address = f"127.0.0.1:{proxy.getsockname()[1]}"
+        with Worker(db, "jobs", "--timeout", "300ms", "--url", f"https://{address}/", https_proxy=address) as worker:
+            equal(worker.log(1)[0]["outcome"], "returned")
+
+
+@test
+def corrected(db):
+    """with --idempotency-key content, a correction gets a new key, and a retry or a redrive does not"""
+    create(db, attempts=2)
+    job = db.value("""SELECT (queen.enqueue_array('jobs', ARRAY['{"to":"ann"}']))[1]""")
+    with Endpoint(lambda request: 400) as endpoint:
+        drain(db, endpoint, "jobs", "--idempotency-key", "content")
+        contains(db.rows("run", "jobs", job, "--message", "2")[0]["outcome"], "idempotency key is the same")
+        for _ in range(2):
+            drain(db, endpoint, "jobs", "--idempotency-key", "content")
+            db.sql("SELECT queen.redrive('jobs')")
+    equal([one.headers["Idempotency-Key"][:8] for one in endpoint.requests],
+          [hashlib.sha256((job + body).encode()).hexdigest()[:8] for body in ['{"to": "ann"}'] * 2 + ["2"] * 4])
 
 
 @test

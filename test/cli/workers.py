@@ -1,6 +1,7 @@
 """What the tests of queen work share: a worker in the background, programs that wait for the test, and an endpoint."""
 import collections
 import contextlib
+import http.client
 import http.server
 import json
 import os
@@ -13,6 +14,7 @@ from pathlib import Path
 from harness import PATIENCE, equal, until
 
 HOUR = 3600
+ANY_PORT = "127.0.0.1:0"
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 TRACESTATE = "rojo=00f067aa0ba902b7,congo=t61rcWkgMzE"
 
@@ -63,7 +65,7 @@ def end_sessions(db):
 
 def is_waiting(db):
     return db.sql("""SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND state = 'active'
-        AND query LIKE 'CALL queen.wait_any%' AND wait_event IS NOT NULL""")
+        AND query LIKE 'CALL queen.worker_wait%' AND wait_event IS NOT NULL""")
 
 
 def is_running(pid):
@@ -127,6 +129,19 @@ class Worker:
         """The pids of the programs HELD, and of their children."""
         self.wait(lambda: len(lines(self.directory / "started")) >= least)
         return [int(pid) for line in lines(self.directory / "started") for pid in line.split()[1:]]
+
+    def probe(self, path: str) -> tuple[int, str]:
+        """Asks the health check, on the port that the worker has got for ANY_PORT."""
+        sockets = set()
+        for file in Path(f"/proc/{self.process.pid}/fd").iterdir():
+            with contextlib.suppress(FileNotFoundError):
+                sockets.add(os.readlink(file))
+        [address] = {row[1] for row in map(str.split, lines(Path("/proc/net/tcp")))
+                     if row[3] == "0A" and f"socket:[{row[9]}]" in sockets}
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", int(address[-4:], 16))) as connection:
+            connection.request("GET", path)
+            response = connection.getresponse()
+            return response.status, response.read().decode().strip()
 
     def let_go(self):
         (self.directory / "go").touch()

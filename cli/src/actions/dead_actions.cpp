@@ -253,7 +253,8 @@ correct_job(Plan &plan, std::string id)
 {
 	plan.connection.require_1_2("correcting a job");
 	plan.title = "Correct and retry a job of queue " + in_quotes(plan.queue);
-	plan.effect = "The job keeps its id, and a dead one gets fresh attempts. Its old message is not kept.";
+	plan.effect =
+		"The job keeps its id and its idempotency key, and a dead one gets fresh attempts. Its old message is not kept.";
 	if (is_dead_id(id))
 	{
 		const Result found =
@@ -290,7 +291,8 @@ correct_job(Plan &plan, std::string id)
 		Outcome outcome = judge_run_jobs(verdicts, {id}, delay);
 
 		if (outcome.succeeded)
-			outcome.sentence += " It has the corrected message.";
+			outcome.sentence +=
+				" It has the corrected message. Its idempotency key is the same, so a service that has seen it may refuse or ignore the correction.";
 		return outcome;
 	};
 }

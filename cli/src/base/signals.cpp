@@ -52,6 +52,17 @@ catch_stop_signals()
 	std::signal(SIGPIPE, SIG_IGN);
 }
 
+void
+catch_hangup()
+{
+	struct sigaction action = {};
+
+	sigaction(SIGHUP, nullptr, &action);
+	if (action.sa_handler != SIG_IGN)
+		action.sa_handler = on_stop_signal;
+	sigaction(SIGHUP, &action, nullptr);
+}
+
 bool
 stop_requested()
 {

@@ -12,6 +12,9 @@ namespace queen::cli
 /* Call once, before any thread starts. A blocked system call then fails with EINTR. SIGPIPE is ignored. */
 void catch_stop_signals();
 
+/* Makes SIGHUP such a request too, unless it is ignored, as under nohup. */
+void catch_hangup();
+
 bool stop_requested();
 
 /* Throws Interrupted after a request. */

@@ -59,7 +59,11 @@ Cluster::connect(int node)
 	if (!known->nodes.contains(node))
 		throw ConnectionError("it has left the cluster");
 
-	std::shared_ptr<Connection> connection = links_.connect(node, known->nodes.at(node).options);
+	ConnectionOptions options = known->nodes.at(node).options;
+
+	options.statement_limit = options_.statement_limit;
+
+	std::shared_ptr<Connection> connection = links_.connect(node, options);
 
 	identity_.give_to(*connection);
 	return connection;

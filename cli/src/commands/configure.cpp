@@ -18,15 +18,20 @@ show_options(Steering &steering)
 
 	if (connection.is_before_1_2())
 		query.sql("FROM queen.list_queues(), jsonb_each(options) WHERE queue = ").value(queue);
-	else
+	else if (connection.is_before_1_3())
 		query.sql("FROM queen.describe_queues(").value(queue).sql("), jsonb_each(options)");
+	else
+		query.sql(", source FROM queen.describe_queues(").value(queue).sql(") q, queen.list_options(q.queue) o (key)");
 
 	const Result options = connection.run(query.sql(" ORDER BY key"));
 
 	if (options.empty())
 		throw Error("queue \"" + queue + "\" does not exist, or this role may not see it",
 					"Add --create work or --create log to create it.");
-	print_rows(steering.format, options, {{"option", Show::whole}, {"_value", Show::whole, Keep::always, "value"}});
+	print_rows(steering.format, options,
+			   {{"option", Show::whole},
+				{"_value", Show::whole, Keep::always, "value"},
+				{"source", Show::whole, Keep::always, "chosen by"}});
 }
 
 ExitStatus
@@ -55,7 +60,7 @@ const CommandEntry configure_entry({
 	1,
 	any_number,
 	"create a queue, or show or set its options",
-	"Shows the options of a queue, or sets them all at once. A duration is written as in 30s, 10min or \"7 days\". "
+	"Shows the options of a queue and who chose them, or sets them all at once. A duration is written as in 30s, 10min or \"7 days\". "
 	"The value \"default\" restores an option.\n\n"
 	"With --create, a missing queue is created first. A work queue gives each job to one worker. A log queue gives all "
 	"messages to each consumer group, in the order of their partition.\n\n"

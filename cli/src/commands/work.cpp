@@ -7,7 +7,9 @@
 #include <ctime>
 #include <set>
 
+#include "base/signals.h"
 #include "base/text.h"
+#include "ui/health_server.h"
 #include "command/command.h"
 #include "input/stream.h"
 #include "output/terminal.h"
@@ -40,20 +42,20 @@ lines_of(const std::string &path)
 }
 
 HandlerFactory
-handlers_of(const Arguments &arguments)
+handlers_of(const Arguments &arguments, Log &log)
 {
 	if (arguments.has("url") == !arguments.program.empty())
 		throw UsageError(
 			arguments.has("url") ? "a program and --url cannot be used together"
 								 : "there is neither a program nor a URL",
 			"Put two hyphens before a program, as in \"queen work QUEUE -- PROGRAM\", or use \"queen work QUEUE --url URL\".");
-	for (const char *option : {"header", "secret-file"})
+	for (const char *option : {"header", "secret-file", "on-429"})
 		if (arguments.has(option) && !arguments.has("url"))
 			throw UsageError(fmt::format("option --{} needs --url", option));
 	if (!arguments.has("url"))
-		return program_handlers(arguments.program, arguments.duration("timeout", 0s));
+		return program_handlers(arguments.program, log);
 
-	EndpointOptions endpoint = {.url = *arguments.text("url"), .timeout = arguments.duration("timeout", 1min)};
+	EndpointOptions endpoint = {.url = *arguments.text("url")};
 
 	for (const std::string &header : arguments.all("header"))
 		for (const std::string &line : header.starts_with('@') ? lines_of(header.substr(1)) : std::vector{header})
@@ -133,22 +135,39 @@ text_line(const Task &task, const char *outcome)
 		   column(shortened(task.verdict.error)) + "\n";
 }
 
+/* Unset unless the option is given. */
+std::optional<bool>
+is_second(const Arguments &arguments, const char *option, const char *first, const char *second)
+{
+	return arguments.has(option) ? std::optional(arguments.choice(option, {first, second}) == second) : std::nullopt;
+}
+
 ExitStatus
 run_work(const Arguments &arguments)
 {
 	const bool is_json =
 		arguments.has("format") ? arguments.choice("format", {"table", "ndjson"}) == "ndjson" : !output_is_terminal();
+	Log log;
 	WorkerOptions options = {
 		.group = arguments.text("group"),
 		.concurrency = static_cast<size_t>(arguments.integer("concurrency", 1, 1, 10000)),
 		.max_messages = arguments.integer("max-messages", INT64_MAX, 1, INT64_MAX),
 		.until_empty = arguments.has("until-empty"),
 		.stop_timeout = arguments.duration("stop-timeout", 25s),
-		.slows_after_failures = arguments.has("url"),
-		.make_handler = handlers_of(arguments),
-		.log = [&](const Task &task,
-				   const char *outcome) { write_output((is_json ? json_line : text_line)(task, outcome)); },
+		.timeout = arguments.has("timeout") ? std::optional(arguments.duration("timeout", 0s)) : std::nullopt,
+		.posts_to_url = arguments.has("url"),
+		.keys_by_content = arguments.choice("idempotency-key", {"id", "content"}) == "content",
+		.standard_retries = is_second(arguments, "retries", "queue", "standard"),
+		.pauses_keys = is_second(arguments, "on-429", "pause-all", "pause-key"),
+		.make_handler = handlers_of(arguments, log),
+		.describe = is_json ? json_line : text_line,
 	};
+	Health health;
+	std::optional<ui::HealthServer> health_server;
+
+	if (const char *address = std::getenv("QUEEN_HEALTH"); address != nullptr && *address != '\0')
+		health_server.emplace(address, health);
+
 	std::unique_ptr<Connection> connection = arguments.connect();
 	std::set<std::string> seen;
 
@@ -160,7 +179,8 @@ run_work(const Arguments &arguments)
 	if (!is_json)
 		note(fmt::format("queen: taking messages from {}database \"{}\"", connection->is_proxy() ? "the nodes of " : "",
 						 PQdb(connection->get())));
-	run_worker(std::move(connection), options);
+	catch_hangup();
+	run_worker(std::move(connection), options, log, health);
 	return ExitStatus::ok;
 }
 
@@ -180,30 +200,36 @@ const CommandEntry work_entry({
 		"QUEEN_ATTEMPT, QUEEN_CONTENT_TYPE, QUEEN_HEADERS, QUEEN_KEY, QUEEN_GROUP, QUEEN_PARTITION, QUEEN_OFFSET, "
 		"QUEEN_TRACEPARENT and QUEEN_TRACESTATE in its environment. Exit status 0 completes the message, 65 makes it a dead "
 		"letter at once, and any other has it retried, with the end of standard error as its error.\n"
-		"A URL gets a POST. Status 2xx completes the message, 422 makes it a dead letter at once, and any other has it "
+		"A URL gets a POST. Status 2xx completes the message, 410 or 422 makes it a dead letter at once, and any other has it "
 		"retried; Retry-After says when. While the URL cannot be reached, or answers 429, 502, 503 or 504, the worker "
 		"pauses and uses up no attempts. With a secret from --secret-file or QUEEN_WEBHOOK_SECRET, requests are signed as "
 		"in Standard Webhooks.\n"
 		"On a proxy, the worker connects to every node, and shares its concurrency among them.\n"
-		"After SIGTERM or SIGINT, the worker takes no more messages, and lets those in progress finish.",
+		"With QUEEN_HEALTH=[HOST:]PORT, it answers GET /live and GET /ready.\n"
+		"After SIGTERM, SIGINT or SIGHUP, the worker takes no more messages, and lets those in progress finish.",
 	.options =
 		{
 			{"group", 'g', "GROUP", "consumer group for the log queues (default: default)"},
 			{"concurrency", 'c', "N", "messages in progress at once (default: 1)"},
 			{"timeout", 0, "DURATION",
-			 "fail a message after so long; 0 means never (default: never for a program, 1min for a URL)"},
+			 "fail a message after so long; 0 means never (default: the queue's time_limit, or else never for a program, 1min for a URL)"},
+			{"retries", 0, "WHICH",
+			 "standard retries for days, unless the queue's options say otherwise; queue goes by those alone, which by default give up after 15s (default: queue)"},
+			{"idempotency-key", 0, "FROM",
+			 "with content, a corrected job gets a new key; with id, it keeps its key (default: id)"},
 			{"stop-timeout", 0, "DURATION",
 			 "when stopping, end the work after so long and give its messages back (default: 25s)"},
 			{"until-empty", 0, nullptr, "stop when no message is ready, in progress or waiting for a retry"},
 			{"max-messages", 'n', "N", "stop after N attempts, successful or not; a message given back is none"},
 			{"url", 0, "URL", "post the messages to this URL"},
 			{"header", 'H', "HEADER", "add \"Name: value\" to each request; @FILE adds the lines of a file", true},
+			{"on-429", 0, "ACTION", "pause-key holds back only the message's key or partition (default: pause-all)"},
 			{"secret-file", 0, "FILE", "sign the requests with the secrets in this file"},
 			{"format", 0, "FORMAT", "table or ndjson; by default a table on a terminal, and ndjson elsewhere"},
 		},
 	.examples =
 		{
-			{"make thumbnails, four at a time", "queen work thumbnails -c 4 -- ./thumbnail.py"},
+			{"make thumbnails, four at a time", "queen work thumbnails -c 4 --retries standard -- ./thumbnail.py"},
 			{"post each customer's payments in order",
 			 "queen work payments -g webhooks -c 20 --url http://localhost:8000/payments"},
 			{"work off a backlog, and stop", "queen work mail reports --until-empty -- bin/run-job"},

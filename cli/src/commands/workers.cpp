@@ -1,5 +1,5 @@
 /*
- * workers.cpp: queen workers, the sessions that consume.
+ * workers.cpp: queen workers, the sessions or processes that consume.
  */
 #include "output/rows.h"
 #include "output/terminal.h"
@@ -12,6 +12,43 @@ namespace queen::cli
 namespace
 {
 
+void
+list_processes(Connection &db, RowFormat format, const OptionalText &queue)
+{
+	if (db.is_before_1_3())
+		throw Error("option --processes needs version 1.3 of the extension",
+					db.spans_cluster() ? "Update queen and queen_cluster on all servers."
+									   : "Run ALTER EXTENSION queen UPDATE in this database.");
+
+	Statement query("SELECT *, array_to_string(queues, ', ') AS _queues FROM ");
+
+	query.sql(db.spans_cluster() ? Sql("queen_cluster") : Sql("queen"));
+	query.sql(".pg_stat_queen_app_workers WHERE tenant = ").sql(queries::own_tenant);
+	/* a long list of queues is cut, and may have this one */
+	if (queue)
+		query.sql(" AND (queue_count > cardinality(queues) OR ").value(*queue).sql(" = ANY (queues))");
+
+	const Result rows = queries::run_with_right(db, "admin", query.sql(" ORDER BY host, pid"));
+
+	print_rows(format, rows,
+			   {{"host"},
+				{"pid", Show::whole},
+				{"node", Show::whole},
+				{"library"},
+				{"version", Show::whole},
+				{"state", Show::state},
+				{"slots"},
+				{"held"},
+				{"_queues", Show::by_type, Keep::always, "queues"},
+				{"last_call", Show::age, Keep::if_room},
+				{"started_at", Show::age, Keep::if_room, "started"},
+				{"name", Show::by_type, Keep::if_room},
+				{"pooled", Show::by_type, Keep::if_room}});
+	if (rows.empty() && format == RowFormat::table)
+		note(
+			"No processes are known. Only a primary server that preloads queen tracks them, from version 1.3 of a library on.");
+}
+
 ExitStatus
 workers(const Arguments &arguments)
 {
@@ -19,6 +56,11 @@ workers(const Arguments &arguments)
 	const OptionalText queue = arguments.operand(0);
 	const auto db = arguments.connect();
 
+	if (arguments.has("processes"))
+	{
+		list_processes(*db, format, queue);
+		return ExitStatus::ok;
+	}
 	db->require_1_2("listing workers");
 
 	const Result rows = queries::run_with_right(
@@ -57,7 +99,8 @@ const CommandEntry workers_entry({
 	"ended. A queue without a row has no worker.\n"
 	"Behind a pooler, one row stands for all clients that have used the connection, and stays after they have died; go "
 	"by last_take there. Needs the admin right or pg_monitor.",
-	{format_option},
+	{{"processes", 0, nullptr, "list the processes of libraries and of queen work, with their hosts and versions"},
+	 format_option},
 	{{"Which workers are there?", "queen workers"}, {"The jobs that they are working on", "queen ls --state running"}},
 	workers,
 });

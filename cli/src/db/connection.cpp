@@ -121,7 +121,8 @@ request_cancel(PGconn *connection)
 } // namespace
 
 Connection::Connection(const ConnectionOptions &options)
-	: cancel_descriptor(stop_descriptor()), connection_(connect(options), PQfinish)
+	: time_limit(options.statement_limit), cancel_descriptor(time_limit.count() > 0 ? -1 : stop_descriptor()),
+	  connection_(connect(options), PQfinish)
 {
 	if (PQstatus(get()) != CONNECTION_OK && PQconnectionNeedsPassword(get()) != 0)
 		throw PasswordNeeded(last_error(get()));
@@ -161,6 +162,7 @@ Connection::look_at_cluster(const ConnectionOptions &options, std::string_view c
 	const bool has_nodes = found[0][0].boolean();
 	const Cell node = found[0][1];
 
+	cluster_version_ = cluster_version;
 	is_proxy_ = has_nodes && cluster_version != "1.1";
 	spans_cluster_ = is_proxy_ && options.spans_cluster;
 	if (!is_proxy_ && (has_nodes || (!node.is_null() && node.integer() >= 0)))
@@ -347,6 +349,12 @@ bool
 Connection::is_before_1_2() const
 {
 	return version_ == "1.0" || version_ == "1.1";
+}
+
+bool
+Connection::is_before_1_3() const
+{
+	return is_before_1_2() || version_ == "1.2" || (spans_cluster_ && cluster_version_ == "1.2");
 }
 
 void

@@ -35,6 +35,9 @@ struct ConnectionOptions
 
 	/* on a proxy, every statement is sent as Statement::for_cluster */
 	bool spans_cluster = false;
+
+	/* if set, the time_limit from the very first statement on; a request to stop then cancels none */
+	std::chrono::milliseconds statement_limit{};
 };
 
 /* The server wants a password, and none was given. */
@@ -80,6 +83,9 @@ class Connection
 	/* The version of the extension, as it was when the connection was made. */
 	const std::string &extension_version() const;
 	bool is_before_1_2() const;
+
+	/* With spans_cluster, also if queen_cluster is that old. */
+	bool is_before_1_3() const;
 
 	/* Throws "WHAT needs version 1.2 …" with the statement that updates. */
 	void require_1_2(const std::string &what) const;
@@ -134,6 +140,7 @@ class Connection
 
 	std::unique_ptr<PGconn, void (*)(PGconn *)> connection_;
 	std::string version_;
+	std::string cluster_version_;
 	bool is_proxy_ = false;
 	bool spans_cluster_ = false;
 	std::optional<Error> only_a_node_;

@@ -19,7 +19,6 @@
 
 #include <fmt/format.h>
 
-#include "base/signals.h"
 #include "output/terminal.h"
 #include "ui/peer.h"
 
@@ -76,7 +75,7 @@ struct PlainStream : httplib::Stream
 class Client : public PlainStream
 {
   public:
-	explicit Client(int socket) : socket_(socket)
+	Client(int socket, int until) : socket_(socket), until_(until)
 	{
 	}
 
@@ -172,7 +171,7 @@ class Client : public PlainStream
 	bool
 	await(short event, Clock::time_point deadline)
 	{
-		pollfd ready[] = {{socket_, event, 0}, {stop_descriptor(), POLLIN, 0}};
+		pollfd ready[] = {{socket_, event, 0}, {until_, POLLIN, 0}};
 		const auto left = std::chrono::ceil<std::chrono::milliseconds>(deadline - Clock::now()).count();
 
 		is_awaited = true;
@@ -195,6 +194,7 @@ class Client : public PlainStream
 	}
 
 	const int socket_;
+	const int until_;
 	std::string input_;
 	size_t head_size_ = 0;
 	size_t taken_ = 0;
@@ -366,7 +366,8 @@ HttpServer::port() const
 }
 
 void
-HttpServer::serve(const std::function<Response(const HttpRequest &)> &answer, const std::function<void()> &tidy)
+HttpServer::serve(const std::function<Response(const HttpRequest &)> &answer, const std::function<void()> &tidy,
+				  int until)
 {
 	std::list<Client> clients; /* the oldest first */
 	Clock::time_point tidied = Clock::now();
@@ -375,11 +376,13 @@ HttpServer::serve(const std::function<Response(const HttpRequest &)> &answer, co
 		exchange(answer, in, out);
 		return httplib::Server::HandlerResponse::Handled;
 	});
-	while (!stop_requested())
+	for (;;)
 	{
-		pollfd ready[] = {{engine_->listener(), POLLIN, 0}, {stop_descriptor(), POLLIN, 0}};
+		pollfd ready[] = {{engine_->listener(), POLLIN, 0}, {until, POLLIN, 0}};
 
 		poll(ready, std::size(ready), 1000);
+		if (ready[1].revents != 0)
+			break;
 		clients.remove_if([](Client &client) { return client.is_done && (client.thread.join(), true); });
 		if (Clock::now() - tidied > 5s)
 		{
@@ -396,7 +399,7 @@ HttpServer::serve(const std::function<Response(const HttpRequest &)> &answer, co
 
 			if (slowest != clients.end() && Clock::now() - slowest->accepted > grace_time)
 				shutdown(slowest->socket(), SHUT_RDWR);
-			sleep_unless_stopped(1ms);
+			std::this_thread::sleep_for(1ms);
 			continue;
 		}
 
@@ -404,11 +407,11 @@ HttpServer::serve(const std::function<Response(const HttpRequest &)> &answer, co
 
 		if (socket < 0)
 		{
-			sleep_unless_stopped(10ms); /* perhaps out of descriptors */
+			std::this_thread::sleep_for(10ms); /* perhaps out of descriptors */
 			continue;
 		}
 
-		Client &client = clients.emplace_back(socket);
+		Client &client = clients.emplace_back(socket, until);
 
 		try
 		{

@@ -4,6 +4,7 @@
 #ifndef QUEEN_CLI_UI_HTTP_H
 #define QUEEN_CLI_UI_HTTP_H
 
+#include "base/signals.h"
 #include "ui/page.h"
 
 namespace queen::cli::ui
@@ -45,8 +46,9 @@ class HttpServer
 
 	int port() const;
 
-	/* Until a stop is requested and the requests under way are answered. tidy is called every few seconds. */
-	void serve(const std::function<Response(const HttpRequest &)> &answer, const std::function<void()> &tidy);
+	/* Until the descriptor is readable and the requests under way are answered. tidy is called every few seconds. */
+	void serve(const std::function<Response(const HttpRequest &)> &answer, const std::function<void()> &tidy,
+			   int until = stop_descriptor());
 
   private:
 	class Engine;

@@ -13,7 +13,7 @@ Verdict
 verdict_of(Handler &handler, const Task &task, const Bell &bell)
 {
 	if (Clock::now() >= task.held_until.load())
-		return {Verdict::interrupted, lease_ran_out};
+		return {Verdict::unstarted, lease_ran_out};
 	try
 	{
 		return handler.handle(task, bell);
@@ -78,6 +78,7 @@ Crew::start(Task &task)
 		member.task = &task;
 		member.is_done = false;
 	}
+	task.bell = &member.bell;
 	busy_++;
 	member.assigned.notify_one();
 }
@@ -91,16 +92,10 @@ Crew::collect()
 	for (Member &member : members_)
 		if (member.task != nullptr && member.is_done)
 			done.push_back(std::exchange(member.task, nullptr));
+	for (Task *task : done)
+		task->bell = nullptr;
 	busy_ -= done.size();
 	return done;
-}
-
-void
-Crew::notify(const Task &task) const
-{
-	for (const Member &member : members_)
-		if (member.task == &task)
-			member.bell.ring();
 }
 
 void

@@ -28,9 +28,6 @@ class Crew
 	void start(Task &task);
 	std::vector<Task *> collect();
 
-	/* Call it after changing held_until or interruption. */
-	void notify(const Task &task) const;
-
 	/* Ask all work to end. */
 	void interrupt(const char *reason);
 

@@ -145,16 +145,15 @@ class EndpointHandler : public Handler
   public:
 	explicit EndpointHandler(std::shared_ptr<const Endpoint> endpoint) : endpoint_(std::move(endpoint))
 	{
-		const Milliseconds timeout = endpoint_->options.timeout;
-
 		if (!multi_ || !easy_)
 			throw std::bad_alloc();
 		set(CURLOPT_URL, endpoint_->options.url.c_str());
 		set(CURLOPT_NOSIGNAL, 1L);
 		set(CURLOPT_TCP_KEEPALIVE, 1L);
 		set(CURLOPT_USERAGENT, "queen/" QUEEN_VERSION);
-		set(CURLOPT_TIMEOUT_MS, static_cast<long>(std::min<std::int64_t>(timeout.count(), INT32_MAX)));
 		set(CURLOPT_CONNECTTIMEOUT_MS, static_cast<long>(connect_timeout.count()));
+		set(CURLOPT_PREREQFUNCTION, before_request);
+		set(CURLOPT_PREREQDATA, this);
 		set(CURLOPT_HEADERFUNCTION, receive<false>);
 		set(CURLOPT_HEADERDATA, this);
 		set(CURLOPT_WRITEFUNCTION, receive<true>);
@@ -168,9 +167,12 @@ class EndpointHandler : public Handler
 	handle(const Task &task, const Bell &bell) override
 	{
 		const HeaderList headers = headers_for(task.delivery);
+		const Milliseconds timeout = task.delivery.time_limit;
 
 		body_.clear();
 		received_ = 0;
+		was_sent_ = false;
+		set(CURLOPT_TIMEOUT_MS, static_cast<long>(std::min<std::int64_t>(timeout.count(), INT32_MAX)));
 		set(CURLOPT_HTTPHEADER, headers.get());
 		set(CURLOPT_POSTFIELDSIZE_LARGE, static_cast<curl_off_t>(task.delivery.body.size()));
 		set(CURLOPT_POSTFIELDS, task.delivery.body.data());
@@ -182,18 +184,19 @@ class EndpointHandler : public Handler
 		if (received_ > 0 && status >= 200)
 			return after_response(status);
 		if (!result)
-			return {Verdict::interrupted, task.interruption != nullptr ? task.interruption.load() : lease_ran_out};
+			return {was_sent_ ? Verdict::interrupted : Verdict::unstarted,
+					task.interruption != nullptr ? task.interruption.load() : lease_ran_out};
 
-		const bool was_sent = number(CURLINFO_REQUEST_SIZE) > 0;
 		const long system_error = number(CURLINFO_OS_ERRNO);
-		std::string error = curl_easy_strerror(*result);
+		std::string error =
+			*result == CURLE_ABORTED_BY_CALLBACK ? "the connection was closed" : curl_easy_strerror(*result);
 
-		if (was_sent && *result == CURLE_OPERATION_TIMEDOUT)
-			return timed_out(endpoint_->options.timeout);
+		if (was_sent_ && *result == CURLE_OPERATION_TIMEDOUT)
+			return timed_out(timeout);
 		if (*result == CURLE_COULDNT_CONNECT && system_error != 0)
 			error = std::strerror(static_cast<int>(system_error));
-		return {was_sent ? Verdict::unanswered : Verdict::unavailable,
-				(was_sent ? "no response from the URL: " : "could not connect to the URL: ") + error};
+		return {was_sent_ ? Verdict::unanswered : Verdict::unavailable,
+				(was_sent_ ? "no response from the URL: " : "could not connect to the URL: ") + error};
 	}
 
   private:
@@ -214,6 +217,17 @@ class EndpointHandler : public Handler
 
 		curl_easy_getinfo(easy_.get(), which, &value);
 		return value;
+	}
+
+	/*
+	 * Called when the connection is made, through a proxy's tunnel and with TLS. If a reused one breaks, libcurl would
+	 * silently send the request again, although the endpoint may have acted on it.
+	 */
+	static int
+	before_request(void *handler, char *, char *, int, int) noexcept
+	{
+		return std::exchange(static_cast<EndpointHandler *>(handler)->was_sent_, true) ? CURL_PREREQFUNC_ABORT
+																					   : CURL_PREREQFUNC_OK;
 	}
 
 	template <bool is_body>
@@ -300,8 +314,8 @@ class EndpointHandler : public Handler
 		if (status < 300)
 			return {Verdict::completed};
 
-		const Verdict::Kind kind = status == 422					? Verdict::hopeless
-								   : status == 429					? Verdict::unavailable
+		const Verdict::Kind kind = status == 410 || status == 422	? Verdict::hopeless
+								   : status == 429					? Verdict::limited
 								   : status >= 502 && status <= 504 ? Verdict::unanswered
 																	: Verdict::failed;
 
@@ -355,6 +369,7 @@ class EndpointHandler : public Handler
 	const std::unique_ptr<CURL, void (*)(CURL *)> easy_{curl_easy_init(), curl_easy_cleanup};
 	std::string body_;
 	size_t received_ = 0;
+	bool was_sent_ = false;
 };
 
 } // namespace

@@ -14,7 +14,6 @@ struct EndpointOptions
 	std::string url;
 	std::vector<std::string> headers; /* "Name: value" */
 	OptionalText secrets;			  /* as signing_keys takes them */
-	Milliseconds timeout;			  /* zero: none */
 };
 
 /* Throws UsageError, which never quotes an option: any of them may hold a credential. Call it before any thread starts. */

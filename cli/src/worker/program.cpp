@@ -45,9 +45,8 @@ struct Program
 {
 	std::string path;
 	std::vector<std::string> words;
-	Milliseconds timeout;
+	Log &log;
 	rlimit file_limit = {}; /* as the worker got it */
-	std::atomic<bool> has_run = false;
 	Guard guard;
 };
 
@@ -148,7 +147,7 @@ file_with(std::initializer_list<std::string_view> parts)
 class Output
 {
   public:
-	Output()
+	explicit Output(Log &log) : log_(log)
 	{
 		int ends[2];
 
@@ -208,10 +207,11 @@ class Output
 	void
 	show(size_t size)
 	{
-		std::fputs(for_terminal(std::string_view(unshown_).substr(0, size), true).c_str(), stderr);
+		log_.relay(for_terminal(std::string_view(unshown_).substr(0, size), true));
 		unshown_.erase(0, size);
 	}
 
+	Log &log_;
 	std::string tail_;
 	std::string unshown_;
 	size_t total_ = 0;
@@ -284,7 +284,7 @@ has_ended(pid_t pid)
 class Run
 {
   public:
-	Run(Program &program, const Task &task) : program_(program), task_(task)
+	Run(Program &program, const Task &task) : program_(program), task_(task), output_(program.log), errors_(program.log)
 	{
 	}
 
@@ -351,7 +351,8 @@ class Run
 	supervise(const Bell &bell)
 	{
 		const Descriptor process(static_cast<int>(syscall(SYS_pidfd_open, pid_, 0)));
-		Clock::time_point signal_at = program_.timeout.count() > 0 ? Clock::now() + program_.timeout : never;
+		const Milliseconds timeout = task_.delivery.time_limit;
+		Clock::time_point signal_at = timeout.count() > 0 ? Clock::now() + timeout : never;
 		std::optional<Verdict> imposed;
 
 		while (!has_ended(pid_))
@@ -364,21 +365,25 @@ class Run
 				return imposed.value_or(Verdict{Verdict::interrupted, interruption ? interruption : lease_ran_out});
 			if (!imposed && (interruption != nullptr || now >= signal_at))
 			{
-				imposed =
-					interruption != nullptr ? Verdict{Verdict::interrupted, interruption} : timed_out(program_.timeout);
+				imposed = interruption != nullptr ? Verdict{Verdict::interrupted, interruption} : timed_out(timeout);
 				kill(-pid_, SIGTERM);
 				signal_at = now + kill_delay;
 			}
 			if (std::exchange(guarded_until_, held_until) != held_until)
 				program_.guard.watch(pid_, held_until);
 
+			/* the program then waits at its full pipe, and can still be ended */
+			const bool is_congested = program_.log.is_congested();
 			pollfd ready[] = {{bell.get(), POLLIN, 0},
-							  {output_.reader.get(), POLLIN, 0},
-							  {errors_.reader.get(), POLLIN, 0},
+							  {is_congested ? -1 : output_.reader.get(), POLLIN, 0},
+							  {is_congested ? -1 : errors_.reader.get(), POLLIN, 0},
 							  {process.get(), POLLIN, 0}};
 
 			/* some containers forbid pidfd_open */
-			poll(ready, std::size(ready), process.get() < 0 ? 5 : milliseconds_until(std::min(held_until, signal_at)));
+			poll(ready, std::size(ready),
+				 process.get() < 0 ? 5
+				 : is_congested	   ? 50
+								   : milliseconds_until(std::min(held_until, signal_at)));
 			if (ready[0].revents != 0)
 				bell.clear();
 			if (ready[1].revents != 0)
@@ -412,10 +417,9 @@ class Run
 	{
 		const std::string error = fmt::format("exit status {}{}", status, errors_.quoted());
 
-		/* so say env, shells and the dynamic linker; once the program has run, the message may be the cause */
-		if ((status == 126 || status == 127) && !program_.has_run)
-			return {Verdict::broken, fmt::format("could not start \"{}\": {}", program_.path, error)};
-		program_.has_run = true;
+		/* so say env, shells and the dynamic linker */
+		if (status == 126 || status == 127)
+			return {Verdict::missing, error};
 		if (status == 0)
 			return {Verdict::completed};
 		return {status == EX_DATAERR ? Verdict::hopeless : Verdict::failed, error};
@@ -459,12 +463,12 @@ class ProgramHandler : public Handler
 } // namespace
 
 HandlerFactory
-program_handlers(std::vector<std::string> words, Milliseconds timeout)
+program_handlers(std::vector<std::string> words, Log &log)
 {
 	/* if whoever started the worker ignores it, exit statuses are thrown away */
 	std::signal(SIGCHLD, SIG_DFL);
 
-	const std::shared_ptr<Program> program(new Program{path_of(words.at(0)), std::move(words), timeout});
+	const std::shared_ptr<Program> program(new Program{path_of(words.at(0)), std::move(words), log});
 
 	getrlimit(RLIMIT_NOFILE, &program->file_limit);
 	return [program] { return std::make_unique<ProgramHandler>(program); };

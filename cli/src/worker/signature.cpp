@@ -5,6 +5,9 @@
 
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
+#include <unistd.h>
+
+#include <fmt/format.h>
 
 #include <algorithm>
 
@@ -25,23 +28,16 @@ bytes_of(std::string_view text)
 	return reinterpret_cast<const unsigned char *>(text.data());
 }
 
-/* Empty if it is not base64. The padding may be missing. */
 std::string
-decoded(std::string text)
+uuid_text(unsigned char *bytes, int version)
 {
-	text.erase(text.find_last_not_of('=') + 1);
+	std::string text;
 
-	const size_t size = text.size() * 3 / 4;
-	const bool is_plausible = text.find('=') == std::string::npos && text.size() % 4 != 1;
-
-	text.append(-text.size() % 4, '=');
-
-	std::string bytes(text.size(), '\0');
-
-	if (!is_plausible || EVP_DecodeBlock(reinterpret_cast<unsigned char *>(bytes.data()), bytes_of(text),
-										 static_cast<int>(text.size())) < static_cast<int>(size))
-		return "";
-	return bytes.erase(size);
+	bytes[6] = (bytes[6] & 0x0f) | version << 4;
+	bytes[8] = (bytes[8] & 0x3f) | 0x80;
+	for (int i = 0; i < 16; i++)
+		text += fmt::format("{}{:02x}", i == 4 || i == 6 || i == 8 || i == 10 ? "-" : "", bytes[i]);
+	return text;
 }
 
 } // namespace
@@ -59,7 +55,7 @@ signing_keys(std::string_view secrets)
 		const std::string_view secret = secrets.substr(at, secrets.find_first_of(space, at) - at);
 
 		at += secret.size();
-		keys.push_back(decoded(std::string(secret.substr(secret.starts_with(prefix) ? prefix.size() : 0))));
+		keys.push_back(from_base64(std::string(secret.substr(secret.starts_with(prefix) ? prefix.size() : 0))));
 		if (keys.back().size() < shortest_key)
 			throw UsageError("the secret must be at least " + std::to_string(shortest_key) + " bytes in base64", hint);
 	}
@@ -95,6 +91,44 @@ base64_of(std::string_view bytes)
 
 	return text.erase(EVP_EncodeBlock(reinterpret_cast<unsigned char *>(text.data()), bytes_of(bytes),
 									  static_cast<int>(bytes.size())));
+}
+
+std::string
+from_base64(std::string text)
+{
+	text.erase(text.find_last_not_of('=') + 1);
+
+	const size_t size = text.size() * 3 / 4;
+	const bool is_plausible = text.find('=') == std::string::npos && text.size() % 4 != 1;
+
+	text.append(-text.size() % 4, '=');
+
+	std::string bytes(text.size(), '\0');
+
+	if (!is_plausible || EVP_DecodeBlock(reinterpret_cast<unsigned char *>(bytes.data()), bytes_of(text),
+										 static_cast<int>(text.size())) < static_cast<int>(size))
+		return "";
+	return bytes.erase(size);
+}
+
+std::string
+random_uuid()
+{
+	unsigned char bytes[16];
+
+	if (getentropy(bytes, sizeof(bytes)) != 0)
+		throw Error("could not draw a random number");
+	return uuid_text(bytes, 4);
+}
+
+std::string
+uuid_of_digest(std::string_view text)
+{
+	unsigned char digest[EVP_MAX_MD_SIZE];
+
+	if (EVP_Digest(text.data(), text.size(), digest, nullptr, EVP_sha256(), nullptr) == 0)
+		throw Error("could not compute a digest");
+	return uuid_text(digest, 8);
 }
 
 } // namespace queen::cli

@@ -51,6 +51,13 @@ backoff(int failures, Milliseconds first, Milliseconds most)
 	return std::min(first * (1 << std::clamp(failures - 1, 0, 20)), most);
 }
 
+/* The same for what the database has failed to do. */
+inline Milliseconds
+retry_pause(int failures)
+{
+	return backoff(failures, Milliseconds(50), Milliseconds(5000));
+}
+
 /* Pass on the result of a system call, or throw its error. */
 inline int
 checked(int result, const char *what)

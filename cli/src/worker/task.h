@@ -31,8 +31,20 @@ struct Delivery
 	std::string body;
 	bool is_json = false;
 
-	std::string token; /* the lease, or the receipt */
+	std::string lease;
 	Milliseconds lease_time{};
+	Milliseconds heartbeat_interval{};
+	Milliseconds time_limit{}; /* zero: none */
+	Milliseconds alone_time{}; /* zero unless it may be what kills workers */
+	bool is_last = false;
+	bool is_after_crash = false;
+
+	/* The job or the partition, of which only one delivery may run at a time. */
+	std::string
+	subject() const
+	{
+		return queue + '\0' + (is_job() ? message_id : partition);
+	}
 
 	bool
 	is_job() const
@@ -56,6 +68,9 @@ struct Verdict
 		hopeless,	 /* a dead letter at once */
 		unanswered,	 /* the handler seems to be down, though this message may be the cause */
 		unavailable, /* the handler is down or busy, whatever the message */
+		limited,	 /* the handler wants fewer messages, perhaps only of this key */
+		missing,	 /* a command was not found: the program itself, or one that only this message needs */
+		unstarted,	 /* the handler has not seen it */
 		interrupted, /* by the worker */
 		broken,		 /* the handler cannot work at all, so the worker stops */
 	};
@@ -78,10 +93,16 @@ timed_out(Milliseconds timeout)
 	return {Verdict::failed, "timed out after " + std::to_string(timeout.count()) + " ms"};
 }
 
-class Account;
-
 struct Task
 {
+	/* A delivery that must run alone waits for the others to end, and then for the answer to a heartbeat. */
+	enum Turn
+	{
+		may_start,
+		waits,
+		asks,
+	};
+
 	/* The first reason stays. */
 	void
 	interrupt(const char *reason)
@@ -92,7 +113,8 @@ struct Task
 	}
 
 	Delivery delivery;
-	Account *account = nullptr; /* of its lane */
+	std::atomic<Turn> turn = may_start;
+	const Bell *bell = nullptr; /* of its handler, while it has one */
 
 	/* The work must be dead by then, because the message may go to another worker. Heartbeats move it. */
 	std::atomic<Clock::time_point> held_until;
@@ -104,19 +126,21 @@ struct Task
 	Verdict verdict;
 	Clock::duration duration{};
 
-	/* The rest belongs to its lane. */
+	/* The rest belongs to its loop. */
 	size_t source = 0;
 	Clock::time_point taken_at;
 	Clock::time_point heartbeat_at;
-	Clock::time_point record_at;
-	Clock::time_point give_back_at; /* a log has no postponement, so its lease is kept meanwhile */
-	int refusals = 0;				/* of its verdict, by the server */
+	Clock::time_point report_at; /* of a verdict that is held up */
+	Turn reported_turn = may_start;
+	const char *outcome = nullptr;
+	int refusals = 0; /* of its verdict, by the server */
 	bool is_decided = false;
 	bool is_lost = false;
 	bool is_in_doubt = false; /* the connection was lost while the verdict was being recorded */
 };
 
 inline constexpr const char *lease_ran_out = "the lease could not be extended in time";
+inline constexpr const char *lease_was_lost = "the lease was lost";
 
 /* Does the work of one task at a time. */
 class Handler

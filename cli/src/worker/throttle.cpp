@@ -18,8 +18,28 @@ constexpr Milliseconds longest_pause = 30s;
 constexpr Milliseconds first_delay = 500ms;
 constexpr Milliseconds longest_delay = 5min;
 
+/* The more retries are held back, the longer each stays away, so that giving them back does not keep the server busy. */
+constexpr Milliseconds delay_per_failure = 5ms;
+
 constexpr size_t failures_of_an_outage = 10;
+constexpr size_t keys_of_an_outage = 3;
 constexpr size_t most_suspects = 10000;
+
+/* What an endpoint may limit: a job's key, a partition, or else the job alone. */
+std::string
+key_of(const Delivery &delivery)
+{
+	return delivery.key.empty() ? delivery.subject() : delivery.queue + '\0' + delivery.key;
+}
+
+/* Has the set reached this size, which it does not outgrow? */
+bool
+fills(std::set<std::string> &set, const std::string &member, size_t size)
+{
+	if (set.size() < size)
+		set.insert(member);
+	return set.size() == size;
+}
 
 } // namespace
 
@@ -39,41 +59,115 @@ Throttle::pause(const Task &task, Milliseconds least)
 }
 
 void
+Throttle::pause_key(Task &task)
+{
+	if (limited_.size() == most_suspects)
+		limited_.clear();
+
+	LimitedKey &key = limited_[key_of(task.delivery)];
+
+	if (task.taken_at >= key.since)
+	{
+		key.pauses++;
+		key.since = Clock::now();
+	}
+	task.verdict.delay = task.verdict.delay.value_or(backoff(key.pauses, first_delay, longest_delay));
+	/* the server keeps a partition or a single job waiting, and an admin can end that */
+	if (!task.delivery.key.empty())
+		key.until = std::max(key.until, Clock::now() + *task.verdict.delay);
+}
+
+void
+Throttle::note_answer(const Task &task)
+{
+	answered_at_ = std::max(answered_at_, task.taken_at);
+	pauses_ = retries_ = 0;
+	failures_ = 0;
+	next_retry_at_ = {};
+	failing_.clear();
+	refused_.clear();
+	suspects_.erase(task.delivery.message_id);
+	if (const auto key = limited_.find(key_of(task.delivery));
+		key != limited_.end() && task.taken_at >= key->second.since)
+		limited_.erase(key);
+}
+
+/* Only messages that have not been tried can tell an outage from a batch of bad ones, so those go on. */
+void
+Throttle::note_failure(const Task &task)
+{
+	failures_++;
+	last_failure_ = task.verdict.error.substr(0, task.verdict.error.find(": "));
+	if (!fills(failing_, task.delivery.message_id, failures_of_an_outage))
+		return;
+	if (Clock::now() >= warn_at_)
+	{
+		log_.warn("ten different messages have failed in a row; slowing down until one succeeds");
+		warn_at_ = Clock::now() + longest_delay;
+	}
+	/* with a single attempt, trying them buries them */
+	if (task.delivery.attempt == "1" && task.delivery.is_last)
+		pause(task, {});
+}
+
+void
+Throttle::note_return(Task &task)
+{
+	const Delivery &delivery = task.delivery;
+	Verdict &verdict = task.verdict;
+
+	if (suspects_.size() == most_suspects)
+		suspects_.clear();
+
+	Suspect &suspect = suspects_[delivery.message_id];
+
+	/* only later requests speak against it: an endpoint that shuts down still answers those that it has */
+	if (std::exchange(suspect.returned_at, Clock::now()) < answered_at_ && verdict.kind == Verdict::unanswered)
+	{
+		verdict.kind = Verdict::failed;
+		return;
+	}
+	if (verdict.kind == Verdict::limited && !options_.pauses_keys && (!delivery.key.empty() || !delivery.is_job()) &&
+		!std::exchange(has_warned_of_keys_, true))
+		log_.warn(
+			"status 429 pauses all keys and partitions; if the URL limits each by itself, pass --on-429 pause-key");
+	/* Retry-After is about its own message, unless the others get it too, and still do after a pause */
+	pause(task,
+		  fills(refused_, key_of(delivery), keys_of_an_outage) && pauses_ > 1 ? verdict.delay.value_or(0ms) : 0ms);
+	verdict.delay = verdict.delay.value_or(backoff(++suspect.returns, first_delay, longest_delay));
+}
+
+void
 Throttle::judge(Task &task)
 {
-	Verdict &verdict = task.verdict;
-	const std::string &id = task.delivery.message_id;
+	const Verdict::Kind kind = task.verdict.kind;
 
-	if (verdict.kind == Verdict::completed || verdict.kind == Verdict::hopeless)
-	{
-		answered_at_ = std::max(answered_at_, task.taken_at);
-		pauses_ = 0;
-		failing_.clear();
-		suspects_.erase(id);
-	}
-	else if (verdict.kind == Verdict::failed && minds_failures_)
-	{
-		if (failing_.size() < failures_of_an_outage)
-			failing_.insert(id);
-		if (failing_.size() == failures_of_an_outage)
-			pause(task, {});
-	}
-	else if (verdict.kind == Verdict::unanswered || verdict.kind == Verdict::unavailable)
-	{
-		if (suspects_.size() == most_suspects)
-			suspects_.clear();
+	if (kind == Verdict::completed || kind == Verdict::hopeless)
+		note_answer(task);
+	else if (kind == Verdict::failed && options_.posts_to_url)
+		note_failure(task);
+	else if (kind == Verdict::limited && options_.pauses_keys.value_or(false))
+		pause_key(task);
+	else if (kind == Verdict::limited || kind == Verdict::unanswered || kind == Verdict::unavailable)
+		note_return(task);
+}
 
-		Suspect &suspect = suspects_[id];
+std::optional<Verdict>
+Throttle::hold_back(const Delivery &delivery)
+{
+	const Clock::time_point now = Clock::now();
 
-		/* only later requests speak against it: an endpoint that shuts down still answers those that it has */
-		if (std::exchange(suspect.returned_at, Clock::now()) < answered_at_ && verdict.kind == Verdict::unanswered)
-		{
-			verdict.kind = Verdict::failed;
-			return;
-		}
-		pause(task, verdict.delay.value_or(0ms));
-		verdict.delay = verdict.delay.value_or(backoff(++suspect.returns, first_delay, longest_delay));
-	}
+	if (const auto key = limited_.find(key_of(delivery)); key != limited_.end() && now < key->second.until)
+		return Verdict{Verdict::unstarted, "held back, because its key got HTTP status 429",
+					   Milliseconds(milliseconds_until(key->second.until))};
+	if (failing_.size() < failures_of_an_outage || delivery.attempt == "1")
+		return std::nullopt;
+	if (now < next_retry_at_)
+		return Verdict{
+			Verdict::unstarted, "held back while all requests fail; the latest: " + last_failure_,
+			std::clamp(failures_ * delay_per_failure, backoff(retries_, first_pause, longest_pause), longest_delay)};
+	next_retry_at_ = now + backoff(++retries_, first_pause, longest_pause);
+	return std::nullopt;
 }
 
 } // namespace queen::cli

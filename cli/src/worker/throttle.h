@@ -1,5 +1,5 @@
 /*
- * throttle.h: tells a handler that is down from a message that is bad, and slows the worker down for the former.
+ * throttle.h: tells a handler that is down from messages that are bad, and holds back as little as that needs.
  *
  * At full speed, an outage of a minute would use up the attempts of every message in the queue.
  */
@@ -9,7 +9,8 @@
 #include <map>
 #include <set>
 
-#include "worker/task.h"
+#include "worker/log.h"
+#include "worker/options.h"
 
 namespace queen::cli
 {
@@ -17,13 +18,15 @@ namespace queen::cli
 class Throttle
 {
   public:
-	/* minds_failures: many ordinary failures in a row mean an outage, too. */
-	explicit Throttle(bool minds_failures) : minds_failures_(minds_failures)
+	Throttle(const WorkerOptions &options, Log &log) : options_(options), log_(log)
 	{
 	}
 
 	/* Learn from a verdict. One that costs no attempt gets its delay, unless the message is to blame after all. */
 	void judge(Task &task);
+
+	/* Call it just before a start. Returns the verdict of a message that is to wait in its queue instead. */
+	std::optional<Verdict> hold_back(const Delivery &delivery);
 
 	/* During an outage, one message at a time tries the handler, and none before resume_at. */
 	bool
@@ -41,14 +44,36 @@ class Throttle
 		int returns = 0;
 	};
 
-	void pause(const Task &task, Milliseconds least);
+	struct LimitedKey
+	{
+		Clock::time_point since;
+		Clock::time_point until;
+		int pauses = 0;
+	};
 
-	const bool minds_failures_;
+	void pause(const Task &task, Milliseconds least);
+	void pause_key(Task &task);
+	void note_answer(const Task &task);
+	void note_failure(const Task &task);
+	void note_return(Task &task);
+
+	const WorkerOptions &options_;
+	Log &log_;
 	Clock::time_point answered_at_; /* when the latest message that got an answer was taken */
 	int pauses_ = 0;
 	Clock::time_point paused_at_;
-	std::set<std::string> failing_; /* the messages that have failed since the last answer */
 	std::map<std::string, Suspect> suspects_;
+	std::map<std::string, LimitedKey> limited_;
+	bool has_warned_of_keys_ = false;
+	Clock::time_point warn_at_;
+
+	/* Since the last answer. */
+	std::set<std::string> failing_; /* the first messages that have failed */
+	std::set<std::string> refused_; /* the first keys that have been given back */
+	std::int64_t failures_ = 0;
+	std::string last_failure_;
+	int retries_ = 0;
+	Clock::time_point next_retry_at_;
 };
 
 } // namespace queen::cli

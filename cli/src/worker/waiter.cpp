@@ -1,9 +1,7 @@
 /*
- * waiter.cpp: the thread that sleeps in queen.wait_any. See waiter.h.
+ * waiter.cpp: the thread that sleeps in queen.worker_wait. See waiter.h.
  */
 #include "worker/waiter.h"
-
-#include "worker/calls.h"
 
 namespace queen::cli
 {
@@ -11,95 +9,138 @@ namespace queen::cli
 namespace
 {
 
-/* Behind a pooler, the wait of a worker that was killed keeps a server connection for up to this long. */
-constexpr std::chrono::seconds longest_wait(30);
+/* After news, the loop has so long to say which wait is next. Parking at once would cost it a wake for each message. */
+constexpr Milliseconds decision_time(250);
+
+constexpr Milliseconds return_time(500);
 
 } // namespace
 
-Waiter::Waiter(Connect connect, bool cancels, std::vector<std::string> queues, std::string group, const Bell &bell)
-	: connect_(std::move(connect)), cancels_(cancels), queues_(std::move(queues)), group_(std::move(group)),
-	  bell_(bell), thread_([this] { serve(); })
+Waiter::Waiter(const Server &server, const Protocol &protocol, const Bell &bell)
+	: server_(server), protocol_(protocol), bell_(bell), thread_([this] { serve(); })
 {
 }
 
 Waiter::~Waiter()
 {
-	{
-		const std::lock_guard lock(mutex_);
-
-		is_ending_ = true;
-	}
-	cancel_.ring();
-	changed_.notify_one();
+	retire();
 	thread_.join();
 }
 
-void
-Waiter::ask()
+Waiter::Hearing
+Waiter::listen()
 {
 	const std::lock_guard lock(mutex_);
 
-	if (!news_ && !std::exchange(is_asked_, true))
-		changed_.notify_one();
+	/* the caller has yet to see that news */
+	if (!news_.empty())
+		return Hearing::listens;
+	wanted_ = Mode::listening;
+	changed_.notify_all();
+	if (present_ == Mode::none || (present_ == Mode::listening && !is_stale_))
+		return Hearing::listens;
+	return std::exchange(is_woken_, true) ? Hearing::deaf : Hearing::needs_wake;
 }
 
-std::optional<Waiter::News>
+void
+Waiter::park()
+{
+	const std::lock_guard lock(mutex_);
+
+	wanted_ = Mode::parked;
+	changed_.notify_all();
+}
+
+void
+Waiter::renew()
+{
+	const std::lock_guard lock(mutex_);
+
+	is_stale_ = true;
+	is_woken_ = false;
+	changed_.notify_all();
+}
+
+void
+Waiter::retire()
+{
+	const std::lock_guard lock(mutex_);
+
+	is_retired_ = true;
+	changed_.notify_all();
+}
+
+void
+Waiter::await_return()
+{
+	std::unique_lock lock(mutex_);
+
+	changed_.wait_for(lock, return_time, [&] { return present_ == Mode::none; });
+}
+
+std::vector<Waiter::News>
 Waiter::take_news()
 {
 	const std::lock_guard lock(mutex_);
 
-	return std::exchange(news_, std::nullopt);
+	return std::exchange(news_, {});
 }
 
 void
 Waiter::serve()
 {
+	const auto has_orders = [&] { return wanted_ != Mode::none || is_retired_; };
 	std::unique_lock lock(mutex_);
 
-	for (;;)
+	changed_.wait(lock, has_orders);
+	for (int failures = 0; !is_retired_;)
 	{
-		changed_.wait(lock, [&] { return is_asked_ || is_ending_; });
-		if (is_ending_)
-			return;
+		const bool on_queues = wanted_ == Mode::listening;
+		const bool reconnects = std::exchange(is_stale_, false);
+
+		present_ = on_queues ? Mode::listening : Mode::parked;
+		is_woken_ = false;
 		lock.unlock();
 
-		News news = wait();
+		News news = wait(on_queues, reconnects);
 
 		lock.lock();
-		news_ = std::move(news);
-		is_asked_ = false;
+		present_ = Mode::none;
+		if (on_queues)
+			wanted_ = Mode::none;
+		failures = news.error ? failures + 1 : 0;
+		news_.push_back(std::move(news));
 		bell_.ring();
+		changed_.notify_all();
+		if (failures > 0)
+			changed_.wait_for(lock, retry_pause(failures), [&] { return is_stale_ || is_retired_; });
+		changed_.wait_for(lock, decision_time, has_orders);
 	}
 }
 
 Waiter::News
-Waiter::wait()
+Waiter::wait(bool on_queues, bool reconnects)
 {
-	bool is_set_up = false;
-
 	try
 	{
+		if (reconnects)
+			connection_.reset();
 		if (!connection_)
-		{
-			connection_ = connect_();
-			connection_->cancel_descriptor = cancels_ ? cancel_.get() : -1;
-			connection_->time_limit = 2 * longest_wait;
-			use_read_committed(*connection_);
-		}
-		is_set_up = true;
-		return {wait_for_messages(*connection_, queues_, group_, longest_wait)};
+			connection_ = server_.connect();
+		return {protocol_.wait(*connection_, on_queues), on_queues};
 	}
 	catch (const Error &error)
 	{
-		/* the role's statement_timeout is shorter than the wait */
-		if (error.sqlstate == "57014" && is_set_up)
+		/* cancelled by an admin, or by the role's statement_timeout */
+		if (error.sqlstate == "57014" && connection_)
 			return {};
 		connection_.reset();
-		return {{}, error};
+		return {.error = error};
 	}
 	catch (const std::exception &error)
 	{
-		return {{}, Error(error.what())};
+		connection_.reset();
+		return {.error = Error(error.what())};
 	}
 }
 

@@ -1,16 +1,12 @@
 /*
- * waiter.h: a thread that sleeps in queen.wait_any, on a connection of its own, so that the other stays free for
- * verdicts and heartbeats.
+ * waiter.h: a thread that is always in queen.worker_wait, on a connection of its own. So the server notices the worker's
+ * death even behind a pooler, and the other connection stays free for verdicts and heartbeats.
  */
 #ifndef QUEEN_CLI_WORKER_WAITER_H
 #define QUEEN_CLI_WORKER_WAITER_H
 
-#include <condition_variable>
-#include <mutex>
-#include <thread>
-
-#include "db/connection.h"
-#include "worker/system.h"
+#include "worker/protocol.h"
+#include "worker/server.h"
 
 namespace queen::cli
 {
@@ -20,36 +16,65 @@ class Waiter
   public:
 	struct News
 	{
-		std::vector<std::string> ready;
+		Reply reply;
+		bool is_of_queues = false;
 		std::optional<Error> error;
 	};
 
-	using Connect = std::function<std::shared_ptr<Connection>()>;
+	enum class Hearing
+	{
+		listens,
+		needs_wake, /* the caller is to end the present wait, which is on no queues */
+		deaf,		/* that has not helped yet */
+	};
 
-	/* The bell rings when there is news. Without cancels, the caller breaks the connection to end the last wait. */
-	Waiter(Connect connect, bool cancels, std::vector<std::string> queues, std::string group, const Bell &bell);
+	/* It begins with the first listen or park. The bell rings when there is news. */
+	Waiter(const Server &server, const Protocol &protocol, const Bell &bell);
+
+	/* The caller has ended the wait, or broken the server's links. */
 	~Waiter();
 
-	/* Begin a wait, unless one is under way or its news has not been taken. */
-	void ask();
-	std::optional<News> take_news();
+	/* Wait on the queues until one is ready. */
+	Hearing listen();
+
+	/* Make the next wait one on no queues. */
+	void park();
+
+	/* Connect anew, since the present connection may lead to a server that has been replaced. */
+	void renew();
+
+	/* Begin no further wait. */
+	void retire();
+
+	/* Gives the present wait a moment to return, so that the server does not log a broken connection. */
+	void await_return();
+
+	std::vector<News> take_news();
 
   private:
-	void serve();
-	News wait();
+	enum class Mode
+	{
+		none,
+		parked,
+		listening,
+	};
 
-	const Connect connect_;
-	const bool cancels_;
-	const std::vector<std::string> queues_;
-	const std::string group_;
+	void serve();
+	News wait(bool on_queues, bool reconnects);
+
+	const Server &server_;
+	const Protocol &protocol_;
 	const Bell &bell_;
-	const Bell cancel_;
 	std::shared_ptr<Connection> connection_;
-	std::mutex mutex_;
+
+	std::mutex mutex_; /* for the rest */
 	std::condition_variable changed_;
-	bool is_asked_ = false;
-	bool is_ending_ = false;
-	std::optional<News> news_;
+	Mode wanted_ = Mode::none;
+	Mode present_ = Mode::none;
+	bool is_woken_ = false;
+	bool is_stale_ = false;
+	bool is_retired_ = false;
+	std::vector<News> news_;
 	std::thread thread_;
 };
 

@@ -1,8 +1,7 @@
 /*
- * worker.cpp: the worker's main loop. See worker.h.
+ * worker.cpp: the worker's main thread. See worker.h.
  *
- * The lane to a single server runs in the main thread. In a cluster, each node has a lane with a thread of its own, and
- * the main thread talks to no server, so that none can hold it up.
+ * Each server has a loop with a thread of its own. The main thread talks to no server, so that none can hold it up.
  */
 #include "worker/worker.h"
 
@@ -14,8 +13,8 @@
 #include <map>
 
 #include "base/signals.h"
-#include "output/terminal.h"
-#include "worker/lane.h"
+#include "worker/loop.h"
+#include "worker/queues.h"
 
 namespace queen::cli
 {
@@ -25,7 +24,7 @@ namespace
 
 using namespace std::chrono_literals;
 
-/* Ends the process if a stop takes too long, because the main thread hangs in a statement or a write. */
+/* Ends the process if a stop takes too long, because the first statements or the log's reader hang. */
 class Backstop
 {
   public:
@@ -54,175 +53,173 @@ class Backstop
 	std::thread thread_;
 };
 
-/* Refuses what cannot work, and subscribes to the logs. */
-std::vector<QueueKind>
-open_queues(Connection &connection, const WorkerOptions &options)
+void
+check_queues(Connection &connection, const WorkerOptions &options, Log &log)
 {
-	const std::string group = options.group.value_or("default");
-	std::vector<QueueKind> kinds;
+	bool all_are_work = true;
 
-	prepare_for_work(connection);
-	/* this refuses a bad name, a missing right and a standby before anything is taken */
-	wait_for_messages(connection, options.queues, group, 0ms);
+	/* a proxy may have to wait for a node that is away, and any server for ALTER EXTENSION */
+	connection.time_limit = 2min;
+	connection.cancel_descriptor = -1;
 	for (const std::string &queue : options.queues)
 	{
-		kinds.push_back(kind_of_queue(connection, queue));
-		if (kinds.back() == QueueKind::log)
-			connection.run(subscribing(connection.is_proxy(), queue, group));
-		else if (kinds.back() == QueueKind::unknown)
-			note(fmt::format("queen: warning: queue \"{}\" does not exist yet", queue));
+		const QueueKind kind = kind_of_queue(connection, queue);
+
+		all_are_work &= kind == QueueKind::work;
+		if (kind == QueueKind::unknown)
+			log.warn(fmt::format("queue \"{}\" does not exist yet", queue));
 	}
-	if (options.group && std::count(kinds.begin(), kinds.end(), QueueKind::work) == std::ssize(kinds))
+	if (options.group && all_are_work)
 		throw UsageError(
 			fmt::format("option --group is for log queues, and \"{}\" is a work queue", options.queues[0]));
-	return kinds;
 }
 
-/* Until the time, or until the pool or the lane needs attention. */
-void
-rest(Clock::time_point time, Pool *pool, const Lane *lane)
-{
-	pollfd ready[] = {{lane != nullptr ? lane->account.bell.get() : -1, POLLIN, 0},
-					  {pool != nullptr ? pool->bell.get() : -1, POLLIN, 0},
-					  {pool != nullptr && !pool->is_stopping() ? stop_descriptor() : -1, POLLIN, 0}};
-
-	poll(ready, std::size(ready), milliseconds_until(time));
-	if (ready[0].revents != 0)
-		lane->account.bell.clear();
-}
-
-void
-work_on_server(std::unique_ptr<Connection> connection, const WorkerOptions &options,
-			   const std::vector<QueueKind> &kinds)
-{
-	std::optional<Lane> lane; /* outlives the pool, whose handlers use its tasks */
-	Pool pool(options, false);
-
-	lane.emplace(options, pool, std::move(connection), kinds);
-	for (;;)
-	{
-		const Clock::time_point tend_at = pool.tend();
-		const Clock::time_point step_at = lane->step();
-
-		if (pool.has_ended())
-			return;
-		rest(std::min(tend_at, step_at), &pool, &*lane);
-	}
-}
-
-class ClusterWorker
+class Worker
 {
   public:
-	ClusterWorker(std::unique_ptr<Connection> proxy, const WorkerOptions &options);
-	~ClusterWorker();
-	void run();
+	Worker(WorkerOptions options, Log &log);
+	~Worker();
+	void run(std::unique_ptr<Connection> connection, Health &health);
 
   private:
 	struct Runner
 	{
-		std::optional<Lane> lane;
+		std::optional<Loop> loop;
 		std::thread thread;
-		std::atomic<bool> has_left = false;
+		std::atomic<bool> is_done = false;
+		bool has_left = false;
 	};
 
-	void follow_map();
-	void serve(int node, Runner &runner);
+	void open(std::unique_ptr<Connection> connection);
+	void tend_loops();
+	void serve(Runner &runner);
 
-	const WorkerOptions &options_;
-	Pool pool_;
-	Cluster cluster_;
-	std::map<int, Runner> runners_;
+	WorkerOptions options_;
+	Log &log_;
+	const WorkerIdentity identity_;
+	Slots slots_;
+	Links links_;
+	std::optional<Cluster> cluster_;
+	std::map<int, Runner> runners_; /* by node */
 	std::shared_ptr<const BucketMap> map_;
 	std::atomic<bool> is_ending_ = false;
 };
 
-ClusterWorker::ClusterWorker(std::unique_ptr<Connection> proxy, const WorkerOptions &options)
-	: options_(options), pool_(options, true),
-	  cluster_(std::move(proxy), options.connection, [this] { pool_.bell.ring(); })
+Worker::Worker(WorkerOptions options, Log &log) : options_(std::move(options)), log_(log), slots_(options_, log)
 {
+	options_.connection.statement_limit = statement_limit;
 }
 
-ClusterWorker::~ClusterWorker()
+Worker::~Worker()
 {
 	is_ending_ = true;
-	cluster_.close();
+	links_.close();
+	if (cluster_)
+		cluster_->close();
 	for (auto &[node, runner] : runners_)
 		if (runner.thread.joinable())
 		{
-			runner.lane->account.bell.ring();
+			runner.loop->account.bell.ring();
 			runner.thread.join();
 		}
-	pool_.kill_work();
+	slots_.kill_work();
+	log_.flush();
 }
 
 void
-ClusterWorker::serve(int node, Runner &runner)
+Worker::open(std::unique_ptr<Connection> connection)
 {
+	const Server server = {options_, log_, links_};
+
+	if (!connection->is_proxy())
+		server.prepare(*connection);
+	check_queues(*connection, options_, log_);
+	if (connection->is_proxy())
+		cluster_.emplace(std::move(connection), options_.connection, [this] { slots_.bell.ring(); });
+	else
+		runners_[0].loop.emplace(server, identity_, slots_, links_.adopt(0, std::move(connection)));
+}
+
+void
+Worker::serve(Runner &runner)
+{
+	Loop &loop = *runner.loop;
+
 	try
 	{
-		while (!is_ending_ && !runner.has_left)
+		for (Clock::time_point step_at; !is_ending_ && !loop.is_done(); step_at = loop.step())
 		{
-			rest(runner.lane->step(), nullptr, &*runner.lane);
-			runner.has_left = !runner.lane->has_tasks() && !cluster_.map()->nodes.contains(node);
+			pollfd bell = {loop.account.bell.get(), POLLIN, 0};
+
+			if (poll(&bell, 1, milliseconds_until(step_at)) > 0)
+				loop.account.bell.clear();
 		}
-		pool_.bell.ring();
+		runner.is_done = true;
+		slots_.bell.ring();
 	}
 	catch (const std::exception &error)
 	{
-		pool_.fail(Error(error.what()));
+		slots_.fail(Error(error.what()));
 	}
 }
 
 void
-ClusterWorker::follow_map()
+Worker::tend_loops()
 {
-	const auto before = std::exchange(map_, cluster_.map());
+	const auto before = std::exchange(map_, cluster_ ? cluster_->map() : nullptr);
 
-	for (auto next = runners_.begin(); next != runners_.end();)
-	{
-		const auto at = next++;
-		auto &[node, runner] = *at;
-
-		if (runner.has_left)
+	for (auto &[node, runner] : runners_)
+		if (runner.is_done && !std::exchange(runner.has_left, true))
 		{
 			runner.thread.join();
-			pool_.leave(runner.lane->account);
-			runners_.erase(at);
+			slots_.leave(runner.loop->account);
 		}
 		else if (map_ != before)
-			runner.lane->account.bell.ring();
+			runner.loop->account.bell.ring();
+	/* at a stop, the loops stay until their links are broken, since a waiter may hang */
+	if (map_ && !slots_.is_stopping())
+	{
+		std::erase_if(runners_, [](const auto &entry) { return entry.second.has_left; });
+		for (const auto &[number, node] : map_->nodes)
+			if (!runners_.contains(number))
+				runners_[number].loop.emplace(Server{options_, log_, links_, &*cluster_, number}, identity_, slots_,
+											  nullptr);
 	}
-	/* all join the pool before one starts, which would otherwise take its own failure for that of all */
-	for (const auto &[number, node] : map_->nodes)
-		if (!runners_.contains(number))
-			runners_[number].lane.emplace(options_, pool_, &cluster_, number);
+	/* all have joined before one starts, which would otherwise take its own failure for that of all */
 	for (auto &[node, runner] : runners_)
-		if (!runner.thread.joinable())
-			runner.thread = std::thread(&ClusterWorker::serve, this, node, std::ref(runner));
+		if (!runner.thread.joinable() && !runner.has_left)
+			runner.thread = std::thread(&Worker::serve, this, std::ref(runner));
 }
 
 void
-ClusterWorker::run()
+Worker::run(std::unique_ptr<Connection> connection, Health &health)
 {
+	open(std::move(connection));
 	for (;;)
 	{
-		const Clock::time_point tend_at = pool_.tend();
-		const bool was_empty = pool_.is_empty();
+		const Clock::time_point tend_at = slots_.tend();
+		const bool was_empty = slots_.is_empty();
 
-		/* the lanes may have counted by a map that has another node */
-		follow_map();
-		if (was_empty && pool_.is_empty())
-			pool_.stop();
-		if (pool_.has_ended())
+		/* the loops may have counted by a map that has another node */
+		tend_loops();
+		if (was_empty && slots_.is_empty())
+			slots_.stop();
+		health.note_turn(slots_.why_not_ready());
+		if (slots_.has_ended())
 			return;
-		rest(tend_at, &pool_, nullptr);
+
+		pollfd ready[] = {{slots_.bell.get(), POLLIN, 0},
+						  {log_.bell.get(), POLLIN, 0},
+						  {slots_.is_stopping() ? -1 : stop_descriptor(), POLLIN, 0}};
+
+		poll(ready, std::size(ready), milliseconds_until(std::min(tend_at, Clock::now() + Health::interval)));
 	}
 }
 
 } // namespace
 
 void
-run_worker(std::unique_ptr<Connection> connection, const WorkerOptions &options)
+run_worker(std::unique_ptr<Connection> connection, const WorkerOptions &options, Log &log, Health &health)
 {
 	const Backstop backstop(options.stop_timeout + stop_allowance + 5s);
 	rlimit files = {};
@@ -233,12 +230,9 @@ run_worker(std::unique_ptr<Connection> connection, const WorkerOptions &options)
 	setrlimit(RLIMIT_NOFILE, &files);
 	try
 	{
-		const std::vector<QueueKind> kinds = open_queues(*connection, options);
-
-		if (connection->is_proxy())
-			ClusterWorker(std::move(connection), options).run();
-		else
-			work_on_server(std::move(connection), options, kinds);
+		Worker(options, log).run(std::move(connection), health);
+		if (const std::optional<Error> error = log.error())
+			throw Error(*error);
 	}
 	catch (Error &error)
 	{

@@ -79,11 +79,19 @@ def describe_commands(ids):
         with running(f"tail {queue} --search {name}") as tail:
             describe_row(f"queen tail {queue}: ", json.loads(tail.stdout.readline()))
     for line in lines_of("commands.txt"):
+        if line.startswith("work "):
+            continue
         if line.endswith(" [csv]"):
             line = line.removesuffix(" [csv]")
             describe_output(f"queen {line}", run(ENVIRONMENT, f"{line} --format csv", **ids))
         describe_output(f"queen {line}", run(ENVIRONMENT, line, input='{"n": 1}\n', **ids))
     run(ENVIRONMENT, "import --queue copy --new-ids", input=run(ENVIRONMENT, "export mail"))
+
+
+def describe_work() -> None:
+    for line in lines_of("commands.txt"):
+        if line.startswith("work "):
+            describe_output(f"queen {line}", run(ENVIRONMENT, line))
 
 
 def describe_variables(cursor):
@@ -113,6 +121,8 @@ def main():
     describe_metrics()
     describe_addresses(ids)
     describe_commands(ids)
+    cursor.execute("ALTER EXTENSION queen UPDATE")  # a worker waits for it
+    describe_work()
     describe_variables(cursor)
 
 

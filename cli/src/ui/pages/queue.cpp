@@ -254,21 +254,26 @@ QueuePage::add_workers(Data &part)
 void
 QueuePage::add_options(Data &part)
 {
-	Statement options("SELECT o.key, o.value FROM ");
+	Statement options("SELECT o.key, o.value, o.source FROM ");
 
 	if (db_.is_before_1_2())
 		options.sql("queen.list_queues() q");
 	else
 		options.sql("queen.describe_queues(").value(name_).sql(") q");
-	for (const Row row : db_.run(options.sql(", jsonb_each_text(q.options) o WHERE q.queue = ")
-									 .value(name_)
-									 .sql(" ORDER BY o.key COLLATE \"C\"")))
+	if (db_.is_before_1_3())
+		options.sql(", LATERAL (SELECT *, NULL FROM jsonb_each_text(q.options))");
+	else
+		options.sql(
+			", LATERAL (SELECT name, value #>> '{}', nullif(source, 'server') FROM queen.list_options(q.queue))");
+	for (const Row row : db_.run(
+			 options.sql(" o (key, value, source) WHERE q.queue = ").value(name_).sql(" ORDER BY o.key COLLATE \"C\"")))
 	{
 		const std::string_view value = row["value"].view();
 		const bool is_time = value.size() >= 8 && value[2] == ':' && value[5] == ':';
 
 		part["rows"].add({{"option", row["key"]},
 						  {"value", is_time ? human_duration(seconds_of(value)) : std::string(value)},
+						  {"source", row["source"]},
 						  {"is_off", value == "off" || value == "false"},
 						  {"change", request_.action("configure", {{"queue", name_}, {"option", row["key"].text()}})}});
 	}

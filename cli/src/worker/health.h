@@ -1,0 +1,50 @@
+/*
+ * health.h: what the worker tells an orchestrator. ui/health_server.h serves it.
+ */
+#ifndef QUEEN_CLI_WORKER_HEALTH_H
+#define QUEEN_CLI_WORKER_HEALTH_H
+
+#include <atomic>
+
+#include "worker/system.h"
+
+namespace queen::cli
+{
+
+/* For any thread. Anybody may ask, so a trouble is a literal, which names no server or role; null means none. */
+class Health
+{
+  public:
+	static constexpr std::chrono::seconds interval{10};
+	static constexpr const char *starting = "the worker is starting";
+
+	/* The main thread calls it at least once in each interval. */
+	void
+	note_turn(const char *trouble)
+	{
+		stuck_at_ = Clock::now() + 6 * interval;
+		trouble_ = trouble;
+	}
+
+	const char *
+	why_not_live() const
+	{
+		return Clock::now() >= stuck_at_.load() ? "the worker's loop is stuck" : nullptr;
+	}
+
+	const char *
+	why_not_ready() const
+	{
+		const char *stuck = why_not_live();
+
+		return stuck != nullptr ? stuck : trouble_.load();
+	}
+
+  private:
+	std::atomic<Clock::time_point> stuck_at_ = never;
+	std::atomic<const char *> trouble_ = starting;
+};
+
+} // namespace queen::cli
+
+#endif

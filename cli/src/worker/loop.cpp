@@ -1,0 +1,468 @@
+/*
+ * loop.cpp: a worker's dealings with one server. See loop.h.
+ *
+ * It takes no more than can start at once, so nothing waits here that another worker could do. It names one queue in each
+ * take, because only the worker knows how many of its slots each queue occupies.
+ */
+#include "worker/loop.h"
+
+#include <fmt/format.h>
+
+#include "worker/queues.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+using namespace std::chrono_literals;
+
+/* While some queues keep the worker busy, it looks this often whether the others have messages. */
+constexpr Milliseconds look_interval = 100ms;
+
+constexpr Milliseconds longest_retry_with_leases = 250ms;
+
+constexpr const char *no_answer = "the database does not answer";
+constexpr const char *waits_for_update =
+	"the extension is older than version 1.3; waiting for ALTER EXTENSION queen UPDATE";
+
+/* Rights or settings are wrong, or the extension is gone, and waiting will not fix that. */
+bool
+is_fatal(const Error &error)
+{
+	return error.sqlstate == permission_denied || error.sqlstate == "3F000" || error.sqlstate == "25000" ||
+		   error.sqlstate == "55000";
+}
+
+/* A bad name, or a standby. */
+bool
+refuses_start(const Error &error)
+{
+	return error.sqlstate.starts_with("22") || error.sqlstate == "42622" || error.sqlstate == "25006";
+}
+
+/* libpq appends its guesses on further lines. */
+std::string
+trying_again(const std::string &text)
+{
+	return text.substr(0, text.find("\n\t")) + "; trying again";
+}
+
+} // namespace
+
+Loop::Loop(const Server &server, const WorkerIdentity &identity, Slots &slots, std::shared_ptr<Connection> connection)
+	: server_(server), options_(server.options), slots_(slots), protocol_(options_, identity, server.node),
+	  leases_(server_, slots, [this](const Task &task, const char *outcome) { end(task, outcome); }),
+	  connection_(std::move(connection)), sources_(server_, protocol_), was_connected_(connection_ != nullptr),
+	  waiter_(server_, protocol_, account.bell)
+{
+	slots_.join(account);
+}
+
+bool
+Loop::is_done() const
+{
+	return has_said_goodbye_ || (leases_.empty() && server_.has_left());
+}
+
+Clock::time_point
+Loop::step()
+{
+	alarm_ = {};
+	collect();
+	hear_waiter();
+	if (slots_.is_stopping() && protocol_.stage == Protocol::working)
+	{
+		protocol_.stage = Protocol::stopping;
+		must_report_ = true;
+	}
+	if (protocol_.stage == Protocol::stopping && leases_.empty() && !protocol_.has_unanswered())
+		say_goodbye();
+	else if (alarm_.is_due(retry_at_))
+		try
+		{
+			use_database();
+		}
+		catch (const Error &error)
+		{
+			recover_from(error);
+		}
+	account.is_connected = connection_ != nullptr;
+	account.is_taking = protocol_.has_unanswered();
+	return alarm_.time;
+}
+
+void
+Loop::collect()
+{
+	for (Task *task : slots_.collect(account))
+	{
+		Source &source = sources_[task->source];
+
+		source.running--;
+		/* the call that reports it can take the partition's next message */
+		source.is_ready |= !task->delivery.is_job();
+		task->is_decided = true;
+	}
+	leases_.drop_lost();
+}
+
+void
+Loop::end(const Task &task, const char *outcome)
+{
+	Source &source = sources_[task.source];
+
+	source.is_ready |= !task.delivery.is_job();
+	if (std::string_view(outcome) == "dead" && task.verdict.kind == Verdict::failed && !options_.standard_retries &&
+		!std::exchange(source.has_buried, true))
+		burials_.push_back(task.delivery);
+	count_at_ = {};
+	slots_.finish(task, outcome);
+}
+
+void
+Loop::hear_waiter()
+{
+	for (const Waiter::News &news : waiter_.take_news())
+	{
+		const std::string trouble = news.error ? news.error->what() : "";
+
+		must_declare_ |= news.reply.must_declare;
+		if (news.is_of_queues)
+		{
+			note_queues(news.reply);
+			/* a message that cannot be taken must not make the worker spin */
+			vain_waits_ = news.reply.ready.empty() ? 0 : vain_waits_ + 1;
+			wait_at_ = Clock::now() + std::min(std::max(vain_waits_ - 3, 0) * 5ms, look_interval);
+		}
+		/* The server may have cut the leases. The other connection restores them, or finds out what is wrong. */
+		if (news.error)
+		{
+			must_report_ = must_look_ = true;
+			slots_.note_trouble(account, no_answer);
+		}
+		if (std::exchange(waiter_trouble_, trouble) != trouble && news.error && trouble_.empty() &&
+			!is_fatal(*news.error) && !slots_.is_stopping())
+			server_.warn(trying_again(trouble));
+	}
+}
+
+void
+Loop::use_database()
+{
+	const bool is_working = protocol_.stage == Protocol::working;
+
+	/* leases are worth a try, since it may be away only for the proxy */
+	if (leases_.empty() && server_.is_away())
+		throw ConnectionError("it is away or out of date");
+	reconnect();
+	if (must_report_ && has_declared_)
+		report();
+	if (must_declare_ && (!has_declared_ || alarm_.is_due(declare_at_)))
+		declare();
+	if (is_working && must_look_)
+		look(false);
+	if (is_working && !server_.is_away())
+		take();
+	else
+	{
+		slots_.withdraw(account);
+		waiter_.park();
+	}
+	report();
+	warn_of_burials();
+	if (is_working)
+		sources_.check_rights();
+	if (failures_ > 0)
+		server_.log.note(server_.node ? fmt::format("node {} answers again", *server_.node)
+									  : "the database answers again");
+	failures_ = 0;
+	trouble_.clear();
+	slots_.note_trouble(account, nullptr);
+}
+
+void
+Loop::reconnect()
+{
+	const OptionalText epoch = server_.epoch();
+
+	if (!connection_)
+	{
+		connection_ = server_.connect();
+		was_connected_ = true;
+		waiter_.renew();
+	}
+	/* after a failover behind the same address, the old primary may run on, unaware of it */
+	else if (epoch != checked_epoch_)
+		server_.check(*connection_);
+	checked_epoch_ = epoch;
+}
+
+/* After a failover, a new connection may find the primary. */
+bool
+Loop::needs_new_connection(const Error &error) const
+{
+	return error.sqlstate.empty() || error.sqlstate == "25006" || error.sqlstate.starts_with("08") ||
+		   (server_.node && (error.sqlstate == wrong_node || is_fatal(error)));
+}
+
+void
+Loop::recover_from(const Error &error)
+{
+	const Milliseconds pause =
+		std::min(retry_pause(++failures_), leases_.empty() ? Milliseconds::max() : longest_retry_with_leases);
+
+	slots_.withdraw(account);
+	/* or the waiter would stay behind on an old primary */
+	if (connection_ && server_.node && error.sqlstate == wrong_node)
+		server_.cluster->disconnect(*server_.node);
+	if (needs_new_connection(error))
+		connection_.reset();
+	must_report_ = must_look_ = true;
+	report_trouble(error);
+	/* workers that have lost the server together do not all return at the same moment */
+	retry_at_ = Clock::now() + pause - Clock::now().time_since_epoch() % (pause / 2);
+	alarm_.is_due(retry_at_);
+}
+
+void
+Loop::report_trouble(const Error &error)
+{
+	const bool is_outdated = lacks_protocol(error);
+	const std::string text = is_outdated ? waits_for_update : trying_again(error.what());
+
+	slots_.note_trouble(account, is_outdated ? waits_for_update : no_answer);
+	if (is_outdated && (options_.until_empty || options_.max_messages != INT64_MAX))
+		return slots_.fail(on_node(server_.node, Error("queen work needs version 1.3 of the extension",
+													   "Run ALTER EXTENSION queen UPDATE in this database.")));
+
+	const bool is_refused = is_fatal(error) || !was_connected_ || (!has_declared_ && refuses_start(error));
+	const bool ends_worker =
+		is_refused && !(server_.node && slots_.is_stopping()) && slots_.refuse(account, on_node(server_.node, error));
+
+	if (!ends_worker && trouble_ != text && error.status != ExitStatus::interrupted &&
+		(!leases_.empty() || !slots_.is_stopping()))
+		server_.warn(text);
+	trouble_ = text;
+}
+
+void
+Loop::declare()
+{
+	declare_at_ = Clock::now() + 1s;
+
+	const Reply reply = protocol_.declare(*connection_);
+
+	for (const auto &[queue, problem] : reply.problems)
+		if (problem.sqlstate != permission_denied)
+			sources_.warn_of(sources_.number_of(queue), problem.what());
+		else if (!has_declared_)
+			throw Error(problem);
+	has_declared_ = true;
+	must_declare_ = reply.must_declare;
+	alarm_.time = Clock::now();
+}
+
+Reply
+Loop::exchange(const std::vector<Report> &reports, const std::function<Reply()> &call)
+{
+	const Clock::time_point sent = Clock::now();
+	Reply reply;
+
+	try
+	{
+		reply = call();
+	}
+	catch (const Error &error)
+	{
+		Leases::note_failure(reports, error);
+		must_report_ = true;
+		throw;
+	}
+	leases_.note_answers(reports, reply.answers, sent);
+	must_declare_ |= reply.must_declare;
+	alarm_.time = Clock::now();
+	return reply;
+}
+
+void
+Loop::report()
+{
+	const std::vector<Report> reports = leases_.due(alarm_, must_report_);
+
+	if (std::exchange(must_report_, false) || !reports.empty())
+		exchange(reports, [&] { return protocol_.report(*connection_, reports); });
+}
+
+void
+Loop::say_goodbye()
+{
+	has_said_goodbye_ = true;
+	waiter_.retire();
+	protocol_.stage = Protocol::stopped;
+	if (!connection_ || !has_declared_)
+		return;
+	try
+	{
+		protocol_.report(*connection_, {});
+		waiter_.await_return();
+	}
+	catch (const Error &)
+	{
+		/* it holds nothing, so the server only lists it for a while longer */
+	}
+}
+
+void
+Loop::look(bool wakes)
+{
+	const Clock::time_point start = Clock::now();
+
+	note_queues(protocol_.look(*connection_, wakes));
+	must_look_ = false;
+	/* with thousands of queues, looking must not take up most of the time */
+	look_at_ = std::max(look_at_, start + 10 * (Clock::now() - start));
+	alarm_.time = Clock::now();
+}
+
+/* Of a call that has named all queues. */
+void
+Loop::note_queues(const Reply &reply)
+{
+	sources_.note_all(reply);
+	must_declare_ |= reply.must_declare;
+	look_at_ = std::max(look_at_, Clock::now() + look_interval);
+}
+
+/* Take from one queue: the one with the fewest messages in progress, and of those the one that has waited longest. */
+void
+Loop::take()
+{
+	const size_t known = sources_.candidates(alarm_).size();
+
+	if (known == 0)
+		return wait_for_more();
+
+	const size_t room = slots_.claim(account);
+
+	if (room == 0)
+		return waiter_.park();
+	/* the work that has made room may have ended only just now */
+	collect();
+	if (known < options_.queues.size() && Clock::now() >= look_at_)
+		look(false);
+
+	const auto rank = [&](size_t i) { return std::pair(sources_[i].running, sources_[i].last_turn); };
+	const std::vector<size_t> ready = sources_.candidates(alarm_);
+	const size_t best =
+		*std::min_element(ready.begin(), ready.end(), [&](size_t a, size_t b) { return rank(a) < rank(b); });
+
+	take_from(best, Clock::now() < sources_[best].singly_until ? 1 : (room + ready.size() - 1) / ready.size());
+}
+
+void
+Loop::take_from(size_t index, size_t most)
+{
+	Source &source = sources_[index];
+	const std::vector<Report> reports = leases_.due(alarm_);
+	const Clock::time_point sent = Clock::now();
+	std::vector<Task *> taken;
+	Reply reply;
+
+	source.last_turn = ++turns_;
+	account.is_taking = true;
+	try
+	{
+		reply = exchange(reports, [&] { return protocol_.take(*connection_, reports, options_.queues[index], most); });
+	}
+	catch (const Error &error)
+	{
+		if (is_fatal(error) || needs_new_connection(error) || lacks_protocol(error))
+			throw;
+		/* the other queues go on; this one may have a message that cannot be read */
+		sources_.warn_of(index, trying_again(error.what()));
+		source.resume_at = Clock::now() + retry_pause(++source.failures);
+		/* a rollback costs all messages of the statement an attempt */
+		source.singly_until = Clock::now() + 5min;
+		return slots_.start(account, {});
+	}
+	source.failures = 0;
+	source.is_ready = reply.has_more || reply.deliveries.size() == most;
+	sources_.note_problem(index, reply);
+	for (Delivery &delivery : reply.deliveries)
+	{
+		taken.push_back(&leases_.add(std::move(delivery), sent));
+		taken.back()->source = index;
+		source.running++;
+		source.warning.clear();
+		vain_waits_ = 0;
+	}
+	if (source.is_ready)
+		waiter_.park();
+	slots_.start(account, taken);
+}
+
+void
+Loop::wait_for_more()
+{
+	slots_.withdraw(account);
+	/* nothing announces that another worker has finished the last message */
+	if (options_.until_empty && leases_.empty() && alarm_.is_due(count_at_))
+	{
+		const Clock::time_point began = Clock::now();
+		const bool is_empty = !has_more();
+
+		if (is_empty && !server_.node)
+			return slots_.stop();
+		slots_.note_count(account, began, is_empty);
+		count_at_ = Clock::now() + 1s;
+	}
+	if (!alarm_.is_due(wait_at_))
+		return;
+
+	const Waiter::Hearing hearing = waiter_.listen();
+
+	if (hearing == Waiter::Hearing::needs_wake || (hearing == Waiter::Hearing::deaf && alarm_.is_due(look_at_)))
+		look(true);
+}
+
+bool
+Loop::has_more()
+{
+	/* with another epoch, messages may have moved to a node that the worker does not know yet */
+	const OptionalText epoch = server_.epoch();
+
+	/* a handler may just have created a log, in which the group has no lag until it exists */
+	look(false);
+	for (size_t i = 0; i < options_.queues.size(); i++)
+		try
+		{
+			const std::string &queue = options_.queues[i];
+
+			/* a queue that the role may no longer count ends the worker, since it would never be empty */
+			if (sources_[i].problem == no_such_group ||
+				has_messages(*connection_, kind_of_queue(*connection_, queue), routed_queue(queue, server_.node, epoch),
+							 options_.group_name()))
+				return true;
+		}
+		catch (const Error &error)
+		{
+			if (error.sqlstate != wrong_node)
+				throw;
+			return true;
+		}
+	return false;
+}
+
+void
+Loop::warn_of_burials()
+{
+	for (const Delivery &delivery : std::exchange(burials_, {}))
+		if (has_default_retries(*connection_, delivery))
+			server_.warn(fmt::format("a message of queue \"{}\" is dead after the default retries of about 15 seconds; "
+									 "pass --retries standard to retry for days",
+									 delivery.queue));
+}
+
+} // namespace queen::cli

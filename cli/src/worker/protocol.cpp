@@ -1,0 +1,363 @@
+/*
+ * protocol.cpp: the calls of the workers' protocol. See protocol.h.
+ */
+#include "worker/protocol.h"
+
+#include <fmt/format.h>
+
+#include <climits>
+#include <cstring>
+
+#include "base/text.h"
+#include "cluster/bucket_map.h"
+#include "input/json_parts.h"
+#include "worker/signature.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+using namespace std::chrono_literals;
+
+constexpr size_t longest_key = 255;
+constexpr size_t longest_trace_header = 512;
+
+std::string
+json_string(std::string_view text)
+{
+	std::string json;
+
+	append_json_string(json, text);
+	return json;
+}
+
+/* A late result does not count: the cancellation may have ended a commit's wait for the synchronous standby. */
+Result
+run_in_time(Connection &connection, const Statement &statement, std::chrono::seconds limit = statement_limit)
+{
+	const Clock::time_point deadline = Clock::now() + limit;
+
+	connection.time_limit = limit;
+	try
+	{
+		if (Result result = connection.run(statement); Clock::now() < deadline)
+			return result;
+	}
+	catch (const Error &)
+	{
+		if (Clock::now() < deadline)
+			throw;
+	}
+	throw ConnectionError(fmt::format("the server did not answer within {} s", limit.count()));
+}
+
+/* Senders can set any header, and these go on into variables and HTTP headers. */
+std::string
+trace_header(const JsonPart &header)
+{
+	const std::string text = header.text();
+	const auto is_printable = [](char byte) { return byte >= ' ' && byte <= '~'; };
+
+	return text.size() <= longest_trace_header && std::all_of(text.begin(), text.end(), is_printable) ? text : "";
+}
+
+std::string
+first_characters(const std::string &text, size_t count)
+{
+	std::string_view rest = text;
+
+	for (; count > 0 && !rest.empty(); count--)
+		take_character(rest);
+	return text.substr(0, text.size() - rest.size());
+}
+
+Delivery
+delivery_of(const JsonParts &fields)
+{
+	const bool is_job = fields["partition"].is_null();
+	/* a partition's fields are arrays, of one element each */
+	const auto field = [&](const char *of_job, const char *of_partition) {
+		return is_job ? fields[of_job] : fields[of_partition].is_null() ? JsonPart() : fields.list(of_partition).at(0);
+	};
+	const JsonPart id = field("id", "ids");
+	const JsonPart idempotency_key = field("idempotency_key", "idempotency_keys");
+	const JsonPart message = field("message", "messages");
+	const JsonPart payload = field("payload", "payloads");
+	const JsonPart headers = field("headers", "headers");
+	const JsonParts header(headers.json);
+	const std::string traceparent = trace_header(header["traceparent"]);
+
+	return {
+		.queue = fields["queue"].text(),
+		.message_id = id.text(),
+		.idempotency_key = (idempotency_key.is_null() ? id : idempotency_key).text(),
+		.attempt = fields["attempt"].text(),
+		.key = is_job ? first_characters(header["queen_key"].text(), longest_key) : "",
+		.group = fields["group"].text(),
+		.partition = fields["partition"].text(),
+		.offset = fields["offset"].text(),
+		.headers = headers.is_null() ? "{}" : headers.text(),
+		.traceparent = traceparent,
+		.tracestate = traceparent.empty() ? "" : trace_header(header["tracestate"]),
+		.body =
+			payload.is_null() ? std::string(message.is_null() ? "null" : message.json) : from_base64(payload.text()),
+		.is_json = payload.is_null(),
+		.lease = fields["lease"].text(),
+		.lease_time = Milliseconds(fields["lease_ms"].integer()),
+		.heartbeat_interval = Milliseconds(fields["heartbeat_ms"].integer()),
+		.time_limit = Milliseconds(fields["time_limit_ms"].integer()),
+		.alone_time = Milliseconds(fields["alone_ms"].integer()),
+		.is_last = fields["is_last"].is_true(),
+		.is_after_crash = fields["after_crash"].is_true(),
+	};
+}
+
+const char *
+outcome_word(Verdict::Kind kind)
+{
+	switch (kind)
+	{
+		case Verdict::completed:
+			return "complete";
+		case Verdict::failed:
+			return "retry";
+		case Verdict::hopeless:
+			return "fail";
+		case Verdict::interrupted:
+			return "interrupt";
+		case Verdict::unstarted:
+		case Verdict::broken:
+			return "requeue";
+		default:
+			return "postpone";
+	}
+}
+
+std::string
+storable_error(Connection &connection, const Verdict &verdict)
+{
+	const char *encoding = PQparameterStatus(connection.get(), "server_encoding");
+	std::string error = for_terminal(verdict.error, true);
+
+	/* another encoding may lack some of its characters */
+	if (encoding == nullptr || std::strcmp(encoding, "UTF8") != 0)
+		std::replace_if(
+			error.begin(), error.end(), [](char byte) { return (byte & 0x80) != 0; }, '?');
+	return error;
+}
+
+std::string
+json_of_reports(Connection &connection, const std::vector<Report> &reports)
+{
+	std::string json;
+
+	for (const auto &[task, kind] : reports)
+	{
+		const Verdict &verdict = task->verdict;
+
+		json += fmt::format(R"({}{{"lease":"{}","outcome":"{}")", json.empty() ? "" : ",", task->delivery.lease,
+							kind == Report::verdict ? outcome_word(verdict.kind) : "extend");
+		if (task->delivery.is_job())
+			json += ",\"id\":" + json_string(task->delivery.message_id);
+		if (kind == Report::unstarted)
+			json += ",\"started\":false";
+		if (kind == Report::verdict && !verdict.error.empty())
+			json += ",\"error\":" + json_string(storable_error(connection, verdict));
+		if (kind == Report::verdict && verdict.delay)
+			json += fmt::format(",\"delay\":{:.3f}", std::chrono::duration<double>(*verdict.delay).count());
+		json += '}';
+	}
+	return "[" + json + "]";
+}
+
+} // namespace
+
+Reply
+reply_of(const Result &result)
+{
+	const JsonParts fields(result.value().view());
+	Reply reply = {.has_more = fields["more"].is_true(), .must_declare = fields["declare"].is_true()};
+
+	for (const JsonPart &part : fields.list("answers"))
+	{
+		const JsonParts answer(part.json);
+
+		reply.answers.push_back(
+			{answer["status"].text(), Milliseconds(answer["lease_ms"].integer()), answer["error"].text()});
+	}
+	for (const JsonPart &part : fields.list("deliveries"))
+		reply.deliveries.push_back(delivery_of(JsonParts(part.json)));
+	for (const JsonPart &part : fields.list("ready"))
+		reply.ready.push_back(JsonParts(part.json)["queue"].text());
+	for (const JsonPart &part : fields.list("problems"))
+	{
+		const JsonParts problem(part.json);
+		Error error(problem["error"].text(), problem["hint"].text());
+
+		error.sqlstate = problem["sqlstate"].text();
+		reply.problems.emplace(problem["queue"].text(), error);
+	}
+	return reply;
+}
+
+/* A user's trigger may lack a function too. */
+bool
+lacks_protocol(const Error &error)
+{
+	return error.sqlstate == "42883" && std::strstr(error.what(), ".worker_") != nullptr;
+}
+
+WorkerIdentity::WorkerIdentity() : id(random_uuid())
+{
+}
+
+Protocol::Protocol(const WorkerOptions &options, const WorkerIdentity &identity, std::optional<int> node)
+	: options_(options), identity_(identity), node_(node)
+{
+}
+
+std::string
+Protocol::source(const std::string &queue, bool of_any_kind) const
+{
+	return fmt::format(R"({{"queue":{},"group":{},"any_kind":{}}})", json_string(queue),
+					   json_string(options_.group_name()), of_any_kind);
+}
+
+std::string
+Protocol::call_options(Connection &connection, const std::string &more) const
+{
+	constexpr const char *stages[] = {"working", "stopping", "stopped"};
+
+	return fmt::format(R"({{"backend_pid":{},"state":"{}"{}}})", PQbackendPID(connection.get()), stages[stage], more);
+}
+
+Reply
+Protocol::declare(Connection &connection)
+{
+	char host[HOST_NAME_MAX + 1] = "";
+	std::string sources;
+
+	gethostname(host, HOST_NAME_MAX);
+	for (const std::string &queue : options_.queues)
+		sources += (sources.empty() ? "" : ",") + source(queue, true);
+
+	const char *name = PQparameterStatus(connection.get(), "application_name");
+	const std::string declaration = fmt::format(
+		R"({{"name":{},"host":{},"pid":{},"library":"queen work","version":"{}","slots":{},"sources":[{}]{}}})",
+		json_string(name != nullptr ? name : "queen"), json_string(host), getpid(), QUEEN_VERSION, options_.concurrency,
+		sources, options_.standard_retries.value_or(false) ? R"(,"defaults":"standard")" : "");
+	const std::string options = fmt::format(R"({{"repeat":{},"uptime":{},"on_node":{}}})", has_declared_,
+											(Clock::now() - identity_.started_at) / 1s, node_.has_value());
+	const Result result = run_in_time(connection, Statement("SELECT queen.worker_declare(")
+													  .value(identity_.id)
+													  .named("declaration", declaration)
+													  .named("options", options)
+													  .sql(")"));
+	Reply reply = reply_of(result);
+
+	reply.must_declare = !JsonParts(result.value().view())["done"].is_true();
+	has_declared_ |= !reply.must_declare;
+	return reply;
+}
+
+Statement
+Protocol::subscription(const std::string &queue) const
+{
+	return Statement("SELECT queen_cluster.worker_declare(")
+		.value(identity_.id)
+		.named("declaration", "{\"sources\":[" + source(queue, false) + "]}")
+		.sql(")");
+}
+
+Reply
+Protocol::report(Connection &connection, const std::vector<Report> &reports)
+{
+	const std::string options =
+		call_options(connection, has_unanswered() ? fmt::format(",\"unanswered\":[{}]", unanswered_) : "");
+	const Result result = run_in_time(connection, Statement("SELECT queen.worker_report(")
+													  .value(identity_.id)
+													  .named("reports", json_of_reports(connection, reports))
+													  .named("options", options)
+													  .sql(")"));
+
+	unanswered_ = 0;
+	return reply_of(result);
+}
+
+/*
+ * A message may be stored as its sender has written it, and handlers get it as jsonb prints it: on one line, and the same
+ * after a redrive. So the result is cast as a whole, unless it might be too large for one jsonb.
+ */
+Reply
+Protocol::take(Connection &connection, const std::vector<Report> &reports, const std::string &queue, size_t slots)
+{
+	takes_ = takes_ % INT32_MAX + 1;
+
+	const Statement call =
+		Statement("SELECT CASE WHEN is_large THEN taken ELSE taken::jsonb::text END, is_large FROM"
+				  " (SELECT taken::text, pg_column_size(taken) > 32000000 AS is_large FROM queen.worker_take(")
+			.value(identity_.id)
+			.sql(", ARRAY[")
+			.append(routed_queue(queue, node_))
+			.sql("], ")
+			.array(std::vector{options_.group_name()})
+			.named("slots", static_cast<std::int64_t>(slots))
+			.named("reports", json_of_reports(connection, reports))
+			.named("options",
+				   call_options(connection, fmt::format(R"(,"take":{},"any_kind":true,"inline":true)", takes_)))
+			.sql(") taken) result");
+
+	try
+	{
+		const Result result = run_in_time(connection, call);
+		Reply reply = reply_of(result);
+
+		for (Delivery &delivery : reply.deliveries)
+			if (delivery.is_json && result[0]["is_large"].boolean())
+				delivery.body =
+					run_in_time(connection, Statement("SELECT ").value(std::move(delivery.body)).sql("::jsonb"))
+						.value()
+						.text();
+		return reply;
+	}
+	catch (const Error &error)
+	{
+		if (error.sqlstate.empty() || error.sqlstate.starts_with("08"))
+			unanswered_ = takes_;
+		throw;
+	}
+}
+
+Reply
+Protocol::call_wait(Connection &connection, const std::vector<std::string> &queues, std::chrono::seconds timeout,
+					bool wakes) const
+{
+	const Statement call =
+		Statement("CALL queen.worker_wait(")
+			.value(identity_.id)
+			.sql(", ")
+			.array(queues)
+			.sql(", ")
+			.array(std::vector(queues.size(), options_.group_name()))
+			.named("timeout", fmt::format("{} s", timeout.count()))
+			.named("options", call_options(connection, fmt::format(R"(,"any_kind":true,"wake":{})", wakes)))
+			.sql(")");
+
+	return reply_of(run_in_time(connection, call, timeout + statement_limit));
+}
+
+Reply
+Protocol::look(Connection &connection, bool wakes) const
+{
+	return call_wait(connection, options_.queues, 0s, wakes);
+}
+
+Reply
+Protocol::wait(Connection &connection, bool on_queues) const
+{
+	return call_wait(connection, on_queues ? options_.queues : std::vector<std::string>(), 30s, false);
+}
+
+} // namespace queen::cli

@@ -1,0 +1,77 @@
+/*
+ * queues.cpp: questions about queues. See queues.h.
+ */
+#include "worker/queues.h"
+
+namespace queen::cli
+{
+
+QueueKind
+kind_of_queue(Connection &connection, const std::string &queue)
+{
+	try
+	{
+		const Result found = connection.run(Statement("SELECT kind FROM ")
+												.sql(connection.is_proxy() ? Sql("queen_cluster") : Sql("queen"))
+												.sql(".describe_queues(")
+												.value(queue)
+												.sql(")"));
+
+		return found.empty() ? QueueKind::unknown : found.value().view() == "log" ? QueueKind::log : QueueKind::work;
+	}
+	catch (const Error &error)
+	{
+		/* a right that is limited to a consumer group does not cover this call, and is of use only for a log */
+		if (error.sqlstate != "42501")
+			throw;
+		return QueueKind::log;
+	}
+}
+
+bool
+has_messages(Connection &connection, QueueKind kind, const Statement &queue, const std::string &group)
+{
+	Statement call("SELECT EXISTS (SELECT FROM ");
+
+	if (kind == QueueKind::log)
+		call.sql("queen.lag(").append(queue).named("consumer_group", group).sql(") WHERE lag > 0)");
+	else
+		call.sql("queen.count_messages(").append(queue).sql(") WHERE ready + in_flight > 0)");
+	try
+	{
+		return kind != QueueKind::unknown && connection.run(call).value().boolean();
+	}
+	catch (const Error &error)
+	{
+		/* it has been dropped */
+		if (error.sqlstate != "42704" && error.sqlstate != "42809")
+			throw;
+		return false;
+	}
+}
+
+bool
+has_default_retries(Connection &connection, const Delivery &delivery)
+{
+	try
+	{
+		return connection
+			.run(Statement("SELECT bool_and(source = 'server' AND (name LIKE 'retry%' OR value::text = ")
+					 .value(delivery.attempt)
+					 .sql(")) FROM queen.list_options(")
+					 .value(delivery.queue)
+					 .named("consumer_group", delivery.is_job() ? std::nullopt : OptionalText(delivery.group))
+					 .sql(") WHERE name LIKE 'retry_delay%' OR name IN ('max_deliveries', 'max_delivery_attempts')"))
+			.value()
+			.boolean();
+	}
+	catch (const Error &error)
+	{
+		/* the queue or the right has gone meanwhile */
+		if (!error.sqlstate.starts_with("42"))
+			throw;
+		return false;
+	}
+}
+
+} // namespace queen::cli

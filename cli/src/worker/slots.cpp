@@ -1,0 +1,455 @@
+/*
+ * slots.cpp: what a worker's loops share. See slots.h.
+ */
+#include "worker/slots.h"
+
+#include <fmt/format.h>
+
+#include "base/signals.h"
+
+namespace queen::cli
+{
+
+namespace
+{
+
+/* How long slots stay empty for a node that may hang. */
+constexpr Milliseconds grant_time(500);
+
+constexpr std::chrono::seconds suspect_delay(5);
+
+/* So many messages may lack a command before the program counts as broken. The next start then meets others. */
+constexpr size_t most_missing = 100;
+constexpr std::chrono::minutes missing_delay(1);
+
+constexpr const char *runs_alone = "another message has the worker to itself after a crash";
+constexpr const char *was_stopped = "the worker was stopped";
+
+} // namespace
+
+Slots::Slots(const WorkerOptions &options, Log &log)
+	: options_(options), log_(log), crew_(options.concurrency, options.make_handler, bell), throttle_(options, log),
+	  messages_left_(options.max_messages)
+{
+}
+
+void
+Slots::join(Account &account)
+{
+	const std::lock_guard lock(mutex_);
+
+	accounts_.push_back(&account);
+}
+
+void
+Slots::leave(Account &account)
+{
+	const std::lock_guard lock(mutex_);
+
+	std::erase(accounts_, &account);
+	share_out();
+}
+
+Clock::time_point
+Slots::tend()
+{
+	const std::lock_guard lock(mutex_);
+
+	alarm_ = {};
+	bell.clear();
+	log_.bell.clear();
+	if (const std::optional<Error> error = log_.error())
+		fail(*error);
+	for (Task *task : crew_.collect())
+		judge(*task);
+	settle_missing();
+	if (stop_requested() || (messages_left_ == 0 && crew_.busy() == 0))
+		stop();
+	/* a server that hangs gets all of --stop-timeout only if the worker may owe it something */
+	if (is_stopping() && unfinished_ == 0 && !(accounts_.size() == 1 && accounts_[0]->is_taking))
+		stop_at_ = std::min(stop_at_, Clock::now());
+	if (alarm_.is_due(stop_at_))
+	{
+		crew_.interrupt(was_stopped);
+		alarm_.is_due(stop_at_ + stop_allowance);
+	}
+	for (Account *account : accounts_)
+		if (account->granted_ > 0 && alarm_.is_due(account->granted_at_ + grant_time))
+			account->granted_ = 0;
+	alarm_.is_due(throttle_.resume_at);
+	alarm_.is_due(alone_until_);
+	for (const Task *task : arrived_)
+		alarm_.is_due(task->held_until);
+	share_out();
+	return alarm_.time;
+}
+
+bool
+Slots::has_ended()
+{
+	const std::lock_guard lock(mutex_);
+	const bool is_connected =
+		std::all_of(accounts_.begin(), accounts_.end(), [](const Account *one) { return one->is_connected.load(); });
+
+	if (!is_stopping() || (!accounts_.empty() && Clock::now() < stop_at_ + stop_allowance))
+		return false;
+	if (fatal_)
+		throw Error(*fatal_);
+	if (unfinished_ > 0)
+		throw Error(fmt::format("could not record the outcome of all messages ({} left)", unfinished_),
+					"They will be delivered again when their leases end.",
+					is_connected ? ExitStatus::failed : ExitStatus::no_connection);
+	return true;
+}
+
+const char *
+Slots::why_not_ready()
+{
+	const std::lock_guard lock(mutex_);
+	const char *trouble = Health::starting;
+
+	for (const Account *account : accounts_)
+		trouble = trouble != nullptr ? account->trouble_ : nullptr;
+	return is_stopping() ? "the worker is stopping" : trouble;
+}
+
+void
+Slots::note_trouble(Account &account, const char *trouble)
+{
+	const std::lock_guard lock(mutex_);
+
+	account.is_refused_ &= trouble != nullptr;
+	if (std::exchange(account.trouble_, trouble) != trouble)
+		bell.ring();
+}
+
+void
+Slots::hand_back(Task &task)
+{
+	Account &account = *owners_.extract(&task).mapped();
+
+	if (alone_ == &task)
+		alone_ = nullptr;
+	std::string().swap(task.delivery.body);
+	account.running_--;
+	account.decided_.push_back(&task);
+	account.bell.ring();
+}
+
+void
+Slots::judge(Task &task)
+{
+	running_.erase(task.delivery.subject());
+	throttle_.judge(task);
+	handler_works_ |= task.verdict.is_attempt();
+	if (!task.verdict.is_attempt())
+		messages_left_++;
+	if (task.verdict.kind == Verdict::broken)
+		fail(Error(task.verdict.error));
+	if (task.verdict.kind == Verdict::missing)
+		missing_.push_back(&task);
+	else
+		hand_back(task);
+}
+
+/* Only other messages can tell a program that cannot be started from a message that needs a missing command. */
+void
+Slots::settle_missing()
+{
+	const bool are_many = missing_.size() >= most_missing;
+	const bool are_all =
+		owners_.size() == missing_.size() &&
+		std::all_of(accounts_.begin(), accounts_.end(), [](const Account *one) { return one->has_withdrawn_; });
+
+	if (!missing_.empty() && !handler_works_ && !is_stopping() && (are_many || are_all))
+		fail(Error("could not start the program: " + missing_[0]->verdict.error));
+	if (!handler_works_ && !is_stopping())
+		return;
+	for (Task *task : std::exchange(missing_, {}))
+	{
+		if (handler_works_ && messages_left_ > 0)
+		{
+			task->verdict.kind = Verdict::failed;
+			messages_left_--;
+		}
+		else
+			task->verdict.delay = are_many ? missing_delay : Milliseconds();
+		hand_back(*task);
+	}
+}
+
+/* Including the slots that are granted. */
+size_t
+Slots::room() const
+{
+	const size_t most = throttle_.is_down() ? 1 : options_.concurrency;
+	const size_t busy = crew_.busy() + arrived_.size();
+	const bool is_reserved = alone_ != nullptr && (!arrived_.empty() || Clock::now() < alone_until_);
+
+	if (stop_at_ != never || stop_requested() || busy >= most || is_reserved || Clock::now() < throttle_.resume_at ||
+		log_.is_congested())
+		return 0;
+	return std::min(most - busy, static_cast<size_t>(messages_left_));
+}
+
+void
+Slots::admit(Task &task)
+{
+	const bool must_be_alone = task.delivery.alone_time.count() > 0;
+	const auto is_suspect = [](const auto &held) { return held.first->delivery.is_after_crash; };
+
+	/* the server would not deliver it if the earlier delivery still had its lease */
+	if (const auto earlier = running_.find(task.delivery.subject()); earlier != running_.end())
+	{
+		earlier->second->interrupt(lease_was_lost);
+		earlier->second->held_until = Clock::time_point();
+		earlier->second->bell->ring();
+	}
+	if (must_be_alone && std::count_if(owners_.begin(), owners_.end(), is_suspect) > 1)
+	{
+		task.verdict = {Verdict::unstarted, "it must run alone after a crash", suspect_delay};
+		return hand_back(task);
+	}
+	/* it was taken before the other one arrived */
+	if (alone_ != nullptr && Clock::now() < alone_until_)
+		task.interrupt(runs_alone);
+	arrived_.push_back(&task);
+	if (!must_be_alone)
+		return;
+	alone_ = &task;
+	alone_until_ = Clock::now() + task.delivery.alone_time;
+	if (unfinished_ > 1)
+		task.turn = Task::waits;
+	bell.ring();
+}
+
+/* Returns false if it has to wait here. */
+bool
+Slots::try_start(Task &task)
+{
+	const std::string subject = task.delivery.subject();
+	std::optional<Verdict> refusal;
+
+	if (is_stopping() || Clock::now() >= task.held_until.load())
+		task.interrupt(is_stopping() ? was_stopped : lease_ran_out);
+	if (task.turn == Task::waits && (crew_.busy() == 0 || Clock::now() >= alone_until_))
+	{
+		task.turn = Task::asks;
+		owners_.at(&task)->bell.ring();
+	}
+	if (task.interruption != nullptr)
+		refusal = {Verdict::unstarted, task.interruption.load()};
+	else if (task.turn != Task::may_start || crew_.busy() == options_.concurrency || messages_left_ == 0 ||
+			 running_.contains(subject))
+		return false;
+	else
+		refusal = throttle_.hold_back(task.delivery);
+	if (refusal)
+	{
+		task.verdict = *refusal;
+		hand_back(task);
+		return true;
+	}
+	if (alone_ == &task)
+	{
+		alone_until_ = Clock::now() + task.delivery.alone_time;
+		bell.ring();
+	}
+	crew_.start(task);
+	running_[subject] = &task;
+	messages_left_--;
+	return true;
+}
+
+/*
+ * First comes the loop with the fewest messages in progress, and of those the one that has waited longest. Returns the
+ * slots that nobody wants.
+ */
+size_t
+Slots::share_out()
+{
+	arrived_.remove_if([&](Task *task) { return try_start(*task); });
+
+	std::vector<Account *> line;
+	size_t left = room();
+
+	for (Account *account : accounts_)
+	{
+		left -= std::min(left, account->granted_);
+		if (account->wants_)
+			line.push_back(account);
+	}
+	std::sort(line.begin(), line.end(), [](const Account *one, const Account *other) {
+		return std::pair(one->running_, one->granted_at_) < std::pair(other->running_, other->granted_at_);
+	});
+	for (size_t i = 0; i < line.size() && left > 0; i++)
+	{
+		Account &account = *line[i];
+
+		account.granted_ = 1 + (left - 1) / (line.size() - i);
+		account.granted_at_ = Clock::now();
+		account.wants_ = false;
+		account.bell.ring();
+		left -= account.granted_;
+		if (account.granted_at_ + grant_time < alarm_.time)
+			bell.ring();
+	}
+	return left;
+}
+
+size_t
+Slots::claim(Account &account)
+{
+	const std::lock_guard lock(mutex_);
+
+	account.has_withdrawn_ = false;
+	account.granted_ = std::min(account.granted_, room());
+	account.wants_ = account.granted_ == 0;
+
+	const size_t spare = share_out();
+
+	return account.granted_ += spare;
+}
+
+void
+Slots::start(Account &account, const std::vector<Task *> &tasks)
+{
+	const std::lock_guard lock(mutex_);
+
+	account.granted_ = 0;
+	account.running_ += tasks.size();
+	unfinished_ += tasks.size();
+	/* one that must run alone waits for all others */
+	for (const bool alone : {false, true})
+		for (Task *task : tasks)
+			if ((task->delivery.alone_time.count() > 0) == alone)
+			{
+				owners_[task] = &account;
+				account.empty_from_ = never;
+				admit(*task);
+			}
+	share_out();
+}
+
+void
+Slots::withdraw(Account &account)
+{
+	const std::lock_guard lock(mutex_);
+
+	account.granted_ = 0;
+	account.wants_ = false;
+	account.has_withdrawn_ = true;
+	if (!missing_.empty())
+		bell.ring();
+	share_out();
+}
+
+std::vector<Task *>
+Slots::collect(Account &account)
+{
+	const std::lock_guard lock(mutex_);
+
+	return std::exchange(account.decided_, {});
+}
+
+void
+Slots::finish(const Task &task, const char *outcome)
+{
+	log_.print(options_.describe(task, outcome));
+	if (const std::optional<Error> error = log_.error())
+		fail(*error);
+
+	const std::lock_guard lock(mutex_);
+
+	if (--unfinished_ == 0 && is_stopping())
+		bell.ring();
+}
+
+void
+Slots::notify(const Task &task)
+{
+	const std::lock_guard lock(mutex_);
+
+	(task.bell != nullptr ? *task.bell : bell).ring();
+}
+
+void
+Slots::note_count(Account &account, Clock::time_point began, bool is_empty)
+{
+	const std::lock_guard lock(mutex_);
+
+	account.empty_from_ = is_empty ? std::min(account.empty_from_, Clock::now()) : never;
+	account.empty_to_ = began;
+	bell.ring();
+}
+
+/* One count of each is not enough: a move, or a handler, can add messages to a node that has been counted. */
+bool
+Slots::is_empty()
+{
+	const std::lock_guard lock(mutex_);
+	Clock::time_point from;
+	Clock::time_point to = never;
+
+	for (const Account *account : accounts_)
+	{
+		from = std::max(from, account->empty_from_);
+		to = std::min(to, account->empty_to_);
+	}
+	return from < to;
+}
+
+void
+Slots::stop()
+{
+	const std::lock_guard lock(mutex_);
+
+	if (is_stopping())
+		return;
+	stop_at_ = Clock::now() + options_.stop_timeout;
+	bell.ring();
+	for (const Account *account : accounts_)
+		account->bell.ring();
+	if (crew_.busy() > 0 && stop_requested())
+		log_.note(fmt::format("waiting up to {} s for the messages in progress ({}); Ctrl-C kills them",
+							  std::chrono::duration<double>(options_.stop_timeout).count(), crew_.busy()));
+}
+
+bool
+Slots::is_stopping()
+{
+	const std::lock_guard lock(mutex_);
+
+	return stop_at_ != never;
+}
+
+void
+Slots::fail(const Error &error)
+{
+	const std::lock_guard lock(mutex_);
+
+	fatal_ = fatal_.value_or(error);
+	stop();
+}
+
+bool
+Slots::refuse(Account &account, const Error &error)
+{
+	const std::lock_guard lock(mutex_);
+
+	account.is_refused_ = true;
+	if (!std::all_of(accounts_.begin(), accounts_.end(), [](const Account *one) { return one->is_refused_; }))
+		return false;
+	fail(error);
+	return true;
+}
+
+void
+Slots::kill_work()
+{
+	const std::lock_guard lock(mutex_);
+
+	crew_.dismiss();
+}
+
+} // namespace queen::cli

@@ -1,0 +1,197 @@
+"""queen work and the server: what it declares, what it leaves to the server, and what it does when told."""
+# tier: more
+import graphlib
+import json
+import re
+import socket
+import subprocess
+from pathlib import Path
+
+from harness import PATIENCE, Database, contains, equal, main, test
+from workers import ANY_PORT, HELD, Endpoint, Worker, create, dead, is_running, is_waiting, lines, send, wait
+
+BOTH = ["jobs", "log"]
+
+
+def end_leases(db: Database) -> None:
+    """As if the jobs' worker had died."""
+    db.sql("SELECT queen.change_visibility(message_id, receipt, '1 ms') FROM queen.messages WHERE receipt IS NOT NULL")
+
+
+@test
+def identity(db: Database) -> None:
+    """a full worker waits too, and is listed with what it holds until it has stopped"""
+    create(db)
+    send(db, 1, 2)
+    with Worker(db, *BOTH, "-c", "2", "--", *HELD, PGAPPNAME="mailer") as worker:
+        worker.started(2)
+        worker.wait(lambda: is_waiting(db))
+        [row] = db.rows("workers", "log", "--processes")
+        equal([row[name] for name in ("name", "host", "pid", "library", "queues", "slots", "held", "pooled")],
+              ["mailer", socket.gethostname(), worker.process.pid, "queen work", BOTH, 2, 2, False])
+        equal(db.rows("workers", "other", "--processes"), [])
+        worker.let_go()
+        worker.stop()
+    equal(db.rows("workers", "--processes"), [])
+
+
+@test
+def one_line(db: Database) -> None:
+    """JSON that is stored as its sender wrote it arrives as jsonb prints it, whatever its depth and numbers"""
+    messages = ['{"b":1,\n"a":"\\u00e9\\n"}', "[" * 2000 + "1e400" + "]" * 2000, '"text"', "null"]
+    db.sql("SELECT queen.enqueue_array('jobs', %s)", messages)
+    equal(db.queen("work", "jobs", "--until-empty", "--", "cat").stderr.decode().splitlines(),
+          [db.value("SELECT %s::jsonb::text", message) for message in messages])
+
+
+@test
+def default_retries(db: Database) -> None:
+    """the worker warns when retries that nobody has chosen bury a message"""
+    def notes(*options: str) -> str:
+        db.sql("SELECT queen.enqueue('jobs', '1')")
+        for _ in range(4):
+            db.sql("SELECT queen.retry(message_id, receipt, delay => '0') FROM queen.dequeue('jobs')")
+        done = db.queen("work", "jobs", "-n", "1", *options, "--", "false")
+        equal(json.loads(done.stdout)["outcome"], "dead")
+        return done.stderr.decode()
+
+    contains(notes(), "--retries standard")
+    equal(notes("--retries", "queue"), "")
+    db.queen("configure", "jobs", "max_delivery_attempts=5")
+    equal(notes(), "")
+
+
+@test
+def standard_retries(db: Database) -> None:
+    """--retries standard yields to an admin, holds for its own group, and survives export and import"""
+    send(db, 1)
+    db.sql("SELECT queen.subscribe('log', 'other')")
+    db.queen("configure", "jobs", "retry_delay_max=1min", "worker_timeout=2min", "time_limit=1h")
+    db.queen("work", *BOTH, "--retries", "standard", "--until-empty", "--", "true")
+    for queue in BOTH:
+        db.queen("import", "--queue", f"{queue}2", input=db.queen("export", queue).stdout)
+    options = {row["option"]: (row["value"], row["source"]) for row in db.rows("configure", "jobs2")}
+    equal([options[name] for name in ("max_delivery_attempts", "retry_delay_max", "worker_timeout", "time_limit")],
+          [(25, "library"), ("00:01:00", "admin"), ("00:02:00", "admin"), ("01:00:00", "admin")])
+    equal(db.rows("configure", "jobs2"), db.rows("configure", "jobs"))
+    equal(db.sql("""SELECT value, source FROM unnest('{default,other}'::text[]) g, queen.list_options('log2', g)
+        WHERE name = 'max_deliveries'"""), [(1000, "library"), (5, "server")])
+
+
+@test
+def time_limit(db: Database) -> None:
+    """the queue's time_limit ends the work, unless --timeout is given"""
+    create(db, attempts=1, time_limit="1 s")
+    for options, limit in ([], 1000), (["--timeout", "1100ms"], 1100):
+        send(db, 1)
+        equal([row["error"] for row in db.rows("work", *BOTH, "-c", "2", "-n", "2", *options, "--", "sleep", "600")],
+              [f"timed out after {limit} ms"] * 2)
+
+
+@test
+def single_attempt(db: Database) -> None:
+    """work with a single attempt that a stop has ended is not repeated"""
+    create(db, attempts=1)
+    send(db, 1)
+    with Worker(db, *BOTH, "-c", "2", "--stop-timeout", "0", "--", *HELD) as worker:
+        worker.started(2)
+        worker.stop()
+    equal(dead(db), [(queue, 1, 1, "the worker was stopped") for queue in BOTH])
+
+
+@test
+def beside_itself(db: Database) -> None:
+    """a job that comes again while it runs starts only when its first run has been killed"""
+    create(db)
+    send(db, 1, queues=["jobs"])
+    with Worker(db, "jobs", "-c", "2", "--", "sh", "-c", "trap '' TERM; " + HELD[2]) as worker:
+        first = worker.started(1)[0]
+        end_leases(db)
+        worker.started(2)
+        assert not is_running(first)
+        worker.let_go()
+        equal(worker.outcomes(2), [("jobs", 1, "lost"), ("jobs", 2, "completed")])
+
+
+@test
+def alone(db: Database) -> None:
+    """a last attempt after a crash waits for the work in progress, and then has the worker to itself"""
+    create(db, attempts=2)
+    send(db, 1)
+    with Worker(db, "jobs", "--", *HELD) as crashing:
+        crashing.started(1)
+    program = "echo start $QUEEN_QUEUE >>order; " + HELD[2] + "; echo end >>order"
+    with Worker(db, *BOTH, "-c", "4", "--", "sh", "-c", program) as worker:
+        worker.started(1)
+        end_leases(db)
+        worker.wait(lambda: db.value("SELECT attempts FROM queen.list_jobs('jobs')") == 2)
+        send(db, 2, queues=["log"], partition="other")
+        worker.let_go()
+        worker.log(3)
+        equal(lines(worker.directory / "order"), ["start log", "end", "start jobs", "end", "start log", "end"])
+
+
+@test
+def unread_log(db: Database) -> None:
+    """output that nobody reads holds up no time limit and no verdict"""
+    create(db)
+    send(db, 1)
+    command = ["queen", "work", *BOTH, "-c", "2", "--timeout", "1s", "-n", "2", "--", "yes"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=db.environment) as worker:
+        try:
+            wait(lambda: db.value("SELECT last_error FROM queen.list_jobs('jobs')"))
+            contains(worker.communicate(timeout=PATIENCE)[0], b"timed out")
+        finally:
+            worker.kill()
+
+
+@test
+def one_right(db: Database) -> None:
+    """a right that is revoked stops only its own queue"""
+    create(db)
+    db.sql("CREATE ROLE mailer LOGIN; SELECT queen.grant_consumer('mailer', q) FROM unnest(%s) q", BOTH)
+    with Worker(db, *BOTH, "--retries", "standard", "--", "true", PGUSER="mailer") as worker:
+        worker.wait(lambda: is_waiting(db))
+        db.sql("SELECT queen.revoke_consumer('mailer', 'jobs')")
+        send(db, 1)
+        worker.wait(lambda: "permission denied" in worker.notes())
+        send(db, 2)
+        equal(worker.outcomes(2), [("log", 1, "completed")] * 2)
+        worker.stop()
+
+
+@test
+def not_updated(_: Database) -> None:
+    """against version 1.2 the worker says once what it waits for, and starts after the update"""
+    db, update = Database(version="1.2"), "ALTER EXTENSION queen UPDATE"
+    send(db, 1)
+    contains(db.error("work", *BOTH, "--until-empty", "--", "true"), update)
+    contains(db.error("workers", "--processes"), update)
+    with Worker(db, *BOTH, "--", "true", QUEEN_HEALTH=ANY_PORT) as worker:
+        worker.wait(lambda: update in worker.notes())
+        equal([worker.probe(path)[0] for path in ("/live", "/ready", "/")], [200, 503, 404])
+        db.sql(update)
+        equal(worker.outcomes(2), [(queue, 1, "completed") for queue in BOTH])
+        worker.wait(lambda: worker.probe("/ready") == (200, "ok"))
+        worker.stop()
+        equal(worker.notes().count(update), 1)
+
+
+@test
+def health_address(db: Database) -> None:
+    """an address for the health check that is invalid or in use is an error"""
+    with Endpoint() as other:
+        for address, status in ("yes", 2), ("127.0.0.1:99999", 2), (f"127.0.0.1:{other.server_port}", 1):
+            contains(db.error("work", "jobs", "--", "true", status=status, QUEEN_HEALTH=address), "QUEEN_HEALTH")
+
+
+@test
+def no_cycles(_: Database) -> None:
+    """the worker's parts depend on each other in one direction"""
+    parts: graphlib.TopologicalSorter[str] = graphlib.TopologicalSorter()
+    for file in (Path(__file__).parents[2] / "cli/src/worker").iterdir():
+        parts.add(file.stem, *set(re.findall(r'#include "worker/(\w+)', file.read_text())) - {file.stem})
+    parts.prepare()
+
+
+main()
