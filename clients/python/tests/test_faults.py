@@ -1,5 +1,6 @@
 """Handlers, logs and servers that misbehave."""
 
+import asyncio
 import contextvars
 import http.client
 import logging
@@ -112,13 +113,25 @@ def test_a_log_that_blocks_holds_up_no_work(db, q, jobs, start, go_on, monkeypat
     until(lambda: len(q.dead()) == 3)
 
 
-def test_a_handler_inherits_no_context_variables(db, q, jobs, drain):
+def test_a_handler_inherits_no_context_variables(db, q, other, jobs, drain):
     client, seen = contextvars.ContextVar("client", default=None), []
     client.set("of the main thread")
-    jobs.work(q.name)(lambda job: seen.append(client.get()))
-    pg_queen.enqueue(db, q.name, 1)
-    drain()
-    assert seen == [None]
+
+    @jobs.work(q.name)
+    @jobs.consume(other.name, group="plain")
+    def handle(delivery):
+        seen.append(client.get())
+        client.set("of a handler")
+
+    @jobs.consume(other.name, group="async")
+    async def handle_later(message):
+        await asyncio.sleep(0)
+        handle(message)
+
+    pg_queen.enqueue_many(db, q.name, [1, 2])
+    pg_queen.push_many(db, other.name, [1, 2])
+    drain(concurrency=1)
+    assert seen == [None] * 6
 
 
 def test_a_take_whose_answer_is_lost_costs_no_attempt(db, q, jobs, start, monkeypatch):

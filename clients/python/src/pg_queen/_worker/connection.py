@@ -23,9 +23,9 @@ from .._drivers import open_connection, process_name
 DEADLINE = 30.0
 
 # A pooler makes up the process id that it announces; behind one, the isolation level would reach other clients. The
-# name is the one setting that it keeps for each client.
+# encoding and the name are settings that it keeps for each client.
 _SET_UP = (
-    "SELECT CASE WHEN pg_backend_pid() = $1::bigint"
+    "SELECT set_config('client_encoding', 'UTF8', false), CASE WHEN pg_backend_pid() = $1::bigint"
     " THEN set_config('default_transaction_isolation', 'read committed', false) END,"
     " CASE WHEN current_setting('application_name') = '' THEN set_config('application_name', $2, false) END"
 )
@@ -47,7 +47,6 @@ class Connection:
     def __init__(self, conninfo: str | Callable[[], psycopg.Connection[Any]], **keywords: Any) -> None:
         self._conninfo, self._keywords = conninfo, keywords
         self._conn: psycopg.Connection[Any] | None = None
-        self._encoding = "utf-8"
         self._result: PGresult | None = None
         self.backend_pid = 0
         # Of the statement in progress.
@@ -75,7 +74,6 @@ class Connection:
         conn = self._conn = open_connection(self._conninfo, **self._keywords)
         try:
             self.backend_pid = conn.info.backend_pid
-            self._encoding = "utf-8" if conn.info.encoding == "ascii" else conn.info.encoding
             self.run(_SET_UP, [str(self.backend_pid), process_name("pg-queen")])
         except BaseException:
             self.close()
@@ -96,7 +94,7 @@ class Connection:
     def send(self, sql: str, params: Sequence[str | None] = (), sleep: float = 0) -> None:
         """Blocks only to connect. Parameters are written $1, $2 and so on."""
         pgconn = self.open().pgconn
-        values = [None if param is None else param.encode(self._encoding) for param in params]
+        values = [None if param is None else param.encode() for param in params]
         try:
             pgconn.send_query_params(sql.encode(), values)
             self.is_sending = bool(pgconn.flush())
@@ -128,8 +126,8 @@ class Connection:
         if result is None:
             return None
         if result.status != ExecStatus.FATAL_ERROR:
-            return (result.ntuples and result.get_value(0, 0) or b"").decode(self._encoding, "replace")
-        error = psycopg.errors.error_from_result(result, self._encoding)
+            return (result.ntuples and result.get_value(0, 0) or b"").decode(errors="replace")
+        error = psycopg.errors.error_from_result(result)
         if self.fileno() < 0 or error.sqlstate is None or error.sqlstate.startswith(_WRONG_SERVER):
             self.close()
         raise error
@@ -145,7 +143,7 @@ class Connection:
             if self._result is None or self._result.status != ExecStatus.FATAL_ERROR:
                 raise
             # The server has said why it hangs up.
-            raise psycopg.errors.error_from_result(self._result, self._encoding) from None
+            raise psycopg.errors.error_from_result(self._result) from None
         while not pgconn.is_busy():
             result = pgconn.get_result()
             if result is None:

@@ -6,12 +6,14 @@ This is written once, as coroutines. With a plain function they never suspend, s
 from __future__ import annotations
 
 import base64
+import contextvars
 import inspect
 import json
 import math
 import time
 import traceback
-from collections.abc import Awaitable, Callable, Generator
+import types
+from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextlib import ExitStack
 from typing import Any, TypeAlias, TypeVar
 
@@ -36,6 +38,23 @@ _LARGEST_RESULT = 64 << 20
 
 async def awaited(awaitable: Awaitable[T]) -> T:
     return await awaitable
+
+
+@types.coroutine
+def _in_own_context(coroutine: Coroutine[Any, Any, T]) -> Generator[Any, None, T]:
+    """Keeps the coroutine's context variables to itself, as a task would, but needs no event loop."""
+    context = contextvars.copy_context()
+    thrown: BaseException | None = None
+    try:
+        while True:
+            future = context.run(coroutine.send, None) if thrown is None else context.run(coroutine.throw, thrown)
+            try:
+                thrown = yield future
+            except BaseException as error:
+                thrown = error
+    except StopIteration as end:
+        result: T = end.value
+        return result
 
 
 async def handle(task: Task, resolve: Resolve, is_stopping: Callable[[], bool] = lambda: False) -> None:
@@ -187,7 +206,7 @@ async def _handle_messages(task: Task, resolve: Resolve, is_stopping: Callable[[
         except Exception as undecodable:
             if not messages:
                 return _undecodable(undecodable)
-        _, error = await _call(task, messages, resolve)
+        _, error = await _in_own_context(_call(task, messages, resolve))
         if lease.cancelled.is_set():
             return task.cut_short(lease, _stack(error))
         if error is None:
