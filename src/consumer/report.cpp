@@ -7,6 +7,7 @@
 #include "consumer/report.h"
 
 #include <algorithm>
+#include <array>
 
 #include "log/pop/lease_reports.h"
 #include "log/pop/leases.h"
@@ -62,12 +63,13 @@ constexpr const char *status_words[] = {"lost", "locked", "invalid", "cancelled"
 
 struct Report
 {
-	Jsonb *given;
+	Jsonb *given;		/* null for a plain completion, until it fails */
 	JobVerdict verdict; /* without a message_id, it is about a partition */
 	int64 offset;
 	std::span<Jsonb *> sends;
 	const ErrorData *refusal;
 	const ErrorData *result_refusal;
+	const char *plain; /* its text */
 };
 
 [[noreturn]] void
@@ -180,6 +182,56 @@ parse(Report *report)
 		verdict->detail = CStringGetTextDatum("its worker stopped while it was running");
 }
 
+/* Most reports have this form, and converting them to jsonb would cost more than applying them. */
+constexpr std::string_view plain_completion =
+	R"({"id":"xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx","lease":"xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx","outcome":"complete"})";
+
+/* Reads the two uuids if the text begins with that form. */
+bool
+match_plain_completion(const char *json, uint8 *uuids)
+{
+	static constexpr auto digits = [] {
+		std::array<int8, 256> table;
+
+		table.fill(-1);
+		for (int8 i = 0; i < 16; i++)
+			table[(uint8) "0123456789abcdef"[i]] = i;
+		return table;
+	}();
+
+	for (Size i = 0; i < plain_completion.size(); i++)
+		if (plain_completion[i] != 'x')
+		{
+			if (json[i] != plain_completion[i])
+				return false;
+		}
+		else if (digits[(uint8) json[i]] >= 0 && digits[(uint8) json[i + 1]] >= 0)
+		{
+			*uuids++ = (uint8) (digits[(uint8) json[i]] * 16 + digits[(uint8) json[i + 1]]);
+			i++;
+		}
+		else
+			return false;
+	return true;
+}
+
+/* Plain completions at the start of the array are taken off its text, which the type json has checked. */
+void
+read_reports(char *json, LocalArray<Report> *reports)
+{
+	for (pg_uuid_t read[2]; *json == '[' && match_plain_completion(json + 1, (uint8 *) read); *json = '[')
+	{
+		const auto *uuids = (pg_uuid_t *) memcpy(palloc(sizeof(read)), read, sizeof(read));
+
+		reports->append({.verdict = {&uuids[0], &uuids[1], DeliveryEnd::complete}, .plain = json + 1});
+		json = strpbrk(json + 1 + plain_completion.size(), ",]");
+		if (*json == ']')
+			return;
+	}
+	for (Jsonb *given : json_array_read(json_to_jsonb_leniently(json), "reports"))
+		reports->append({given});
+}
+
 /* Repeating a refused report would not help, and dropping it would hide the reason. So the attempt fails with that. */
 void
 parse_as_failure(Report *report)
@@ -227,7 +279,9 @@ apply(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *worker)
 	for (Report &report : reports)
 	{
 		CHECK_FOR_INTERRUPTS();
-		(report.refusal == nullptr ? parse : parse_as_failure)(&report);
+		if (report.given != nullptr)
+			(report.refusal == nullptr ? parse : parse_as_failure)(&report);
+		report.verdict.answer = {};
 		if (report.verdict.message_id != nullptr)
 			jobs.append(report.verdict);
 	}
@@ -251,11 +305,15 @@ apply(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *worker)
 
 /* Halving finds the reports that fail in few subtransactions. */
 void
-apply_apart(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *worker)
+apply_apart(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *worker, bool is_first = false)
 {
-	const ErrorData *error = try_without_waiting([&] { apply(fcinfo, reports, worker); });
+	const auto apply_all = [&] { apply(fcinfo, reports, worker); };
+	/* thousands of reports may meet the same lock, and heartbeats wait for them */
+	const ErrorData *error = is_first ? try_without_waiting(apply_all) : try_without_waiting(apply_all, 1);
 	Report *report = reports.data();
 
+	if (error != nullptr && reports.size() == 1 && report->given == nullptr)
+		report->given = DatumGetJsonbP(jsonb_parse(pnstrdup(report->plain, plain_completion.size())));
 	if (error != nullptr && reports.size() > 1)
 	{
 		apply_apart(fcinfo, reports.first(reports.size() / 2), worker);
@@ -302,15 +360,14 @@ reports_apply(FunctionCallInfo fcinfo, int argno, const Lessee *worker, JsonWrit
 	Reported reported = {};
 
 	if (!PG_ARGISNULL(argno))
-		for (Jsonb *given : json_array_read(json_to_jsonb_leniently(PG_GETARG_DATUM(argno)), "reports"))
-			reports.append({given});
+		read_reports(TextDatumGetCString(PG_GETARG_DATUM(argno)), &reports);
 	if (reports.count > 0)
 	{
 		/* wait for VACUUM FULL and its like once, and not a little for each report */
-		const bool is_job = jsonb_member(reports.items[0].given, "id") != nullptr;
+		const bool is_job = reports.items[0].given == nullptr || jsonb_member(reports.items[0].given, "id") != nullptr;
 
 		table_close(open_table(is_job ? Table::messages : Table::log_cursors, RowExclusiveLock), NoLock);
-		apply_apart(fcinfo, {reports.items, (Size) reports.count}, worker);
+		apply_apart(fcinfo, {reports.items, (Size) reports.count}, worker, true);
 	}
 	out->open("answers", '[');
 	for (const Report &report : reports)

@@ -10,6 +10,7 @@
 #include "consumer/list_wait.h"
 #include "log/pop/consumer.h"
 #include "log/pop/dispatch.h"
+#include "message/failed_deliveries.h"
 
 namespace queen
 {
@@ -125,6 +126,13 @@ look(void *arg)
 	return {true};
 }
 
+/* Such a worker starts nothing before the commit, so a rollback need not be a failed attempt. */
+bool
+commits_first(const WorkerTake *take)
+{
+	return take->deliveries.lessee->take != 0 && !IsTransactionBlock();
+}
+
 } // namespace
 
 void
@@ -135,7 +143,20 @@ worker_take(WorkerTake *take)
 	take->take = take_from;
 	take->contenders.reserve(1);
 	take->contenders.count = 0;
-	(void) queue_set_wait(take->set, &calls, 0);
+	PG_TRY();
+	{
+		(void) queue_set_wait(take->set, &calls, 0);
+	}
+	PG_CATCH();
+	{
+		if (commits_first(take) && geterrcode() == ERRCODE_QUERY_CANCELED)
+			failed_delivery_excuse();
+		PG_RE_THROW();
+	}
+	PG_END_TRY();
+	/* from here on, a message can fail the statement only if it cannot be converted for the client */
+	if (commits_first(take) && take->count > 0 && pg_get_client_encoding() == GetDatabaseEncoding())
+		failed_delivery_excuse();
 	/* members that were idle may have been looked at */
 	if (take->reported.queues.count > 0)
 		take->set->until = 0;

@@ -13,6 +13,7 @@
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
+#include "server/memory/kept_memory.h"
 #include "server/processes/keeper_presence.h"
 #include "server/rights/guards.h"
 
@@ -207,6 +208,7 @@ finish(WorkerCall *call)
 	call->out.close('}');
 	if (call->list != nullptr)
 		queue_list_close(call->list);
+	keep_memory_for(Size{8} * (Size) call->out.text.len);
 	return call->out.finish();
 }
 

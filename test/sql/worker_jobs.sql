@@ -41,6 +41,18 @@ SELECT jobs('wj bad');
 -- this would hardly end if each escape cost a pass over the rest
 SELECT queen.worker_report(NULL, format('[{"error": "%s"}]', repeat('\u4e2d', 3000000))::json) #>> '{answers, 0, status}';
 
+-- Plain completions are read from the text, also before other reports, and one can fail alone.
+SELECT new_queue('wj plain', 4);
+SELECT work('wj plain');
+CREATE FUNCTION plain(of_name text) RETURNS text
+RETURN (SELECT format('{"id":%s,"lease":%s,"outcome":"complete"}', delivery -> 'id', delivery -> 'lease') FROM held WHERE name = of_name);
+CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'refused'; END $$;
+CREATE TRIGGER refuse BEFORE DELETE ON queen.messages FOR EACH ROW WHEN (OLD.message = '2') EXECUTE FUNCTION refuse();
+SELECT queen.worker_report(worker(), format('[%s,%s ,{"id":"1"},%s]', plain('1'), plain('2'), plain('3'))::json) -> 'answers';
+DROP TRIGGER refuse ON queen.messages;
+SELECT queen.worker_report(worker(), format('[%s,%1$s ]', plain('4'))::json) -> 'answers';
+SELECT jobs('wj plain');
+
 -- What an end sends commits with it, once, and may reuse the job's dedup key.
 SELECT new_queue('wj chain', 0), count(queen.enqueue('wj chain', '1', dedup_key => 'k'));
 SELECT work('wj chain');

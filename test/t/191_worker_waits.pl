@@ -73,6 +73,13 @@ is(seen($worker, 'state'), 'working', 'another role cannot speak for a worker');
 is(join(' ', map { sql("SET ROLE $_; SELECT count(*) FROM queen.pg_stat_queen_app_workers WHERE worker = '$worker'") } qw(stranger steward)),
 	'0 1', 'an admin sees the workers of its queues only');
 
+sql(q{SELECT queen.create_queue('single', 'work', '{"max_delivery_attempts": 1}'), queen.enqueue('single', '1')});
+isnt($node->psql('postgres', qq{SELECT queen.worker_take('$worker', '{single}', options => '{"take": 1}'), pg_cancel_backend(pg_backend_pid()), pg_sleep(180)}),
+	0, 'a take is cancelled');
+my ($single) = on('extend', take($worker, 'single', 1));
+is(report($worker, [ { %$single, started => \0 }, { %$single, outcome => 'interrupt' } ])->{answers}[1]{status},
+	'done', 'neither that nor a stop before the start uses the only attempt');
+
 sql(q{CREATE DATABASE latin TEMPLATE template0 ENCODING 'LATIN1' LOCALE 'C'});
 is($node->safe_psql('latin', q{
 		CREATE EXTENSION queen; SELECT FROM queen.enqueue('q', '1');

@@ -76,9 +76,9 @@ append_escape(StringInfo out, const char *escape)
 } // namespace
 
 Jsonb *
-json_to_jsonb_leniently(Datum json)
+json_to_jsonb_leniently(const char *json)
 {
-	const char *rest = TextDatumGetCString(json);
+	const char *rest = json;
 	StringInfoData out;
 
 	initStringInfo(&out);

@@ -13,7 +13,7 @@ namespace queen
  * Convert a value of type json. The escape of a null, of half a surrogate pair, or of a character that the database's
  * encoding lacks stays in its string as six characters.
  */
-Jsonb *json_to_jsonb_leniently(Datum json);
+Jsonb *json_to_jsonb_leniently(const char *json);
 
 } // namespace queen
 

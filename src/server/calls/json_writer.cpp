@@ -5,6 +5,8 @@
  */
 #include "server/calls/json_writer.h"
 
+#include <algorithm>
+
 namespace queen
 {
 
@@ -61,15 +63,19 @@ JsonWriter::close(char bracket)
 void
 JsonWriter::raw(const char *key, std::string_view json)
 {
-	if (const char last = text.data[text.len - 1]; last != '{' && last != '[')
-		append(&text, ",");
+	const Size key_size = key != nullptr ? strlen(key) : 0;
+	char *to = room_for(&text, key_size + json.size() + sizeof(",\"\":"));
+
+	if (to[-1] != '{' && to[-1] != '[')
+		*to++ = ',';
 	if (key != nullptr)
 	{
-		append(&text, "\"");
-		append(&text, key);
-		append(&text, "\":");
+		*to++ = '"';
+		to = std::copy_n(key, key_size, to);
+		*to++ = '"';
+		*to++ = ':';
 	}
-	append(&text, json);
+	text.len = (int) (std::ranges::copy(json, to).out - text.data);
 }
 
 /* Before PostgreSQL 18, escape_json needs a terminated copy, and checks for room at each byte. */

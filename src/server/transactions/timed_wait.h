@@ -49,9 +49,8 @@ void wait_and_release(int timeout_ms, void (*fn)(void *), void *arg);
  */
 template <typename Fn>
 ErrorData *
-try_without_waiting(Fn fn)
+try_without_waiting(Fn fn, int timeout_ms = 10)
 {
-	constexpr int timeout_ms = 10;
 	ErrorData *error = try_in_subtransaction([&] {
 		if (!run_with_timeout(timeout_ms, false, fn))
 			ereport(ERROR,

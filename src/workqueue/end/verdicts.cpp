@@ -107,6 +107,8 @@ may_start_again(const QueueRow *queue, const MessageRow *row)
 {
 	const int32 own = job_header_count(headers_of(row), max_attempts_header);
 
+	if (row->tag.phase == DeliveryPhase::unstarted)
+		return true;
 	return row->tag.phase != DeliveryPhase::once && (own != 0 ? own : queue->options.max_delivery_attempts) > 1;
 }
 
