@@ -30,6 +30,23 @@ class OutageTest < QueenTest
     end
   end
 
+  test "a child process lets go of a connection that is still being opened" do
+    TCPServer.open("127.0.0.1", 0) do |server|
+      connected_with(host: "127.0.0.1", port: server.addr[1], connect_timeout: 0) do
+        session = Queen::Worker::Session.new
+        thread = Thread.new { suppress(StandardError) { session.connect } }
+        socket = server.accept.tap(&:wait_readable)
+        GC.disable
+        thread.kill.join
+        session.discard
+        assert Timeout.timeout(PATIENCE) { socket.read }
+      ensure
+        GC.enable
+        socket&.close
+      end
+    end
+  end
+
   test "what an unanswered take has taken comes back, with no attempt used" do
     configure("default", visibility_timeout: "1 hour")
     NoteJob.set(max_attempts: 1).perform_later("once")

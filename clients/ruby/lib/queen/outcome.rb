@@ -50,7 +50,7 @@ module Queen
 
       def revision(fields)
         fields.slice(:message, :headers).transform_values { |value| Codec.generate(value) }
-              .merge(fields.slice(:payload, :priority, :ttl))
+              .merge(fields.slice(:payload, :priority, :ttl, :dedup_key))
       end
 
       # In another queue, a job that has long ended may still hold the dedup_key, and the retry would be lost.
@@ -98,8 +98,9 @@ module Queen
       @fields[:error]&.lines&.first
     end
 
+    # The server reads a completion fastest with its keys in this order.
     def report(lease)
-      { lease:, outcome: kind, **@fields }
+      { **@fields.slice(:id), lease:, outcome: kind, **@fields }
     end
   end
 end

@@ -11,6 +11,8 @@ module Queen
 
       def initialize
         @first_host = 0
+        # The server never sees this setting, since application_name is set.
+        @mark = { fallback_application_name: "queen-#{object_id}" }
       end
 
       # Before version 1.6, pg gives up at a silent host instead of trying the next one in the list.
@@ -26,6 +28,11 @@ module Queen
         end
       end
 
+      # Its connections, including one that Active Record is still setting up and gives no access to. This is slow.
+      def connections
+        ObjectSpace.each_object(PG::Connection).select { |each| !each.finished? && each.conninfo_hash >= @mark }
+      end
+
       private
 
       def config
@@ -34,7 +41,7 @@ module Queen
 
       def new_adapter
         base = config
-        settings = DEFAULTS.merge({ application_name: }, base.configuration_hash, failover, OVERRIDES)
+        settings = DEFAULTS.merge({ application_name: }, base.configuration_hash, failover, OVERRIDES, @mark)
         return ActiveRecord::Base.public_send(base.adapter_method, settings) unless base.respond_to?(:new_connection)
 
         ActiveRecord::DatabaseConfigurations::HashConfig.new(base.env_name, base.name, settings).new_connection

@@ -32,6 +32,8 @@ module Queen
       # Runs before the threads start, so that a worker that cannot work says so and ends.
       def prepare
         Database.check_version(@session.query(Database::VERSION_QUERY).first)
+        # It must be waiting when the first job starts. If it cannot connect yet, it says so later.
+        suppress(*Session::ERRORS) { waiter.session.connect }
         @sources.prepare(@session)
         @declaration.declare
       rescue PG::UndefinedFunction

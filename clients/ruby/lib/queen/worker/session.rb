@@ -32,6 +32,11 @@ module Queen
         query(...).first&.values&.first
       end
 
+      def connect
+        connection
+        nil
+      end
+
       def backend_pid
         connection.backend_pid
       end
@@ -47,9 +52,11 @@ module Queen
 
       # In a child process: lets go of the socket without a word to the server.
       def discard
-        @connection&.socket_io&.reopen(IO::NULL)
-      rescue *ERRORS
-        nil
+        (@connection ? [@connection] : @connector.connections).each do |connection|
+          connection.socket_io.reopen(IO::NULL)
+        rescue *ERRORS
+          nil
+        end
       end
 
       private
