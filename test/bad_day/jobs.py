@@ -1,4 +1,4 @@
-"""The jobs of a day. A job's name says what it does: QUEUE-NUMBER-KIND, and perhaps -once."""
+"""The jobs of a day. A job's name says what it does: QUEUE-NUMBER-KIND, and perhaps -once or -urgent."""
 import random
 from typing import NamedTuple
 
@@ -66,4 +66,5 @@ def draw(count: int, seed: str) -> list[str]:
 
 
 def witnesses(first: int) -> list[str]:
-    return [f"{LIMITED}-{first}-long", f"{JOBS}-{first + 1}-frameworklate", f"{JOBS}-{first + 2}-chainlate"]
+    kinds = [(LIMITED, "long"), (JOBS, "frameworklate"), (JOBS, "chainlate")]
+    return [f"{queue}-{n}-{label}-urgent" for n, (queue, label) in enumerate(kinds, first)]

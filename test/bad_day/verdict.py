@@ -5,15 +5,20 @@ from collections.abc import Callable
 
 import jobs
 from fleet import Fleet
-from journal import Journal
+from journal import Death, Journal
 from service import DONE, FAIL, Delivery
 
 STOP_TIMEOUT = 25   # the default of all workers that have one
+UNRECORDED = 100    # a worker that has started so many jobs since one ended has had time to record that
 
 
 def was_cut_short(journal: Journal, run: Delivery, before: float = float("inf")) -> bool:
     """Whether the run's process died, perhaps with the outcome unrecorded, or gave the job back when it had to stop."""
-    died = any(death.hits(run) and death.at < before for death in journal.deaths)
+    def is_recent(death: Death) -> bool:
+        return sum(other.worker == run.worker and run.ended < other.began < death.at
+                   for other in journal.runs()) < UNRECORDED
+
+    died = any(death.hits(run) and death.at < before and is_recent(death) for death in journal.deaths)
     return died or run.ended > journal.stops.get(run.worker, float("inf")) + STOP_TIMEOUT - 1
 
 

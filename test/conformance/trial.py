@@ -225,8 +225,9 @@ class Trial:
         return self.select_messages("until", """(
             SELECT message, payload, visible_until FROM queen.list_jobs(%s, 'running', max_rows => 1000)
             UNION ALL SELECT m.message, m.payload, c.lease_until
-                FROM queen.log_cursors c JOIN queen.log_partitions p USING (partition_id),
-                    queen.peek(%s, p.name, committed + 1, (batch_end - committed)::int) m
+                FROM queen.log_cursors c JOIN queen.log_partitions p USING (partition_id)
+                    JOIN queen.queues q ON q.log_id = p.log_id AND q.name = %s,
+                    queen.peek(q.name, p.name, committed + 1, (batch_end - committed)::int) m
                 WHERE c.lease IS NOT NULL AND batch_end > committed) AS leased (message, payload, until)
             WHERE until > now()""", JOBS, EVENTS)
 
@@ -262,6 +263,8 @@ class Trial:
             queue, options = name.partition("-")[0], {"headers": headers or {}}
             if key:
                 options["key"] = key(name)
+            if "-urgent" in name:
+                options["priority"] = "high"
             if "-once" in name and queue != EVENTS:
                 options["max_attempts"] = 1
             return {"queue": queue, "message": {"name": name}, "options": options,

@@ -10,9 +10,9 @@ async function produce() {
     await client.connect();
     const queen = new Queen(client);
     await client.query('BEGIN');
-    for (const { queue, message, partition, options: { headers, key, max_attempts: maxAttempts } } of rows) {
-      if (partition) await queen.push(queue, message, { partition, headers });
-      else await queen.enqueue(queue, message, { headers, key, maxAttempts });
+    for (const { queue, message, partition, options: { max_attempts: maxAttempts, ...options } } of rows) {
+      if (partition) await queen.push(queue, message, { partition, ...options });
+      else await queen.enqueue(queue, message, { maxAttempts, ...options });
     }
     await client.query(commit ? 'COMMIT' : 'ROLLBACK');
     await client.end();

@@ -101,6 +101,7 @@ $stdin.each_line do |line|
       if partition
         Queen.push(queue, message, partition: partition, **options.symbolize_keys)
       else
+        options["priority"] &&= -1
         PostJob.set(queue: queue, **options.symbolize_keys).perform_later(message)
       end
     end
