@@ -3,6 +3,7 @@
 #
 #   PYTHON=python3   one that has Celery, psycopg and redis. By default conda-forge's, or Debian's without micromamba
 #   TASKS=5000       how many are sent in a turn
+#   AGAINST=dir      the absolute path of another checkout, whose transport takes the place of Redis, on the same server
 #   REPS (3): see bench/common.sh
 #   a quick look: BENCHES=celery REPS=1 TASKS=500 make bench
 #
@@ -21,6 +22,8 @@ elif command -v micromamba >/dev/null; then
 else
 	python=/usr/bin/python3
 fi
+other=Redis bar=0.8
+[ -z "${AGAINST:-}" ] || other=other bar=1.0
 tasks=${TASKS:-5000}
 warm_up=$((tasks < 300 ? tasks : 300))
 export PYTHONPATH=$top/clients/python/src PYTHONDONTWRITEBYTECODE=1 PYTHONWARNINGS=ignore C_FORCE_ROOT=1
@@ -47,25 +50,34 @@ turn() {
 	note "$1.server" $((($("$3") - before) / (tasks + warm_up)))
 }
 
+# queen_turn SIDE CHECKOUT SETTINGS
+queen_turn() {
+	createdb celery
+	PGDATABASE=celery execute 'CREATE EXTENSION queen'
+	PYTHONPATH=$2/clients/python/src turn "$1" 'queen:///celery?options=-csynchronous_commit%3Don' server_cpu "$3"
+	dropdb --force celery
+}
+
 # compare TITLE SETTINGS
 compare() {
 	local part cells=()
 	forget
 	for _ in $(seq "$reps"); do
-		createdb celery
-		PGDATABASE=celery execute 'CREATE EXTENSION queen'
-		turn queen 'queen:///celery?options=-csynchronous_commit%3Don' server_cpu "$2"
-		dropdb --force celery
-		redis-cli -s "$dir/redis" flushall >/dev/null
-		turn redis "redis+socket://$dir/redis" redis_cpu "$2"
+		queen_turn queen "$top" "$2"
+		if [ -n "${AGAINST:-}" ]; then
+			queen_turn other "$AGAINST" "$2"
+		else
+			redis-cli -s "$dir/redis" flushall >/dev/null
+			turn other "redis+socket://$dir/redis" redis_cpu "$2"
+		fi
 	done
-	for part in sender worker server; do cells+=("$(median "queen.$part") / $(median "redis.$part")"); done
-	row "$1" "$(compared queen redis)" "≥ 0.8" "${cells[@]}"
+	for part in sender worker server; do cells+=("$(median "queen.$part") / $(median "other.$part")"); done
+	row "$1" "$(compared queen other)" "≥ $bar" "${cells[@]}"
 }
 
 printf '%s, Redis %s\n\n' "$("$python" -I -c 'import celery, psycopg as p, redis.utils as r; print(f"Celery {celery.__version__}, psycopg {p.__version__} ({p.pq.__impl__}), hiredis: {r.HIREDIS_AVAILABLE}")')" \
 	"$("$dir/redis-server" --version | sed 's/.* v=\([^ ]*\).*/\1/')"
-head_row worker "queen, tasks/s" "Redis, tasks/s" "queen / Redis" range bar "sender's CPU a task, µs" "worker's" "server's"
+head_row worker "queen, tasks/s" "$other, tasks/s" "queen / $other" range bar "sender's CPU a task, µs" "worker's" "server's"
 compare defaults '{}'
 compare acks_late '{"task_acks_late": true}'
 compare "short tasks" '{"worker_prefetch_multiplier": 64}'

@@ -42,9 +42,9 @@ def queue():
     return create_queue(visibility_timeout="1 hour")
 
 
-def shared_worker(pool):
+def shared_worker(pool, **settings):
     queue = create_queue(visibility_timeout="1 hour", max_delivery_attempts=3, retry_delay=0)
-    with Worker(queue, pool=pool) as worker:
+    with Worker(queue, pool=pool, settings=settings) as worker:
         yield worker.ready()
 
 
@@ -55,7 +55,7 @@ def prefork(database):
 
 @pytest.fixture(scope="session")
 def threads(database):
-    yield from shared_worker("threads")
+    yield from shared_worker("threads", broker_transport_options={"reset_retries": True})
 
 
 @pytest.fixture(scope="session")

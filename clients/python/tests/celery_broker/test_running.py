@@ -98,8 +98,8 @@ def test_celery_owns_retries_and_they_keep_the_keys_and_the_trace(app, prefork):
 def test_a_retry_is_the_same_job_with_its_error(app, worker, throw):
     token, queue = unique(), worker.queue
     options = {"countdown": 3600, "priority": 9, "throw": throw}
-    message = json.dumps({"task": "retry_once", "args": [token], "kwargs": options})
-    [(job_id,)] = sql("SELECT queen.enqueue(%s, %s, max_attempts => 1)::text", queue, message)
+    job = {"message": {"task": "retry_once", "args": [token], "kwargs": options}, "max_attempts": 1}
+    [(job_id,)] = sql("SELECT message_id::text FROM queen.enqueue_many(%s, %s::jsonb)", queue, json.dumps([job]))
     job = until(lambda: job_of(queue, job_id))
     assert (job["message_id"], job["state"], job["attempts"], job["priority"]) == (job_id, "retrying", 1, "high")
     assert job["last_error"].startswith("OSError: the bank is away\n" if throw else "celery.exceptions.Retry")
@@ -121,13 +121,21 @@ def test_a_retry_with_another_queue_or_key_or_a_distant_time_is_a_new_job(app, p
     assert retry({"dedup_key": (key := unique())}, dedup_key=key) == ["retrying"]
 
 
+def test_a_dead_letter_gets_its_retries_back_only_with_reset_retries(app, threads, solo):
+    for worker, expected in [(threads, 6), (solo, 4)]:
+        result = app.send_task("autoretry", [token := unique()], queue=worker.queue)
+        sql("SELECT queen.run_job(%s, %s)", worker.queue, dead_letter(worker.queue, result)["message_id"])
+        dead_letter(worker.queue, result)
+        assert len(runs(token)) == expected
+
+
 def test_a_task_sends_at_once_but_its_callback_commits_with_its_outcome(app, worker, queue):
     token, callback = unique(), app.signature("show", queue=queue)
     result = app.send_task("send_and_hold", [token], {"queue": queue}, queue=worker.queue, link=callback)
     until(lambda: runs(token))
     with psycopg.connect() as conn:
         job_id = job_of(worker.queue, result)["message_id"]
-        conn.execute("SELECT FROM queen.messages WHERE id = %s FOR UPDATE", [job_id])
+        conn.execute("SELECT FROM queen.messages WHERE message_id = %s FOR UPDATE", [job_id])
         open_gate(token)
         result.get(PATIENCE)
         assert [job["message"]["task"] for job in jobs(queue)] == ["add"]

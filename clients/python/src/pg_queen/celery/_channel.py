@@ -37,6 +37,7 @@ class Transport(Protocol):
     channels: list[Channel]
     feeds: dict[str, Feed]
     lowest_first: bool
+    resets_retries: bool
 
     @property
     def is_inherited(self) -> bool:
@@ -104,11 +105,10 @@ class Channel(StdChannel):
     def __init__(self, transport: Transport, channel_id: int) -> None:
         self.connection: Transport | None = transport
         self.channel_id = channel_id
-        self.broker = transport.database.fingerprint
         self.closed = False
         self.events: dict[str, set[Any]] = {"basic_return": set()}
         self._transport = transport
-        self._database = transport.database
+        self.database = transport.database
         self._router = router_for(transport.database)
         self._intake = Intake()
         self._tags: dict[str, str] = {}
@@ -134,7 +134,7 @@ class Channel(StdChannel):
         """The first message or consumer creates the queue. Only a passive declaration counts its messages."""
         queue = queue or f"amq.gen-{uuid.uuid4()}"
         if passive:
-            counts = self._database.execute(_calls.count_ready(queue))
+            counts = self.database.execute(_calls.count_ready(queue))
             if not counts and queue not in self._router.queues and queue not in self._transport.feeds:
                 raise ChannelError(f"NOT_FOUND - no queue {queue!r}", (50, 10), "Channel.queue_declare", "404")
             return Declared(queue, sum(counts), 0)
@@ -159,8 +159,8 @@ class Channel(StdChannel):
             # A restarted worker must not get the commands that were meant for its predecessor.
             feed = Feed(Target(log, f"{queue[:60]}.{uuid.uuid4().hex[:8]}"))
             try:
-                self._database.declare_log(log)
-                self._database.execute(_calls.subscribe(log, feed.target.group))
+                self.database.declare_log(log)
+                self.database.execute(_calls.subscribe(log, feed.target.group))
                 # Commands go to their log anyway, because no ordinary queue is bound to their exchange.
                 if not exchange.endswith(".pidbox"):
                     self._router.bind(exchange, "#", None)
@@ -180,15 +180,15 @@ class Channel(StdChannel):
         if self._feed(queue):
             return sum(1 for _ in iter(lambda: self.basic_get(queue, no_ack=True), None))
         try:
-            return sum(self._database.execute(_calls.purge(queue), patiently=True))
+            return sum(self.database.execute(_calls.purge(queue), patiently=True))
         except NotAllowed as error:
             raise NotAllowed(f"purging queue {queue!r} needs the right of queen.grant_admin('ROLE')") from error
 
     def queue_delete(self, queue: str, if_empty: bool = False, **_: Any) -> None:
         if self._feed(queue):
             self._transport.remove_feed(queue)
-        elif not if_empty or self._database.execute(_calls.count_ready(queue)) in ([], [0]):
-            self._database.execute(_calls.drop(queue), patiently=True)
+        elif not if_empty or self.database.execute(_calls.count_ready(queue)) in ([], [0]):
+            self.database.execute(_calls.drop(queue), patiently=True)
             self._router.unbind_all(queue=queue)
             self._router.queues.discard(queue)
 
@@ -196,7 +196,7 @@ class Channel(StdChannel):
         feed = self._transport.feeds.get(queue)
         address = queue.partition(".")[0]
         if feed is None and is_reply_address(address) and queue not in self._router.queues:
-            unread = self._database.replies.setdefault(address, deque())
+            unread = self.database.replies.setdefault(address, deque())
             feed = Feed(Target(_calls.reply_log(queue), "default", address), unread=unread)
             self._transport.add_feed(queue, feed)
         return feed
@@ -220,7 +220,7 @@ class Channel(StdChannel):
     def basic_publish(self, message: Parts, exchange: str = "", routing_key: str = "", **_: Any) -> None:
         message.exchange, message.routing_key = exchange or "", routing_key or ""
         message.properties = dict(message.properties)
-        _publishing.publish(self._database, message, self._transport.lowest_first)
+        _publishing.publish(self.database, message, self._transport.lowest_first)
 
     # ---- receiving ----
 
@@ -246,10 +246,10 @@ class Channel(StdChannel):
                 loop.serve(_node.node_using(self._transport))
                 loop.mailbox.intakes += (self._intake,)
             if _node.in_worker():
-                self._database.share_one_connection()
+                self.database.share_one_connection()
                 # A sender that is only a producer would create these without a retention.
-                self._database.declare_log(_calls.REVOKED)
-                self._database.declare_log(_calls.EXCHANGE_PREFIX + "celeryev")
+                self.database.declare_log(_calls.REVOKED)
+                self.database.declare_log(_calls.EXCHANGE_PREFIX + "celeryev")
         self._tags[consumer_tag] = queue
         if loop.mailbox.bell or loop.node:
             # Celery adds its queues one by one, and they are to be declared together.
@@ -275,7 +275,7 @@ class Channel(StdChannel):
         loop = self._transport.loop
         if feed := self._feed(queue):
             if not feed.unread:
-                feed.fetch(self._database)
+                feed.fetch(self.database)
             while feed.unread:
                 if message := self._from_entry(feed, feed.unread.popleft(), no_ack):
                     return message
@@ -283,10 +283,10 @@ class Channel(StdChannel):
         while True:
             loop.flush()
             now = monotonic()
-            if not (jobs := take_one(self._database, queue)):
+            if not (jobs := take_one(self.database, queue)):
                 return None
             lease = Lease(loop.leases, jobs[0], now)
-            screen(self._database, [lease])
+            screen(self.database, [lease])
             if lease.is_open:
                 lease.may_start()
                 loop.leases.hold(lease)
@@ -320,6 +320,8 @@ class Channel(StdChannel):
         if parts.is_task:
             message.properties["queen_attempt"] = lease.job.attempt
             message.eta, message.headers["eta"] = message.headers.get("eta"), None
+            if self._transport.resets_retries and parts.headers.get("retries"):
+                lease.headers_if_dead = _format.without_retries(lease.job)
             if lease.is_revoked:
                 _tasks.revoke(parts.headers["id"])
         if no_ack:

@@ -34,6 +34,8 @@ class Ending:
     sends: list[Element] = field(default_factory=list)
     # There is one for each queue that the retry is routed to.
     retries: list[Element] = field(default_factory=list)
+    # The log, partition and content of results and broadcasts that an outage has held up. A report takes only jobs.
+    pushes: list[tuple[str, str, str]] = field(default_factory=list)
 
     def fields(self) -> Report:
         """For a report. With `once`, a send that the server refuses makes a dead letter, not a second run."""
@@ -44,8 +46,9 @@ class Ending:
         """The job goes on as its own retry, unless that differs in what cannot be changed."""
         job = self.retries[0]
         eta = datetime.fromisoformat(job["deliver_at"]).timestamp() if "deliver_at" in job else 0
-        own = queue, properties.get("key"), properties.get("queen_dedup_key")
-        if (job["queue"], job.get("key"), job.get("dedup_key")) != own or eta > time() + _LONGEST_DELAY:
+        own = queue, properties.get("key"), properties.get("queen_dedup_key"), "drop"
+        wanted = job["queue"], job.get("key"), job.get("dedup_key"), job.get("on_duplicate", "drop")
+        if wanted != own or eta > time() + _LONGEST_DELAY:
             return {"outcome": "replace", **self.fields()}
         content = {"payload": job["payload"]} if "payload" in job else {"message": to_json(job["message"])}
         return {
@@ -56,6 +59,7 @@ class Ending:
             "once": True,
             "headers": to_json(job["headers"]),
             "priority": job["priority"],
+            "dedup_key": job.get("dedup_key"),
             "eta": eta,
         }
 
@@ -90,7 +94,7 @@ def run(broker: str, trace: Callable[..., Any], *args: Any, **kwargs: Any) -> An
     context, ending = copy_context(), Ending(broker)
     context.run(_current.set, ending)
     result = context.run(trace, *args, **kwargs)
-    return Ended(result, ending) if ending.sends or ending.retries else result
+    return Ended(result, ending) if ending.sends or ending.retries or ending.pushes else result
 
 
 def current(broker: str) -> tuple[Ending, Cause] | None:

@@ -144,6 +144,16 @@ def encode(parts: Parts, options: dict[str, Any]) -> str:
     return start + rest + "}}"
 
 
+def without_retries(job: Job) -> str:
+    """Returns the job's headers without Celery's count of retries."""
+    stored = json.loads(job.headers or "{}")
+    given = stored.get("kombu", {})
+    envelope = json.loads(given) if isinstance(given, str) else given
+    for headers in (stored, envelope.get("headers", {})):
+        headers.pop("retries", None)
+    return to_json({**stored, "kombu": json.dumps(envelope) if isinstance(given, str) else envelope})
+
+
 def _loads(text: str, key_order: list[list[str]] | None) -> Any:
     if not key_order:
         return json.loads(text)

@@ -44,9 +44,12 @@ class Lease:
     is_dispatched = False
     is_running = False
     at_most_once = False
+    headers_if_dead: str | None = None
     # It has been extended as started; the start waits for that.
     is_confirmed = False
     awaits_answer = False
+    # Its outcome is not to be reported yet.
+    is_withheld = False
     # When to report again, after another transaction has had the job locked.
     locked_until = 0.0
     # Called in the loop's thread when the job is cancelled or lost, and when it may have become free to start.
@@ -110,6 +113,8 @@ class Lease:
         fields["outcome"] = outcome
         if error is not None:
             fields["error"] = error
+        if outcome == "fail" and self.headers_if_dead:
+            fields["headers"] = self.headers_if_dead
         if self._first.setdefault("outcome", fields) is fields:
             self.leases.settled(self)
             self.release()
@@ -152,7 +157,7 @@ class Leases:
         # The last call has failed.
         self.is_cut_off = False
         self._wake, self._wake_soon = wake, wake_soon
-        self._held: set[Lease] = set()
+        self._held: dict[str, Lease] = {}
         self._settled: dict[Lease, None] = {}
         self._urgent: set[Lease] = set()
         self._to_mark: deque[tuple[float, Lease]] = deque()
@@ -163,8 +168,8 @@ class Leases:
 
     # ---- for any thread ----
 
-    def held(self) -> set[Lease]:
-        return self._held.copy()
+    def held(self) -> Iterable[Lease]:
+        return self._held.copy().values()
 
     @property
     def is_empty(self) -> bool:
@@ -175,11 +180,11 @@ class Leases:
         return bool(self._settled)
 
     def hold(self, lease: Lease) -> None:
-        self._held.add(lease)
+        self._held[lease.job.id] = lease
         self._next_heartbeat = min(self._next_heartbeat, lease.extended_at + lease.job.heartbeat)
 
     def settled(self, lease: Lease) -> None:
-        if not lease.is_lost:
+        if lease.outcome and not (lease.is_lost or lease.is_withheld):
             self._settled[lease] = None
             self._wake_soon()
 
@@ -206,9 +211,8 @@ class Leases:
 
     def admit(self, job: Job, taken_at: float) -> Lease | None:
         """Returns the lease, if the job is to be run."""
-        for earlier in self.held() if job.attempt > 1 or self._former else ():
-            if earlier.job.id == job.id:
-                self._lose(earlier, cancelled=False)
+        if earlier := self._held.get(job.id):
+            self._lose(earlier, cancelled=False)
         former = self._former.get(job.id)
         if former and former.is_lost and job.after_crash and job.attempt == former.job.attempt + 1:
             self._resume(former, job, taken_at)
@@ -236,11 +240,11 @@ class Leases:
         lease.job, lease.extended_at, lease.length, lease.is_lost = job, taken_at, job.lease, False
         self.hold(lease)
         self._urgent.add(lease)
-        if lease.outcome:
-            self.settled(lease)
+        self.settled(lease)
 
-    def forget(self, lease: Lease) -> None:
-        self._held.discard(lease)
+    def _forget(self, lease: Lease) -> None:
+        if self._held.get(lease.job.id) is lease:
+            del self._held[lease.job.id]
         self._urgent.discard(lease)
         self._settled.pop(lease, None)
         if lease.is_running or (lease.is_lost and lease.is_dispatched):
@@ -252,7 +256,7 @@ class Leases:
         if not cancelled and lease.is_dispatched and not lease.is_fresh:
             warn_later("The lease of job %s in queue %r has run out", lease.job.id, lease.job.queue)
         lease.is_cancelled, lease.is_lost = cancelled, True
-        self.forget(lease)
+        self._forget(lease)
         lease.release()
         for callback in (lease.on_loss, lease.on_answer):
             if callback:
@@ -288,7 +292,7 @@ class Leases:
 
     def _due(self, leases: Iterable[Lease], now: float) -> Iterable[Lease]:
         for lease in leases:
-            if lease not in self._held:
+            if self._held.get(lease.job.id) is not lease:
                 self._urgent.discard(lease)
                 self._settled.pop(lease, None)
             elif lease.locked_until <= now:
@@ -319,7 +323,7 @@ class Leases:
                     lease.settle("requeue")
                     on_answer()
             elif status in ("done", "retrying", "dead"):
-                self.forget(lease)
+                self._forget(lease)
             elif not lease.is_lost:
                 # A cancellation with force leaves no trace, but nothing else ends a fresh lease.
                 self._lose(lease, status == "cancelled" or lease.is_fresh)

@@ -38,6 +38,8 @@ class Node:
         self.loop: _Loop | None = None
         self.is_signalled = False
         self.end_health_checks = health.serve(self._why_not_live, self._why_not_ready)
+        controller._queen_node = self
+        _nodes.add(self)
 
     @property
     def slots(self) -> int:
@@ -110,10 +112,9 @@ def _on_worker_init(sender: Any, **_: Any) -> None:
     Mingle.compatible_transports.add("queen")
     if sender.app.connection_for_read().transport.driver_type == "queen":
         try:
-            sender._queen_node = Node(sender)
+            Node(sender)
         except Exception as error:
             sys.exit(str(error))  # Celery would only log an exception, and go on
-        _nodes.add(sender._queen_node)
 
 
 @signals.worker_shutting_down.connect

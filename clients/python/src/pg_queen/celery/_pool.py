@@ -6,6 +6,8 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
+from ._node import is_terminating
+
 _KINDS = {f"celery.concurrency.{kind}": kind for kind in ("prefork", "thread", "solo", "gevent", "eventlet")}
 
 
@@ -22,6 +24,8 @@ class Pool:
         self._apply, pool.on_apply = pool.on_apply, self._apply_wrapped
         if self.is_prefork and pool.flush:
             self._flush, pool.flush = pool.flush, self._flush_unsent
+        if self.is_green:
+            self._join, pool.on_stop = pool.on_stop, self._join_unless_cold
 
     @property
     def size(self) -> int:
@@ -41,6 +45,11 @@ class Pool:
     def _apply_wrapped(self, target: Callable[..., Any], *args: Any, **options: Any) -> Any:
         wrap = _method_beside(options.get("accept_callback"), "wrap_tracer")
         return self._apply(wrap(target) if wrap else target, *args, **options)
+
+    def _join_unless_cold(self) -> None:
+        """A cold shutdown would wait for the greenlets inside its signal handler, which is an error."""
+        if not is_terminating():
+            self._join()
 
     def _flush_unsent(self) -> None:
         """When its consumer stops, Celery forgets tasks that a process already has. They would run a second time."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from contextvars import ContextVar
 from datetime import datetime, timezone
 from typing import Any
@@ -76,35 +76,29 @@ def _send(database: Database, job: str, queues: list[str], log: str | None, tran
     if ending and (cause == "retry" or (conn is None and chosen is _FROM_DJANGO)):
         fields = json.loads(job)
         (ending.retries if cause == "retry" else ending.sends).extend({**fields, "queue": it} for it in queues)
-        if log:
-            with suppress(ConnectionLost):
-                database.declare_log(log)
-            ending.sends.append(_log_element(log, "Default", job))
-        return
-    calls = [_calls.enqueue(queues, job)] if queues else []
+    elif queues and conn is None:
+        database.execute(_calls.enqueue(queues, job), patiently=True)
+    elif queues:
+        _drivers.execute(conn, _calls.enqueue(queues, job))
     if log:
-        database.declare_log(log)
-        calls.append(_calls.push(log, "Default", job, transient=False))
-    for call in calls:
-        if conn is None:
-            database.execute(call, patiently=True)
-        else:
-            _drivers.execute(conn, call)
+        with _outlasting_outage(database, log, "Default", job):
+            database.declare_log(log)
+            push = _calls.push(log, "Default", job, transient=False)
+            if conn is None:
+                database.execute(push, patiently=True)
+            else:
+                _drivers.execute(conn, push)
 
 
-def _log_element(log: str, partition: str, job: str) -> _ending.Element:
-    content = {name: value for name, value in json.loads(job).items() if name in ("message", "payload", "headers")}
-    return {**content, "queue": log, "partition": partition}
-
-
-def _reply(database: Database, log: str, address: str, job: str, transient: bool) -> None:
-    """Somebody waits for a result, even that of a cancelled job. So only an outage makes it go with the outcome."""
+@contextmanager
+def _outlasting_outage(database: Database, log: str, partition: str, job: str) -> Iterator[None]:
+    """If a task's end cannot push a message, the worker's main process does so when the database is back."""
     try:
-        _notify(database, log, address, job, transient)
+        yield
     except ConnectionLost:
         if not (found := _ending.current(database.fingerprint)):
             raise
-        found[0].sends.append(_log_element(log, address, job))
+        found[0].pushes.append((log, partition, job))
 
 
 def _priority(number: object, lowest_first: bool) -> str:
@@ -152,8 +146,9 @@ def publish(database: Database, parts: Parts, lowest_first: bool) -> None:
     exchange, routing_key = parts.exchange, parts.routing_key
     router = router_for(database)
     if not is_task and is_reply_address(routing_key) and router.type_of(exchange) in ("direct", None):
-        job = _format.encode(parts, {})
-        _reply(database, _calls.reply_log(exchange), routing_key, job, is_transient)
+        log, job = _calls.reply_log(exchange), _format.encode(parts, {})
+        with _outlasting_outage(database, log, routing_key, job):
+            _notify(database, log, routing_key, job, is_transient)
         return
     if exchange.endswith(".pidbox") and not parts.headers.get("compression"):
         _record_revocation(database, parts)

@@ -39,6 +39,9 @@ class Transport(base.Transport):
         if priorities not in ("amqp", "redis"):
             raise ValueError('the transport option "priorities" must be "amqp" (9 is highest) or "redis" (0 is)')
         self.lowest_first = priorities == "redis"
+        self.resets_retries = client.transport_options.get("reset_retries", False)
+        if not isinstance(self.resets_retries, bool):
+            raise ValueError('the transport option "reset_retries" must be True or False')
         self.database = database_for(*_url.conninfo_of(client))
         self.channels: list[Channel] = []
         self.feeds: dict[str, Feed] = {}

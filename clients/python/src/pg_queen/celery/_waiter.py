@@ -15,8 +15,8 @@ from ._database import Database
 from ._protocol import Protocol
 from ._sources import Target
 
-# A server that has not preloaded queen cannot end a wait, and a connection that has gone silent does not say so.
-_WAKE_TIMEOUT = 2.0
+# A connection whose wait goes on for this long after it was woken has gone silent.
+_WAKE_TIMEOUT = 5.0
 
 _Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 

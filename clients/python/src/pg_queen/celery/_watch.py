@@ -30,10 +30,12 @@ from kombu.exceptions import OperationalError
 
 from ..errors import describe, storable
 from . import _ending, _node
+from ._database import Database
 from ._ending import Ended, Ending
 from ._leases import Lease
 from ._log import logger
 from ._pool import was_sent
+from ._pushes import push_before_outcome
 from ._slots import Slots, call_later
 
 # How long a task that has been told to stop keeps its slot.
@@ -75,7 +77,8 @@ class Watch:
     def __init__(self, request: Any, lease: Lease, slots: Slots) -> None:
         self.lease, self._request, self._slots, self._pool = lease, request, slots, slots.pool
         self._original = type(request)
-        self._ending = Ending(request.message.channel.broker, is_over=True)
+        self._database: Database = request.message.channel.database
+        self._ending = Ending(self._database.fingerprint, is_over=True)
         watches[lease.job.receipt] = self
         lease.at_most_once = not request.task.acks_late
         lease.on_loss, lease.on_answer = self._on_loss, slots.advance_soon
@@ -157,6 +160,7 @@ class Watch:
             vars(self._request).pop(name, None)
         if self._timer:
             self._timer.cancel()
+        push_before_outcome(self._database, lease, self._ending)
         self._return_spare_slot()
         self._slots.ended(self)
 
@@ -238,6 +242,7 @@ class Watch:
             with _ending.collecting(ending):
                 self._original.on_timeout(self._request, False, limit)
         finally:
+            push_before_outcome(self._database, self.lease, ending)
             is_repeated = task.acks_late and not task.acks_on_failure_or_timeout
             error = f"TimeLimitExceeded: the task ran for more than {limit:g} seconds"
             self.lease.settle("retry" if is_repeated else "fail", error, **ending.fields())
@@ -249,11 +254,19 @@ class Watch:
         return self._original.terminate(self._request, *args, **kwargs)
 
     def cancel(self, *args: Any, **kwargs: Any) -> None:
-        """A cold shutdown calls this in a signal handler. In the solo pool, its error would become the task's."""
+        """A cold shutdown calls this in a signal handler, where gevent and eventlet can wait for nothing."""
+        if self._pool.is_green:
+            self._pool.celery.spawn_n(partial(self._cancel, *args, **kwargs))
+        else:
+            self._cancel(*args, **kwargs)
+
+    def _cancel(self, *args: Any, **kwargs: Any) -> None:
+        if not self.lease.is_running:
+            return
         self._is_interrupted = True
         try:
             self._original.cancel(self._request, *args, **kwargs)
-        except NotImplementedError:
+        except NotImplementedError:  # in the solo pool, it would be raised inside the task
             self._is_interrupted = False
         except OperationalError:
             self._request._already_cancelled = True
@@ -333,7 +346,10 @@ def watch_of(context: Any) -> Watch | None:
 @signals.task_received.connect
 def _on_received(sender: Any, request: Any, **_: Any) -> None:
     lease, controller = getattr(request.message, "lease", None), sender.controller
-    if lease and (node := _node.node_of(controller)):
+    if lease:
+        # A worker that has failed over from another kind of broker is not known yet.
+        node = _node.node_of(controller) or _node.Node(controller)
+        request.message.channel.connection.loop.serve(node)
         if request.message.eta:
             request.request_dict["eta"] = request.message.eta
         if not hasattr(controller, "_queen_slots"):

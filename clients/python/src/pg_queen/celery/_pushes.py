@@ -1,0 +1,48 @@
+"""Makes up for the rpc:// results and broadcasts that a task's end could not send during an outage."""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+from functools import partial
+
+import psycopg
+
+from ..errors import Error
+from . import _calls
+from ._database import ConnectionLost, Database
+from ._ending import Ending
+from ._leases import Lease
+from ._log import logger
+from ._slots import call_later
+
+_INTERVAL = 0.25
+
+
+def push_before_outcome(database: Database, lease: Lease, ending: Ending) -> None:
+    """Uses a thread, because a push can wait for other transactions, and heartbeats must not."""
+    if pushes := ending.pushes:
+        ending.pushes, lease.is_withheld = [], True
+        call_later(0, partial(_push_all, database, lease, pushes))
+
+
+def _push_all(database: Database, lease: Lease, pushes: list[tuple[str, str, str]]) -> None:
+    try:
+        for log, partition, job in pushes:
+            try:
+                # It is enough that the loop keeps trying to connect.
+                while lease.leases.is_cut_off or not _push(database, log, partition, job):
+                    time.sleep(_INTERVAL)
+            except (Error, psycopg.Error) as error:
+                logger.warning("The end of job %s cannot send to %r: %s", lease.job.id, log, error)
+    finally:
+        lease.is_withheld = False
+        lease.leases.settled(lease)
+
+
+def _push(database: Database, log: str, partition: str, job: str) -> bool:
+    with suppress(ConnectionLost):
+        database.declare_log(log)
+        database.execute(_calls.push(log, partition, job, transient=False))
+        return True
+    return False
