@@ -62,8 +62,10 @@ class Day:
         stream = jobs.draw(count - sum(map(len, witnesses)), seed)
         supervisors = [self.threads.submit(fleet.supervise) for fleet in self.fleets]
         producers = [self.threads.submit(fleet.produce, stream, LENGTH) for fleet in self.fleets]
-        for (title, event), names in zip(events, witnesses):
+        for n, ((title, event), names) in enumerate(zip(events, witnesses)):
             time.sleep(CALM)
+            # on a slow machine, most jobs would otherwise run after the last event
+            until(lambda: all(len(fleet.journal.succeeded) >= count * n / 6 for fleet in self.fleets), 2 * CALM)
             self.each(lambda fleet: fleet.send(names))
             until(lambda: all(fleet.journal.deliveries(name) for fleet in self.fleets for name in names), 10)
             self.note(title)

@@ -149,7 +149,10 @@ class Trial:
         """Of this database alone, and for all but its superuser."""
         self.sql(f"ALTER DATABASE {self.subject.name} CONNECTION LIMIT 0")
         try:
-            self.end_sessions()
+            with contextlib.ExitStack() as meanwhile:   # so that a worker finds all of its sessions ended at once
+                for worker in self.workers:
+                    meanwhile.enter_context(worker.frozen())
+                self.end_sessions()
             yield
         finally:
             self.sql(f"ALTER DATABASE {self.subject.name} CONNECTION LIMIT -1")
