@@ -45,7 +45,7 @@ run_tests() {
 	own=$(names "$gem"/test/*_test.rb | sed 's/_test$//')
 	if /usr/bin/ruby -e 'exit Gem::Specification.find_by_name("railties").version < Gem::Version.new("7")'; then
 		if newer=$(tools/need_ruby.sh); then
-			minitest "$newer" "$own" >"$scratch/newer" 2>&1 &
+			minitest "$newer" "$(grep -vx -e consumer -e structure <<<"$own")" >"$scratch/newer" 2>&1 &
 			own=$(grep -vx command <<<"$own")
 		else
 			say "ok ruby: the tests with a newer Ruby and Rails # SKIP not available: the packages of Debian 13"

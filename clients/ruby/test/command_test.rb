@@ -9,9 +9,10 @@ class CommandTest < QueenTest
     Process.kill("KILL", @process.pid) if @process&.alive?
   end
 
-  test "after SIGTERM the worker finishes its job and exits with 0, but the end of a job's child does not touch it" do
+  test "after SIGTERM the worker finishes its job and exits with 0, despite a job's child and an unkillable job" do
     configure("gates", visibility_timeout: "1 hour")
     ForkJob.perform_later
+    StubbornJob.set(max_attempts: 1).perform_later
     2.times { GateJob.perform_later }
     environment = { "RAILS_ENV" => "development", "QUEEN_HEALTH" => free_address }
     _, output, @process = Open3.popen2e(environment, RbConfig.ruby, "-I", LIB, EXE, "-c", "1",
@@ -24,7 +25,7 @@ class CommandTest < QueenTest
     Process.kill("TERM", @process.pid)
     Note.create!(text: "open")
     assert_predicate Timeout.timeout(PATIENCE) { @process.value }, :success?
-    assert_equal [%w[begun open ended], [0]], [notes, jobs("gates").pluck("attempts")]
+    assert_equal [%w[begun open ended], [0]], [notes, jobs("gates", "ready").pluck("attempts")]
   end
 
   test "a worker that cannot connect exits with 3, and keeps the password to itself" do
