@@ -10,6 +10,10 @@ const {
 
 const batches = { batchSize: 500 };
 
+/** However slow the machine is, it starts the handlers of a take together, and keeps the waiting connection free. */
+const steadyWorker = (t, options) =>
+  createWorker(t, { ...options, timing: { stretch: Infinity, pause: Infinity, ...options.timing } });
+
 async function backlog(count, options) {
   const queue = await workQueue(options);
   await queen.enqueueMany(queue, range(count));
@@ -56,7 +60,7 @@ for (const [whose, ofWorker, ofHandler] of [['worker', 4, 10], ['handler', 10, 4
     const seen = [];
     let [running, most] = [0, 0];
     intercept(t, { take: secondAfter(assisted), assist: (send) => send().finally(assisted.open) });
-    const worker = createWorker(t, { concurrency: ofWorker }).workBatch(queue, async (jobs) => {
+    const worker = steadyWorker(t, { concurrency: ofWorker }).workBatch(queue, async (jobs) => {
       seen.push(...jobs.map((job) => job.message));
       most = Math.max(most, ++running);
       if (seen.length > 1000) await release;
@@ -75,7 +79,7 @@ test('a backlog that never ends does not hide the jobs of another queue', async 
   const [queue, other] = [await backlog(10000, { keep_finished: null }), await workQueue()];
   const assisted = gate();
   intercept(t, { assist: (send) => send().finally(assisted.open) });
-  await createWorker(t, { concurrency: 8 }).work(other, () => {})
+  await steadyWorker(t, { concurrency: 8 }).work(other, () => {})
     .workBatch(queue, (jobs) => queen.enqueueMany(queue, range(jobs.length)), batches).start();
   await assisted;
   await reaches(other, await queen.enqueue(other, 1), 'completed');
@@ -93,7 +97,7 @@ test('a stop gives back what the waiting connection is taking', async (t) => {
       return answer;
     },
   });
-  const worker = createWorker(t, { concurrency: 4 }).workBatch(queue, () => {}, batches);
+  const worker = steadyWorker(t, { concurrency: 4 }).workBatch(queue, () => {}, batches);
   await worker.start();
   await stopped;
   const unused = "SELECT count(*)::integer FROM queen.list_jobs($1, 'ready', max_rows => 2000) WHERE attempts = 0";
@@ -104,7 +108,7 @@ test('a burst includes what the waiting connection is taking', async (t) => {
   const queue = await backlog(2000);
   const hooks = lateAnswer();
   intercept(t, hooks);
-  const worker = createWorker(t, { concurrency: 4 }).workBatch(queue, () => {}, batches);
+  const worker = steadyWorker(t, { concurrency: 4 }).workBatch(queue, () => {}, batches);
   const ended = worker.run({ burst: true });
   await hooks.taken;
   await until(async () => await left(queue) === 1000 && !worker.loop.server.main.isBusy);
@@ -126,7 +130,7 @@ test('completions that are lost with the waiting connection are recorded on the 
     },
   };
   intercept(t, hooks);
-  await createWorker(t, { concurrency: 4 })
+  await steadyWorker(t, { concurrency: 4 })
     .workBatch(queue, (jobs) => { seen += jobs.length; }, batches).start();
   await until(async () => await left(queue) === 0);
   assert.deepEqual([carried, seen], [true, 4000]);
@@ -149,7 +153,7 @@ test('a take that hangs on the waiting connection is given up when a lease is in
     },
   };
   intercept(t, hooks);
-  const worker = createWorker(t, { concurrency: 4, connection: proxy.connection, timing: { silence: 300 } });
+  const worker = steadyWorker(t, { concurrency: 4, connection: proxy.connection, timing: { silence: 300 } });
   await worker.workBatch(queue, () => {}, batches).start();
   const { message } = await failed;
   delete worker.loop.leases.isInDanger;
@@ -182,7 +186,7 @@ test('of two last attempts that are taken at once, one is given back before the 
     },
   });
   const others = [];
-  const worker = createWorker(t, { concurrency: 4, timing: { heartbeat: 50, putOff: 0 } });
+  const worker = steadyWorker(t, { concurrency: 4, timing: { heartbeat: 50, putOff: 0 } });
   worker.workBatch(queue, async ([{ id, attempt }]) => {
     const other = crashed.find((job) => job.message_id !== id);
     if (attempt === 2) others.push((await queen.getJob(queue, other.message_id)).attempts);
@@ -209,6 +213,6 @@ test('a retry that the waiting connection takes counts once against a rate', asy
       return send().finally(taken.open);
     },
   });
-  await createWorker(t, { concurrency: 4 }).workBatch(queue, () => {}, batches).run({ burst: true });
+  await steadyWorker(t, { concurrency: 4 }).workBatch(queue, () => {}, batches).run({ burst: true });
   assert.equal(await left(queue), 0);
 });

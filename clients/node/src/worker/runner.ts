@@ -7,9 +7,6 @@ import type { Settings } from './settings';
 import { Slots } from './slots';
 import { Alarm } from './time';
 
-/** Once handlers have kept the event loop for this many milliseconds, the next one waits for the worker's own work. */
-const STRETCH = 10;
-
 /** The turns of the event loop in which a loop reads an answer, and sends its next statement. */
 const TURNS_FOR_A_STATEMENT = 3;
 
@@ -200,7 +197,7 @@ export class Runner {
   /** Otherwise handlers that each block for a moment would together hold up heartbeats and outcomes. */
   private mustYield(): boolean {
     if (this.stretchEndsAt === undefined) {
-      this.stretchEndsAt = performance.now() + STRETCH;
+      this.stretchEndsAt = performance.now() + this.settings.timing.stretch;
       setImmediate(() => { this.stretchEndsAt = undefined; });
     } else if (!this.isYielding && performance.now() > this.stretchEndsAt) {
       void this.yieldToLoops();

@@ -84,7 +84,7 @@ export class Server {
       waitingBriefly: callsOn(this.waiting, this.waiting.executor(brief)),
     };
     this.plainCalls = new ConsumerCalls(watched(this.main));
-    this.waiter = new Waiter(this.waiting, {
+    this.waiter = new Waiter(this.waiting, timing, {
       wanted: () => (this.isOutdated ? undefined : context.wanted()),
       sleep: (wanted) => this.markReady(this.calls.waiting, wanted, LONGEST_WAIT),
       onFailure: (error, isFirst) => {

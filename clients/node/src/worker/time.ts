@@ -10,6 +10,10 @@ export const DEFAULT_TIMING = {
   deadline: 30 * SECOND,
   /** How long a statement may be without an answer while that endangers a lease. */
   silence: 3 * SECOND,
+  /** Once handlers have kept the event loop for this long, the next one waits for the worker's own work. */
+  stretch: 10,
+  /** How long the waiting connection stays free for a better use than a wait on no queues. */
+  pause: 100,
   /** The delay of a delivery that is given back because it must not run beside another. */
   putOff: 5 * SECOND,
   /** How long a handler that ignores its time limit keeps its job's next attempt from starting beside it. */

@@ -1,10 +1,9 @@
 import { SECOND } from '../duration';
 import type { Connection } from './connection';
 import type { Source } from './source';
-import { Alarm, retryTime } from './time';
+import { Alarm, retryTime, type Timing } from './time';
 
-/** How long the connection stays free for a better use than a wait on no queues. */
-const PAUSE = 100;
+const LONGEST_REST = 100;
 
 /** A wake may not reach the wait: its connection may hang, or lead to a former primary. */
 const WAKE_INTERVAL = SECOND;
@@ -37,7 +36,9 @@ export class Waiter {
   // The loop may be held up by a statement of its own.
   private readonly renewal = new Alarm(() => { this.wait(); });
 
-  constructor(private readonly connection: Connection, private readonly context: WaitContext) {}
+  constructor(
+    private readonly connection: Connection, private readonly timing: Timing, private readonly context: WaitContext,
+  ) {}
 
   /** May the loop use the connection for a take? */
   get isFree(): boolean {
@@ -73,7 +74,7 @@ export class Waiter {
     this.use(sources, async () => {
       // A message that cannot be taken must not make the worker spin.
       this.vainWaits = await this.context.sleep(sources) ? this.vainWaits + 1 : 0;
-      this.resumeAt = performance.now() + Math.min(Math.max(this.vainWaits - 3, 0) * 5, PAUSE);
+      this.resumeAt = performance.now() + Math.min(Math.max(this.vainWaits - 3, 0) * 5, LONGEST_REST);
     });
   }
 
@@ -88,7 +89,7 @@ export class Waiter {
       if (!this.isClosed) this.context.onFailure(error, this.failures === 1);
     }).then(() => {
       this.ended = this.watched = undefined;
-      this.pauseEndsAt = performance.now() + PAUSE;
+      this.pauseEndsAt = performance.now() + this.timing.pause;
       if (!this.isClosed) this.renewal.ringBy(this.pauseEndsAt);
       this.context.onEnd();
     });
@@ -98,7 +99,7 @@ export class Waiter {
     this.vainWaits = 0;
     if (this.failures === 0) this.resumeAt = 0;
     if (this.isPooled) this.wait();
-    else if (!this.ended && !this.isClosed) this.renewal.ringBy(performance.now() + PAUSE);
+    else if (!this.ended && !this.isClosed) this.renewal.ringBy(performance.now() + this.timing.pause);
   }
 
   /** Ends the pause after a failure, since the server answers again. */
