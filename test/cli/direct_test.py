@@ -494,6 +494,21 @@ def failover(_):
         worker.stop()
 
 
+@test
+def host_list(_):
+    """work passes over a standby in a list of hosts"""
+    create("listed", "work")
+    enqueue(nodes[0], "listed", 1)
+    standby = nodes[0].backup(standby=True)
+    standby.start()
+    try:
+        both = Client(standby, PGHOST=f"{site.directory},{site.directory}", PGPORT=f"{standby.port},{nodes[0].port}")
+        equal(len(both.rows("work", "listed", "--local", "-n", "1", "--", "true")), 1)
+        Client(standby).error("work", "listed", "--local", "--", "true")
+    finally:
+        standby.stop()
+
+
 @contextlib.contextmanager
 def moving_address():
     """Yields a function that fails node 2 over behind its address. Nobody tells the old primary, which runs on."""

@@ -176,28 +176,21 @@ def stop_in_outage(db):
 @test
 def unanswered(db):
     """a take that commits after its connection has broken uses no attempt"""
-    def standby(name):
-        db.sql("ALTER SYSTEM SET synchronous_standby_names = %s", name)
-        db.sql("SELECT pg_reload_conf()")
-
-    def is_stalled():
-        db.sql("SELECT queen.enqueue('jobs', '1')", options="-c synchronous_commit=local")
-        return db.sql("SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query ~ 'worker_take'")
-
     create(db, attempts=1)
-    with Endpoint(lambda request: answer.wait() and 204) as endpoint, \
-            Worker(db, "jobs", "-c", "200", "--url", endpoint.url) as worker:
-        answer = threading.Event()
-        worker.wait(lambda: is_waiting(db))
-        standby("away")
+    send(db, 1, queues=["jobs"])
+    db.sql("ALTER SYSTEM SET synchronous_standby_names = away")
+    db.sql("ALTER SYSTEM SET synchronous_commit = local")
+    server.stop()
+    server.start()
+    with Worker(db, "jobs", "--", "true", PGOPTIONS="-c synchronous_commit=on") as worker:
         try:
-            worker.wait(is_stalled)
+            worker.wait(lambda: db.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+                                       " AND query ~ 'worker_take'"))
             end_sessions(db)
         finally:
-            standby("")
-        count = db.value("SELECT count(*) FROM queen.list_jobs('jobs')")
-        answer.set()
-        equal(set(worker.outcomes(count)), {DONE[0]})
+            db.sql("ALTER SYSTEM RESET ALL")
+            db.sql("SELECT pg_reload_conf()")
+        equal(worker.outcomes(1), DONE[:1])
 
 
 @test

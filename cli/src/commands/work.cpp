@@ -212,7 +212,7 @@ const CommandEntry work_entry({
 			{"group", 'g', "GROUP", "consumer group for the log queues (default: default)"},
 			{"concurrency", 'c', "N", "messages in progress at once (default: 1)"},
 			{"timeout", 0, "DURATION",
-			 "fail a message after so long; 0 means never (default: the queue's time_limit, or else never for a program, 1min for a URL)"},
+			 "fail a message after so long; 0 means never (default: never for a program, 1min for a URL, unless the queue has a time_limit)"},
 			{"retries", 0, "WHICH",
 			 "standard retries for days, unless the queue's options say otherwise; queue goes by those alone, which by default give up after 15s (default: queue)"},
 			{"idempotency-key", 0, "FROM",

@@ -85,6 +85,8 @@ connect(const ConnectionOptions &options)
 	add_given("dbname", options.dbname);
 	add_given("password", options.password);
 	add("client_encoding", "UTF8");
+	if (options.must_be_writable)
+		add("target_session_attrs", "read-write");
 	if (options.is_login)
 	{
 		/* libpq would replace an empty one by that of this process, and a zero byte ends it */
@@ -426,6 +428,18 @@ Connection::options_for_node(std::map<std::string, std::string> keywords) const
 	options.dbname = text;
 	options.is_local = true;
 	return options;
+}
+
+bool
+Connection::takes_any_host() const
+{
+	const std::unique_ptr<PQconninfoOption, void (*)(PQconninfoOption *)> own(PQconninfo(get()), PQconninfoFree);
+	std::map<std::string_view, std::string> values;
+
+	for (const PQconninfoOption *option = own.get(); option != nullptr && option->keyword != nullptr; option++)
+		values[option->keyword] = option->val != nullptr ? option->val : "";
+	return values["target_session_attrs"] == "any" &&
+		   (values["host"] + values["hostaddr"]).find(',') != std::string::npos;
 }
 
 bool

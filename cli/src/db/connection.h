@@ -38,6 +38,9 @@ struct ConnectionOptions
 
 	/* if set, the time_limit from the very first statement on; a request to stop then cancels none */
 	std::chrono::milliseconds statement_limit{};
+
+	/* overrides target_session_attrs */
+	bool must_be_writable = false;
 };
 
 /* The server wants a password, and none was given. */
@@ -107,6 +110,9 @@ class Connection
 
 	/* Throws "WHAT needs all nodes …" if has_left_out_node. */
 	void require_all_nodes(const std::string &what) const;
+
+	/* Has it a list of hosts, and no target_session_attrs to choose among them? */
+	bool takes_any_host() const;
 
 	bool is_alive() const;
 

@@ -259,7 +259,8 @@ Loop::declare()
 			sources_.warn_of(sources_.number_of(queue), problem.what());
 		else if (!has_declared_)
 			throw Error(problem);
-	has_declared_ = true;
+	if (!std::exchange(has_declared_, true))
+		waiter_.park();
 	must_declare_ = reply.must_declare;
 	alarm_.time = Clock::now();
 }

@@ -157,10 +157,12 @@ json_of_reports(Connection &connection, const std::vector<Report> &reports)
 	{
 		const Verdict &verdict = task->verdict;
 
-		json += fmt::format(R"({}{{"lease":"{}","outcome":"{}")", json.empty() ? "" : ",", task->delivery.lease,
-							kind == Report::verdict ? outcome_word(verdict.kind) : "extend");
+		/* the server reads completions fastest with their fields in this order */
+		json += json.empty() ? "{" : ",{";
 		if (task->delivery.is_job())
-			json += ",\"id\":" + json_string(task->delivery.message_id);
+			json += "\"id\":" + json_string(task->delivery.message_id) + ",";
+		json += fmt::format(R"("lease":"{}","outcome":"{}")", task->delivery.lease,
+							kind == Report::verdict ? outcome_word(verdict.kind) : "extend");
 		if (kind == Report::unstarted)
 			json += ",\"started\":false";
 		if (kind == Report::verdict && !verdict.error.empty())

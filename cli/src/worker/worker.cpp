@@ -131,6 +131,10 @@ Worker::open(std::unique_ptr<Connection> connection)
 {
 	const Server server = {options_, log_, links_};
 
+	/* after a failover, the first host of a list may be back as a standby */
+	options_.connection.must_be_writable = connection->takes_any_host();
+	if (options_.connection.must_be_writable)
+		connection = std::make_unique<Connection>(options_.connection);
 	if (!connection->is_proxy())
 		server.prepare(*connection);
 	check_queues(*connection, options_, log_);
