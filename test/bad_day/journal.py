@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 
 from jobs import KINDS, kind_of
-from service import DONE, Answer, Delivery, Service, hung_up
+from service import DONE, Answer, Delivery, Service
 
 
 @dataclasses.dataclass
@@ -39,8 +39,9 @@ class Journal(Service):
             self.doomed.remove(run)
         elif stays(client, (KINDS["plain"] if earlier else kind).seconds):
             # a crash is to meet as many neighbours as the worker has slots
-            while any(other.worker == run.worker for other in self.doomed) and stays(client, 0.1):
-                pass
+            while any(other.worker == run.worker for other in self.doomed):
+                if not stays(client, 0.1):
+                    return self.end(client, None)
             failed = sum(other.answer is not None for other in earlier)
             self.end(client, kind.answer(failed))
         self.end(client, None)
@@ -48,20 +49,21 @@ class Journal(Service):
     def begin(self, run: Delivery, client: socket.socket) -> list[Delivery]:
         """Returns the job's earlier runs. Those that were abandoned end first, however late their threads notice."""
         with self.changed:
-            for other in list(filter(hung_up, self.running)):
+            gone = abandoned([client, *self.running], 0)
+            for other in gone:
                 self.end(other, None)
             earlier = self.deliveries(run.name)
-            if not hung_up(client):
-                run.began, self.running[client] = time.monotonic(), run
-            else:
+            if client in gone:
                 run.ended = run.began
+            else:
+                run.began, self.running[client] = time.monotonic(), run
             self.by_name[run.name].append(run)
             return earlier
 
     def end(self, client: socket.socket, answer: Answer | None) -> None:
         with self.changed:
             if run := self.running.pop(client, None):
-                run.answer, run.ended = None if hung_up(client) else answer, time.monotonic()
+                run.answer, run.ended = answer, time.monotonic()
                 self.last_active = run.ended
                 if run.answer == DONE:
                     self.succeeded.add(run.name)
@@ -71,8 +73,14 @@ class Journal(Service):
             return sorted((run for runs in self.by_name.values() for run in runs), key=lambda run: run.began)
 
 
-def stays(client: socket.socket, seconds: float) -> bool:
-    """Waits for so long, unless the handler hangs up."""
+def abandoned(clients: list[socket.socket], seconds: float) -> list[socket.socket]:
+    """Waits up to so long for handlers to hang up."""
     poll = select.poll()
-    poll.register(client, select.POLLIN)
-    return not poll.poll(None if seconds == math.inf else seconds * 1000)
+    for client in clients:
+        poll.register(client, select.POLLIN)
+    ready = dict(poll.poll(None if seconds == math.inf else seconds * 1000))
+    return [client for client in clients if client.fileno() in ready]
+
+
+def stays(client: socket.socket, seconds: float) -> bool:
+    return not abandoned([client], seconds)

@@ -17,8 +17,9 @@ DEADLINE = 60   # of a statement that waits
 
 def running_and_ending(t: Trial, label: str) -> tuple[list[str], list[str]]:
     """The names of held messages, and of those among them that are to end during the fault."""
-    names = t.occupy(f"jobs-{label}-once", *(f"{queue}-{label}" for queue in t.queues))
-    return names, names[:1]
+    # last, because a Celery worker fetches ahead while it runs such a task
+    names = t.occupy(*(f"{queue}-{label}" for queue in t.queues), f"jobs-{label}-once")
+    return names, names[-1:]
 
 
 def outlast_lease(t: Trial, names: list[str], seconds: float = LAPSE) -> None:
