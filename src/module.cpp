@@ -36,6 +36,7 @@
 #include "workqueue/counts/rollup.h"
 #include "workqueue/counts/shard_choice.h"
 #include "workqueue/end/ending.h"
+#include "workqueue/end/verdicts.h"
 #include "workqueue/put/dedup.h"
 #include "workqueue/put/put.h"
 #include "workqueue/rows/scan_marks.h"
@@ -95,6 +96,7 @@ _PG_init(void)
 	queen::transaction_join(queen::TransactionStage::rollup, &queen::rollup_participant);
 	queen::transaction_join(queen::TransactionStage::altered_tables, &queen::altered_tables_participant);
 	queen::job_ended_hook = queen::work_dedup_continue;
+	queen::dedup_has_passed_hook = queen::work_dedup_has_passed;
 	queen::events_init();
 	queen::launcher_init();
 }

@@ -196,7 +196,11 @@ declaration_overruled(const QueueRow *row)
 	Jsonb *overruled = DatumGetJsonbP(jsonb_parse("{}"));
 
 	jsonb_each_member(DatumGetJsonbP(queue_options_jsonb(row)), [&](const char *name, JsonbValue *value) {
-		if (is_overruled(row, name))
+		/* the other end of an admin's range goes with it, unless it is only the library's */
+		const bool is_default = queue_extra(row, library_extra) != nullptr && !queue_option_is_set(row, name) &&
+								jsonb_member(queue_extra(row, declared_extra), name) == nullptr;
+
+		if (is_overruled(row, name) && !is_default)
 			overruled = jsonb_with(overruled, name, json_of(value));
 	});
 	return overruled;

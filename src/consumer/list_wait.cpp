@@ -128,6 +128,21 @@ problem_of(const SetMember *member, const ConsumerState *state)
 	return state->find == ConsumerFind::no_group ? MemberProblem::no_group : MemberProblem::none;
 }
 
+/* While another session refills the ring, a call that will not sleep until that ends must ask the tables. */
+WaitLook
+look_at_log(const ListWait *wait, const Consumer *consumer, const ConsumerState *state)
+{
+	const WaitLook found = consumer_look(consumer, state);
+
+	if (found.ready || wait->timeout > 0 || !state->has_ring || ring_news(state->ring.ring) == RingNews::nothing)
+		return found;
+
+	ConsumerState without_ring = *state;
+
+	without_ring.has_ring = false;
+	return consumer_look(consumer, &without_ring);
+}
+
 bool
 is_ready_by_tables(const ListWait *wait, SetMember *member)
 {
@@ -153,7 +168,7 @@ is_ready_by_tables(const ListWait *wait, SetMember *member)
 		found.until = monotonic_time(until);
 	}
 	else if (consumer_may_take(&state))
-		found = consumer_look(&consumer, &state);
+		found = look_at_log(wait, &consumer, &state);
 	if (state.find == ConsumerFind::there)
 	{
 		const hot::Micros next = next_look_at_group(&state);

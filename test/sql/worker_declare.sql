@@ -46,8 +46,8 @@ SELECT declare('{"sources": [{"queue": "wd log", "group": "late", "start": "late
 SELECT g, chosen('wd log', g), work('wd log', g) FROM unnest('{strict, plain, late}'::text[]) g;
 
 -- An export keeps the layers.
-SELECT count(*) FROM unnest('{wd layers, wd log}'::text[]) q, queen.import_queue(q || ' copy', array_to_string(ARRAY(SELECT queen.export_queue(q)), E'\n'));
-SELECT chosen('wd layers copy') = chosen('wd layers'), chosen('wd log copy', 'strict');
+SELECT count(*) FROM unnest('{wd layers, wd delay, wd log}'::text[]) q, queen.import_queue(q || ' copy', array_to_string(ARRAY(SELECT queen.export_queue(q)), E'\n'));
+SELECT chosen('wd layers copy') = chosen('wd layers'), chosen('wd delay copy') = chosen('wd delay'), chosen('wd log copy', 'strict');
 
 -- An owner's cron rules are a set. Rules without its mark stay.
 SELECT count(queen.declare_cron('wd layers', 'by hand', '@yearly', '1'));

@@ -28,6 +28,8 @@ hint_for(Oid type)
 			return "Give a number of seconds, or an interval as a string, such as \"10 minutes\".";
 		case TIMESTAMPTZOID:
 			return "Give a string such as \"2030-01-31T12:00:00Z\".";
+		case UUIDOID:
+			return "Give a UUID as a string.";
 		case BYTEAOID:
 			return "Give a string in base64, or in the hex format of bytea.";
 		default:

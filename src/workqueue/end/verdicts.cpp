@@ -18,13 +18,14 @@
 #include "server/rights/rights.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/end/history.h"
-#include "workqueue/put/dedup.h"
 #include "workqueue/rows/delivery_rows.h"
 #include "workqueue/rows/message_content.h"
 #include "workqueue/rows/receipts.h"
 
 namespace queen
 {
+
+constinit DedupHasPassedHook dedup_has_passed_hook = nullptr;
 
 namespace
 {
@@ -221,7 +222,7 @@ delivery_give_back(ReceiptReader *reader, const JobVerdict *verdict)
 	DeliveryEnd said = verdict->end;
 
 	if (said == DeliveryEnd::retry && verdict->revision != nullptr && verdict->revision->dedup_key.size > 0 &&
-		work_dedup_has_passed(queue, verdict->revision->dedup_key, uuid_from_datum(row.values[message_col_id])))
+		dedup_has_passed_hook(queue, verdict->revision->dedup_key, uuid_from_datum(row.values[message_col_id])))
 		said = DeliveryEnd::replace;
 	/* whether it may have a successor depends on how that transaction ends */
 	if (said == DeliveryEnd::replace && claim == JobClaim::held)

@@ -22,6 +22,10 @@ struct JobRevision
 	bool extra_attempt; /* the framework counts this retry itself */
 };
 
+/* work_dedup_has_passed of put/dedup, which depends on this folder. Set by _PG_init. */
+using DedupHasPassedHook = bool (*)(const QueueRow *queue, Name dedup_key, const core::Uuid &from);
+extern DedupHasPassedHook dedup_has_passed_hook;
+
 /* What a worker says about a delivery. */
 struct JobVerdict
 {
