@@ -79,13 +79,18 @@ def cancels(t: Trial, lease: int) -> bool:
     return t.once(names[:1])
 
 
+def most_connections(t: Trial) -> int:
+    return 3 if t.lacks("one broker connection") else 2
+
+
 def connections(t: Trial) -> None:
     t.work()
     names, _ = fill(t, "busy", 8)
     held = t.workers[0].connections(t.port)
     t.service.release(*names)
     t.drain()
-    t.check(1 <= held <= 2, "a busy worker on 100 queues holds at most two connections", held)
+    most = most_connections(t)
+    t.check(1 <= held <= most, f"a busy worker on 100 queues holds at most {most} connections", held)
 
 
 def idle(t: Trial) -> None:
@@ -94,7 +99,8 @@ def idle(t: Trial) -> None:
         SELECT 1 FROM {SESSIONS} HAVING max(query_start) < now() - interval '{quiet} s'
             AND count(*) FILTER (WHERE {WAITING}) = {len(t.workers)}"""))
     held = [worker.connections(t.port) for worker in t.workers]
-    t.check(all(1 <= n <= 2 for n in held), "idle workers wait without polling, on at most two connections", held)
+    most = most_connections(t)
+    t.check(all(1 <= n <= most for n in held), f"idle workers do not poll, and hold at most {most} connections", held)
     t.terminate()
     t.await_exit()
     t.say("ok", "an idle worker exits with 0 after SIGTERM")

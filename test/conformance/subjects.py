@@ -30,6 +30,8 @@ LACKS = {
                              "it has no chains, and handlers send on the application's connections"),
     "cron rules": dict.fromkeys(("program", *PLAIN_SQL), "rules are declared apart from the worker")
     | dict.fromkeys(CELERY, "Celery has beat"),
+    "one broker connection": dict.fromkeys(("celery_gevent", "celery_eventlet"),
+                                           "under this pool, Celery opens another for its remote control"),
     "postponing": dict.fromkeys(CELERY, "Celery counts every retry"),
     "a stop timeout": dict.fromkeys(CELERY, "whoever runs the worker sends SIGQUIT instead"),
     "ending work early": dict.fromkeys(("celery_threads", "celery_solo"), "this pool of Celery's waits for its tasks"),
