@@ -154,8 +154,8 @@ type protocol struct {
 	config     *pgx.ConnConfig
 	conn       *pgx.Conn
 	takes      int
-	unanswered bool // the last take may have taken a job that never arrived
-	refused    bool // the last call failed for a reason that waiting does not mend
+	unanswered bool  // the last take may have taken a job that never arrived
+	refused    error // why the last call failed, if waiting does not mend that
 }
 
 func (p *protocol) declare(declaration, options object) (result, bool) {
@@ -205,30 +205,30 @@ func (p *protocol) call(deadline time.Duration, sql string, options object, argu
 		p.failed(err)
 		return result{}, false
 	}
-	p.refused = false
+	p.refused = nil
 	trouble.Store("")
 	if r.Declare {
 		declared.Store(false)
 	}
 	for _, problem := range r.Problems {
 		if _, known := logged.LoadOrStore(problem, true); !known {
-			log.Printf("queue %q: %q", problem.Queue, problem.Error)
+			go log.Printf("queue %q: %q", problem.Queue, problem.Error)
 		}
 	}
 	return r, true
 }
 
 func (p *protocol) failed(err error) {
-	p.conn, p.refused = nil, false
+	p.conn, p.refused = nil, nil
 	reason := err.Error()
 	var refusal *pgconn.PgError
 	if errors.As(err, &refusal) && refusal.Code == "42883" {
 		reason = "waiting for ALTER EXTENSION queen UPDATE"
-	} else if refusal != nil { // a bad name or password, no such database or extension, a missing right
-		p.refused = refusal.Code == "22023" || slices.Contains([]string{"28", "3D", "3F", "42"}, refusal.Code[:2])
+	} else if refusal != nil && (refusal.Code == "22023" || slices.Contains([]string{"28", "3D", "3F", "42"}, refusal.Code[:2])) {
+		p.refused = err // a bad name or password, no such database or extension, a missing right
 	}
 	if trouble.Swap(reason) != reason {
-		log.Print(reason)
+		go log.Print(reason) // a blocked log must not hold up heartbeats
 	}
 }
 
@@ -340,8 +340,8 @@ func (l *loop) run() {
 		if l.declare() && !w.idle.Load() && l.step(&w) {
 			continue
 		}
-		if l.db.refused && !l.repeat { // a worker that has once worked keeps trying
-			os.Exit(1)
+		if l.db.refused != nil && !l.repeat { // a worker that has once worked keeps trying
+			log.Fatal("cannot start: ", l.db.refused)
 		}
 		select {
 		case <-w.ready:

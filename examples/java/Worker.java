@@ -111,6 +111,7 @@ public class Worker {
                     'traceparent', substring((r #>> '{deliveries,0,headers}')::json ->> 'traceparent' FROM '^[ -~]+$'),
                     'tracestate', substring((r #>> '{deliveries,0,headers}')::json ->> 'tracestate' FROM '^[ -~]+$')))""";
 
+        static final Executor logger = Executors.newSingleThreadExecutor(); // a blocked log must not hold up heartbeats
         static final UUID worker = UUID.randomUUID();
         static final AtomicBoolean declared = new AtomicBoolean();
         static final AtomicReference<String> trouble = new AtomicReference<>("starting"); // why the last call failed
@@ -119,7 +120,7 @@ public class Worker {
         Connection conn;
         int takes;
         boolean unanswered; // the last take may have taken a job that never arrived
-        boolean refused; // the last call failed for a reason that waiting does not mend
+        SQLException refused; // why the last call failed, if waiting does not mend that
 
         Map<String, String> declare(Map<String, ?> declaration, Map<String, ?> options) {
             return call(30, FLATTENED.formatted("worker_declare(?, ?::jsonb, ?::jsonb)"), json(declaration), options);
@@ -158,13 +159,13 @@ public class Worker {
                 statement.setObject(2, argument);
                 statement.setString(3, json(all));
                 var result = read(statement.executeQuery());
-                refused = false;
+                refused = null;
                 trouble.set(null);
                 if (result.containsKey("declare")) {
                     declared.set(false);
                 }
                 if (logged.add(result.getOrDefault("problems", "[]"))) {
-                    log("problems with queues: " + result.get("problems"));
+                    logger.execute(() -> log("problems with queues: " + result.get("problems")));
                 }
                 return result;
             } catch (SQLException e) {
@@ -198,10 +199,10 @@ public class Worker {
         void failed(SQLException e) {
             boolean outdated = "42883".equals(e.getSQLState());
             // A bad name or password, no such database or extension, a missing right.
-            refused = !outdated && String.valueOf(e.getSQLState()).matches("22023|(28|3D|3F|42)...");
+            refused = !outdated && String.valueOf(e.getSQLState()).matches("22023|(28|3D|3F|42)...") ? e : null;
             String reason = outdated ? "waiting for ALTER EXTENSION queen UPDATE" : e.toString();
             if (!reason.equals(trouble.getAndSet(reason))) {
-                log(reason);
+                logger.execute(() -> log(reason));
             }
             try (Connection broken = conn) {
                 conn = null;
@@ -360,7 +361,8 @@ public class Worker {
                 if (declare() && !waiter.idle && step()) {
                     continue;
                 }
-                if (db.refused && !repeat) { // a worker that has once worked keeps trying
+                if (db.refused != null && !repeat) { // a worker that has once worked keeps trying
+                    log("cannot start: " + db.refused.getMessage());
                     exit(1);
                 }
                 waiter.ready.poll(1000, MILLISECONDS);

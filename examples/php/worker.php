@@ -247,7 +247,7 @@ class Protocol
         State::$declared = State::$declared && !isset($result->declare);
         foreach ($result->problems ?? [] as $problem) {
             if (!in_array($text = "queue $problem->queue: $problem->error", self::$logged, true)) {
-                say(self::$logged[] = $text);
+                self::warn(self::$logged[] = $text);
             }
         }
         return $result;
@@ -259,10 +259,19 @@ class Protocol
         $this->refused = $sqlstate !== '42883' && preg_match('/^(22023|3F|42)/', $sqlstate);
         $reason = $sqlstate === '42883' ? 'waiting for ALTER EXTENSION queen UPDATE' : $error;
         if (State::$trouble !== $reason) {
-            say(State::$trouble = $reason);
+            self::warn(State::$trouble = $reason);
         }
         $this->disconnect();
         return null;
+    }
+
+    /** Drops the line if the log is blocked, which must not hold up heartbeats. */
+    private static function warn(string $text): void
+    {
+        [$write, $none] = [[STDERR], null];
+        if (@stream_select($none, $write, $none, 0) !== 0) {
+            say($text);
+        }
     }
 
     private function disconnect(): void
