@@ -118,10 +118,10 @@ class Lease:
             self.ended_at = monotonic()
 
     def report(self, outcome: Outcome) -> Report:
-        report: Report = {"lease": self.taken["lease"], "outcome": outcome.kind}
-        if self.handler.group is None:
-            report["id"] = self.taken["id"]
-        elif outcome.kind != "complete":
+        # The server reads a completion faster if its fields are in this order.
+        report: Report = {"id": self.taken["id"]} if self.handler.group is None else {}
+        report.update(lease=self.taken["lease"], outcome=outcome.kind)
+        if self.handler.group is not None and outcome.kind != "complete":
             report["offset"] = self.offset
         if outcome.text is not None:
             report["result" if outcome.kind == "complete" else "error"] = outcome.text
