@@ -197,7 +197,9 @@ DECLARE
 BEGIN
 	FOR item IN
 		SELECT s.queue, CASE WHEN s.group IS NULL THEN 'work' ELSE 'log' END AS kind, s.group,
-			CASE WHEN coalesce(s.repeat, (options ->> 'repeat')::boolean) IS NOT TRUE THEN s.start END AS start
+			-- a repeat goes back to the worker's start, and a little more, since a node refuses a time in its future
+			CASE WHEN s.start = 'latest' AND coalesce(s.repeat, (options ->> 'repeat')::boolean)
+				THEN to_json(now() - (options ->> 'uptime')::interval - interval '5 s') #>> '{}' ELSE s.start END AS start
 		FROM jsonb_to_recordset(nullif(declaration -> 'sources', 'null')) s (queue text, "group" text, start text, any_kind boolean, repeat boolean)
 		WHERE s.any_kind IS NOT TRUE
 		UNION ALL

@@ -83,7 +83,8 @@ values_of(const QueueRow *row, Jsonb *options)
 
 	std::fill(alone.nulls + queue_col_first_option, alone.nulls + queue_col_paused, true);
 	alone.nulls[queue_col_more_options] = true;
-	(void) set_extra(&alone, library_extra, extra_or_empty(row, library_extra));
+	if (Jsonb *defaults = queue_extra(row, library_extra))
+		queue_set_extra(&alone, library_extra, JsonbToCString(nullptr, &defaults->root, 0));
 	if (JB_ROOT_IS_OBJECT(options))
 		options = DatumGetJsonbP(DirectFunctionCall2(jsonb_concat, JsonbPGetDatum(extra_or_empty(row, declared_extra)),
 													 JsonbPGetDatum(options)));

@@ -198,6 +198,10 @@ make_ready(Run *run, const Job *job, MessageRow *row)
 	row->visible_at = message_hidden_until(row, 0);
 	if (has_ended)
 	{
+		row->tag = {};
+		if (!row->nulls[message_col_headers])
+			row->values[message_col_headers] =
+				JsonbPGetDatum(jsonb_without(DatumGetJsonbP(row->values[message_col_headers]), retries_header));
 		row->nulls[message_col_last_error] = true;
 		message_set_expiry(row, expiry_of_new(&reader->queue, 0, reader->now + run->delay));
 	}

@@ -10,6 +10,7 @@
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/sql_call.h"
+#include "server/clock.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 
@@ -86,14 +87,17 @@ declare_queue(const Source *source, QueueKind kind, Jsonb *options)
 					 {JSONBOID, options != nullptr ? JsonbPGetDatum(options) : jsonb_parse("{}")}});
 }
 
-/* A group that is missing at a repeat has a queue that is younger than the worker, so all its messages are new. */
+/* At a repeat, "latest" means the worker's start: it must get what has been pushed since then. */
 void
-subscribe(const Source *source)
+subscribe(const Declaration *declaration, const Source *source)
 {
-	const Datum start = source->start != 0 && !source->is_repeat ? source->start : CStringGetTextDatum("earliest");
+	const char *start = source->start != 0 ? TextDatumGetCString(source->start) : "earliest";
 
-	(void) sql_call("SELECT queen.subscribe($1, $2, $3)",
-					{{TEXTOID, name_datum(source->queue)}, {TEXTOID, name_datum(source->group)}, {TEXTOID, start}});
+	if (source->is_repeat && strcmp(start, "latest") == 0)
+		start = timestamptz_to_str(Min(declaration->worker.profile.started_at, GetCurrentTransactionStartTimestamp()));
+	(void) sql_call("SELECT queen.subscribe($1, $2, $3)", {{TEXTOID, name_datum(source->queue)},
+														   {TEXTOID, name_datum(source->group)},
+														   {TEXTOID, CStringGetTextDatum(start)}});
 }
 
 /* Returns false if the queue is missing. A role that may not create it waits for its first message. */
@@ -110,7 +114,7 @@ find_or_create(FunctionCallInfo fcinfo, const Declaration *declaration, const So
 		if (OidIsValid(grantee_for("declare_queue", Right::producer, source->queue)))
 			declare_queue(source, kind, nullptr);
 		else if (kind == QueueKind::log)
-			subscribe(source);
+			subscribe(declaration, source);
 		else
 			return false;
 		queue_get(setting_tenant(), source->queue, row);
@@ -144,7 +148,7 @@ set_up_group(const Declaration *declaration, const Source *source, const QueueRo
 	GroupRow group;
 
 	if (!declaration->on_node && !group_find(row->queue_id, source->group, &group))
-		subscribe(source);
+		subscribe(declaration, source);
 	if (defaults != nullptr && group_find(row->queue_id, source->group, &group))
 		group_set_defaults(&group, defaults);
 }
@@ -247,6 +251,19 @@ list_queues(WorkerProfile *profile, const LocalArray<Name> &queues)
 			to = (char *) memcpy(to, queue.data, (Size) queue.size) + queue.size + 1;
 }
 
+/* Thousands of new queues are created in several calls. The time counts from the first write, so that each gets on. */
+bool
+has_used_its_time(int64 *first_write)
+{
+	constexpr int64 max_time = 10 * USECS_PER_SEC;
+
+	if (*first_write == 0 && TransactionIdIsValid(GetTopTransactionIdIfAny()))
+		*first_write = monotonic_now();
+	return *first_write != 0 &&
+		   monotonic_now() - *first_write >
+			   (StatementTimeout > 0 ? Min(max_time, (int64) StatementTimeout * 1000 / 3) : max_time);
+}
+
 void
 declare(FunctionCallInfo fcinfo, Declaration *declaration, Jsonb *given)
 {
@@ -258,6 +275,8 @@ declare(FunctionCallInfo fcinfo, Declaration *declaration, Jsonb *given)
 	WorkerProfile *profile = &declaration->worker.profile;
 	LocalArray<Name> queues = {};
 	Jsonb *defaults[2] = {};
+	int64 first_write = 0;
+	bool is_cut_short = false;
 
 	json_object_read(given, "declaration", declaration_fields, fields);
 	copy_text(profile->name, name);
@@ -277,10 +296,13 @@ declare(FunctionCallInfo fcinfo, Declaration *declaration, Jsonb *given)
 		if (source.group.size == 0)
 			declaration->work_queues.append(source.queue);
 		declaration->worker.uses_logs |= source.group.size > 0;
-		declare_source(fcinfo, declaration, &source);
+		is_cut_short = is_cut_short || has_used_its_time(&first_write);
+		if (!is_cut_short)
+			declare_source(fcinfo, declaration, &source);
 	}
 	list_queues(profile, queues);
-	if (!cron.isnull)
+	declaration->is_unfinished |= is_cut_short;
+	if (!cron.isnull && !is_cut_short)
 		declaration_set_rules(declaration, json_field_jsonb(cron));
 }
 

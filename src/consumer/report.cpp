@@ -11,6 +11,7 @@
 
 #include "log/pop/lease_reports.h"
 #include "log/pop/leases.h"
+#include "queue/node.h"
 #include "server/calls/json.h"
 #include "server/calls/json_escapes.h"
 #include "server/calls/json_fields.h"
@@ -264,6 +265,9 @@ send(Jsonb *message)
 
 	if (queue == nullptr || queue->type != jbvString)
 		raise_bad_report("each element of send must be an object with the name of a queue");
+	/* in a cluster, one node has all the keys of a queue */
+	if (jsonb_member(message, "key") != nullptr || jsonb_member(message, "dedup_key") != nullptr)
+		node_check_bucket({queue->val.string.val, queue->val.string.len}, name_from_cstring("Default"));
 	(void) sql_call("SELECT queen.enqueue_many($1, pg_catalog.jsonb_build_array($2))",
 					{{TEXTOID, name_datum({queue->val.string.val, queue->val.string.len})},
 					 {JSONBOID, JsonbPGetDatum(jsonb_without(message, "queue"))}});
@@ -303,6 +307,13 @@ apply(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *worker)
 	}
 }
 
+/* A quota may stay exceeded for good, and the job would show no reason for its wait. */
+bool
+is_worth_repeating(const ErrorData *error)
+{
+	return error_is_passing(error) && error->sqlerrcode != ERRCODE_CONFIGURATION_LIMIT_EXCEEDED;
+}
+
 /* Halving finds the reports that fail in few subtransactions. */
 void
 apply_apart(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *worker, bool is_first = false)
@@ -319,7 +330,7 @@ apply_apart(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *wo
 		apply_apart(fcinfo, reports.first(reports.size() / 2), worker);
 		apply_apart(fcinfo, reports.subspan(reports.size() / 2), worker);
 	}
-	else if (error != nullptr && !error_is_passing(error) && jsonb_member(report->given, "result") != nullptr)
+	else if (error != nullptr && !is_worth_repeating(error) && jsonb_member(report->given, "result") != nullptr)
 	{
 		/* the work is done, and must not be repeated for the sake of its result */
 		report->given = jsonb_without(report->given, "result");
@@ -328,11 +339,11 @@ apply_apart(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *wo
 	}
 	else if (error != nullptr)
 	{
-		report->verdict.answer = {error_is_passing(error) ? ReportStatus::locked : ReportStatus::invalid};
+		report->verdict.answer = {is_worth_repeating(error) ? ReportStatus::locked : ReportStatus::invalid};
 		if (report->refusal != nullptr)
 			return;
 		report->refusal = error;
-		if (!error_is_passing(error))
+		if (!is_worth_repeating(error))
 			apply_apart(fcinfo, reports, worker);
 	}
 }

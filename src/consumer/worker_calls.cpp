@@ -62,6 +62,7 @@ struct WorkerCall
 	RosterEntry worker;
 	bool is_new;
 	bool pooled;
+	bool is_last;
 	Lessee lessee;
 	JsonWriter out;
 	QueueList *list;
@@ -115,6 +116,9 @@ begin(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno, int options)
 		/* of many in a row, only the first can have reached the server */
 		if (news.unanswered.count < (int) lengthof(call->worker.unanswered))
 			news.unanswered.append((uint32) pg_strtoint32(JsonbToCString(nullptr, &take->root, 0)));
+	/* the sweep that follows a goodbye would lock the rows of its reports, so finish notes it */
+	call->is_last = news.id != nullptr && news.stage == WorkerStage::stopped;
+	news.stage = Min(news.stage, WorkerStage::stopping);
 	if (news.id != nullptr)
 		call->worker = roster_enter(&news, &call->is_new);
 	call->pooled = news.backend_pid != 0 && news.backend_pid != MyProcPid;
@@ -203,6 +207,8 @@ write_problem(JsonWriter *out, const SetMember *member)
 Datum
 finish(WorkerCall *call)
 {
+	if (const WorkerNews goodbye = {&call->worker.id, 0, WorkerStage::stopped}; call->is_last)
+		(void) roster_enter(&goodbye, &call->is_new);
 	call->out.flag("declare", is_due_to_declare(call));
 	call->out.flag("pooled", call->pooled);
 	call->out.close('}');
@@ -229,7 +235,7 @@ finish_take(WorkerCall *call)
 int64
 bounded_timeout(const WorkerCall *call, int64 timeout)
 {
-	if (call->is_new || call->take.reported.has_news || call->worker.stage == WorkerStage::stopped)
+	if (call->is_new || call->is_last || call->take.reported.has_news || call->worker.stage == WorkerStage::stopped)
 		return 0;
 	/* without a roster, the worker cannot end its wait */
 	if (call->pooled || call->worker.first_call == 0 || is_due_to_declare(call))

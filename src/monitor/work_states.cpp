@@ -157,6 +157,12 @@ is_exhausted(const QueueState *queue, TupleTableSlot *slot)
 {
 	const int32 attempts = DatumGetInt16(slot_datum(slot, message_col_attempts));
 
+	if (MessageRow row; !slot_attisnull(slot, message_col_receipt + 1))
+	{
+		message_row_read(slot, &row);
+		if (row.tag.phase == DeliveryPhase::once || row.tag.phase == DeliveryPhase::unstarted)
+			return row.tag.phase == DeliveryPhase::once;
+	}
 	if (attempts == 0 || slot_attisnull(slot, message_col_headers + 1))
 		return attempts >= queue->max_attempts;
 	return attempts >= job_max_attempts(queue->max_attempts, slot_datum(slot, message_col_headers));

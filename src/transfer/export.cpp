@@ -19,6 +19,7 @@
 #include "server/rights/rights.h"
 #include "timer_store/timer_rules.h"
 #include "transfer/fields.h"
+#include "workqueue/end/ending.h"
 #include "workqueue/counts/in_flight_scan.h"
 #include "workqueue/end/history.h"
 #include "workqueue/rows/message_content.h"
@@ -361,10 +362,16 @@ job_line(const Export *out, TupleTableSlot *slot)
 	MessageRow row;
 
 	message_row_read(slot, &row);
-	if (message_is_leased(&row, out->now))
+	if (message_is_leased(&row, out->now) || row.tag.phase == DeliveryPhase::unstarted)
 		state = JobLineState::running;
 	else if (row.in_flight)
 		state = message_is_postponed(&row) ? JobLineState::postponed : JobLineState::retrying;
+	/* the tag is not exported, so a job that has died and may not start again is shown with no attempts left */
+	if (state != JobLineState::running && row.tag.phase == DeliveryPhase::once)
+	{
+		row.tag = {};
+		line.set(message_col_attempts, Int16GetDatum((int16) job_max_attempts(&out->queue, &row)));
+	}
 	line.message_is_text = !row.nulls[message_col_message_text];
 	if (line.message_is_text)
 		line.set(message_col_message, message_json(&row));

@@ -45,6 +45,12 @@ SELECT declare('{"sources": [{"queue": "wd log", "group": "plain"}]}'), count(qu
 SELECT declare('{"sources": [{"queue": "wd log", "group": "late", "start": "latest"}]}');
 SELECT g, chosen('wd log', g), work('wd log', g) FROM unnest('{strict, plain, late}'::text[]) g;
 
+-- A group that only a repeat can create starts when the worker did.
+SELECT queen.worker_declare(NULL, format('{"sources": [{"queue": "wd log", "group": "%s", "start": "latest"}]}', uptime)::jsonb,
+	jsonb_build_object('repeat', true, 'uptime', uptime)) -> 'done'
+FROM unnest('{0, 3600}'::int[]) uptime;
+SELECT work('wd log', '0'), work('wd log', '3600');
+
 -- An export keeps the layers.
 SELECT count(*) FROM unnest('{wd layers, wd delay, wd log}'::text[]) q, queen.import_queue(q || ' copy', array_to_string(ARRAY(SELECT queen.export_queue(q)), E'\n'));
 SELECT chosen('wd layers copy') = chosen('wd layers'), chosen('wd delay copy') = chosen('wd delay'), chosen('wd log copy', 'strict');

@@ -123,6 +123,19 @@ SELECT grow_old('wj once');
 SELECT work('wj once');
 SELECT jobs('wj once');
 
+-- A job that has not started keeps its attempt, also if its lease just ends. An export keeps both promises.
+SELECT new_queue('wj promise', 1), count(*) FROM queen.enqueue_many('wj promise', '[{"message": 2, "max_attempts": 1}]');
+SELECT work('wj promise');
+SELECT report('{"on": 1, "outcome": "extend", "once": true}', '{"on": 2, "outcome": "extend", "started": false}');
+SELECT grow_old('wj promise');
+SELECT count(*) FROM queen.import_queue('wj copy', array_to_string(ARRAY(SELECT queen.export_queue('wj promise')), E'\n'));
+SELECT work('wj promise'), work('wj copy');
+
+-- A quota fails the attempt, since waiting would not help.
+SET queen.max_queues = 1;
+SELECT report('{"on": 2, "outcome": "complete", "send": [{"queue": "wj beyond", "message": 1}]}');
+RESET queen.max_queues;
+
 -- A late report counts, unless the job has been delivered again.
 SELECT new_queue('wj late', 2);
 SELECT work('wj late');

@@ -52,6 +52,13 @@ SELECT work('wl crash', 'g');
 SELECT report('{"on": "a", "outcome": "complete"}');
 SELECT work('wl crash', 'g');
 
+-- A message that has not started keeps its only attempt.
+SELECT new_log('wl unstarted', '{a, b}', '{"max_deliveries": 1}');
+SELECT work('wl unstarted', 'g');
+SELECT report('{"on": "a", "outcome": "extend", "started": false}', '{"on": "b", "outcome": "extend", "started": false}', '{"on": "b", "outcome": "interrupt"}');
+SELECT time_passes('wl unstarted');
+SELECT work('wl unstarted', 'g');
+
 -- max_messages bounds all partitions together.
 SELECT new_log('wl bound', '{a, b, c}');
 SELECT sum(json_array_length(d -> 'ids'))

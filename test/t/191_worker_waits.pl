@@ -48,6 +48,10 @@ is(seen($worker, 'count(*)'), 0, 'a worker that has stopped leaves the view');
 declare($worker, {});
 is(seen($worker, 'state'), 'idle', 'it can start again');
 
+sql(q{SELECT queen.enqueue_array('many', array_fill('1'::text, '{3000}'))});
+is(scalar(grep { $_->{status} eq 'done' } @{ report($worker, [ on('complete', take($worker, 'many', 3000)) ], { state => 'stopped' })->{answers} }),
+	3000, 'all reports of its last call count');
+
 # A pooler gives the session to other clients, whose death says nothing about the worker.
 foreach my $case ([ 1, 'idle', 'a pooled' ], [ 'pg_backend_pid()', 'gone', 'a direct' ])
 {

@@ -111,6 +111,12 @@ look_at_cursor(Claim *claim, Snapshot snapshot)
 	now = GetCurrentTimestamp();
 	if (claim->cursor.leased && claim->cursor.lease_until > now)
 		return not_before(claim, Verdict::leased, claim->cursor.lease_until);
+	/* its worker had promised not to start it */
+	if (claim->cursor.leased && claim->cursor.tag.phase == DeliveryPhase::unstarted)
+	{
+		cursor_uncount_delivery(&claim->cursor);
+		claim->cursor.leased = false;
+	}
 	if (cursor_awaits_retry(&claim->cursor, claim->candidate->partition_id, now))
 		return not_before(claim, Verdict::deferred, claim->cursor.blocked_until);
 	return ClaimStep::take;

@@ -52,7 +52,8 @@ apply(HeldLease *held, const LeaseReport *report, const Lessee *worker)
 	if (report->end == DeliveryEnd::extend)
 		return extend(held, &queue, report, worker);
 	if (!is_complete && (report->end == DeliveryEnd::retry || report->end == DeliveryEnd::fail ||
-						 (report->end == DeliveryEnd::interrupt && queue.options.max_deliveries == 1)))
+						 (report->end == DeliveryEnd::interrupt && queue.options.max_deliveries == 1 &&
+						  held->cursor.tag.phase != DeliveryPhase::unstarted)))
 		return fail(held, report);
 	if (report->end == DeliveryEnd::postpone)
 		held->cursor.tag = {};

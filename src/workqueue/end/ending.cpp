@@ -115,10 +115,12 @@ job_max_attempts(int32 of_queue, Datum headers)
 int32
 job_max_attempts(const QueueRow *queue, const MessageRow *row)
 {
-	if (row->tag.phase == DeliveryPhase::once && !row->nulls[message_col_receipt])
-		return row->attempts;
-	return job_max_attempts(queue->options.max_delivery_attempts,
-							row->nulls[message_col_headers] ? 0 : row->values[message_col_headers]);
+	const DeliveryPhase phase = row->nulls[message_col_receipt] ? DeliveryPhase::taken : row->tag.phase;
+	const int32 allowed = job_max_attempts(queue->options.max_delivery_attempts,
+										   row->nulls[message_col_headers] ? 0 : row->values[message_col_headers]);
+
+	/* the next take uncounts a delivery that has not started */
+	return phase == DeliveryPhase::once ? row->attempts : allowed + (phase == DeliveryPhase::unstarted);
 }
 
 JobEnd

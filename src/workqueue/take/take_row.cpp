@@ -84,6 +84,19 @@ write_delivery(Take *take, TupleTableSlot *slot, const MessageRow *before, Messa
 	return true;
 }
 
+/* The row of a job whose lease has ended, without that delivery if its worker had promised not to start it. */
+MessageRow
+without_unstarted(MessageRow row)
+{
+	if (row.tag.phase == DeliveryPhase::unstarted)
+	{
+		row.attempts--;
+		row.tag = {.unreported = row.tag.unreported - 1};
+		row.nulls[message_col_receipt] = true;
+	}
+	return row;
+}
+
 int64
 key_in(TupleTableSlot *slot)
 {
@@ -122,10 +135,11 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	}
 	aborted =
 		failed_delivery_message(take->messages.install_id, before.log_id, before.order, row_is_own(slot), &not_before);
-	deliveries = before.attempts + aborted;
+	row = without_unstarted(before);
+	deliveries = row.attempts + aborted;
 
-	const int32 limit = job_max_attempts(take->queue, &before);
-	const JobEnd end = job_due_end(take->queue, &before, claim, deliveries, take->now);
+	const int32 limit = job_max_attempts(take->queue, &row);
+	const JobEnd end = job_due_end(take->queue, &row, claim, deliveries, take->now);
 
 	/* the cleaner ends it, because there may be millions */
 	if (end == JobEnd::expired)
@@ -156,15 +170,14 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 		return bury(take, &before, end, deliveries, claim != JobClaim::none ? 0 : aborted, snapshot);
 	/* deliver it alone after a rollback and on its last attempt, so that it cannot fail other messages */
 	alone = deliveries > 0 && (aborted > 0 || deliveries + 1 >= limit || job_was_rolled_back(&before));
-	alone |= take->worker != nullptr && delivery_runs_alone(before.tag.unreported, deliveries + 1 >= limit);
+	alone |= take->worker != nullptr && delivery_runs_alone(row.tag.unreported, deliveries + 1 >= limit);
 	if (alone && has_delivered(take))
 		return pass_by(take, &before);
 	if (!limits_admit(take, &before))
 		return RowOutcome::refused;
 
-	row = before;
 	job_record_timeout(&row);
-	row.tag = new_delivery_tag(take->worker, before.tag.unreported);
+	row.tag = new_delivery_tag(take->worker, row.tag.unreported);
 	receipt_mint(&receipt);
 	row.in_flight = true;
 	row.attempts = deliveries + 1;
@@ -179,7 +192,8 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	admission_end(&take->admission, written, written ? row.visible_at : 0);
 	if (!written)
 		return RowOutcome::gone;
-	history_add_unreported(take->queue, &before, deliveries);
+	if (before.tag.phase != DeliveryPhase::unstarted)
+		history_add_unreported(take->queue, &before, deliveries);
 	/* the last attempt has no retry delay, since only a burial follows */
 	failed_delivery_message_note(take->messages.install_id, row.log_id, row.order, true, aborted,
 								 row.attempts < limit ? retry_delay_of(options, row.attempts) : 0);
@@ -218,11 +232,12 @@ line_up(Take *take, TupleTableSlot *slot)
 		return RowOutcome::left;
 	message_row_read(slot, &before);
 
-	MessageRow row = before;
+	MessageRow row = without_unstarted(before);
 
 	job_record_timeout(&row);
 	row.in_flight = false;
-	if (message_update_unless_locked(&take->messages, &before, &row, take->queue->queue_id))
+	if (message_update_unless_locked(&take->messages, &before, &row, take->queue->queue_id) &&
+		before.tag.phase != DeliveryPhase::unstarted)
 		history_add_unreported(take->queue, &before, before.attempts);
 	return RowOutcome::gone;
 }
