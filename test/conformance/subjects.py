@@ -13,7 +13,8 @@ PROGRAMS = f"{TOP}/test/conformance/programs"
 DEBIAN_PYTHON = "/usr/bin/python3"
 
 PLAIN_SQL, RAILS, NODE = ("go", "java", "php"), ("activejob", "activejob_13"), ("node", "node_batch")
-CELERY = ("celery", "celery_threads", "celery_solo", "celery_gevent", "celery_eventlet")
+GREENLETS = ("celery_gevent", "celery_eventlet")
+CELERY = ("celery", "celery_threads", "celery_solo", *GREENLETS)
 PYTHON = ("python", "asyncio", "python_batch", "django")
 
 # What a worker cannot do by its nature. The scenarios leave out nothing else.
@@ -30,8 +31,8 @@ LACKS = {
                              "it has no chains, and handlers send on the application's connections"),
     "cron rules": dict.fromkeys(("program", *PLAIN_SQL), "rules are declared apart from the worker")
     | dict.fromkeys(CELERY, "Celery has beat"),
-    "one broker connection": dict.fromkeys(("celery_gevent", "celery_eventlet"),
-                                           "under this pool, Celery opens another for its remote control"),
+    "one broker connection": dict.fromkeys(GREENLETS, "under this pool, Celery opens another for its remote control"),
+    "a blocked log": dict.fromkeys(GREENLETS, "a write that blocks stops all greenlets, as any blocking code does"),
     "postponing": dict.fromkeys(CELERY, "Celery counts every retry"),
     "a stop timeout": dict.fromkeys(CELERY, "whoever runs the worker sends SIGQUIT instead"),
     "ending work early": dict.fromkeys(("celery_threads", "celery_solo"), "this pool of Celery's waits for its tasks"),

@@ -1,7 +1,9 @@
 """Scenarios in which a living worker keeps its jobs, and a killed one loses them."""
+import collections
 import contextlib
 import os
 import signal
+import time
 from collections.abc import Iterator
 from types import SimpleNamespace
 
@@ -101,11 +103,23 @@ def paused_pooler(t: Trial) -> None:
 
 
 def small_pool(t: Trial) -> None:
+    def waits() -> list[tuple[int, object]]:
+        return t.sql(f"SELECT pid, query_start FROM {SESSIONS} AND state = 'active' AND query LIKE '%CALL queen.%'")
+
+    def take_turns() -> bool:
+        """A slow machine only delays this: it takes one good run of short waits."""
+        now = time.monotonic()
+        for pid, start in waits():
+            seen[pid].setdefault(start, now)
+        return sum(sum(at > now - 20 for at in starts.values()) >= 5 for starts in seen.values()) == 2
+
     with own_pooler(t, size=2) as pooler:
         t.work(processes=2, port=pooler.port)
         t.wait_for("the server knows that both workers are pooled, and so keeps their waits short",
                    lambda: all(t.shown(worker).get("pooled") for worker in t.workers))
-        t.wait_for("their waits fill the pool", lambda: t.waits() == 2)
+        t.wait_for("their waits fill the pool", lambda: len(waits()) == 2)
+        seen = collections.defaultdict(dict)
+        t.wait_for("each connection of the pool has had five waits in 20 s", take_turns)
         with contextlib.closing(t.connect(host="127.0.0.1", port=pooler.port, user="worker")) as application:
             application.cursor().execute("SELECT")  # its transaction leaves the workers one connection
             t.finish_once(t.begin("crowded"), "two idle workers and the application share a pool of two")
@@ -215,6 +229,7 @@ def waiting_send(t: Trial) -> None:
     t.finish_once([*names, "jobs-sending", "jobs-sent"], "then the send goes through")
 
 
+@needs("a blocked log")
 def blocked_log(t: Trial) -> None:
     """Nobody reads the worker's output."""
     t.work(processes=0)
