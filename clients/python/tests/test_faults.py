@@ -66,6 +66,26 @@ def test_a_retry_does_not_run_beside_its_overdue_attempt(db, q, jobs, start, go_
     until(lambda: "is still running" in (pg_queen.get_job(db, q.name, job_id).last_error or ""))
 
 
+def test_a_handler_that_hangs_for_good_does_not_block_its_retries(db, q, jobs, drain, go_on, no_grace, monkeypatch):
+    monkeypatch.setattr("pg_queen._worker.slots._LONGEST_OVERDUE", 0)
+    q.create(retry_delay=0)
+    jobs.work(q.name, timeout=0.01)(lambda job: go_on.wait())
+    pg_queen.enqueue(db, q.name, 1, max_attempts=2)
+    drain()
+    assert q.messages("dead") == [1]
+
+
+def test_a_burst_waits_for_a_job_that_it_could_not_run_alone(db, q, jobs, drain, monkeypatch):
+    answers = iter([True, False])
+    monkeypatch.setattr("pg_queen._worker.slots._PUT_OFF", 0.2)
+    monkeypatch.setattr("pg_queen._worker.slots.Slots._has_crashed_delivery", lambda slots: next(answers))
+    jobs.work(q.name)(lambda job: None)
+    pg_queen.enqueue(db, q.name, 1, max_attempts=2)
+    q.column("SELECT queen.change_visibility(message_id, receipt, '0') FROM queen.dequeue(%s)")
+    drain()
+    assert q.messages() == list(answers) == []
+
+
 def test_an_overdue_handler_of_a_log_loses_its_slot_but_keeps_its_partition(db, q, other, jobs, start, go_on, no_grace):
     reports = Reports()
     jobs.consume(q.name, timeout=0.01)(lambda message: reports.put("message") or go_on.wait())
@@ -113,7 +133,7 @@ def test_a_log_that_blocks_holds_up_no_work(db, q, jobs, start, go_on, monkeypat
     until(lambda: len(q.dead()) == 3)
 
 
-def test_a_handler_inherits_no_context_variables(db, q, other, jobs, drain):
+def test_a_handler_inherits_context_variables_only_from_the_workers_start(db, q, other, jobs, drain):
     client, seen = contextvars.ContextVar("client", default=None), []
     client.set("of the main thread")
 
@@ -131,7 +151,7 @@ def test_a_handler_inherits_no_context_variables(db, q, other, jobs, drain):
     pg_queen.enqueue_many(db, q.name, [1, 2])
     pg_queen.push_many(db, other.name, [1, 2])
     drain(concurrency=1)
-    assert seen == [None] * 6
+    assert seen == ["of the main thread"] * 6
 
 
 def test_a_take_whose_answer_is_lost_costs_no_attempt(db, q, jobs, start, monkeypatch):

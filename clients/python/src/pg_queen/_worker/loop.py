@@ -70,7 +70,7 @@ class Loop:
         self._on_started = on_started
         self._is_announced = self._is_winding_down = False
         self._interrupt_at = self._part_at = self._turn_began = math.inf
-        self._now = self._wake_at = 0.0
+        self._now = self._wake_at = self._linger_until = 0.0
 
     @property
     def is_started(self) -> bool:
@@ -214,6 +214,10 @@ class Loop:
             return
         servers = self._nodes.present() if self._nodes else self.servers
         if any(it.leases or it.taking or it.sources.ready or not it.session.is_declared for it in servers):
+            return
+        if self.slots.put_off_for:  # only now is it certain that the delay has begun
+            self._linger_until, self.slots.put_off_for = self._now + self.slots.put_off_for, 0
+        if not self._is_due(self._linger_until):
             return
         left = [server for server in servers if server.drained_at != self.slots.received]
         for server in left:

@@ -43,6 +43,15 @@ def stack_of(task: Task) -> str:
     return "".join(traceback.format_stack(frame, 50)) if frame else ""
 
 
+def _inherited_context() -> contextvars.Context:
+    """Leaves out asgiref's locals, in which Django keeps what only one thread may use, such as cache clients."""
+    context = contextvars.Context()
+    for variable, value in contextvars.copy_context().items():
+        if variable.name != "asgiref.local":
+            context.run(variable.set, value)
+    return context
+
+
 class Runner:
     def __init__(
         self,
@@ -56,8 +65,7 @@ class Runner:
         self._loop_thread: threading.Thread | None = None
         self._on_finish = on_finish
         self._is_stopping = is_stopping
-        # On the application's own loop, a handler inherits its context as any task that it created would.
-        self._context = contextvars.copy_context() if loop else contextvars.Context()
+        self._context = _inherited_context()
         self._for_threads: SimpleQueue[Task | None] = SimpleQueue()
         self._threads = 0
         self._coroutines: set[asyncio.Task[None]] = set()  # the loop itself keeps only weak references
@@ -83,8 +91,7 @@ class Runner:
     def _serve(self) -> None:
         while task := self._for_threads.get():
             task.thread = threading.get_ident()
-            # Frameworks keep what only one thread may use in context variables, such as Django's cache clients.
-            context = contextvars.Context()
+            context = self._context.copy()
             context.run(_task_of_thread.set, task)
             try:
                 context.run(run_now, handle(task, self._resolve_on_loop, self._is_stopping))

@@ -8,6 +8,7 @@ from collections import Counter
 from time import monotonic
 
 from .._app import Handler
+from ..errors import storable
 from .leases import UNSTARTED, Lease, Leases, Outcome
 from .runner import stack_of
 from .task import Task
@@ -19,13 +20,18 @@ _WATCH_INTERVAL = 0.5
 # Handlers that ignore it keep their threads and connections. Only a restart gets rid of them.
 _MOST_OVERDUE = 100
 
-_STILL_RUNNING = Outcome("requeue", "the handler of an earlier delivery is still running in this worker", delay=5)
-_NOT_ALONE = Outcome("requeue", "it must run alone, and the worker has another delivery that follows a crash", delay=5)
+# After this long, such a handler is taken to hang for good, and no longer keeps its job from being retried here.
+_LONGEST_OVERDUE = 300.0
+
+_PUT_OFF = 5.0
+_NOT_ALONE = "it must run alone, and the worker has another delivery that follows a crash"
 
 
 class Slots:
     def __init__(self, concurrency: int, log: logging.Logger) -> None:
         self.received = 0
+        self.put_off_for = 0.0
+        """The delay of a delivery that was ready, but could not run alone. A burst waits for it, and resets this."""
         self.watch_at = math.inf
         self.running: set[Task] = set()
         self.waiting: list[Task] = []
@@ -65,7 +71,8 @@ class Slots:
             handler, is_alone = lease.handler, "alone_ms" in lease.taken
             is_batched = handler.batch_size and not (handler.group or is_alone or lease.subject in self._subjects)
             if is_alone and self._has_crashed_delivery():
-                holder.end(lease, _NOT_ALONE)
+                holder.end(lease, Outcome("requeue", _NOT_ALONE, _PUT_OFF))
+                self.put_off_for = _PUT_OFF
             elif is_batched and batch and len(batch) != handler.batch_size:
                 batch.append(lease)
             else:
@@ -84,8 +91,14 @@ class Slots:
         candidates, self.waiting = self.waiting, []
         for task in candidates:
             earlier = self._subjects.get(task.leases[0].subject)
-            if is_stopping or earlier in self.overdue:
-                self._withdraw(task, UNSTARTED if is_stopping else _STILL_RUNNING)
+            if earlier and task.handler.group is None and now >= earlier.interrupted_at + _LONGEST_OVERDUE:
+                earlier = None
+            if is_stopping:
+                self._withdraw(task, UNSTARTED)
+                continue
+            if earlier and earlier in self.overdue:
+                reason = f"an earlier handler was told to stop, but is still running\n{stack_of(earlier)}"
+                self._withdraw(task, Outcome("requeue", storable(reason.rstrip()), _PUT_OFF))
                 continue
             if self._take_turn(task, earlier is None and self._has_slot(task, has_outcomes, now)):
                 admitted.append(task)
@@ -103,7 +116,8 @@ class Slots:
         self._conclude(task)
         del self._holders[task]
         for lease in task.leases:
-            self._subjects.pop(lease.subject, None)
+            if self._subjects.get(lease.subject) is task:
+                del self._subjects[lease.subject]
 
     def give_up(self) -> None:
         """Tells all handlers to stop, and gives their messages back after the grace."""
