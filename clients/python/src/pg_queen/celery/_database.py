@@ -131,8 +131,10 @@ class Database:
     @contextmanager
     def connection(self) -> Iterator[Connection]:
         thread = threading.get_ident()
-        with self._free:
+        with (free := self._free):
             self._await_turn(thread)
+            if free is not self._free:
+                raise Error("this greenlet belongs to the parent of a forked process")
             self._holders.append(thread)
             conn = self._idle.pop()[0] if self._idle else self.new_connection()
         try:

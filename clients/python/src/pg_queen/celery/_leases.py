@@ -37,6 +37,8 @@ class Lease:
 
     is_lost = False
     is_cancelled = False
+    # It has run out while the server could not be asked.
+    is_overdue = False
     is_revoked = False
     # Celery has made a request of it, which will ask before it starts.
     is_watched = False
@@ -52,7 +54,7 @@ class Lease:
     is_withheld = False
     # When to report again, after another transaction has had the job locked.
     locked_until = 0.0
-    # Called in the loop's thread when the job is cancelled or lost, and when it may have become free to start.
+    # Called in the loop's thread when the job is cancelled, lost or overdue, and when it may be free to start.
     on_loss: Callable[[], None] | None = None
     on_answer: Callable[[], None] | None = None
     on_settle: Callable[[], object] | None = None
@@ -262,6 +264,13 @@ class Leases:
             if callback:
                 callback()
 
+    def unanswered(self) -> None:
+        self.is_cut_off = True
+        for lease in self.held():
+            was_overdue, lease.is_overdue = lease.is_overdue, lease.has_expired
+            if lease.is_overdue and not was_overdue and (on_loss := lease.on_loss):
+                on_loss()
+
     def next_duty(self) -> float:
         """Returns when a report is due, other than a new outcome."""
         while self._to_mark and not self._to_mark[0][1].is_open:
@@ -329,7 +338,7 @@ class Leases:
                 self._lose(lease, status == "cancelled" or lease.is_fresh)
 
     def _extended(self, lease: Lease, as_started: bool, sent_at: float, length: float) -> None:
-        lease.extended_at, lease.length = sent_at, length
+        lease.extended_at, lease.length, lease.is_overdue = sent_at, length, False
         self._urgent.discard(lease)
         if as_started:
             lease.is_confirmed = True

@@ -145,6 +145,8 @@ class Loop:
         waiter = self._waiter = Waiter(self._database, protocol)
         with self._database.precedence():
             self._turn_while_needed(bell)
+            if self.pid != os.getpid():
+                return
             with suppress(Error, psycopg.Error):
                 if protocol.is_spoken:
                     protocol.session.state = "stopped"
@@ -158,7 +160,8 @@ class Loop:
 
     def _turn_while_needed(self, bell: Bell) -> None:
         failures, needed_at = 0, monotonic()
-        while True:
+        # Unlike a thread, a greenlet lives on in a child that a task has forked, where it must not act for the worker.
+        while self.pid == os.getpid():
             now = self._turned_at = monotonic()
             if self._is_needed():
                 needed_at = now
@@ -178,7 +181,8 @@ class Loop:
                 failures = 0
             except Exception as error:
                 failures += 1
-                self._recover(translate(error) or error, failures)
+                if self.pid == os.getpid():
+                    self._recover(translate(error) or error, failures)
 
     def _retire(self) -> bool:
         with self._lifecycle:
@@ -190,7 +194,8 @@ class Loop:
         return [*self.mailbox.intakes, *self.mailbox.feeds]
 
     def _recover(self, error: Exception, failures: int) -> None:
-        self.leases.is_cut_off, self._trouble = True, f"the database cannot be used: {error}"
+        self.leases.unanswered()
+        self._trouble = f"the database cannot be used: {error}"
         for source in self._sources():
             source.is_ready = True
         if _is_permanent(error) and self._is_wanted() and not self.mailbox.calls:

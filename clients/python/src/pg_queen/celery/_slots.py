@@ -53,9 +53,12 @@ class Slots:
         self._waiting.append(task)
         self._advance()
 
-    def ended(self, task: _Task) -> None:
-        self.running.discard(task)
-        self.advance_soon()
+    def refill(self) -> None:
+        """A thread of the pool fetches its own next task, which saves two switches of threads."""
+        if self.pool.has_threads and not self.pool.is_green:
+            self._advance()
+        else:
+            self.advance_soon()
 
     def advance_soon(self) -> None:
         """For any thread."""

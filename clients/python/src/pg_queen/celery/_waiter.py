@@ -10,6 +10,7 @@ from time import monotonic
 
 from psycopg.errors import QueryCanceled
 
+from .._worker.connection import close_after_fork
 from .._worker.protocol import NO_SOURCES, Sources
 from ._database import Database
 from ._protocol import Protocol
@@ -28,6 +29,7 @@ class Bell:
         self._reader, self._writer = socket.socketpair()
         self._reader.setblocking(False)
         self._is_ringing = False
+        close_after_fork(self)
 
     def fileno(self) -> int:
         return self._reader.fileno()

@@ -105,7 +105,11 @@ class Watch:
             # Celery reads some headers only now, and one that is malformed would stop every worker in turn.
             lease.settle("fail", describe(error))
             return False
-        except OperationalError:  # the task is revoked, and its rpc:// result could not be sent
+        except Exception as error:
+            if request.time_start:  # the solo pool has run it
+                raise
+            # For instance, the task is revoked, and the result backend is away.
+            lease.settle("postpone", describe(error), delay=1)
             return False
         if self._pool.is_prefork:
             self._prefork_job = job
@@ -152,7 +156,7 @@ class Watch:
 
     # ---- the end ----
 
-    def _end(self) -> None:
+    def _end(self, advance: bool = True) -> None:
         lease = self.lease
         lease.is_running, lease.on_loss, self._prefork_job = False, None, None
         # Without these cycles, the request is freed at once.
@@ -162,7 +166,9 @@ class Watch:
             self._timer.cancel()
         push_before_outcome(self._database, lease, self._ending)
         self._return_spare_slot()
-        self._slots.ended(self)
+        self._slots.running.discard(self)
+        if advance:
+            self._slots.advance_soon()
 
     def _drop(self) -> None:
         """Ends a task whose end Celery does not see."""
@@ -197,10 +203,14 @@ class Watch:
             # That is how they report a killed greenlet; a task that has returned has a 0.
             self._drop()
             return self._settle_killed()
-        if not result[0]:
-            self._end()
+        if result[0]:
+            return self._original.on_success(self._request, result, **kwargs)  # which calls on_failure
+        self._end(advance=False)
+        try:
             self._complete_or_retry(RETRIED)
-        return self._original.on_success(self._request, result, **kwargs)
+            return self._original.on_success(self._request, result, **kwargs)
+        finally:
+            self._slots.refill()
 
     def reject(self, requeue: bool = False) -> Any:
         self._is_requeued = requeue and not self._request.acknowledged
@@ -284,18 +294,22 @@ class Watch:
             call_later(0, self._stop)
         elif lease.is_running:
             # If this worker takes the job again, the task can go on.
-            call_later(GRACE, lambda: self._stop() if lease.is_lost else None)
+            call_later(GRACE, self._stop_unless_regained)
 
-    def _stop(self) -> None:
+    def _stop_unless_regained(self) -> None:
+        if self.lease.is_lost or self.lease.has_expired:
+            # Without acks_late nobody else will run it, so to kill it would only leave its work half done.
+            self._stop(kill=not self.lease.at_most_once)
+
+    def _stop(self, kill: bool = True) -> None:
         """Runs in a thread of its own."""
-        lease = self.lease
-        if self._is_stopped or not lease.is_running:
+        if self._is_stopped or not self.lease.is_running:
             return
         self._is_stopped = True
         if self._pool.has_threads:
             call_later(GRACE, self._add_spare_slot)
-        if lease.is_lost and lease.at_most_once and not lease.is_cancelled:
-            return  # nobody else will run it, so to kill it would only leave its work half done
+        if not kill:
+            return
         if self._pool.is_prefork:
             call_later(GRACE, partial(self._in_main_thread, partial(self._kill, getattr(signal, "SIGKILL", None))))
             self._in_main_thread(self._kill)
