@@ -270,6 +270,7 @@ test('partitions stay in order while a node joins and leaves', async (t) => {
     if (last.partition % 2) await last.node.transaction((tx) => last.ack(tx));
   }, { queueOptions: { lease_time: '1 h' } });
   await worker.start();
+  await cluster.declareQueue(log, 'log', { lease_time: '2 h' });
   let [rounds, isOver] = [0, false];
   const pushing = until(async () => {
     await cluster.pushMany(log, seen.map(() => rounds), (_, i) => ({ partition: `${i}` }));
@@ -278,6 +279,9 @@ test('partitions stay in order while a node joins and leaves', async (t) => {
   await admin('SELECT queen_cluster.add_node(2, $1)', dsn(ports[2]));
   await admin('CALL queen_cluster.rebalance(step => 128)');
   await until(() => nodes.has(2));
+  // The worker's own option is older than this one.
+  assert.deepEqual(
+    await column(asShop(ports[2]), "SELECT options -> 'lease_time' FROM queen.describe_queues($1)", log), ['02:00:00']);
   await t.test('three nodes take turns', async (t) => {
     const [queue, turns] = [unique(), []];
     await cluster.declareQueue(queue, 'work');

@@ -44,6 +44,7 @@ test('a process is live but not ready while one of its workers has no database, 
   await started;
   proxy.set('down');
   await until(async () => await health() === '200 503');
+  assert.match(await (await fetch(`http://${process.env.QUEEN_HEALTH}/ready`)).text(), /^the database cannot be used;/);
   proxy.set('up');
   await until(async () => await health() === '200 200');
   const stopped = worker.stop();

@@ -65,11 +65,15 @@ for (const [why, options] of [['has lost its lease', {}], ['ignores its timeout'
   });
 }
 
-test('a job whose handler never ends after its timeout still gets its next attempt', async (t) => {
-  const queue = await workQueue({ retry_delay: 0 });
+test('a job whose handler never ends after its timeout, or a lost lease, still gets its next attempt', async (t) => {
+  const [limited, queue, started] = [await workQueue({ retry_delay: 0 }), await workQueue(), gate()];
+  const ids = [await queen.enqueue(limited, 1), await queen.enqueue(queue, 1)];
+  const hangOnce = ({ attempt }) => attempt === 1 && gate();
   await createWorker(t, { timing: { ...timing, straggler: 1 } })
-    .work(queue, ({ attempt }) => attempt === 1 && gate(), { timeout: 1 }).start();
-  await reaches(queue, await queen.enqueue(queue, 1), 'completed');
+    .work(limited, hangOnce, { timeout: 1 }).work(queue, (job) => started.open() ?? hangOnce(job)).start();
+  await started;
+  await expire(ids[1]);
+  await Promise.all([reaches(limited, ids[0], 'completed'), reaches(queue, ids[1], 'completed')]);
 });
 
 test('a job that has been through crashes waits for the other handlers, and then runs alone', async (t) => {

@@ -219,6 +219,15 @@ test('completing a job that is lost throws, so that the transaction rolls back',
   assert.equal((await ended)?.code, 'QN001');
 });
 
+test('completing a job twice in a transaction fails the attempt at once', async (t) => {
+  const queue = await workQueue({ retry_delay: '1 h' });
+  await createWorker(t).work(queue, (job) => inTransaction(async (client) => {
+    await job.complete(client);
+    await job.complete(client);
+  })).start();
+  assert.match((await reaches(queue, await queen.enqueue(queue, 1), 'retrying')).lastError, /completed already|^Lost/);
+});
+
 test('an outcome that comes too late is reported', async (t) => {
   const queue = await workQueue();
   const [late, next] = await queen.enqueueMany(queue, ['late', 'next']);

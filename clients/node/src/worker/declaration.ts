@@ -53,7 +53,7 @@ export class Declaration {
   private isWanted = true;
   private isRepeat = false;
   private earliestAt = 0;
-  private readonly startedAt = performance.now();
+  private startedAt = performance.now();
   private logged = new Set<string>();
 
   constructor(
@@ -66,6 +66,13 @@ export class Declaration {
 
   request(): void {
     this.isWanted = true;
+  }
+
+  /** For a node that joins later, where an old worker must not undo what a newer release has declared. */
+  asRepeatOf(first: Declaration): this {
+    this.isRepeat = true;
+    this.startedAt = first.startedAt;
+    return this;
   }
 
   /** For a worker that starts. Refuses a bad name or option, a missing right, the wrong kind, and a standby. */

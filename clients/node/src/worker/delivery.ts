@@ -107,7 +107,6 @@ export class Job<T = unknown> extends Delivery<T> {
     const calls = hold.source.node?.callsIn?.(transaction) ?? new ConsumerCalls(executorOf(transaction));
     if (result !== undefined) this.setResult(result);
     if (await hold.completing(() => calls.complete(hold.taken.id, hold.taken.lease, this.result))) return;
-    hold.isLost = true;
     hold.lose(new Interruption('lost'));
     throw new QueenError(`job ${this.id} was cancelled, is completed already, or its delivery has ended`, 'QN001');
   }

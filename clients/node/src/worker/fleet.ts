@@ -87,6 +87,7 @@ export class Fleet {
 
   /** Fails for the application's own mistakes. The trouble of a single node is left to its loop. */
   private async greetNodes(): Promise<void> {
+    for (const member of this.map.members) this.nodeDeclarations.set(member, this.newDeclaration(member));
     const members = this.map.members.filter((member) => member.isUp);
     const errors = await Promise.all(members.map((member) => this.declarationOn(member)
       .sendFirst(new WorkerCalls(member.execute, { worker: this.worker })).catch((error: unknown) => error)));
@@ -96,8 +97,12 @@ export class Fleet {
     }
   }
 
+  private newDeclaration(member: Member): Declaration {
+    return new Declaration(this.settings, this.logOf(member), true);
+  }
+
   private declarationOn(member: Member): Declaration {
-    const declaration = this.nodeDeclarations.get(member) ?? new Declaration(this.settings, this.logOf(member), true);
+    const declaration = this.nodeDeclarations.get(member) ?? this.newDeclaration(member).asRepeatOf(this.declaration);
     this.nodeDeclarations.set(member, declaration);
     return declaration;
   }

@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Member } from '../cluster/member';
 import { SECOND } from '../duration';
-import { codeOf, messageOf } from '../errors';
+import { awaitsUpdate, codeOf, messageOf } from '../errors';
 import { breaksConnection } from './connection';
 import { Declaration, errorOf } from './declaration';
 import type { Hold } from './hold';
@@ -95,10 +95,11 @@ export class Loop implements Owner {
     this.runner.owners.add(this);
   }
 
-  /** Why the worker cannot take messages here. */
+  /** Why the worker cannot take messages here. Anyone may ask, so it quotes no error, which may name hosts or roles. */
   get obstacle(): string | undefined {
-    if (this.isAway) return this.node?.member.absence;
-    return this.trouble ?? (this.isPrepared && !this.server.isOutdated ? undefined : 'the worker is starting');
+    if (this.trouble === awaitsUpdate()) return this.trouble;
+    if (this.isAway || this.trouble !== undefined) return "the database cannot be used; see the worker's log";
+    return this.isPrepared && !this.server.isOutdated ? undefined : 'the worker is starting';
   }
 
   get isResponsive(): boolean {

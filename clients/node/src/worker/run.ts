@@ -1,7 +1,7 @@
 import { AsyncResource } from 'node:async_hooks';
 import { isPromise } from 'node:util/types';
 import { SECOND } from '../duration';
-import { describe, Interruption, messageOf } from '../errors';
+import { codeOf, describe, Interruption, messageOf } from '../errors';
 import { inSpan } from '../tracing';
 import { Abort } from './abort';
 import { Job, Message } from './delivery';
@@ -45,8 +45,10 @@ class Call implements HandlerCall {
 const LOST = 'Lost: the lease was not extended in time; the event loop was blocked, or the database did not answer';
 
 /** A handler that returns after its signal may have done only a part of the work, so that completes nothing. */
-function verdictOf(ending: Ending, reason: Interruption | undefined): Verdict {
+function verdictOf(ending: Ending, reason?: Interruption): Verdict {
   if (reason?.kind === 'timeout') return { outcome: 'retry', error: `Timeout: ${reason.message}` };
+  // The error of job.complete says more, and it may have failed although the lease lives.
+  if (reason?.kind === 'lost' && 'error' in ending && codeOf(ending.error) === 'QN001') return verdictOf(ending);
   // It counts as an attempt, like any lease that ends. Otherwise a handler that blocks would run again forever.
   if (reason?.kind === 'lost') return { outcome: 'retry', error: LOST, delay: 0 };
   if (reason) return { outcome: 'interrupt' };
@@ -106,8 +108,8 @@ export abstract class Run<H extends Hold = Hold> {
       this.context.log.warn(
         `the handler of ${nameOf(this.holds[0] as H)} ignores its signal (${message}); its slot is free${effect}`);
     }
-    // A run that goes on keeps a second handler from starting on its partition, or on the job that it has lost.
-    if (kind === 'stop' || (kind === 'timeout' && this.partition === undefined)) this.abandon();
+    // A run that goes on keeps a second handler from starting on its partition.
+    if (kind === 'stop' || this.partition === undefined) this.abandon();
     else this.onOverdue?.();
   }
 
@@ -169,7 +171,7 @@ export class JobRun extends Run<JobHold> {
     if (jobs.size === 0) return;
 
     const ending = await this.call([...jobs.values()]);
-    const common = verdictOf(ending, undefined);
+    const common = verdictOf(ending);
     for (const [hold, job] of jobs) {
       const { reason } = hold.abort;
       hold.verdict = reason ? verdictOf(ending, reason) : job.verdict ?? common;

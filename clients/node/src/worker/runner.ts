@@ -32,7 +32,7 @@ export class Runner {
   private readonly runs = new Map<Run, Owner>();
   private readonly seated = new Set<Run>();
   private readonly waiting = new Set<Run>();
-  /** Handlers that go on after their time limit, although their attempts have failed. */
+  /** Handlers that go on after their signal, although their attempts have ended. */
   private readonly stragglers = new Set<Run>();
   private alone?: { run: Run; waitsUntil: number; endsAt?: number };
   private readonly alarm = new Alarm(() => { this.announce(); });

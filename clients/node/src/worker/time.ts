@@ -16,7 +16,7 @@ export const DEFAULT_TIMING = {
   pause: 100,
   /** The delay of a delivery that is given back because it must not run beside another. */
   putOff: 5 * SECOND,
-  /** How long a handler that ignores its time limit keeps its job's next attempt from starting beside it. */
+  /** How long a handler that ignores its signal keeps its job's next attempt from starting beside it. */
   straggler: 5 * MINUTE,
   /** After the stop timeout and the handlers' grace: the time for recording the outcomes. */
   stopAllowance: 3 * SECOND,
