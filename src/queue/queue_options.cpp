@@ -466,15 +466,17 @@ queue_options_add_defaults(QueueRow *row, Jsonb *defaults)
 	constexpr const Option &delay = option_named("retry_delay");
 	constexpr const Option &base = option_named("retry_delay_base");
 	constexpr const Option &max = option_named("retry_delay_max");
+	constexpr const Option &jitter = option_named("retry_jitter");
 	QueueOptions *options = &row->options;
 	Jsonb *more = more_options(row);
 	const bool has_base = is_set(row, more, base);
 	const bool has_max = is_set(row, more, max);
+	/* a fixed delay would put a range that somebody has chosen out of use, and jitter would shorten a chosen delay */
+	const Option *unfit = options->retry_delay != retry_exponential ? &jitter : has_base || has_max ? &delay : nullptr;
 
 	for (const Option &option : all_options)
-		/* a fixed delay would put a range that somebody has chosen out of use */
-		if (int64 value; concerns_retries(option) && read_member(defaults, option, &value) &&
-						 !is_set(row, more, option) && (&option != &delay || !(has_base || has_max)))
+		if (int64 value; concerns_retries(option) && &option != unfit && read_member(defaults, option, &value) &&
+						 !is_set(row, more, option))
 			option.set(options, value);
 	if (!has_base)
 		options->retry_delay_base = Min(options->retry_delay_base, options->retry_delay_max);

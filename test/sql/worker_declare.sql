@@ -35,6 +35,9 @@ SELECT declare('{"sources": [{"queue": "wd delay"}], "defaults": {"work": {"retr
 SELECT work('wd delay');
 SELECT report('{"on": 1, "outcome": "retry"}');
 
+-- A library's jitter does not shorten a fixed delay.
+SELECT declare('{"sources": [{"queue": "wd fixed", "options": {"retry_delay": 30}}], "defaults": {"work": {"retry_jitter": 20}}}'), chosen('wd fixed');
+
 -- One end of the range of delays moves the other, also one that an earlier release has declared.
 SELECT declare('{"sources": [{"queue": "wd range", "options": {"retry_delay_base": "1 h"}}]}'), chosen('wd range');
 SELECT declare('{"sources": [{"queue": "wd range", "options": {"retry_delay_max": 0.5}}]}'), chosen('wd range');

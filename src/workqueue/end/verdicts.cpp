@@ -154,7 +154,7 @@ put_back(ReceiptReader *reader, MessageRow *row, const JobVerdict *verdict)
 
 	message_put_off(queue, row, delay);
 	/* to a framework, a retry is sent anew, and does not expire while it waits */
-	if (revision != nullptr && (revision->ttl != 0 || (revision->extra_attempt && queue_has_message_ttl(queue))))
+	if (revision != nullptr && (revision->ttl != 0 || revision->extra_attempt))
 		message_set_expiry(row, expiry_of_new(queue, revision->ttl, row->visible_at));
 	if (verdict->end == DeliveryEnd::postpone || (verdict->end != DeliveryEnd::retry && delay > 0))
 		row->nulls[message_col_delivered_at] = true;
