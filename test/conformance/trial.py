@@ -254,7 +254,11 @@ class Trial:
             SELECT 1 FROM queen.count_jobs(%s, 'scheduled, ready, running, retrying') WHERE count > 0""", EVENTS, JOBS)
 
     def drain(self) -> None:
-        self.wait_for("the queues are empty", self.drained)
+        try:
+            self.wait_for("the queues are empty", self.drained)
+        except Failure as failure:
+            left = self.jobs("state, attempts")
+            raise Failure(f"{failure}\n    left: {left!s:.1000}\n    runs: {self.counts(left)!s:.1000}") from None
 
     # ---- the subject's processes ----
 
