@@ -1,7 +1,9 @@
 """queen work and the server: what it declares, what it leaves to the server, and what it does when told."""
 # tier: more
+import fcntl
 import graphlib
 import json
+import os
 import re
 import socket
 import subprocess
@@ -143,6 +145,23 @@ def unread_log(db: Database) -> None:
             contains(worker.communicate(timeout=PATIENCE)[0], b"timed out")
         finally:
             worker.kill()
+
+
+@test
+def unread_lines(db: Database) -> None:
+    """unread standard output does not hold up a program that writes"""
+    create(db)
+    send(db, 1, 2, queues=["jobs"])
+    reader, writer = os.pipe()
+    os.write(writer, bytes(fcntl.fcntl(writer, fcntl.F_GETPIPE_SZ)))
+    with subprocess.Popen(["queen", "work", "jobs", "--", "seq", "300000"], stdout=writer, stderr=subprocess.DEVNULL,
+                          env=db.environment) as worker:
+        try:
+            wait(lambda: not db.sql("SELECT 1 FROM queen.list_jobs('jobs')"))
+        finally:
+            worker.kill()
+            os.close(reader)
+            os.close(writer)
 
 
 @test

@@ -231,11 +231,13 @@ def limited_key(db):
 
 @test
 def gone(db):
-    """410 is dead at once"""
+    """410 is dead at once, but many in a row slow the worker down"""
     create(db)
     send(db, 1)
     with Endpoint(lambda request: 410) as endpoint:
         equal([row["outcome"] for row in drain(db, endpoint, *BOTH)], ["dead"] * 2)
+        send(db, *range(10), queues=["jobs"])
+        contains(db.error("work", "jobs", "-n", "10", "--url", endpoint.url, status=0), "slowing down")
 
 
 @test

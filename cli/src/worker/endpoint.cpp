@@ -314,14 +314,15 @@ class EndpointHandler : public Handler
 		if (status < 300)
 			return {Verdict::completed};
 
-		const Verdict::Kind kind = status == 410 || status == 422	? Verdict::hopeless
+		const Verdict::Kind kind = status == 410					? Verdict::gone
+								   : status == 422					? Verdict::hopeless
 								   : status == 429					? Verdict::limited
 								   : status >= 502 && status <= 504 ? Verdict::unanswered
 																	: Verdict::failed;
 
 		return {kind,
 				fmt::format("HTTP status {}{}", status, status < 400 ? " (redirects are not followed)" : quotation()),
-				kind != Verdict::hopeless ? retry_after() : std::nullopt};
+				kind != Verdict::hopeless && kind != Verdict::gone ? retry_after() : std::nullopt};
 	}
 
 	/* The start of the response. Error pages like to repeat the request. */

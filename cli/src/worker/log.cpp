@@ -16,16 +16,24 @@ constexpr size_t most_unwritten = 1024 * 1024;
 
 } // namespace
 
+bool
+Log::Outlet::is_congested() const
+{
+	return added - written > most_unwritten;
+}
+
 Log::~Log()
 {
+	flush();
 	{
 		const std::lock_guard lock(mutex_);
 
 		is_ending_ = true;
 	}
 	changed_.notify_all();
-	if (thread_.joinable())
-		thread_.join();
+	for (Outlet *outlet : {&output_, &errors_})
+		if (outlet->thread.joinable())
+			outlet->thread.join();
 }
 
 void
@@ -35,7 +43,7 @@ Log::print(std::string text)
 	{
 		/* the caller learns at once that the reader has gone, and starts no further message */
 		check_output();
-		add({true, std::move(text)});
+		add(output_, std::move(text));
 	}
 	catch (const Error &closed)
 	{
@@ -47,7 +55,7 @@ void
 Log::relay(std::string text)
 {
 	if (!text.empty())
-		add({false, std::move(text)});
+		add(errors_, std::move(text));
 }
 
 void
@@ -67,7 +75,15 @@ Log::is_congested()
 {
 	const std::lock_guard lock(mutex_);
 
-	return unwritten_ > most_unwritten;
+	return output_.is_congested() || errors_.is_congested();
+}
+
+bool
+Log::is_relay_congested()
+{
+	const std::lock_guard lock(mutex_);
+
+	return errors_.is_congested();
 }
 
 std::optional<Error>
@@ -83,18 +99,18 @@ Log::flush()
 {
 	std::unique_lock lock(mutex_);
 
-	changed_.wait(lock, [&] { return unwritten_ == 0; });
+	changed_.wait(lock, [&] { return output_.written == output_.added && errors_.written == errors_.added; });
 }
 
 void
-Log::add(Entry entry)
+Log::add(Outlet &outlet, std::string text)
 {
 	const std::lock_guard lock(mutex_);
 
-	if (!thread_.joinable())
-		thread_ = std::thread([this] { serve(); });
-	unwritten_ += entry.text.size();
-	entries_.push_back(std::move(entry));
+	if (!outlet.thread.joinable())
+		outlet.thread = std::thread([this, &outlet] { serve(outlet); });
+	outlet.added += text.size();
+	outlet.entries.push_back({std::move(text), &outlet == &output_ ? errors_.added : 0});
 	changed_.notify_all();
 }
 
@@ -108,23 +124,25 @@ Log::fail(const Error &error)
 }
 
 void
-Log::serve()
+Log::serve(Outlet &outlet)
 {
 	std::unique_lock lock(mutex_);
 
 	for (;;)
 	{
-		changed_.wait(lock, [&] { return is_ending_ || !entries_.empty(); });
-		if (entries_.empty())
+		changed_.wait(lock, [&] {
+			return is_ending_ || (!outlet.entries.empty() && outlet.entries.front().follows <= errors_.written);
+		});
+		if (outlet.entries.empty())
 			return;
 
-		const Entry entry = std::move(entries_.front());
+		const Entry entry = std::move(outlet.entries.front());
 
-		entries_.pop_front();
+		outlet.entries.pop_front();
 		lock.unlock();
 		try
 		{
-			if (entry.is_output)
+			if (&outlet == &output_)
 				write_output(entry.text);
 			else
 				std::fputs(entry.text.c_str(), stderr);
@@ -134,7 +152,11 @@ Log::serve()
 			fail(refusal);
 		}
 		lock.lock();
-		if (std::exchange(unwritten_, unwritten_ - entry.text.size()) > most_unwritten && unwritten_ <= most_unwritten)
+
+		const bool was_congested = outlet.is_congested();
+
+		outlet.written += entry.text.size();
+		if (was_congested && !outlet.is_congested())
 			bell.ring();
 		changed_.notify_all();
 	}

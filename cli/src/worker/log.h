@@ -1,5 +1,5 @@
 /*
- * log.h: the worker's output. A thread of its own writes it, so that a slow reader holds up no heartbeat or time limit.
+ * log.h: the worker's output. Threads of its own write it, so that a slow reader holds up no heartbeat or time limit.
  */
 #ifndef QUEEN_CLI_WORKER_LOG_H
 #define QUEEN_CLI_WORKER_LOG_H
@@ -16,7 +16,7 @@
 namespace queen::cli
 {
 
-/* For any thread. Both streams are written in the order of the calls. Its thread starts with the first text. */
+/* For any thread. A stream's thread starts with its first text. */
 class Log
 {
   public:
@@ -30,8 +30,9 @@ class Log
 	void note(const std::string &text);
 	void warn(const std::string &text);
 
-	/* Callers are to produce no more for now. */
+	/* Callers are to produce no more for now: of any output, or of standard error. */
 	bool is_congested();
+	bool is_relay_congested();
 
 	/* Why standard output cannot be written. */
 	std::optional<Error> error();
@@ -44,21 +45,30 @@ class Log
   private:
 	struct Entry
 	{
-		bool is_output;
 		std::string text;
+		size_t follows; /* so many bytes of standard error: a message's line comes after its program's output */
 	};
 
-	void add(Entry entry);
+	struct Outlet
+	{
+		bool is_congested() const;
+
+		std::deque<Entry> entries;
+		size_t added = 0; /* bytes */
+		size_t written = 0;
+		std::thread thread;
+	};
+
+	void add(Outlet &outlet, std::string text);
 	void fail(const Error &error);
-	void serve();
+	void serve(Outlet &outlet);
 
 	std::mutex mutex_;
 	std::condition_variable changed_;
-	std::deque<Entry> entries_;
-	size_t unwritten_ = 0; /* bytes */
+	Outlet output_;
+	Outlet errors_;
 	std::optional<Error> error_;
 	bool is_ending_ = false;
-	std::thread thread_;
 };
 
 } // namespace queen::cli

@@ -373,7 +373,7 @@ class Run
 				program_.guard.watch(pid_, held_until);
 
 			/* the program then waits at its full pipe, and can still be ended */
-			const bool is_congested = program_.log.is_congested();
+			const bool is_congested = program_.log.is_relay_congested();
 			pollfd ready[] = {{bell.get(), POLLIN, 0},
 							  {is_congested ? -1 : output_.reader.get(), POLLIN, 0},
 							  {is_congested ? -1 : errors_.reader.get(), POLLIN, 0},

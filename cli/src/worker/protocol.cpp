@@ -53,6 +53,22 @@ run_in_time(Connection &connection, const Statement &statement, std::chrono::sec
 	throw ConnectionError(fmt::format("the server did not answer within {} s", limit.count()));
 }
 
+/* The message is leased already. If the server cannot convert it, it is still valid JSON, and is put on one line. */
+void
+normalize(Connection &connection, std::string &json)
+{
+	try
+	{
+		json = run_in_time(connection, Statement("SELECT ").value(json).sql("::jsonb")).value().text();
+	}
+	catch (const Error &error)
+	{
+		if (error.sqlstate.empty())
+			throw;
+		std::erase_if(json, [](char byte) { return byte == '\n' || byte == '\r'; });
+	}
+}
+
 /* Senders can set any header, and these go on into variables and HTTP headers. */
 std::string
 trace_header(const JsonPart &header)
@@ -124,6 +140,7 @@ outcome_word(Verdict::Kind kind)
 		case Verdict::failed:
 			return "retry";
 		case Verdict::hopeless:
+		case Verdict::gone:
 			return "fail";
 		case Verdict::interrupted:
 			return "interrupt";
@@ -318,10 +335,7 @@ Protocol::take(Connection &connection, const std::vector<Report> &reports, const
 
 		for (Delivery &delivery : reply.deliveries)
 			if (delivery.is_json && result[0]["is_large"].boolean())
-				delivery.body =
-					run_in_time(connection, Statement("SELECT ").value(std::move(delivery.body)).sql("::jsonb"))
-						.value()
-						.text();
+				normalize(connection, delivery.body);
 		return reply;
 	}
 	catch (const Error &error)

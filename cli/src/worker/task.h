@@ -66,6 +66,7 @@ struct Verdict
 		completed,
 		failed,
 		hopeless,	 /* a dead letter at once */
+		gone,		 /* the same, though the cause may be the URL and not the message */
 		unanswered,	 /* the handler seems to be down, though this message may be the cause */
 		unavailable, /* the handler is down or busy, whatever the message */
 		limited,	 /* the handler wants fewer messages, perhaps only of this key */
@@ -83,7 +84,7 @@ struct Verdict
 	bool
 	is_attempt() const
 	{
-		return kind == completed || kind == failed || kind == hopeless;
+		return kind == completed || kind == failed || kind == hopeless || kind == gone;
 	}
 };
 

@@ -18,8 +18,8 @@ constexpr Milliseconds longest_pause = 30s;
 constexpr Milliseconds first_delay = 500ms;
 constexpr Milliseconds longest_delay = 5min;
 
-/* The more retries are held back, the longer each stays away, so that giving them back does not keep the server busy. */
-constexpr Milliseconds delay_per_failure = 5ms;
+/* The more messages are held back, the longer each stays away, so that giving them back does not keep the server busy. */
+constexpr Milliseconds return_interval = 5ms;
 
 constexpr size_t failures_of_an_outage = 10;
 constexpr size_t keys_of_an_outage = 3;
@@ -105,8 +105,8 @@ Throttle::note_failure(const Task &task)
 		log_.warn("ten different messages have failed in a row; slowing down until one succeeds");
 		warn_at_ = Clock::now() + longest_delay;
 	}
-	/* with a single attempt, trying them buries them */
-	if (task.delivery.attempt == "1" && task.delivery.is_last)
+	/* unless trying them buries them */
+	if (task.verdict.kind == Verdict::gone || (task.delivery.attempt == "1" && task.delivery.is_last))
 		pause(task, {});
 }
 
@@ -144,7 +144,7 @@ Throttle::judge(Task &task)
 
 	if (kind == Verdict::completed || kind == Verdict::hopeless)
 		note_answer(task);
-	else if (kind == Verdict::failed && options_.posts_to_url)
+	else if (kind == Verdict::gone || (kind == Verdict::failed && options_.posts_to_url))
 		note_failure(task);
 	else if (kind == Verdict::limited && options_.pauses_keys.value_or(false))
 		pause_key(task);
@@ -158,14 +158,17 @@ Throttle::hold_back(const Delivery &delivery)
 	const Clock::time_point now = Clock::now();
 
 	if (const auto key = limited_.find(key_of(delivery)); key != limited_.end() && now < key->second.until)
+	{
+		key->second.last_return = std::max(key->second.last_return, key->second.until) + return_interval;
 		return Verdict{Verdict::unstarted, "held back, because its key got HTTP status 429",
-					   Milliseconds(milliseconds_until(key->second.until))};
+					   Milliseconds(milliseconds_until(key->second.last_return))};
+	}
 	if (failing_.size() < failures_of_an_outage || delivery.attempt == "1")
 		return std::nullopt;
 	if (now < next_retry_at_)
 		return Verdict{
 			Verdict::unstarted, "held back while all requests fail; the latest: " + last_failure_,
-			std::clamp(failures_ * delay_per_failure, backoff(retries_, first_pause, longest_pause), longest_delay)};
+			std::clamp(failures_ * return_interval, backoff(retries_, first_pause, longest_pause), longest_delay)};
 	next_retry_at_ = now + backoff(++retries_, first_pause, longest_pause);
 	return std::nullopt;
 }

@@ -48,6 +48,7 @@ class Throttle
 	{
 		Clock::time_point since;
 		Clock::time_point until;
+		Clock::time_point last_return; /* of its jobs that were held back */
 		int pauses = 0;
 	};
 
