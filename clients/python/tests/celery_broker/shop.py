@@ -115,6 +115,10 @@ def make_app(url="queen://", **settings):
         if not self.request.retries:
             self.retry(exc=OSError("the bank is away"), **options)
 
+    @task("retry_unpicklable")
+    def retry_unpicklable(self):
+        raise self.retry(exc=OSError(threading.Lock()), countdown=3600)
+
     @task("fail_when_open")
     def fail_when_open(self, token):
         hold(self, token)

@@ -108,6 +108,12 @@ def test_a_retry_is_the_same_job_with_its_error(app, worker, throw):
     assert runs(token) == [False, False]
 
 
+def test_a_retry_survives_an_error_that_cannot_be_pickled(app, prefork):
+    result = app.send_task("retry_unpicklable", queue=prefork.queue)
+    job = until(lambda: (job := job_of(prefork.queue, result))["last_error"] and job)
+    assert job["state"] == "retrying" and "OSError" in job["last_error"]
+
+
 def test_a_retry_with_another_queue_or_key_or_a_distant_time_is_a_new_job(app, prefork, queue):
     def retry(options, **first):
         arguments = {"token": unique(), "countdown": 3600, **options}

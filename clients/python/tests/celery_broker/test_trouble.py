@@ -1,5 +1,6 @@
 """Outages, shutdowns at a bad moment, and tasks that block. Each of these starts a worker of its own."""
 
+import re
 import signal
 
 import psycopg
@@ -43,7 +44,7 @@ def test_what_the_ends_of_tasks_send_outlasts_an_outage(app, queue, pool):
         until(lambda: len(runs(token)) == 4)
         with role.outage():
             open_gate(token)
-            until(lambda: all(f"] {end}" in worker.log() for end in ("retry", "succeeded", "raised", "ignored")))
+            until(lambda: len(re.findall("] (retry|succeeded|raised|ignored)", worker.log())) == 4)
         chained.get(PATIENCE)
         until(lambda: states(queue) == ["dead", "retrying"])
     assert job_of(queue, retried)["state"] == "retrying"

@@ -15,6 +15,9 @@ from time import time
 from types import FrameType
 from typing import Any, Literal, NamedTuple
 
+from celery.exceptions import Ignore, Reject, Retry
+from celery.utils.serialization import get_pickleable_exception
+
 from .._worker.protocol import Report
 from ._calls import to_json
 
@@ -69,6 +72,21 @@ class Ended(NamedTuple):
 
     result: Any
     ending: Ending
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Celery makes only a failure's exception fit for pickling. Another that is not would take the sends along."""
+        has_raised, info = self.result[:2]
+        error = exception_of(info) if has_raised else None
+        if isinstance(error, Retry) and error.exc is not None:
+            error.exc = get_pickleable_exception(error.exc)
+        elif isinstance(error, Ignore | Reject) and get_pickleable_exception(error) is not error:
+            info.exception = Reject(repr(error.reason), error.requeue) if isinstance(error, Reject) else Ignore()
+        return Ended, tuple(self)
+
+
+def exception_of(info: Any) -> BaseException:
+    error = info.exception
+    return error.exc if type(error).__name__ == "ExceptionWithTraceback" else error
 
 
 _current: ContextVar[Ending | None] = ContextVar("pg_queen.celery.ending", default=None)

@@ -60,6 +60,7 @@ class Loop:
         self._has_taken = False
         self._is_closed = False
         self._turned_at = monotonic()
+        self._pinged_at = inf
         self._trouble: str | None = "the worker is starting"
 
     # ---- for other threads ----
@@ -92,7 +93,19 @@ class Loop:
         self.mailbox.announce()
 
     def why_not_live(self) -> str | None:
-        return "the worker's loop is stuck" if self._bell and monotonic() > self._turned_at + _STUCK_AFTER else None
+        now = monotonic()
+        if self._bell and now > self._turned_at + _STUCK_AFTER:
+            return "the worker's loop is stuck"
+        # During an outage, Celery's main thread may be waiting to send.
+        if not self.node or self.node.may_block or self._is_closed or self.leases.is_cut_off:
+            self._pinged_at = inf
+        elif self._pinged_at == inf:
+            self._pinged_at = now
+            self.call_soon(self._answer_ping)
+        return "Celery's main thread is stuck" if now > self._pinged_at + _STUCK_AFTER else None
+
+    def _answer_ping(self) -> None:
+        self._pinged_at = inf
 
     def why_not_ready(self) -> str | None:
         return "the worker is not consuming" if self._is_closed else self._trouble
@@ -195,7 +208,7 @@ class Loop:
 
     def _recover(self, error: Exception, failures: int) -> None:
         self.leases.unanswered()
-        self._trouble = f"the database cannot be used: {error}"
+        self._trouble = "the database cannot be used"  # anybody may ask, and the error names hosts and roles
         for source in self._sources():
             source.is_ready = True
         if _is_permanent(error) and self._is_wanted() and not self.mailbox.calls:

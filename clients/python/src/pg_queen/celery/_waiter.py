@@ -58,7 +58,7 @@ class Waiter:
         self._protocol = protocol
         self._targets: frozenset[Target] = frozenset()
         self._sources = NO_SOURCES
-        self._is_worker = False
+        self._is_worker = self._is_pooled = False
         self._ends_at = 0.0
         self._give_up_at = inf
 
@@ -71,6 +71,11 @@ class Waiter:
 
     def start(self, targets: frozenset[Target], seconds: float) -> None:
         """The server waits for many queues, or for one partition. The caller must look after the rest."""
+        if not self._protocol.is_spoken:
+            if not self._conn.is_open:
+                self._is_pooled = self._conn.run("SELECT pg_backend_pid()") != str(self._conn.backend_pid)
+            # As in worker_wait, so that the pool's other clients get a turn.
+            seconds = min(seconds, 1) if self._is_pooled else seconds
         self._is_worker, self._ends_at, self._give_up_at = self._protocol.is_spoken, monotonic() + seconds, inf
         whole = frozenset(target for target in targets if target.partition is None)
         if not whole and not self._is_worker:

@@ -49,9 +49,7 @@ watches: WeakValueDictionary[str, Watch] = WeakValueDictionary()
 
 def error_of(info: Any) -> tuple[BaseException, str]:
     """The stack of another process exists only as text."""
-    error = info.exception
-    if type(error).__name__ == "ExceptionWithTraceback":
-        error = error.exc
+    error = _ending.exception_of(info)
     shown: Any = error.exc if isinstance(error, Retry) and isinstance(error.exc, BaseException) else error
     if hasattr(shown, "exc_cls_name"):
         summary = f"{shown.exc_module}.{shown.exc_cls_name}: {', '.join(map(str, shown.exc_args))}"[:2000]
