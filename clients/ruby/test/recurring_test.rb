@@ -18,6 +18,17 @@ class RecurringTest < QueenTest
     assert_equal(ids.map { |id| [:sales, 2, id] }, all_seen)
   end
 
+  test "a run's retry does not expire while it waits" do
+    script { retry_job(wait: 1.day) }
+    Queen.config.recurring = { yearly: { class: "ScriptJob", cron: "@yearly", ttl: 1.hour } }
+    work_off
+    id = jobs.first["message_id"]
+    sql("SELECT queen.run_job('default', ?)", id)
+    work_off
+    assert_equal [["retrying", true]],
+                 sql("SELECT state, expires_at = run_at + '1 hour' FROM queen.get_job('default', ?)", id)
+  end
+
   test "rules follow the configuration, and those of others stay" do
     sql("SELECT FROM queen.declare_cron('default', 'theirs', '@yearly', '1', options => '{\"priority\": \"low\"}')")
     rule = { class: "NoteJob", cron: "@yearly", args: "x" }

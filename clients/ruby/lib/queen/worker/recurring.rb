@@ -36,12 +36,13 @@ module Queen
         Time.find_zone!(settings[:timezone] || Time.zone || "UTC").tzinfo.name
       end
 
-      # The message leaves out the job's id and time, so that each run gets its own.
+      # The message leaves out the job's id and time, so that each run gets its own. It has the ttl for a retry.
       def job_of(settings)
         job = instantiate(settings)
         options = job.queen_options.merge(settings).slice(:key, :ttl, :max_attempts, :headers)
         options[:headers] = options[:headers].to_h.merge(HEADERS)
         data = job.serialize.except("job_id", "provider_job_id", "enqueued_at", "scheduled_at")
+        data["queen"] = { "ttl" => Float(options[:ttl]) } if options[:ttl]
         NewJob.build(job.queue_name, Codec.dump_job(data), priority: NewJob.priority_of(job.priority), **options)
       end
 
