@@ -19,6 +19,16 @@ class OutageTest < QueenTest
     session.close
   end
 
+  test "an answer that has come while the statement was being sent is not waited for" do
+    session = Queen::Worker::Session.new
+    session.send(:connection).define_singleton_method(:sync_flush) do
+      super() && (@flushes = @flushes.to_i + 1) > 1 && block
+    end
+    assert_equal "1", session.value("SELECT 1")
+  ensure
+    session.close
+  end
+
   test "a silent host is passed over for the next in the list" do
     TCPServer.open("127.0.0.1", 0) do |silent|
       connected_with(host: "127.0.0.1,#{ENV.fetch('PGHOST')}", port: "#{silent.addr[1]},#{ENV.fetch('PGPORT')}") do

@@ -20,8 +20,11 @@ module Queen
       # is called once it has been sent.
       def query(sql, *values, wait: 0)
         connection.send_query_params(sql, values.map { |value| value&.to_s }, 0, STRINGS)
-        await(IO::READABLE | IO::WRITABLE, patience) until @connection.sync_flush
+        at_once = @connection.sync_flush
+        await(IO::READABLE | IO::WRITABLE, patience) until at_once || @connection.sync_flush
         yield if block_given?
+        # Sending a long statement also reads, so its answer may be here already.
+        await(IO::READABLE, wait + patience) if at_once
         receive(wait + patience)
       rescue *ERRORS => e
         close if broken?(e)
@@ -76,7 +79,6 @@ module Queen
       # The commit can still fail after the rows have come, so all results are read.
       def receive(seconds)
         results = []
-        await(IO::READABLE, seconds)
         loop do
           await(IO::READABLE, seconds) while @connection.is_busy
           results << (@connection.sync_get_result or break)
