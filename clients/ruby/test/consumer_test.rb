@@ -82,6 +82,17 @@ class ConsumerTest < QueenTest
     %w[a b c].each { |text| Queen.push("orders", text) }
     work_off(["orders"])
     assert_equal %w[a b c], notes
+    assert_equal 3, @log.string.scan("is not retried").size
+  end
+
+  test "a partition's batch goes on in order when its thread is replaced" do
+    seen = @seen
+    script(ScriptConsumer) { |number| seen << [number, Thread.current] }
+    count = Queen::Worker::Runner::MOST_RUNS + 2
+    sql("SELECT count(queen.push('orders', to_jsonb(n))) FROM generate_series(1, ?) n", count)
+    work_off(["orders"], concurrency: 1, batch_size: count)
+    numbers, threads = all_seen.transpose
+    assert_equal [[*1..count], 2], [numbers, threads.uniq.size]
   end
 
   test "a stop completes what is done, and gives the rest back unused" do

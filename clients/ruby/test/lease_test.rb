@@ -157,6 +157,31 @@ class LeaseTest < QueenTest
     assert_equal [[nil, nil, true]] * 2, all_seen
   end
 
+  test "jobs share a thread, but not Rails' state or the fiber's storage" do
+    seen = @seen
+    script do
+      state = "ActiveSupport::IsolatedExecutionState".safe_constantize || Thread.current
+      seen << [Thread.current, state[:tenant], Fiber.try(:[], :tenant)]
+      state[:tenant] = "ada"
+      Fiber.try(:[]=, :tenant, "ada")
+    end
+    2.times { ScriptJob.perform_later }
+    work_off(concurrency: 1)
+    first, second = all_seen
+    assert_equal first, second
+    assert first.first.join(PATIENCE)
+  end
+
+  test "a job does not join a transaction that the one before has left open" do
+    seen = @seen
+    script { (seen << Note.connection.transaction_open?) && Note.connection.begin_transaction }
+    2.times { ScriptJob.perform_later }
+    work_off(concurrency: 1)
+    assert_equal [false, false], all_seen
+  ensure
+    eventually { Note.connection_pool.tap(&:reap).connections.none?(&:transaction_open?) }
+  end
+
   test "a job with a single attempt is not repeated after the stop timeout" do
     seen = @seen
     script { (seen << :begun) && sleep }

@@ -2,58 +2,55 @@
 
 module Queen
   class Worker
-    # Runs the application's code for one delivery, and ends it if it must not go on. The code gets a new thread, so it
-    # finds nothing that an earlier job has left in thread or fiber variables.
+    # Runs the application's code for one delivery, and ends it if it must not go on.
     class Handler
       include Clock
 
-      # Ruby gives such a thread an eighth of the usual time slice. The loop waits for each busy thread several times in
-      # each statement.
-      PRIORITY = -3
       # Seconds for a killed thread to run its ensure clauses.
       TIME_TO_DIE = 0.5
 
       # Seconds between the interrupt and the killing of the thread.
       class_attribute :grace, default: 2
 
-      def initialize(lease, consumer, time_limit)
+      def initialize(runner, lease, consumer, time_limit)
+        @runner = runner
+        @thread = runner.thread
         @lease = lease
         @delivery = lease.current
         @consumer = consumer
         @time_limit = time_limit || lease.time_limit
-      end
-
-      # Returns the outcome, even if the code is still running then.
-      def call
         @started_at = now
-        @thread = spawn(Thread.current.name.sub("-slot", ""))
-        @lease.news.collect(time_to_look) until @ended || (@interrupt = due_interrupt)
-        halt if @interrupt
-        @outcome || early_outcome
-      ensure
-        @thread&.kill unless @ended
+        @mutex = Mutex.new
       end
 
-      def running?
-        !@ended && @thread.alive?
+      # In the runner's thread.
+      def run
+        attempt
+      ensure
+        @ended = true
+      end
+
+      # In the watching thread. Returns whether it has claimed the handler, whose code may still be running then.
+      def halt_if_due
+        return false unless running? && (interrupt = due_interrupt) && claim
+
+        @interrupt = interrupt
+        halt
+        true
+      end
+
+      # Both threads may want to record the outcome. This is true for the first.
+      def claim = @mutex.synchronize { !@claimed && (@claimed = true) }
+      def outcome = @outcome || early_outcome
+      def running? = !@ended && @thread.alive?
+
+      # When to call #halt_if_due. One more look after a short job saves the next ones from waking the watching thread.
+      def look_at
+        time = [@started_at + time_limit, @give_up_at || @lease.deadline, (@claimed ? @started_at : now) + 1].min
+        @claimed && time <= now ? Float::INFINITY : time
       end
 
       private
-
-      # The thread inherits the mask, so an interrupt reaches only the application's code, and not Rails' cleanup.
-      def spawn(name)
-        Thread.handle_interrupt(Interrupt => :never) do
-          Thread.new do
-            Thread.current.name = name
-            Thread.current.priority = PRIORITY
-            @fiber = Fiber.current
-            attempt
-          ensure
-            @ended = true
-            @lease.news.post
-          end
-        end
-      end
 
       # The reloader runs the executor, which returns connections and passes errors to the error reporter.
       # A LoadError or exit fails the job, not the worker.
@@ -84,10 +81,6 @@ module Queen
         @delivery.time_limit || @time_limit || Float::INFINITY
       end
 
-      def time_to_look
-        [until_time([@started_at + time_limit, @give_up_at || @lease.deadline].min), 1].min.clamp(0.02..)
-      end
-
       # A job gets time to notice by itself. A consumer gets none, to keep its partition in order.
       def due_interrupt
         return Interrupt.new("the worker is stopping") if @lease.interrupted?
@@ -101,7 +94,7 @@ module Queen
       def halt
         @lease.signal
         @interrupt.set_backtrace(@thread.backtrace)
-        Statements.cancel_after([@thread, @fiber].compact) { @thread.raise(@interrupt) }
+        Statements.cancel_after([@thread, @runner.fiber]) { @thread.raise(@interrupt) }
         return if @thread.join(grace) || @thread.kill.join(TIME_TO_DIE)
 
         Log.warn "#{@delivery.label} cannot be stopped, and goes on without a slot"

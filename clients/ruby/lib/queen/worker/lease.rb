@@ -15,9 +15,10 @@ module Queen
       # Seconds after which a cancellation is noticed at the latest.
       class_attribute :longest_heartbeat, default: 5
 
-      attr_reader :token, :subject, :deliveries, :state, :outcome, :news, :deadline, :renew_at, :report_at,
-                  :taken_at, :started_at
-      attr_accessor :current
+      attr_reader :token, :subject, :deliveries, :state, :outcome, :deadline, :renew_at, :report_at,
+                  :taken_at, :started_at, :heartbeat_interval
+      # The delivery in progress, and the mailbox of its slot.
+      attr_accessor :current, :news
 
       # The time counts from before the statement, so that the lease ends here no later than in the database.
       def initialize(taken, asked_at)
@@ -26,11 +27,11 @@ module Queen
         @subject = taken.values_at("queue", "group", "partition", "id")
         @deliveries = Delivery.all_of(taken, self)
         @current = deliveries.first
+        @heartbeat_interval = [taken.fetch("heartbeat_ms") / 1000.0, longest_heartbeat].min
         @state = :parked
         @taken_at = now
         @report_at = @completed_at = 0
         @mutex = Mutex.new
-        @news = Mailbox.new
         renewed(asked_at, taken.fetch("lease_ms"))
       end
 
@@ -40,7 +41,6 @@ module Queen
       def after_crash? = @taken.fetch("after_crash", false)
       def time_alone = @taken["alone_ms"]&.fdiv(1000)
       def time_limit = @taken["time_limit_ms"]&.fdiv(1000)
-      def heartbeat_interval = [@taken.fetch("heartbeat_ms") / 1000.0, longest_heartbeat].min
       def parked? = state == :parked
       def finished? = state == :finished
       def stopping? = @stopping || cancelled?
@@ -97,7 +97,7 @@ module Queen
         requeue
         @renew_at = @deadline = Float::INFINITY
         @lost = true unless completing?
-        news.post
+        news&.post
       end
 
       # Unlike #cancelled?, this can become false again when a late heartbeat is answered.
@@ -120,7 +120,7 @@ module Queen
 
       def interrupt
         @interrupted = true
-        news.post
+        news&.post
       end
 
       # Completes the delivery in the application's transaction, and returns whether it could.

@@ -6,6 +6,8 @@ module Queen
     class Leases
       include Clock
 
+      NOT_RETRIED = "is not retried, since it has called queen.complete!"
+
       def initialize
         @held = Set.new
         # Their outcomes were in a call that failed, and may have been recorded all the same.
@@ -27,7 +29,8 @@ module Queen
       # leases that may now start are added to +slots+.
       def report(slots, everything:)
         asked_at = now
-        due = all.flat_map { |lease| reports_of(lease, everything ? Float::MAX : asked_at).map { [lease, _1] } }
+        due = []
+        @held.each { |lease| each_report(lease, everything ? Float::MAX : asked_at) { due << [lease, _1] } }
         result = yield due.map(&:last)
         due.zip(result.fetch("answers")) do |(lease, report), answer|
           report[:outcome] == :extend ? extended(lease, answer, asked_at, slots) : ended(lease, answer)
@@ -41,12 +44,14 @@ module Queen
       private
 
       # Heartbeats that are nearly due go along, so that they come in batches.
-      def reports_of(lease, time)
-        heartbeats = lease.renew_at <= time + (lease.heartbeat_interval / 5) ? [lease.heartbeat] : []
-        return heartbeats unless lease.finished?
-        return [] if lease.report_at > time
-
-        [*(heartbeats unless lease.report_at.zero?), lease.outcome.report(lease.token)]
+      def each_report(lease, time)
+        heartbeat_due = lease.renew_at <= time + (lease.heartbeat_interval / 5)
+        if !lease.finished?
+          yield lease.heartbeat if heartbeat_due
+        elsif lease.report_at <= time
+          yield lease.heartbeat if heartbeat_due && !lease.report_at.zero?
+          yield lease.outcome.report(lease.token)
+        end
       end
 
       def extended(lease, answer, asked_at, slots)
@@ -67,14 +72,19 @@ module Queen
           return lease.defer
         end
         @held.delete(lease)
-        warn(lease, news_of(lease, answer)) unless @repeated.delete?(lease) && answer["status"] == "lost"
+        return if @repeated.delete?(lease) && answer["status"] == "lost"
+
+        warn(lease, refusal(answer) || news_of(lease, answer))
+      end
+
+      def refusal(answer)
+        "had its result refused: #{answer.values_at('error', 'hint').compact.join('. ')}" if answer["error"]
       end
 
       def news_of(lease, answer)
-        return "had its result refused: #{answer.values_at('error', 'hint').compact.join('. ')}" if answer["error"]
-
         case answer["status"]
         when "lost", "cancelled" then too_late(lease)
+        when "done" then NOT_RETRIED if lease.log? && lease.outcome.kind == :retry
         when "dead" then "is a dead letter: #{lease.outcome.reason || 'its only attempt was interrupted'}"
         when "retrying" then "failed in attempt #{lease.attempt}: #{lease.outcome.reason}" if lease.outcome.error
         end
@@ -83,7 +93,7 @@ module Queen
       def too_late(lease)
         return "was cancelled or has lost its lease, so its result does not count" unless lease.completing?
 
-        "is not retried, since it has called queen.complete!" if lease.retry_after_completion?
+        NOT_RETRIED if lease.retry_after_completion?
       end
 
       def warn(lease, text)

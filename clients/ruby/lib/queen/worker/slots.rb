@@ -2,31 +2,20 @@
 
 module Queen
   class Worker
-    # Runs leases, a limited number at a time. A slot is a thread that only watches its handler, so neither the
-    # application nor the database can block it.
+    # Runs leases, a limited number at a time.
     class Slots
       def initialize(settings, sources, mailbox)
         @settings = settings
         @sources = sources
         @mailbox = mailbox
         @queued = Thread::Queue.new
-        @running = Array.new(settings.concurrency)
         @abandoned = Concurrent::Map.new
-        @threads = []
+        @slots = Array.new(settings.concurrency) { |index| Slot.new(index + 1, self) }
       end
 
       # The block gets an error that has ended a slot.
-      def start
-        @threads = @running.each_index.map do |index|
-          Thread.new do
-            Thread.current.name = "queen-slot-#{index + 1}"
-            while (lease = @queued.pop)
-              hold(index, lease) if lease.move(from: :queued, to: :running)
-            end
-          rescue StandardError => e
-            yield e
-          end
-        end
+      def start(&failed)
+        @slots.each { |slot| slot.start(&failed) }
       end
 
       def <<(lease)
@@ -37,6 +26,8 @@ module Queen
 
       # Whether a handler of this job or partition has lost its slot, and still runs.
       def abandoned?(subject)
+        return false if @abandoned.empty?
+
         @abandoned.each_pair { |key, handler| @abandoned.delete_pair(key, handler) unless handler.running? }
         @abandoned.key?(subject)
       end
@@ -44,39 +35,39 @@ module Queen
       # Starts no more, and tells the handlers that the worker is stopping.
       def close
         @queued.close
-        @running.compact.each(&:stop)
+        @slots.filter_map(&:lease).each(&:stop)
       end
 
       # Returns when each lease that has started has an outcome.
       def interrupt
-        @running.compact.each(&:interrupt)
-        @threads.each(&:join)
+        @slots.filter_map(&:lease).each(&:interrupt)
+        @slots.each(&:join)
       end
 
       def kill
-        @threads.each(&:kill)
+        @slots.each(&:kill)
       end
 
-      private
+      def closed? = @queued.closed?
 
-      def hold(index, lease)
-        @running[index] = lease
-        lease.finish(work(lease))
-        @running[index] = nil
+      # Waits for a lease and marks it as running. Returns nil once no more will come.
+      def next_lease
+        while (lease = @queued.pop)
+          return lease if lease.move(from: :queued, to: :running)
+        end
+      end
+
+      def handler(runner, lease)
+        Handler.new(runner, lease, @sources.consumer_of(lease.current), @settings.time_limit)
+      end
+
+      def finish(lease, outcome)
+        lease.finish(outcome)
         @mailbox.post
       end
 
-      # The outcome is that of the last message that was looked at: those before it are complete.
-      def work(lease)
-        lease.deliveries.each do |delivery|
-          lease.current = delivery
-          return Outcome.new(:requeue, delivery) if @queued.closed? || lease.doubtful?
-
-          handler = Handler.new(lease, @sources.consumer_of(delivery), @settings.time_limit)
-          outcome = handler.call
-          @abandoned[lease.subject] = handler if handler.running?
-          return outcome if outcome.kind != :complete || delivery.equal?(lease.deliveries.last)
-        end
+      def abandon(lease, handler)
+        @abandoned[lease.subject] = handler
       end
     end
   end

@@ -19,12 +19,20 @@ module Queen
           end
         end
 
+        # Whether this thread has a connection of any pool.
+        def connection_held?
+          pools.any?(&:active_connection?)
+        end
+
         private
+
+        def pools
+          handler = ActiveRecord::Base.default_connection_handler
+          handler.try(:each_connection_pool) || handler.all_connection_pools
+        end
 
         # An adapter's raw_connection would wait for the statement.
         def connections_of(owners)
-          handler = ActiveRecord::Base.default_connection_handler
-          pools = handler.try(:each_connection_pool) || handler.all_connection_pools
           adapters = pools.flat_map { |pool| pool.connections.to_a }.select { |adapter| owners.include?(adapter.owner) }
           adapters.flat_map { |adapter| adapter.instance_values.values.grep(PG::Connection) }
         end
