@@ -182,15 +182,18 @@ with_whole_range(const Source *source, const QueueRow *row, Jsonb *options)
 		return has_base ? given.options.retry_delay_base > range.retry_delay_max
 						: given.options.retry_delay_max < range.retry_delay_base;
 	};
-	/* a work queue's own library defaults give way by themselves */
-	const bool must_move = jsonb_member(declared, other) != nullptr
-							   ? lies_beyond(queue_with(source, row->kind, declared).options)
-							   : (row->kind == QueueKind::log || source->defaults[(int) QueueKind::work] == nullptr) &&
-									 lies_beyond(QueueOptions());
+	const auto with_value_of = [&](const char *name) {
+		return jsonb_with(options, other, json_of(jsonb_member(DatumGetJsonbP(queue_options_jsonb(&given)), name)));
+	};
 
-	return must_move
-			   ? jsonb_with(options, other, json_of(jsonb_member(DatumGetJsonbP(queue_options_jsonb(&given)), other)))
-			   : options;
+	if (jsonb_member(declared, other) != nullptr)
+		return lies_beyond(queue_with(source, row->kind, declared).options)
+				   ? with_value_of(has_base ? "retry_delay_base" : "retry_delay_max")
+				   : options;
+	/* a work queue's own library defaults give way by themselves */
+	if (row->kind == QueueKind::work && source->defaults[(int) QueueKind::work] != nullptr)
+		return options;
+	return lies_beyond(QueueOptions()) ? with_value_of(other) : options;
 }
 
 /* A repeat only fills gaps, as after the queue was dropped. */
