@@ -6,9 +6,10 @@ import socket
 
 from handling import LIMITED, options
 from processes import Process
-from servers import free_port
+from servers import PATIENCE, free_port
 from service import RAISE, RETRY
 from subjects import Settings
+from surviving import DEADLINE
 from trial import JOBS, Trial, needs
 from versions import CURRENT, RELEASED
 
@@ -128,7 +129,8 @@ def await_health(t: Trial, port: int, ready: bool, what: str) -> None:
         finally:
             connection.close()
 
-    t.wait_for(what, lambda: (ask("/live"), ask("/ready")) == (200, 200 if ready else 503))
+    # behind a pooler, an outage can look like a statement that takes long
+    t.wait_for(what, lambda: (ask("/live"), ask("/ready")) == (200, 200 if ready else 503), PATIENCE + DEADLINE)
     t.say("ok", what)
 
 

@@ -134,6 +134,7 @@ def killed(t: Trial) -> None:
     for turn, patience in enumerate((3, 10, PATIENCE) if t.is_pooled else (PATIENCE,)):
         t.work()
         t.lease_as_by_default(HOUR // 2)
+        t.wait_for("the worker has its connections, for a child to inherit", t.waits)
         queues = [JOBS] if t.lacks("concurrency") else [*t.queues, JOBS, JOBS, JOBS][:4]
         names = t.occupy(*(f"{queue}-killed{turn}-{n or 'forking'}" for n, queue in enumerate(queues)))
         t.wait_for("a full worker waits, too", t.waits)
@@ -141,12 +142,13 @@ def killed(t: Trial) -> None:
             raise Failure(f"a living worker's leases last for worker_timeout\n    {t.leased()}")
         os.kill(t.workers[0].pid, signal.SIGKILL)
         cut = until(are_cut, patience)
+        found = t.shown(t.workers[0]).get("state"), t.sql(f"SELECT state, left(query, 30) FROM {SESSIONS}")
         t.kill()
         t.end_sessions()
         t.purge()
         if cut:
             break
-    t.check(cut, "a killed worker's leases are cut to visibility_timeout, although its children live")
+    t.check(cut, "a killed worker's leases are cut to visibility_timeout, although its children live", found)
 
 
 @contextlib.contextmanager
