@@ -33,7 +33,7 @@ SCENARIOS = {scenario.__name__: scenario for scenario in (
 
 QUICK_SUBJECTS = ["program", "python"]
 QUICK_SCENARIOS = """transaction connections trace poison undecodable fail retry postpone defaults long_work cancel
-    context locked stop consumer_right stop_timeout crash stream""".split()
+    stop consumer_right stop_timeout crash stream""".split()
 
 # The first has to compile a release's program.
 NOT_SAMPLED = {("program", "released"), *((name, scenario) for name in QUICK_SUBJECTS for scenario in QUICK_SCENARIOS)}
