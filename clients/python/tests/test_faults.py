@@ -58,6 +58,64 @@ def test_a_cancelled_handler_that_goes_on_loses_its_slot(db, q, jobs, start, go_
     assert reports.next() == second
 
 
+def test_the_log_says_that_a_job_was_cancelled(db, q, jobs, drain, quick_heartbeats, caplog):
+    jobs.work(q.name)(lambda job: (pg_queen.cancel_job(db, q.name, job.id), job.cancelled.wait(PATIENCE)))
+    pg_queen.enqueue(db, q.name, 1)
+    drain()
+    assert "was cancelled; telling" in caplog.text
+
+
+def test_a_blocked_event_loop_gets_no_work_until_it_is_free(db, q, other, jobs, start, go_on, probe, monkeypatch):
+    monkeypatch.setattr("pg_queen._worker.slots._WATCH_INTERVAL", 0.01)
+    monkeypatch.setattr("pg_queen._worker.loop._BLOCKED_AFTER", PATIENCE)
+    reports = Reports()
+    jobs.work(other.name)(lambda job: reports.put("plain"))
+
+    @jobs.work(q.name)
+    async def block(job):
+        reports.put((job.message, job.attempt))
+        go_on.wait()
+
+    pg_queen.enqueue_many(db, q.name, [1, 2])
+    worker = start(concurrency=2)
+    assert reports.next() == (1, 1)
+    monkeypatch.setattr("pg_queen._worker.loop._BLOCKED_AFTER", 0.02)
+    pg_queen.enqueue(db, other.name, 1)
+    assert reports.next() == "plain"
+    until(lambda: not other.messages())
+    assert (q.messages("ready"), worker._loop.slots.received, probe("/live")) == ([2], 3, 200)
+    monkeypatch.setattr("pg_queen._worker.loop._STUCK_AFTER", 0)
+    assert probe("/live") == 503
+    go_on.set()
+    until(lambda: not q.messages() and probe("/live") == 200)
+    assert reports.next() == (2, 1) and reports.empty()
+
+
+def test_a_silent_wait_ends_readiness_and_then_both_connections(q, jobs, start, probe, monkeypatch):
+    monkeypatch.setattr("pg_queen._worker.waiter.LONGEST_WAIT", PATIENCE)
+    jobs.work(q.name)(print)
+    worker = start()
+    [server] = until(lambda: worker._loop).servers
+    until(lambda: server.waiter.channel.is_calling and probe("/ready") == 200)
+    with monkeypatch.context() as patch:
+        patch.setattr("pg_queen._worker.connection._LATE", -PATIENCE)
+        assert (probe("/live"), probe("/ready")) == (200, 503)
+    before = server.channel.conn.backend_pid
+    worker._loop._inbox.post(lambda: setattr(server.waiter.channel.conn, "overdue_at", 0))
+    until(lambda: server.channel.conn.backend_pid != before and probe("/ready") == 200)
+
+
+def test_a_worker_explains_the_rights_that_it_lacks(db, q, jobs, start, role, caplog):
+    q.create()
+    jobs.work(q.name, options={"max_delivery_attempts": 1})(print)
+    conninfo = role("consumer")
+    worker = start(conninfo)
+    until(lambda: "are not applied" in caplog.text and "grant_producer" in caplog.text and worker._loop.is_started)
+    db.execute("SELECT queen.revoke_consumer(%s)", [conninfo.removeprefix("user=")])
+    pg_queen.enqueue(db, q.name, 1)
+    until(lambda: "lacks a right" in (worker._loop._why_not_ready() or ""))
+
+
 def test_a_retry_does_not_run_beside_its_overdue_attempt(db, q, jobs, start, go_on, no_grace):
     q.create(retry_delay=0)
     jobs.work(q.name, timeout=0.01)(lambda job: go_on.wait())
@@ -202,7 +260,7 @@ def test_workers_share_the_health_check_and_show_who_they_are(db, q, jobs, start
     workers = [start(concurrency=1, name=q.name, stop_timeout=PATIENCE) for _ in range(2)]
     reports.next(), reports.next()
     query = "SELECT pid, library, version, slots, held FROM queen.pg_stat_queen_app_workers WHERE name = %s"
-    assert db.execute(query, [q.name]).fetchall() == [(os.getpid(), "pg-queen", pg_queen.__version__, 1, 1)] * 2
+    assert db.execute(query, [q.name]).fetchall() == [(os.getpid(), "python", pg_queen.__version__, 1, 1)] * 2
     assert (probe("/ready"), probe("/other")) == (200, 404)
     workers[1].stop()
     assert (probe("/live"), probe("/ready")) == (200, 503)

@@ -21,6 +21,7 @@ from psycopg.pq.abc import PGresult
 from .._drivers import open_connection, process_name
 
 DEADLINE = 30.0
+_LATE = 10.0
 
 # A pooler makes up the process id that it announces; behind one, the isolation level would reach other clients. The
 # encoding and the name are settings that it keeps for each client.
@@ -61,6 +62,11 @@ class Connection:
     @property
     def is_busy(self) -> bool:
         return self.overdue_at != math.inf
+
+    @property
+    def is_late(self) -> bool:
+        """Should the answer have come long ago, even if the deadline is still ahead? Any thread may ask."""
+        return monotonic() > self.overdue_at - DEADLINE + _LATE
 
     def fileno(self) -> int:
         try:

@@ -23,9 +23,9 @@ class Refused(Error):
     """The app and the database do not fit together, so trying again would not help."""
 
 
-def declaration_of(app: App, handlers: Sequence[Handler], name: str, slots: int) -> dict[str, Any]:
+def declaration_of(app: App, handlers: Sequence[Handler], library: str, name: str, slots: int) -> dict[str, Any]:
     return {
-        **identity("pg-queen", name, slots),
+        **identity(library, name, slots),
         "sources": [_source(handler) for handler in handlers],
         "defaults": "standard",
         "cron": {"headers": OWN_RULE, "rules": app._declared_rules()},
@@ -78,6 +78,17 @@ def _refuse_kind(conn: Connection, problem: Mapping[str, str]) -> None:
             raise Refused(str(error)) from error
 
 
+def _describe_undeclared(problem: Mapping[str, str]) -> str:
+    text = describe_problem(problem)
+    if problem["sqlstate"] != "42501":
+        return text
+    subject = "this cron rule is" if "rule" in problem else "the options that the application sets for it are"
+    return (
+        f"{text.rstrip('.')}. As a result, {subject} not applied. Have an admin do that, or give the worker's role both"
+        " rights, with SELECT queen.grant_producer('ROLE'), queen.grant_consumer('ROLE'), and restart the worker"
+    )
+
+
 class Problems:
     """Logs each problem once, although results repeat it for as long as it lasts."""
 
@@ -88,7 +99,7 @@ class Problems:
         self._taking: dict[tuple[str, str | None], str] = {}
 
     def of_declaration(self, result: Result) -> None:
-        found = {describe_problem(problem): problem["sqlstate"] for problem in result["problems"]}
+        found = {_describe_undeclared(problem): problem["sqlstate"] for problem in result["problems"]}
         for text, state in found.items():
             if text not in self._declaring:
                 # Workers that start together get in each other's way, and try again.

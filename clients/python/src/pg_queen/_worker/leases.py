@@ -73,6 +73,8 @@ class Lease:
     """The server may have been told that it is waiting, so it must not start until that is taken back."""
     is_started: bool = False
     is_lost: bool = False
+    was_cancelled: bool = False
+    """The server has given that as the reason for the loss."""
     has_run_out: bool = False
     """No heartbeat came in time. The server may still honour it, if nobody else has taken the message."""
     is_touched: bool = False
@@ -230,7 +232,7 @@ class Leases:
             lease.extended_at, lease.is_promised = self._sent_at, "started" in report
             self._hold(lease)
         elif answer["status"] != "locked":
-            lease.is_lost = True
+            lease.is_lost, lease.was_cancelled = True, answer["status"] == "cancelled"
             self._on_lost()
         elif lease.is_touched:
             self._hold(lease)  # nobody can take what the handler's own transaction has locked

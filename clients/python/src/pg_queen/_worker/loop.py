@@ -18,7 +18,7 @@ from typing import Any
 import psycopg
 
 from .._app import Conninfo, Handler
-from ..errors import Error, Outdated
+from ..errors import Error, NotAllowed, Outdated
 from . import health
 from .cluster import Nodes
 from .connection import await_sockets
@@ -40,6 +40,13 @@ _PARTING_TIME = 3.0
 _LAST_WAIT = 0.25
 
 _LONGEST_TURN = 60.0
+
+# An event loop that has not turned for the first of these times gets no more work. After the second, which is the
+# default worker_timeout, the worker is no longer live.
+_BLOCKED_AFTER = 5.0
+_STUCK_AFTER = 300.0
+_BLOCKED_INTERVAL = 0.1
+_STUCK = "the event loop of the async handlers is blocked"
 
 
 class Loop:
@@ -68,6 +75,7 @@ class Loop:
         self._stop_timeout = stop_timeout
         self._log = log
         self._on_started = on_started
+        self._paused: frozenset[Handler] = frozenset()
         self._is_announced = self._is_winding_down = False
         self._interrupt_at = self._part_at = self._turn_began = math.inf
         self._now = self._wake_at = self._linger_until = 0.0
@@ -144,8 +152,10 @@ class Loop:
             self._note_start()
         if self.slots.watch_at <= self._now:
             self.slots.watch()
+            self._runner.ping()
             if self.slots.is_clogged and not self.is_stopping:
                 self._fail(Error(f"{len(self.slots.overdue)} handlers are still running after they were told to stop"))
+        self._watch_event_loop()
         tasks = []
         if self.slots.waiting:
             tasks = self.slots.admit(self.is_stopping, any(server.leases.has_outcomes for server in self.servers))
@@ -155,9 +165,31 @@ class Loop:
             self._use(server)
         if tasks:  # after the waits have begun, by which a server notices if one of them kills the process
             self._start(tasks)
-        elif self._shared.burst and not self.is_stopping:
+        elif self._shared.burst and not (self.is_stopping or self._paused):
             self._end_burst_if_drained()
         return True
+
+    def _watch_event_loop(self) -> None:
+        if not self._is_due(self._runner.pinged_at + _BLOCKED_AFTER):
+            if self._paused:
+                self._log.info("the event loop is no longer blocked")
+                self._paused = frozenset()
+            return
+        if not self._paused:
+            self._log.warning(
+                "the event loop has been blocked for %g s; taking nothing for async handlers until it is free."
+                " Move blocking calls to a plain handler or asyncio.to_thread",
+                _BLOCKED_AFTER,
+            )
+        self._paused = self._runner.loop_users.union(it for it in self._shared.handlers if it.is_async)
+        for task in self._runner.recall():
+            self.slots.finish(task)
+        self._wake_by(self._now + _BLOCKED_INTERVAL)
+        if self._shared.burst and self.slots.is_empty and self._is_event_loop_stuck() and not self.is_stopping:
+            self._fail(Error(_STUCK))
+
+    def _is_event_loop_stuck(self) -> bool:
+        return monotonic() > self._runner.pinged_at + _STUCK_AFTER
 
     def _note_start(self) -> None:
         if any(server.is_introduced for server in self.servers):
@@ -174,6 +206,7 @@ class Loop:
     def _use(self, server: Server) -> None:
         now = self._now
         has_room = self.slots.room > 0 and not self.is_stopping
+        server.pause(self._paused)
         if server.get_ready(now):
             if has_room and server.sources.ready and server.may_take and (choice := self._choose(server)):
                 server.take(*choice, now)
@@ -195,7 +228,7 @@ class Loop:
             reserved = sum(take.slots for take in takes if take.source.first is handler)
             return min(room, handler.concurrency - self.slots.used_by(handler) - reserved)
 
-        ready = [source for source in server.sources.ready if source.resume_at <= self._now and room_for(source) > 0]
+        ready = [it for it in server.sources.ready if it.names.pairs and it.resume_at <= self._now and room_for(it) > 0]
         if not ready:
             return None
         # A free slot goes to the source with the fewest tasks, and of those to the one that has waited longest.
@@ -260,14 +293,18 @@ class Loop:
         return [error for trouble in troubles if (error := trouble.error)]
 
     def _why_not_live(self) -> str | None:
+        if self._is_event_loop_stuck():
+            return _STUCK
         return "the worker's loop is stuck" if monotonic() > self._turn_began + _LONGEST_TURN else None
 
     def _why_not_ready(self) -> str | None:
         if self.is_stopping:
             return "the worker is stopping"
-        if any(it.is_introduced and not it.trouble.error and not it.is_absent for it in self.servers):
+        if any(it.is_usable for it in self.servers):
             return None
         if not self.is_started:
             return "the worker is starting"
+        if any(isinstance(it, NotAllowed) for it in self._errors()):
+            return "the worker's role lacks a right; see the worker's log"
         # Other errors name hosts and roles, and anybody may ask.
         return next((str(it) for it in self._errors() if isinstance(it, Outdated)), "the database does not answer")

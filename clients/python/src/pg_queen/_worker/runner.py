@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import math
 import sys
 import threading
 import traceback
@@ -11,8 +12,10 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from queue import SimpleQueue
+from time import monotonic
 from typing import Any, TypeVar
 
+from .._app import Handler
 from .._threads import run_now, start_thread
 from .handling import awaited, handle
 from .logbook import log
@@ -59,6 +62,10 @@ class Runner:
         on_finish: Callable[[Task], None],
         is_stopping: Callable[[], bool],
     ) -> None:
+        self.loop_users: frozenset[Handler] = frozenset()
+        """The handlers that have used the event loop, which includes async ones that look plain."""
+        self.pinged_at = math.inf
+        """When the event loop was sent the ping that it has yet to answer."""
         self._loop = loop
         self._loop_lock = threading.Lock()
         self._end_loop: Callable[[], object] | None = None
@@ -69,6 +76,7 @@ class Runner:
         self._for_threads: SimpleQueue[Task | None] = SimpleQueue()
         self._threads = 0
         self._coroutines: set[asyncio.Task[None]] = set()  # the loop itself keeps only weak references
+        self._unstarted: dict[Task, bool] = {}  # the thread that pops a task decides whether it runs
 
     def start(self, tasks: list[Task], busy: int) -> None:
         """Starts the tasks at once. busy counts those in progress, with these."""
@@ -78,8 +86,23 @@ class Runner:
                     self._threads += 1
                     start_thread(str(self._threads), self._serve)
                 self._for_threads.put(task)
+            else:
+                self._unstarted[task] = True
+                self._note_loop_user(task.handler)
         if coroutines := [task for task in tasks if task.handler.is_async]:
             self._get_loop().call_soon_threadsafe(self._start_coroutines, coroutines, context=self._context.copy())
+
+    def ping(self) -> None:
+        if self._loop and self.loop_users and self.pinged_at == math.inf:
+            self.pinged_at = monotonic()
+            try:
+                self._loop.call_soon_threadsafe(self._end_ping)
+            except RuntimeError:  # the application has closed its loop, which the next start reports
+                self._end_ping()
+
+    def recall(self) -> list[Task]:
+        """Returns the tasks that the event loop has not started, and now never will."""
+        return [task for task in self._unstarted.copy() if self._unstarted.pop(task, False)]
 
     def close(self) -> None:
         for _ in range(self._threads):
@@ -87,6 +110,13 @@ class Runner:
         if self._end_loop and self._loop_thread:
             self._end_loop()
             self._loop_thread.join(1)
+
+    def _end_ping(self) -> None:
+        self.pinged_at = math.inf
+
+    def _note_loop_user(self, handler: Handler) -> None:
+        if handler not in self.loop_users:
+            self.loop_users |= {handler}
 
     def _serve(self) -> None:
         while task := self._for_threads.get():
@@ -102,18 +132,25 @@ class Runner:
 
     async def _resolve_on_loop(self, awaitable: Awaitable[Any]) -> Any:
         """For an async handler that a decorator has disguised as a plain function."""
+        if task := _task_of_thread.get():
+            self._note_loop_user(task.handler)
         return asyncio.run_coroutine_threadsafe(interruptible(awaitable), self._get_loop()).result()
 
     def _start_coroutines(self, tasks: list[Task]) -> None:
         loop = asyncio.get_running_loop()
         for task in tasks:
-            coroutine = loop.create_task(handle(task, awaited, self._is_stopping))
+            coroutine = loop.create_task(self._handle_unless_recalled(task))
             self._coroutines.add(coroutine)
             coroutine.add_done_callback(partial(self._finish_coroutine, task))
             task.cancel = partial(_cancel, coroutine)
 
+    async def _handle_unless_recalled(self, task: Task) -> None:
+        if self._unstarted.pop(task, False):
+            await handle(task, awaited, self._is_stopping)
+
     def _finish_coroutine(self, task: Task, coroutine: asyncio.Task[None]) -> None:
         self._coroutines.discard(coroutine)
+        self._unstarted.pop(task, False)
         task.cancel = None
         if not coroutine.cancelled() and (error := coroutine.exception()):
             log.error("could not handle %s", task.leases[0], exc_info=error)

@@ -122,6 +122,17 @@ class Server:
         is_reachable = not self.trouble.error or self.waiter.channel.conn.is_open
         return self.is_introduced and is_reachable and self.session.state != "stopped"
 
+    @property
+    def is_usable(self) -> bool:
+        is_late = self.channel.conn.is_late or self.waiter.channel.conn.is_late
+        return self.is_introduced and not (self.trouble.error or self.is_absent or is_late)
+
+    def pause(self, handlers: frozenset[Handler]) -> None:
+        """Neither takes nor waits for these handlers, and resumes all others."""
+        if handlers != self.sources.paused:
+            self.sources.pause(handlers)
+            self._must_wake |= self.waiter.channel.is_calling
+
     def get_ready(self, now: float) -> bool:
         """Connects and declares as needed. Returns whether the connection is free for another call."""
         if not self.channel.is_free or now < self.trouble.retry_at or self.has_parted:
@@ -243,6 +254,7 @@ class Server:
     def _fail(self, error: Exception) -> None:
         take, self.taking = self.taking, None
         self._catch_up()
+        # The wait is replaced only if it misses this wake-up, since closing a sound one would look like a crash.
         self._must_wake = self.waiter.channel.is_calling
         # If the fault is not that of the queue, the report that follows fails, too.
         if take and self.channel.conn.is_open and sqlstate(error) != "25000" and not isinstance(error, Error):
@@ -255,6 +267,10 @@ class Server:
             self.trouble.note(error, 0.25 if self.leases else 5)
 
     def _fail_wait(self, error: Exception) -> None:
+        # Whatever has silenced one connection has probably silenced the other.
+        if isinstance(error, NoAnswer) and (self.channel.is_free or self.channel.is_calling):
+            self.channel.close()
+            self._fail(error)
         self._catch_up()
         is_news = self.waiter.failures == 1 and not self.trouble.error and self.session.state != "stopped"
         if is_news and not isinstance(error, Outdated):

@@ -109,7 +109,9 @@ class Slots:
         return admitted
 
     def finish(self, task: Task) -> None:
-        """Its handler has returned."""
+        """Its handler has returned, or will never start. Only the first call counts."""
+        if task not in self._holders:
+            return
         if task in self.running:
             self._free(task)
         self.overdue.discard(task)
@@ -155,7 +157,8 @@ class Slots:
         gone = [lease for lease in live if lease.is_lost or lease.held_until <= now]
         for lease in gone:
             if lease.is_lost:
-                self._log.warning("%s was cancelled, or its lease is lost; telling its handler to stop", lease)
+                fate = "was cancelled" if lease.was_cancelled else "is no longer this worker's"
+                self._log.warning("%s %s; telling its handler to stop", lease, fate)
             else:
                 self._log.warning("the lease of %s could not be extended in time; telling its handler to stop", lease)
                 lease.has_run_out = True

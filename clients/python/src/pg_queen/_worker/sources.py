@@ -32,6 +32,9 @@ class Source:
         self.depth = 1
         """If there are fewer partitions than slots, each brings the messages for so many slots."""
 
+    def leave_out(self, paused: frozenset[Handler]) -> None:
+        self.names = names_of(handler for handler in self.handlers.values() if handler not in paused)
+
     def request(self, slots: int) -> tuple[int, dict[str, int]]:
         """Returns the number of deliveries and the options for a take."""
         if self.failures:  # a rollback costs each message of the call an attempt
@@ -47,12 +50,18 @@ class SourceSet:
         self.names = names_of(handlers)
         self.ready: set[Source] = set()
         self.all: list[Source] = []
+        self.paused: frozenset[Handler] = frozenset()
         self._by_name: dict[tuple[str, str | None], Source] = {}
         if shared := [handler for handler in handlers if handler.shares_takes]:
             self._add(Source(shared))
         for handler in handlers:
             if not handler.shares_takes:
                 self._add(Source([handler]))
+
+    def pause(self, handlers: frozenset[Handler]) -> None:
+        self.paused = handlers
+        for source in self.all:
+            source.leave_out(handlers)
 
     def mark_ready(self, names: Iterable[Mapping[str, str]]) -> None:
         self.ready.update(self._by_name[name["queue"], name.get("group")] for name in names)
@@ -82,3 +91,4 @@ class SourceSet:
     def _add(self, source: Source) -> None:
         self.all.append(source)
         self._by_name.update(dict.fromkeys(source.names.pairs, source))
+        source.leave_out(self.paused)

@@ -9,11 +9,12 @@ from time import monotonic
 
 from .._app import Conninfo
 from .._retries import backoff
+from ..errors import Error
 from .channel import Channel
-from .connection import Connection, NoAnswer
+from .connection import Connection
 from .inbox import Inbox
-from .protocol import LONGEST_WAIT, Result, Session
-from .sources import Source, SourceSet, names_of
+from .protocol import LONGEST_WAIT, Result, Session, Sources
+from .sources import Source, SourceSet
 
 # A take usually empties its queues, so the next wait lets it go first, and need not be woken to include them.
 _TAKE_PATIENCE = 0.1
@@ -71,7 +72,7 @@ class Waiter:
             if now < self._deaf_at:
                 return self._deaf_at
             self.channel.close()
-            self._fail(NoAnswer("the connection that waits for messages does not answer"))
+            self._fail(Error("the connection that waits for messages does not answer"))
             return 0
         if not self.channel.is_free:
             return math.inf
@@ -97,8 +98,8 @@ class Waiter:
     def _start(self, left_out: set[Source]) -> None:
         self._left_out, self._is_woken, self._deaf_at, self.is_new = left_out, False, math.inf, False
         names = self._sources.names
-        if left_out:
-            names = names_of(h for it in self._sources.all if it not in left_out for h in it.handlers.values())
+        if left_out or self._sources.paused:
+            names = Sources(pair for it in self._sources.all if it not in left_out for pair in it.names.pairs)
         # A new right ends no wait.
         timeout = backoff(self._troubled_waits + 2) if self._troubled_waits else LONGEST_WAIT
         self.channel.call(partial(self._session.start_wait, sources=names, timeout=timeout), self._end)

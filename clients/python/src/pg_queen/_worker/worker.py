@@ -29,6 +29,8 @@ class Worker:
     queen.pg_stat_queen_app_workers, and defaults to that of the program.
     """
 
+    _library = "python"
+
     def __init__(
         self,
         app: App,
@@ -51,7 +53,7 @@ class Worker:
             raise ValueError("stop_timeout must not be negative")
         where = app.conninfo if conninfo is None else conninfo
         name = storable(os.path.basename("".join(sys.argv[:1]))) if name is None else to_name(name)
-        self._make_declaration = partial(declaration_of, app, self._handlers, name, concurrency)
+        self._make_declaration = partial(declaration_of, app, self._handlers, self._library, name, concurrency)
         self._make_loop = partial(
             Loop, where, self._handlers, stop_timeout=self._stop_timeout, burst=burst, cluster=cluster
         )

@@ -34,6 +34,8 @@ class RunningWorkerTests(TransactionTestCase):
         self.assertEqual(wait_for(result).return_value, "a")
         self.assertRegex(result.worker_ids[0], rf"^queen_worker .*:{self.worker.pid}$")
         self.assertIn(f"INFO Task id={result.id} path=shop.tasks.need_note state=SUCCESSFUL", self.worker.log())
+        shown = sql(f"SELECT library FROM queen.pg_stat_queen_app_workers WHERE pid = {self.worker.pid}")
+        self.assertEqual(shown, [("django",)])
 
     def test_the_worker_runs_async_tasks_and_those_of_every_queue(self):
         self.assertEqual(wait_for(tasks.note_async.using(queue_name="mail").enqueue("a")).return_value[0], "a")

@@ -21,6 +21,10 @@ from ..._runner import TaskRunner
 from ..._task import cron_rules, find_task
 
 
+class _Worker(pg_queen.Worker):
+    _library = "django"
+
+
 class Command(BaseCommand):
     help = "Runs the tasks of a queen backend, until SIGTERM or SIGINT."
 
@@ -62,7 +66,7 @@ class Command(BaseCommand):
         _declare_cron_rules(app, backend, queues)
         connections.close_all()  # system checks and imports may have opened some, which this thread never uses again
         chosen = {name: options[name] for name in ("concurrency", "stop_timeout", "burst")}
-        worker = pg_queen.Worker(app, name="queen_worker", **chosen)
+        worker = _Worker(app, name="queen_worker", **chosen)
         try:
             worker.run()
         except pg_queen.NotInstalled as error:
