@@ -34,6 +34,22 @@ test('a worker shows who it is, until it stops', async (t) => {
   await until(async () => !await shown(worker));
 });
 
+test('a worker is not ready while a statement is overdue', async (t) => {
+  const [health, proxy, queue] = [await checkHealth(t), await createProxy(t), await workQueue()];
+  const [frozen, release] = [gate(), gate()];
+  const timing = { heartbeat: 20, silence: 20, late: 40, deadline: Infinity };
+  const worker = createWorker(t, { connection: proxy.connection, timing });
+  await worker.work(queue, () => proxy.freeze() ?? frozen.open() ?? release).start();
+  await queen.enqueue(queue, 1);
+  await frozen;
+  const ready = `http://${process.env.QUEEN_HEALTH}/ready`;
+  await until(async () => /does not answer/.test(await (await fetch(ready)).text()));
+  proxy.set('up');
+  release.open();
+  await until(async () => await health() === '200 200');
+  await worker.stop();
+});
+
 test('a process is live but not ready while one of its workers has no database, or is stopping', async (t) => {
   process.env.QUEEN_HEALTH = 'yes';
   await assert.rejects(createWorker(t).work('q', () => {}).start(), /must be PORT or HOST:PORT/);

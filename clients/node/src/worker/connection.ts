@@ -13,12 +13,14 @@ import type { Logger } from './options';
 export interface Patience {
   /** How often a statement that has no answer yet is looked at. */
   interval: number;
+  /** The silence after which the answer is clearly overdue. */
+  late: number;
   /** Whether to give the connection up, after the server has sent nothing for that long. */
   isOver(silence: number): boolean;
 }
 
 /** For a connection that is accepted and never answered, as by a pooler that is paused. */
-const OPENING: Patience = { interval: 3 * SECOND, isOver: (silence) => silence >= 30 * SECOND };
+const OPENING: Patience = { interval: 3 * SECOND, late: 10 * SECOND, isOver: (silence) => silence >= 30 * SECOND };
 
 /** What node-postgres has, but does not declare. */
 export type Session = Client & {
@@ -53,6 +55,10 @@ export class Connection {
     return this.guarded(patience, () => executorOf(session)(text, values));
   };
 
+  get isLate(): boolean {
+    return this.isBusy && this.silence >= (this.watchdog?.patience.late ?? Infinity);
+  }
+
   /** As the server, or a pooler, has announced it. */
   async processId(): Promise<number> {
     return (await this.current()).processID;
@@ -72,6 +78,7 @@ export class Connection {
   private async guarded<T>(patience: Patience, work: () => Promise<T>): Promise<T> {
     this.isBusy = true;
     this.statements++;
+    this.silence = 0;
     if (this.watchdog?.patience !== patience) {
       clearInterval(this.watchdog?.timer);
       // After a handler has blocked the event loop, timers run before the answer that has arrived meanwhile is read.

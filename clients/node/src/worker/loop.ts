@@ -99,6 +99,7 @@ export class Loop implements Owner {
   get obstacle(): string | undefined {
     if (this.trouble === awaitsUpdate()) return this.trouble;
     if (this.isAway || this.trouble !== undefined) return "the database cannot be used; see the worker's log";
+    if (this.server.isLate) return 'the database does not answer';
     return this.isPrepared && !this.server.isOutdated ? undefined : 'the worker is starting';
   }
 

@@ -67,9 +67,13 @@ export class Server {
     this.main = new Connection((member ?? settings).config, log);
     this.waiting = new Connection((member ?? settings).config, log);
     const brief: Patience = {
-      interval: timing.silence, isOver: (silence) => silence >= timing.deadline || this.leases.isInDanger,
+      interval: timing.silence, late: timing.late,
+      isOver: (silence) => silence >= timing.deadline || this.leases.isInDanger,
     };
-    const long: Patience = { interval: 5 * SECOND, isOver: (silence) => silence >= LONGEST_WAIT + timing.deadline };
+    const long: Patience = {
+      interval: 5 * SECOND, late: LONGEST_WAIT + timing.late,
+      isOver: (silence) => silence >= LONGEST_WAIT + timing.deadline,
+    };
     const callsOn = (connection: Connection, execute: Execute) => new WorkerCalls(execute, {
       worker, node: member?.number, connect: () => this.watch(connection, connection.processId()),
     });
@@ -89,12 +93,14 @@ export class Server {
       sleep: (wanted) => this.markReady(this.calls.waiting, wanted, LONGEST_WAIT),
       onFailure: (error, isFirst) => {
         if (isFirst) context.onWaitFailure(error);
-        // Whatever has silenced one connection has probably silenced the other.
-        if ((error as Error).cause instanceof Silence) this.main.renew();
         this.noteFailure(error);
       },
       onEnd: () => { context.wake(); },
     });
+  }
+
+  get isLate(): boolean {
+    return this.main.isLate || this.waiting.isLate;
   }
 
   get isStalled(): boolean {
@@ -162,6 +168,8 @@ export class Server {
   }
 
   noteFailure(error: unknown): void {
+    // Whatever has silenced one connection has probably silenced the other.
+    if ((error as Error).cause instanceof Silence) this.renewConnections();
     this.failures++;
     this.mustReport = true;
     if (codeOf(error) === '42883') this.isOutdated = true;

@@ -8,6 +8,8 @@ export const DEFAULT_TIMING = {
   heartbeat: Infinity,
   /** How long a statement may be without an answer, beyond the timeout of a wait. */
   deadline: 30 * SECOND,
+  /** After this much of that time, the worker is no longer ready. */
+  late: 10 * SECOND,
   /** How long a statement may be without an answer while that endangers a lease. */
   silence: 3 * SECOND,
   /** Once handlers have kept the event loop for this long, the next one waits for the worker's own work. */
