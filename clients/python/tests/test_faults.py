@@ -248,6 +248,20 @@ def test_a_child_process_lets_go_of_the_socket():
         assert conn.run("SELECT 1") == "1"
 
 
+def test_a_connection_is_replaced_if_a_child_was_forked_while_it_was_opened():
+    opened = []
+
+    def connect():
+        opened.append(open_connection(""))
+        if len(opened) == 1:
+            os.waitpid(os.fork() or os._exit(0), 0)
+        return opened[-1]
+
+    with closing(Connection(connect)) as conn:
+        conn.open()
+        assert [it.closed for it in opened] == [True, False]
+
+
 def test_of_several_hosts_only_one_that_can_write_is_chosen(db):
     with pytest.raises(pg_queen.CannotConnect, match="read-only"):
         open_connection("", host=f"{db.info.host},{db.info.host}", options="-c default_transaction_read_only=on")

@@ -77,7 +77,13 @@ class Connection:
     def open(self) -> psycopg.Connection[Any]:
         if self._conn is not None:
             return self._conn
-        conn = self._conn = open_connection(self._conninfo, **self._keywords)
+        # A child that is forked meanwhile keeps the socket, since it cannot know of it yet.
+        for _ in range(3):
+            self.close()
+            forks = _forks
+            conn = self._conn = open_connection(self._conninfo, **self._keywords)
+            if forks == _forks:
+                break
         try:
             self.backend_pid = conn.info.backend_pid
             self.run(_SET_UP, [str(self.backend_pid), process_name("pg-queen")])
@@ -190,11 +196,17 @@ def await_sockets(sockets: Sequence[_Awaited], seconds: float) -> list[_Awaited]
 _sockets: WeakSet[_Socket] = WeakSet()
 # psycopg would warn if these were collected.
 _inherited: list[object] = []
+_forks = 0
 
 
 def close_after_fork(socket: _Socket) -> None:
     """A child that kept the socket would hide the worker's death."""
     _sockets.add(socket)
+
+
+def _count_fork() -> None:
+    global _forks
+    _forks += 1
 
 
 def _after_fork() -> None:
@@ -210,4 +222,4 @@ def _after_fork() -> None:
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_after_fork)
+    os.register_at_fork(before=_count_fork, after_in_child=_after_fork)

@@ -133,7 +133,8 @@ class Loop:
         for lease in self.leases.held():
             lease.abandon()
         self.wake()
-        deadline = monotonic() + (1 if self.leases.is_empty else _FLUSH_TIMEOUT)
+        # Even if nothing is held, a take may be under way.
+        deadline = monotonic() + (1 if self.leases.is_empty and self.leases.is_cut_off else _FLUSH_TIMEOUT)
         while self in _running and (monotonic() < deadline or self._is_worth_waiting()):
             time.sleep(0.1 if self.leases.is_cut_off else 0.005)
         _running.discard(self)
@@ -299,7 +300,7 @@ class Loop:
                 lease.on_release = partial(self._release, intake, lease)
                 intake.unacked.add(lease)
                 intake.arrivals.append(lease)
-                if lease.job.queue not in intake.consumers:
+                if self._is_closed or lease.job.queue not in intake.consumers:
                     lease.settle("requeue")
                 elif not self.node:
                     lease.may_start()  # only a Celery worker asks before it starts a job
