@@ -66,6 +66,7 @@ def stop_once(t: Trial) -> None:
 def stop_busy(t: Trial) -> None:
     """The signal meets jobs at each stage between their take and their report."""
     names = [f"jobs-rolling-{n}" + "-once" * (n % 2) for n in range(200)]
+    t.work()
     t.service.allow(0)
     t.send(names)
     for _ in range(2):
