@@ -10,7 +10,7 @@ from ._calls import JobInfo, NewJob, NewMessage
 from ._cluster import Cluster
 from ._deliveries import Delivery, Fail, Job, Message, Postpone, Retry
 from ._drivers import blocking as _blocking
-from ._version import __version__ as __version__
+from ._version import __version__
 from ._worker.worker import Worker
 from .errors import (
     CannotConnect,
@@ -46,6 +46,7 @@ __all__ = [
     "Retry",
     "Worker",
     "WrongNode",
+    "__version__",
     "aio",
     "cancel_job",
     "declare_cron",
