@@ -34,7 +34,7 @@ sub reached
 
 # Procedures cannot run in any of the places, and the results of the other three are the same for all tenants.
 # A new routine fails here until argument() gives it values with which it reads or changes something.
-my @all = split ' ', $sql->(q{SELECT DISTINCT routine FROM calls WHERE routine NOT IN ('erase', 'maintain', 'wait', 'wait_any', 'list_rights', 'hotlist_reseed', 'idempotency_key')});
+my @all = split ' ', $sql->(q{SELECT DISTINCT routine FROM calls WHERE routine NOT IN ('erase', 'maintain', 'wait', 'wait_any', 'worker_wait', 'list_rights', 'hotlist_reseed', 'idempotency_key')});
 my @readers = grep { /^(count_|list_|get_job|search_dead|describe_queues|export_queue|follow|peek|find|lag|next_timer|notify_channel|status|hotlist_candidates)/ } @all;
 
 sub expected
@@ -190,7 +190,7 @@ BEGIN
 	FOR t IN SELECT tenant, 'of ' || name AS mark, row_number() OVER () AS n FROM tenants LOOP
 		PERFORM set_config('queen.tenant', t.tenant::text, false);
 		PERFORM queen.create_queue(t.mark), queen.create_queue('paused'), queen.pause('paused'), queen.create_queue('pushed'),
-			queen.create_queue('shared', 'log', '{"retry_delay": 0, "max_deliveries": 100, "lease_time": "1 h"}'),
+			queen.create_queue('shared', 'log', jsonb_build_object('retry_delay', 0, 'max_deliveries', 100 + t.n, 'lease_time', '1 h')),
 			queen.create_queue('jobs', 'work', '{"retry_delay": 0, "max_delivery_attempts": 100}');
 		PERFORM queen.subscribe('shared', g) FROM unnest(ARRAY['g', 'default', t.mark]) g;
 		PERFORM queen.push('shared', to_jsonb(t.mark)), queen.enqueue('jobs', to_jsonb(t.mark)) FROM generate_series(1, 5 + t.n);
@@ -225,6 +225,8 @@ CREATE FUNCTION argument(name text, routine text, t tenants) RETURNS text RETURN
 		WHEN 'queues' THEN '{jobs}'
 		WHEN 'lines' THEN '{"type": "queue", "format": "queen-export", "version": 1, "export_id": "00000000-0000-7000-8000-000000000000", "queue": "new", "kind": "log"}
 			{"type": "end", "counts": {}}'
+		WHEN 'declaration' THEN '{"sources": [{"queue": "new"}]}'
+		WHEN 'reports' THEN format('[{"id": "%s", "lease": "%s", "outcome": "complete"}]', t.message_id, t.receipt)
 		WHEN 'key' THEN 'k'
 		WHEN 'delay' THEN '1 h'
 		WHEN 'kind' THEN 'log'
@@ -263,7 +265,7 @@ DECLARE
 	c record;
 	result text;
 BEGIN
-	FOR c IN SELECT * FROM tenants, calls WHERE routine IN ('count_messages', 'count_jobs', 'count_timers', 'list_timers', 'next_timer', 'notify_channel') LOOP
+	FOR c IN SELECT * FROM tenants, calls WHERE routine IN ('count_messages', 'count_jobs', 'count_timers', 'list_timers', 'list_options', 'next_timer', 'notify_channel') LOOP
 		PERFORM set_config('queen.tenant', c.tenant::text, false);
 		EXECUTE c.call INTO result;
 		INSERT INTO results VALUES (c.name, c.call, result);
