@@ -438,13 +438,14 @@ test('a take that hangs holds up neither the other nodes nor a stop, and keeps t
     await addJobs(0, queue);
     await until(() => started[1]);
   });
-  await until(() => loop.runner.runsOf(loop).length);
+  // On a slow machine, another statement may have hung in place of the take.
+  await until(() => !loop.server.isStalled && loop.server.taking === 0);
   assert.deepEqual(started.map(({ node }) => node.number), [1, 0]);
   started[1].end();
   await until(() => started[2]);
-  await member.probe();
   await whileHung('nodes[1]', async () => {
     member.timing = { ...member.timing, nodeTimeout: 200 };
+    member.endProbe();
     started[2].end();
     await assert.rejects(worker.stop(), /1 outcome\(s\) could not be recorded/);
   });
