@@ -212,7 +212,7 @@ declaration_set_rules(Declaration *declaration, Jsonb *cron)
 		if (rule.bucket == BucketState::frozen)
 			declaration->is_unfinished = true;
 		else
-			(void) declaration_try(declaration, rule, [&] { declare_rule(&set, &rule); });
+			(void) declaration_try(declaration, {rule.queue, rule.name}, [&] { declare_rule(&set, &rule); });
 	}
 	for (const Name queue : declaration->work_queues)
 		if (!is_left_to_others(&set, queue))

@@ -280,6 +280,7 @@ apply(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *worker)
 	LocalArray<JobVerdict> jobs = {};
 	int next = 0;
 
+	jobs.reserve((int) reports.size());
 	for (Report &report : reports)
 	{
 		CHECK_FOR_INTERRUPTS();
