@@ -155,7 +155,7 @@ type protocol struct {
 	conn       *pgx.Conn
 	takes      int
 	unanswered bool  // the last take may have taken a job that never arrived
-	refused    error // why the last call failed, if waiting does not mend that
+	refused    error // why the last call failed, if the error is permanent
 }
 
 func (p *protocol) declare(declaration, options object) (result, bool) {

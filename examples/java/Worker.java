@@ -120,7 +120,7 @@ public class Worker {
         Connection conn;
         int takes;
         boolean unanswered; // the last take may have taken a job that never arrived
-        SQLException refused; // why the last call failed, if waiting does not mend that
+        SQLException refused; // why the last call failed, if the error is permanent
 
         Map<String, String> declare(Map<String, ?> declaration, Map<String, ?> options) {
             return call(30, FLATTENED.formatted("worker_declare(?, ?::jsonb, ?::jsonb)"), json(declaration), options);

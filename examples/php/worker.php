@@ -149,7 +149,7 @@ class Health
 /** The calls, each with a deadline. One that fails returns null, and its connection is replaced. */
 class Protocol
 {
-    public bool $refused = false; // the last call failed for a reason that waiting does not mend
+    public bool $refused = false; // the last call failed with a permanent error
     private ?PgSql\Connection $conn = null;
     private float $deadline = 0;
     private int $takes = 0;

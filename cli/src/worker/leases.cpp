@@ -123,7 +123,7 @@ Leases::note_verdict(Task &task, const Answer &answer)
 			fmt::format("the server refused the outcome of message {}: {}", task.delivery.message_id, answer.error));
 	if (answer.status == "locked")
 		task.report_at = Clock::now() + locked_interval;
-	/* once the cause is mended, the work need not be repeated */
+	/* once the cause is fixed, the work need not be repeated */
 	else if (answer.status == "invalid" && is_held(task) && !slots_.is_stopping())
 		put_off_verdict(task);
 	else

@@ -30,7 +30,7 @@ class Log
 	void note(const std::string &text);
 	void warn(const std::string &text);
 
-	/* Callers are to produce no more for now: of any output, or of standard error. */
+	/* Must callers hold back their output? The second asks about standard error only. */
 	bool is_congested();
 	bool is_relay_congested();
 

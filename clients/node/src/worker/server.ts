@@ -23,7 +23,7 @@ const FAREWELL = 2 * SECOND;
 
 /** What a server needs of its loop. */
 export interface ServerContext {
-  /** The sources to wait for now. */
+  /** The sources that the next wait should cover. */
   wanted(): Source[];
   wake(): void;
   /** Called for the first of a series. */

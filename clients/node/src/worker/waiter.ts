@@ -10,7 +10,7 @@ const WAKE_INTERVAL = SECOND;
 
 /** What the waiter needs of its loop. */
 export interface WaitContext {
-  /** The sources to wait for now; undefined if the server cannot be waited on. */
+  /** The sources that the next wait should cover; undefined if the server cannot be waited on. */
   wanted(): Source[] | undefined;
   /** Sleeps in the server, and returns whether a source is ready. */
   sleep(sources: Source[]): Promise<boolean>;

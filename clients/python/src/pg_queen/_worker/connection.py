@@ -212,7 +212,7 @@ def _count_fork() -> None:
 def _after_fork() -> None:
     for socket in list(_sockets):
         if (descriptor := socket.fileno()) >= 0:
-            # The number stays taken, so that whoever closes it later closes nothing else.
+            # Keep the descriptor in use, so that a later close() cannot hit an unrelated file.
             with suppress(OSError), open(os.devnull, "r+b", buffering=0) as nothing:
                 os.dup2(nothing.fileno(), descriptor, inheritable=False)
         if isinstance(socket, Connection):

@@ -28,7 +28,7 @@ from .task import Task
 T = TypeVar("T")
 Resolve: TypeAlias = Callable[[Awaitable[Any]], Awaitable[Any]]
 
-# After this long, a partition's progress is recorded and its slot goes to whoever is next.
+# After this long, a partition's progress is recorded and its slot is released.
 _LONGEST_TURN = 1.0
 
 # In characters. What is far beyond these would fail the whole call that reports it, again and again.

@@ -28,7 +28,7 @@ from ._log import logger, warn_later
 T = TypeVar("T")
 
 _MOST_CONNECTIONS = 10
-# A worker's loop and its sends take turns on one connection. Who waits longer than this for a send opens another,
+# A worker's loop and its sends share one connection. A caller that a send blocks for longer than this opens another,
 # which is kept until it has not been needed for a while.
 _PATIENCE = 0.25
 _KEEP_SPARE = 5.0

@@ -2,7 +2,7 @@
 
 module Queen
   class Worker
-    # The worker's own lines go to the application's log, and to the terminal or journal of whoever started it. A thread
+    # The worker's own lines go to the application's log, and to its terminal or journal. A thread
     # writes them, so that a full pipe or a slow logger holds up no heartbeat.
     module Log
       # Further lines are dropped.
