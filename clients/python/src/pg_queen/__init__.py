@@ -8,12 +8,15 @@ from . import _calls, aio
 from ._app import App
 from ._calls import JobInfo, NewJob, NewMessage
 from ._cluster import Cluster
-from ._deliveries import Delivery, Fail, Job, Message, Postpone, Retry
+from ._codec import Codec
+from ._deliveries import Delivery, Job, Message
 from ._drivers import blocking as _blocking
+from ._verdicts import Fail, Postpone, Retry
 from ._version import __version__
 from ._worker.worker import Worker
 from .errors import (
     CannotConnect,
+    DecodeError,
     EncodeError,
     Error,
     Lost,
@@ -28,6 +31,8 @@ __all__ = [
     "App",
     "CannotConnect",
     "Cluster",
+    "Codec",
+    "DecodeError",
     "Delivery",
     "EncodeError",
     "Error",

@@ -40,6 +40,10 @@ class EncodeError(Error, TypeError, ValueError):
     """A value cannot be stored as JSON. Nothing was sent, so the transaction can go on."""
 
 
+class DecodeError(Error):
+    """A message was stored by a codec, and this process cannot decode it."""
+
+
 class Lost(Error):
     """The job or message is no longer this worker's, so the transaction that does its work must roll back."""
 

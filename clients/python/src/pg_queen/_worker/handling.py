@@ -18,8 +18,9 @@ from contextlib import ExitStack
 from typing import Any, TypeAlias, TypeVar
 
 from .. import _tracing
-from .._deliveries import Delivery, Fail, Job, Message, Postpone, Retry
+from .._deliveries import Delivery, Job, Message
 from .._encoding import to_json
+from .._verdicts import Fail, Postpone, Retry
 from ..errors import EncodeError, Lost, describe, storable
 from .leases import COMPLETED, UNSTARTED, Lease, Outcome
 from .logbook import log

@@ -1,0 +1,109 @@
+"""Codecs, and the envelope in which all of queen's libraries store what a codec has encoded."""
+
+from __future__ import annotations
+
+import base64
+import inspect
+import json
+from typing import Any, Protocol
+
+from ._encoding import to_json
+from ._verdicts import Postpone, Retry
+from .errors import DecodeError, EncodeError, storable
+
+_BYTES = (bytes, bytearray, memoryview)
+
+
+class Codec(Protocol):
+    """Transforms messages and results on their way to and from the server, for example to encrypt them."""
+
+    @property
+    def name(self) -> str:
+        """Stored with each message. Only a codec of the same name decodes it."""
+
+    def encode(self, data: bytes, /) -> bytes | None:
+        """None stores the message as it is."""
+
+    def decode(self, data: bytes, /) -> bytes:
+        """Raises Retry or Postpone if it may succeed later. Any other exception makes a dead letter."""
+
+
+def check_codec(codec: Any) -> Codec | None:
+    """Returns its argument. Errors show only its type, because it may be a key."""
+    if codec is None:
+        return None
+    if isinstance(codec, type):
+        raise TypeError(f"codec must be an instance of {codec.__name__}, not the class")
+    name, *methods = (getattr(codec, attribute, None) for attribute in ("name", "encode", "decode"))
+    if not (name and isinstance(name, str) and all(map(callable, methods))):
+        raise TypeError(
+            f"a codec needs a name and the methods encode and decode, which this {type(codec).__name__} does not have"
+        )
+    if any(map(inspect.iscoroutinefunction, methods)):
+        raise TypeError(f"encode and decode of codec {name!r} must be plain functions, not async ones")
+    checked: Codec = codec
+    return checked
+
+
+def seal(codec: Codec | None, text: str | None, payload: bytes | None = None) -> tuple[str | None, bytes | None]:
+    """Takes a message as JSON text or as bytes, and returns what to store in the same form."""
+    if codec is None:
+        return text, payload
+    encoded = codec.encode((payload or b"") if text is None else text.encode())
+    if encoded is None:
+        return text, payload
+    if not isinstance(encoded, _BYTES):
+        raise EncodeError(f"encode of codec {codec.name!r} must return bytes or None, not {type(encoded).__name__}")
+    kind = "bytes" if text is None else "json"
+    return to_json({"queen_codec": codec.name, kind: base64.b64encode(encoded).decode()}), None
+
+
+def is_envelope(stored: object) -> bool:
+    return (
+        isinstance(stored, dict)
+        and len(stored) == 2
+        and isinstance(stored.get("queen_codec"), str)
+        and isinstance(stored.get("json", stored.get("bytes")), str)
+    )
+
+
+def unseal(codec: Codec | None, stored: Any) -> Any:
+    """Returns the JSON value or bytes in an envelope, and any other value as it is.
+
+    Raises DecodeError, whose text is fit for a dead letter, or the codec's Retry or Postpone.
+    """
+    if not is_envelope(stored):
+        return stored
+
+    def failure(reason: str) -> DecodeError:
+        name = stored["queen_codec"][:255]
+        return DecodeError(storable(f"could not decode the message with codec {name!r}: {reason[:2000]}"))
+
+    if codec is None:
+        raise failure("no codec is configured")
+    if codec.name != stored["queen_codec"]:
+        raise failure(f"the configured codec is {codec.name!r}")
+    try:
+        encoded = base64.b64decode(stored.get("json", stored.get("bytes")), validate=True)
+    except ValueError:
+        raise failure("it is not valid base64") from None
+    try:
+        data = codec.decode(encoded)
+    except (Retry, Postpone):
+        raise
+    except Exception as error:
+        raise failure(f"{type(error).__name__}: {error}".removesuffix(": ")) from error
+    if not isinstance(data, _BYTES):
+        raise failure(f"decode must return bytes, not {type(data).__name__}")
+    try:
+        return json.loads(str(data, "utf-8")) if "json" in stored else bytes(data)
+    except (ValueError, RecursionError):
+        raise failure("the decoded bytes are not JSON") from None  # the parser's error holds the plaintext
+
+
+def peek(codec: Codec | None, stored: Any) -> Any:
+    """Like unseal, for calls that only look: they show an envelope that cannot be opened."""
+    try:
+        return unseal(codec, stored)
+    except (DecodeError, Retry, Postpone):
+        return stored
