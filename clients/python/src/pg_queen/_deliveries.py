@@ -11,6 +11,7 @@ from uuid import UUID
 
 from . import _calls
 from ._drivers import Connection, execute, execute_async
+from ._verdicts import Fail as Fail
 from .errors import Lost, NotAllowed, NotInstalled, WrongNode, sqlstate
 
 T = TypeVar("T")
