@@ -23,6 +23,7 @@
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
+#include "server/tables/rewrites.h"
 #include "server/transactions/timed_wait.h"
 #include "timer_store/timer_rules.h"
 #include "upkeep/dropped.h"
@@ -164,7 +165,7 @@ void
 continue_offsets(const QueueRow *queue)
 {
 	const int64 new_log_id = DatumGetInt64(queue->values[queue_col_log_id]);
-	Snapshot snapshot = register_latest_snapshot();
+	Snapshot snapshot = register_snapshot_for({Table::log_partitions, Table::log_starts, Table::log_segments});
 	SegmentTable segments;
 	LogPositions positions;
 	EndsWalk walk;

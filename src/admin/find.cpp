@@ -14,6 +14,7 @@
 #include "server/calls/uuids.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
+#include "server/tables/rewrites.h"
 #include "timer_store/timer_rows.h"
 
 namespace queen
@@ -214,7 +215,8 @@ queen_find(PG_FUNCTION_ARGS)
 	has_queue = dead_queue_find(setting_tenant(), search.name, &search.queue);
 	if (has_queue && search.queue.kind == QueueKind::work && find_among_jobs(&search))
 		return (Datum) 0;
-	search.snapshot = register_latest_snapshot();
+	search.snapshot = register_snapshot_for({Table::log_partitions, Table::log_starts, Table::log_segments,
+											 Table::log_groups, Table::log_cursors, Table::dead_letters});
 	if (has_queue && search.queue.kind == QueueKind::log)
 		find_in_log(&search);
 	find_in_dead_letters(&search);

@@ -13,6 +13,7 @@
 #include "server/calls/result_rows.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
+#include "server/tables/rewrites.h"
 
 namespace queen
 {
@@ -57,7 +58,8 @@ void
 view_open(View *view, Name queue_name)
 {
 	queue_get_log(setting_tenant(), queue_name, hint_for_groups, &view->queue);
-	view->snapshot = register_latest_snapshot();
+	view->snapshot = register_snapshot_for(
+		{Table::log_partitions, Table::log_starts, Table::log_segments, Table::log_groups, Table::log_cursors});
 	view->now = GetCurrentTimestamp();
 	segment_table_open(&view->segments);
 	era_open_to_read(&view->cursors, &cursor_table);

@@ -11,6 +11,7 @@
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
+#include "server/tables/rewrites.h"
 #include "workqueue/rows/keys.h"
 
 namespace queen
@@ -176,7 +177,7 @@ queen_list_key_limits(PG_FUNCTION_ARGS)
 	check_work_queue(&queue);
 	InitMaterializedSRF(fcinfo, 0);
 
-	Snapshot snapshot = register_latest_snapshot();
+	Snapshot snapshot = register_snapshot_for({Table::key_limits});
 
 	index_scan_open(&scan, Table::key_limits, {key_limit_col_queue_id + 1, key_limit_col_key + 1}, AccessShareLock,
 					snapshot);

@@ -13,6 +13,7 @@
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
+#include "server/tables/rewrites.h"
 
 namespace queen
 {
@@ -206,7 +207,7 @@ queen_list_queues(PG_FUNCTION_ARGS)
 
 	InitMaterializedSRF(fcinfo, 0);
 	per_row = AllocSetContextCreate(CurrentMemoryContext, "queen list_queues", ALLOCSET_DEFAULT_SIZES);
-	snapshot = register_latest_snapshot();
+	snapshot = register_snapshot_for({Table::queues, Table::log_partitions});
 	queue_table_open(&queues, AccessShareLock);
 	partition_table_open(&partitions, AccessShareLock);
 	queue_scan_open(&scan, &queues, QueueIndex::by_name, snapshot);

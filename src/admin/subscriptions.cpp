@@ -15,6 +15,7 @@
 #include "server/rights/rights.h"
 #include "server/settings.h"
 #include "server/tables/era_batch.h"
+#include "server/tables/rewrites.h"
 #include "upkeep/retired_groups.h"
 
 namespace queen
@@ -70,7 +71,7 @@ start_argument(FunctionCallInfo fcinfo, int argno)
 void
 seed_at_end(const QueueRow *queue, const GroupRow *group)
 {
-	Snapshot snapshot = register_latest_snapshot();
+	Snapshot snapshot = register_snapshot_for({Table::log_partitions, Table::log_starts, Table::log_segments});
 	SegmentTable segments;
 	EraHandle cursors;
 	LogPositions positions;
@@ -184,7 +185,7 @@ unsubscribe(int64 queue_id, Name name)
 bool
 unsubscribe_everywhere(Name name)
 {
-	Snapshot snapshot = register_latest_snapshot();
+	Snapshot snapshot = register_snapshot_for({Table::log_groups});
 	QueuesOfGroup queues = {name_to_cstring(name)};
 	bool found = false;
 

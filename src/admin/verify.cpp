@@ -12,6 +12,7 @@
 #include "server/calls/errors.h"
 #include "server/calls/result_rows.h"
 #include "server/rights/guards.h"
+#include "server/tables/rewrites.h"
 #include "upkeep/dropped.h"
 #include "upkeep/retired_groups.h"
 
@@ -77,6 +78,19 @@ repair_groups(int64 queue_id)
 	return !found;
 }
 
+/* A table that looks empty would make the others look damaged. */
+void
+check_snapshot()
+{
+	const Table end = tables_are_of_1_0()		? Table::job_keys
+					  : tables_are_before_1_2() ? Table::finished_jobs
+												: Table::count;
+
+	for (Table table = Table::queues; table != end; table = (Table) ((int) table + 1))
+		if (const char *name = find_rewritten({&table, 1}, GetActiveSnapshot()))
+			raise_rewritten(name);
+}
+
 } // namespace
 
 QUEEN_FUNCTION(queen_verify_segments)
@@ -95,6 +109,8 @@ queen_verify_segments(PG_FUNCTION_ARGS)
 		raise_null_argument("repair");
 	if (PG_GETARG_BOOL(0))
 		guard_write("queen.verify(repair => true)");
+	if (IsolationUsesXactSnapshot())
+		check_snapshot();
 	InitMaterializedSRF(fcinfo, 0);
 	per_segment = AllocSetContextCreate(CurrentMemoryContext, "queen verify", ALLOCSET_DEFAULT_SIZES);
 	table_each(Table::log_segments, GetActiveSnapshot(), [&](TupleTableSlot *slot) {

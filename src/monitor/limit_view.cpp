@@ -13,6 +13,7 @@
 #include "server/calls/result_rows.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
+#include "server/tables/rewrites.h"
 #include "workqueue/rows/keys.h"
 #include "workqueue/rows/leases.h"
 #include "workqueue/rows/message_rows.h"
@@ -280,7 +281,7 @@ queen_stat_limits(PG_FUNCTION_ARGS)
 
 	InitMaterializedSRF(fcinfo, 0);
 	report_open(&report);
-	snapshot = register_latest_snapshot();
+	snapshot = register_snapshot_for({Table::queues, Table::log_groups});
 	queues_each(snapshot, report_queue, &report);
 	groups_each(snapshot, report_group, &report);
 	UnregisterSnapshot(snapshot);

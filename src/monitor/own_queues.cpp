@@ -8,6 +8,7 @@
 #include "server/memory/row_context.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
+#include "server/tables/rewrites.h"
 
 namespace queen
 {
@@ -43,7 +44,7 @@ queen_describe_queues(PG_FUNCTION_ARGS)
 {
 	const Name name = PG_ARGISNULL(0) ? Name{} : queue_argument(fcinfo, Right::consumer);
 	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen describe", ALLOCSET_DEFAULT_SIZES);
-	Snapshot snapshot = register_latest_snapshot();
+	Snapshot snapshot = register_snapshot_for({Table::queues});
 	IndexScan scan;
 
 	InitMaterializedSRF(fcinfo, 0);

@@ -14,6 +14,7 @@
 #include "server/calls/result_rows.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
+#include "server/tables/rewrites.h"
 
 namespace queen
 {
@@ -187,7 +188,7 @@ list_by_name(QueueListing *listing, Name only)
 	const char *after;
 	const bool has_after = position_argument(listing->fcinfo, arg_after, listing->order, {}, &after);
 	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen queue stats", ALLOCSET_DEFAULT_SIZES);
-	Snapshot snapshot = register_latest_snapshot();
+	Snapshot snapshot = register_snapshot_for({Table::queues});
 	IndexScan scan;
 
 	index_scan_open(&scan, Table::queues, {queue_col_tenant + 1, queue_col_name + 1}, AccessShareLock, snapshot);

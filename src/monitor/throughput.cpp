@@ -10,6 +10,7 @@
 #include "server/calls/result_rows.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
+#include "server/tables/rewrites.h"
 
 namespace queen
 {
@@ -146,7 +147,7 @@ choose_all_queues(Throughput *call)
 		(void) call->queues.enter(call->queue_id);
 		return;
 	}
-	snapshot = register_latest_snapshot();
+	snapshot = register_snapshot_for({Table::queues});
 	queues_each(snapshot, add_if_visible, call);
 	UnregisterSnapshot(snapshot);
 }

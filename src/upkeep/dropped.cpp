@@ -9,6 +9,7 @@
 #include "log/push/append.h"
 #include "log/push/dedup_memory.h"
 #include "log/segments/partition_lock.h"
+#include "server/tables/rewrites.h"
 #include "workqueue/end/cleaner.h"
 
 namespace queen
@@ -125,7 +126,7 @@ clean_log(int64 log_id, int64 *next, StepBudget *budget)
 {
 	for (;;)
 	{
-		Snapshot snapshot = register_latest_snapshot();
+		Snapshot snapshot = register_snapshot_for({Table::log_partitions});
 		PartitionTable partitions;
 		PartitionRow row;
 		bool found;
@@ -223,7 +224,7 @@ dropped_file_log(const QueueRow *queue, bool with_queue)
 LocalArray<DroppedLog>
 dropped_logs_of(const pg_uuid_t *tenant, const char *queue)
 {
-	Snapshot snapshot = register_latest_snapshot();
+	Snapshot snapshot = register_snapshot_for({Table::log_dropped});
 	LocalArray<DroppedLog> logs = {};
 
 	table_each(Table::log_dropped, snapshot, [&](TupleTableSlot *slot) {
