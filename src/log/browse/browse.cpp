@@ -6,6 +6,7 @@
 #include "log/browse/browse.h"
 
 #include "server/settings.h"
+#include "server/tables/rewrites.h"
 
 namespace queen
 {
@@ -38,6 +39,12 @@ warn_corrupt(Browse *browse, const SegmentFrames *frames, int64 last)
 }
 
 } // namespace
+
+void
+browse_lock()
+{
+	lock_tables({Table::queues, Table::log_partitions, Table::log_starts, Table::log_segments});
+}
 
 void
 browse_open(Browse *browse, Name queue, Snapshot snapshot)

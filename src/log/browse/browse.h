@@ -49,6 +49,9 @@ struct Browse
 /* Below this width, reading every partition is as cheap as reading the push feed. */
 inline constexpr int64 min_wide = 256;
 
+/* Call before taking the snapshot. */
+void browse_lock();
+
 /* Takes over a registered snapshot. Raises 42704 or 42809 unless there is such a log queue. */
 void browse_open(Browse *browse, Name queue, Snapshot snapshot);
 void browse_close(Browse *browse);

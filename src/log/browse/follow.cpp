@@ -98,16 +98,27 @@ each_number(Position *position, Number number, Count count)
 	}
 }
 
+/* These numbers come last, and are missing in the positions of version 1.2. */
+template <typename Number>
+void
+each_origin_number(Position *position, Number number)
+{
+	for (Moment *moment : {&position->done, &position->goal})
+		if (moment == &position->done || position->next_partition != 0)
+			for (int64 *each : {&moment->wal.timeline, &moment->wal.lsn, &moment->server_start, &moment->newest_push})
+				number(each);
+}
+
 char *
 position_to_text(Position *position)
 {
 	StringInfoData out;
+	const auto number = [&](const int64 *n) { appendStringInfo(&out, ":%llx", (unsigned long long) *n); };
 
 	initStringInfo(&out);
 	appendStringInfoChar(&out, position_kind);
-	each_number(
-		position, [&](const int64 *n) { appendStringInfo(&out, ":%llx", (unsigned long long) *n); },
-		[&](const auto *array) { appendStringInfo(&out, ":%x", array->count); });
+	each_number(position, number, [&](const auto *array) { appendStringInfo(&out, ":%x", array->count); });
+	each_origin_number(position, number);
 	return out.data;
 }
 
@@ -143,6 +154,10 @@ position_from_text(const char *text, Position *position)
 		while (ok && count-- > 0)
 			array->append({});
 	});
+	position->done.newest_push = position->done.at;
+	position->goal.newest_push = position->goal.at;
+	if (*rest != '\0')
+		each_origin_number(position, number);
 	return ok && *rest == '\0' && is_sound(&position->done) && is_sound(&position->goal) &&
 		   (position->next_partition == 0 || position->goal.xmax >= position->done.xmax) &&
 		   std::adjacent_find(position->held.begin(), position->held.end(), [](const Held &a, const Held &b) {
@@ -367,13 +382,19 @@ resume(Following *following, const char *text)
 	if (position->storage != present.storage || present.done.xmax - position->done.xmax > PG_INT32_MAX)
 	{
 		note_missed(following, "Its position is from before a restore or a rewrite of the table, or too old.");
-		*position = present;
-		return;
+		position->storage = present.storage;
+		for (Moment *moment : {&position->done, &position->goal})
+			moment_forget_ids(moment, &following->now);
 	}
-	if (Max(position->done.xmax, position->goal.xmax) > present.done.xmax)
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-						errmsg("the position of the follower is ahead of this server"),
-						errhint("Wait until this standby has caught up, or begin again with after => 'now'.")));
+	for (Moment *moment : {&position->done, &position->goal})
+	{
+		if (moment_is_ahead(moment, &following->now))
+			ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+							errmsg("the position of the follower is ahead of this server"),
+							errhint("Wait until this standby has caught up, or begin again with after => 'now'.")));
+		if (moment_rejoin(moment, &following->now))
+			note_missed(following, "A failover or a restore has taken the server back to before its position.");
+	}
 	if (position->log_id != present.log_id)
 	{
 		note_missed(following, "The queue has been purged, or dropped and created again.");
@@ -458,6 +479,7 @@ queen_follow(PG_FUNCTION_ARGS)
 	following.filter = filter_arguments(
 		fcinfo, {no_argument, arg_partition, no_argument, arg_containing, arg_headers, arg_matching, arg_vars});
 	InitMaterializedSRF(fcinfo, 0);
+	browse_lock();
 	/* the moment comes first, so that it has no message of a log that replaces the one that we find */
 	browse_open(&following, queue, moment_take(&following.now));
 	following.position = present_position(&following);

@@ -371,6 +371,7 @@ queen_list_messages(PG_FUNCTION_ARGS)
 	has_after = after_argument(&listing, &after);
 
 	InitMaterializedSRF(fcinfo, 0);
+	browse_lock();
 	browse_open(&listing, queue, register_latest_snapshot());
 	if (listing.order == Order::partition)
 		list_by_partition(&listing, has_after ? &after : nullptr);

@@ -18,6 +18,9 @@ namespace
 /* No server uses up 2^32 transaction ids in less time. */
 constexpr int64 min_wraparound = 6 * USECS_PER_HOUR;
 
+/* Commits are not replayed exactly in the order of their times. */
+constexpr int64 max_commit_disorder = USECS_PER_SEC;
+
 /* The latest 64-bit id up to `newest` that has these lower bits. */
 int64
 widen(TransactionId xid, int64 newest)
@@ -111,6 +114,12 @@ moment_take(Moment *moment)
 		moment->mark = {};
 	snapshot = register_latest_snapshot();
 	moment->at = GetCurrentTimestamp();
+	moment->wal = wal_point_take();
+	moment->server_start = PgStartTime;
+	moment->newest_push = moment->at;
+	/* segments have the primary's time, whose clock may be ahead */
+	if (snapshot->takenDuringRecovery)
+		moment->newest_push = Max(moment->at, GetLatestXTime() + max_commit_disorder);
 	next = (int64) U64FromFullTransactionId(ReadNextFullTransactionId());
 	moment->xmax = widen(snapshot->xmax, next);
 	/* segments are written at the commit, never by a subtransaction; a standby cannot tell the two apart */
@@ -124,12 +133,46 @@ moment_take(Moment *moment)
 }
 
 bool
+moment_is_ahead(const Moment *moment, const Moment *now)
+{
+	if (!RecoveryInProgress())
+		return false;
+	if (moment->wal.timeline == 0)
+		return moment->xmax > now->xmax;
+	return wal_point_order(moment->wal, now->wal) == WalOrder::ahead &&
+		   (moment->wal.timeline > now->wal.timeline || moment->xmax > now->xmax ||
+			std::ranges::any_of(now->running, [&](int64 xid) { return had_ended(moment, xid); }));
+}
+
+bool
+moment_rejoin(Moment *moment, const Moment *now)
+{
+	if (moment->xmax <= now->xmax && wal_point_order(moment->wal, now->wal) != WalOrder::abandoned)
+		return false;
+	moment->xmax = Min(moment->xmax, now->xmax);
+	moment->mark = {};
+	moment->wal = now->wal;
+	moment->server_start = 0;
+	return true;
+}
+
+void
+moment_forget_ids(Moment *moment, const Moment *now)
+{
+	*moment = {
+		.xmax = now->xmax, .running = now->running, .at = moment->at, .wal = now->wal, .newest_push = moment->at};
+}
+
+bool
 moment_has_segment(const Moment *moment, const Moment *now, const SegmentTable *segments, TupleTableSlot *slot)
 {
 	const TimestampTz created_at = slot_int8(slot, segment_col_created_at);
 	TransactionId xmin = raw_xmin(slot);
 	uint16 infomask;
 
+	/* a server that has started from an earlier state uses ids again, and need not be on another timeline */
+	if (moment->server_start != now->server_start && created_at > moment->newest_push && created_at <= now->newest_push)
+		return false;
 	if (!TransactionIdIsNormal(xmin) || had_ended(moment, widen(xmin, now->xmax - 1)))
 		return true;
 	infomask = row_holder(slot).infomask;

@@ -6,6 +6,7 @@
 #ifndef QUEEN_LOG_BROWSE_MOMENT_H
 #define QUEEN_LOG_BROWSE_MOMENT_H
 
+#include "log/browse/wal_point.h"
 #include "log/catalog/push_feed.h"
 #include "log/segments/log_reader.h"
 
@@ -19,10 +20,22 @@ struct Moment
 	LocalArray<int64> running; /* earlier ones that had not ended, in ascending order */
 	TimestampTz at;			   /* after the snapshot was taken */
 	FeedMark mark;			   /* the feed lists all later commits from here on, unless the epoch is 0 */
+	WalPoint wal;
+	TimestampTz server_start; /* tells servers and their runs apart; 0: unknown */
+	TimestampTz newest_push;  /* no segment that it has is later, unless the clock had been set back */
 };
 
 /* The present moment. Returns its snapshot, registered. */
 Snapshot moment_take(Moment *moment);
+
+/* Had a transaction ended then that this standby has yet to see end? */
+bool moment_is_ahead(const Moment *moment, const Moment *now);
+
+/* If a moment is not in this server's past, make it one that is, as near to it as possible, and return true. */
+bool moment_rejoin(Moment *moment, const Moment *now);
+
+/* Make it a moment that has all segments up to its time, because its transaction ids mean nothing here. */
+void moment_forget_ids(Moment *moment, const Moment *now);
 
 /* Had the push of the segment in the slot been committed at that moment? now's snapshot must see the segment. */
 bool moment_has_segment(const Moment *moment, const Moment *now, const SegmentTable *segments, TupleTableSlot *slot);
