@@ -18,6 +18,7 @@
 #include "server/calls/uuids.h"
 #include "server/rights/rights.h"
 #include "timer_store/timer_rules.h"
+#include "transfer/export_source.h"
 #include "transfer/fields.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/counts/in_flight_scan.h"
@@ -86,13 +87,9 @@ struct LogExport
 	int next_group;
 };
 
-struct Export
+struct Export : ExportSource
 {
 	MemoryContext context; /* of all that outlasts a call */
-	Snapshot snapshot;
-	TimestampTz now;
-	QueueRow queue;
-	bool exists;
 	Part part;
 	IndexScan scan; /* of the part */
 	bool has_scan;
@@ -108,23 +105,6 @@ open_scan(const Export *out, IndexScan *scan, Table table, std::initializer_list
 	index_scan_open(scan, table, key, AccessShareLock, out->snapshot, unique);
 }
 
-/* Call read(slot) if the snapshot sees a row with these keys. */
-template <typename Read>
-bool
-look_up(const Export *out, Table table, std::initializer_list<AttrNumber> key, IndexKeys keys, Read read)
-{
-	IndexScan scan;
-
-	open_scan(out, &scan, table, key);
-
-	const bool found = index_scan_first(&scan, keys);
-
-	if (found)
-		read(scan.slot);
-	index_scan_close(&scan);
-	return found;
-}
-
 Line
 line_of_row(LineType type, TupleTableSlot *slot, int columns)
 {
@@ -134,30 +114,6 @@ line_of_row(LineType type, TupleTableSlot *slot, int columns)
 	std::copy_n(slot->tts_values, columns, line.values);
 	std::copy_n(slot->tts_isnull, columns, line.nulls);
 	return line;
-}
-
-/* A timer may wait for a queue that its firing will create, or have died without it. */
-void
-find_queue(Export *out, Name name)
-{
-	const pg_uuid_t *tenant = setting_tenant();
-	const auto has_rows = [&](Table table) {
-		return look_up(out, table, {1, 2, 3}, {tenant, name}, [](TupleTableSlot *) {});
-	};
-
-	out->exists = look_up(out, Table::queues, {queue_col_tenant + 1, queue_col_name + 1}, {tenant, name},
-						  [&](TupleTableSlot *slot) { queue_row_from_slot(slot, &out->queue); });
-	if (out->exists)
-		return;
-	if (!has_rows(Table::log_timers) && !has_rows(Table::log_timer_rules) && !dead_letters_wait_for(tenant, name))
-		raise_queue_not_found(name);
-
-	const DeadChoice letters = {.queue_id = dead_of_no_queue, .tenant = tenant, .queue = name};
-
-	out->queue.tenant = *tenant;
-	out->queue.name = name_to_cstring(name);
-	if (!dead_letters_any(&letters, &out->queue.kind))
-		out->queue.kind = QueueKind::log;
 }
 
 Line
@@ -183,10 +139,11 @@ queue_line(const Export *out)
 	if (Jsonb *defaults = library_defaults_print(queue_extra(queue, library_extra)))
 		line.set(queue_line_library_defaults, JsonbPGetDatum(defaults));
 	line.set(queue_line_paused, BoolGetDatum(queue->paused));
-	(void) look_up(out, Table::log_starts, {start_col_partition_id + 1}, {log_start_of_new(queue->log_id)},
-				   [&](TupleTableSlot *slot) {
-					   line.set(queue_line_first_offset, Int64GetDatum(slot_int8(slot, start_col_log_start)));
-				   });
+	if (queue->kind == QueueKind::log)
+		(void) look_up(out, Table::log_starts, {start_col_partition_id + 1}, {log_start_of_new(queue->log_id)},
+					   [&](TupleTableSlot *slot) {
+						   line.set(queue_line_first_offset, Int64GetDatum(slot_int8(slot, start_col_log_start)));
+					   });
 	return line;
 }
 
@@ -258,6 +215,14 @@ next_message(Export *out, Line *line)
 	return true;
 }
 
+/* One timeout of a plain pop or dequeue is left out, so that version 1.2 can still import what uses nothing new. */
+void
+set_crashes(Line *line, int column, const DeliveryTag &tag, bool leased)
+{
+	if (tag.unreported > (leased && tag.worker == 0 ? 1 : 0))
+		line->set(column, Int32GetDatum(tag.unreported));
+}
+
 bool
 next_position(Export *out, Line *line)
 {
@@ -289,6 +254,8 @@ next_position(Export *out, Line *line)
 		line->set(position_line_attempts, Int64GetDatum(cursor.attempts), cursor.attempt_offset <= cursor.committed);
 		line->set(position_line_delivered_to, Int64GetDatum(cursor.delivered_to),
 				  cursor.delivered_to <= cursor.committed);
+		if (cursor.attempt_offset > cursor.committed)
+			set_crashes(line, position_line_crashes, cursor.tag, cursor.leased);
 		line->set(position_line_retry_at, TimestampTzGetDatum(cursor.blocked_until), !cursor.blocked);
 		line->set(position_line_last_error, PointerGetDatum(cursor.last_error), cursor.last_error == nullptr);
 		return true;
@@ -366,12 +333,9 @@ job_line(const Export *out, TupleTableSlot *slot)
 		state = JobLineState::running;
 	else if (row.in_flight)
 		state = message_is_postponed(&row) ? JobLineState::postponed : JobLineState::retrying;
-	/* the tag is not exported, so a job that has died and may not start again is shown with no attempts left */
-	if (state != JobLineState::running && row.tag.phase == DeliveryPhase::once)
-	{
-		row.tag = {};
-		line.set(message_col_attempts, Int16GetDatum((int16) job_max_attempts(&out->queue, &row)));
-	}
+	line.set(job_line_once, BoolGetDatum(row.tag.phase == DeliveryPhase::once));
+	row.tag.unreported -= state == JobLineState::running;
+	set_crashes(&line, job_line_crashes, row.tag, !row.nulls[message_col_receipt]);
 	line.message_is_text = !row.nulls[message_col_message_text];
 	if (line.message_is_text)
 		line.set(message_col_message, message_json(&row));
@@ -598,6 +562,7 @@ next_line(Export *out)
 			out->counts.of[(int) line.type]++;
 			return line;
 		}
+	export_source_check(out);
 	out->part = Part::done;
 	line = Line(LineType::end);
 	line.set(end_line_counts, JsonbPGetDatum(line_counts_jsonb(&out->counts)));
@@ -635,9 +600,7 @@ queen_export_queue(PG_FUNCTION_ARGS)
 
 		first->user_fctx = out;
 		out->context = CurrentMemoryContext;
-		out->now = GetCurrentTimestamp();
-		out->snapshot = RegisterSnapshot(GetActiveSnapshot());
-		find_queue(out, name);
+		export_source_open(out, name);
 		RegisterExprContextCallback(result->econtext, finish, PointerGetDatum(out));
 		MemoryContextSwitchTo(caller);
 	}

@@ -33,7 +33,7 @@ constexpr int64 max_timer_failures = 4;
 constexpr int64 max_ahead = 1000000;
 
 static_assert(cron_line_next_id == rule_cols && max_line_columns > cron_line_next_id);
-static_assert(max_line_columns >= message_cols && max_line_columns >= dead_cols);
+static_assert(job_line_crashes >= message_cols && max_line_columns >= dead_cols);
 
 constexpr Field queue_fields[] = {
 	{"format", queue_line_format, FieldKind::text, required},
@@ -88,6 +88,7 @@ constexpr Field position_fields[] = {
 	{"attempt_offset", position_line_attempt_offset, bigint, optional, -1, max_offset},
 	{"attempts", position_line_attempts, bigint, optional, 0, max_deliveries},
 	{"delivered_to", position_line_delivered_to, bigint, optional, -1, max_offset},
+	{"crashes", position_line_crashes, integer, optional, 0, max_attempts_limit},
 	{"retry_at", position_line_retry_at, time},
 	{"last_error", position_line_last_error, FieldKind::text},
 };
@@ -109,6 +110,8 @@ constexpr Field job_fields[] = {
 	{"ttl_chosen", message_col_ttl_chosen, boolean},
 	{"started_at", message_col_delivered_at, time},
 	{"run_at", message_col_visible_at, far_time},
+	{"crashes", job_line_crashes, integer, optional, 0, max_attempts_limit},
+	{"once", job_line_once, boolean},
 	{"last_error", message_col_last_error, FieldKind::text},
 	{"headers", message_col_headers, object},
 	{"message", message_col_message, message},

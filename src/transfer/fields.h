@@ -1,5 +1,5 @@
 /*
- * fields.h: the fields of each type of line. A released name or meaning never changes; anything new needs a new version.
+ * fields.h: the fields of each type of line. A released name or meaning never changes; a new field is optional.
  */
 #ifndef QUEEN_TRANSFER_FIELDS_H
 #define QUEEN_TRANSFER_FIELDS_H

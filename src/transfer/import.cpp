@@ -9,7 +9,6 @@
 #include <algorithm>
 
 #include "admin/declarations.h"
-#include "admin/key_limits.h"
 #include "core/key_hash.h"
 #include "log/segments/partition_lock.h"
 #include "message/dead_letters.h"
@@ -22,7 +21,6 @@
 #include "transfer/fields.h"
 #include "upkeep/dropped.h"
 #include "workqueue/end/history.h"
-#include "workqueue/rows/keys.h"
 
 namespace queen
 {
@@ -197,21 +195,6 @@ close_tables(Import *in)
 }
 
 void
-take_settings(QueueRow *queue, const Line *line)
-{
-	if (line->has(queue_line_library_defaults) && queue->kind == QueueKind::work)
-		(void) declaration_set_defaults(queue,
-										library_defaults_parse(queue->kind, line->jsonb(queue_line_library_defaults)));
-	if (line->has(queue_line_declared))
-		(void) declaration_merge(queue, line->jsonb(queue_line_declared), true, false);
-	if (line->has(queue_line_options))
-		declaration_overrule(queue, line->jsonb(queue_line_options));
-	/* a queue that was paused to await the import stays so */
-	queue->paused |= line->is_true(queue_line_paused);
-	queue->values[queue_col_paused] = BoolGetDatum(queue->paused);
-}
-
-void
 begin(Import *in, const ImportArguments *arguments, const Line *line)
 {
 	const QueueKind kind = line_word(line, queue_line_kind, kind_words) == 0 ? QueueKind::log : QueueKind::work;
@@ -233,8 +216,7 @@ begin(Import *in, const ImportArguments *arguments, const Line *line)
 						errmsg("queue \"%s\" already has %s", queue.name, content),
 						errhint("Import under another name, or add to the queue with the option append.")));
 	state->adds = content != nullptr;
-	if (!state->adds)
-		take_settings(&queue, line);
+	import_settings(&queue, line, state->adds);
 	if (arguments->new_ids || is_copy(&queue, line))
 		state->id_shift = id_shift_of(&queue);
 	state->began = GetCurrentTimestamp();
@@ -243,17 +225,10 @@ begin(Import *in, const ImportArguments *arguments, const Line *line)
 	queue_write_options(&queues, &queue);
 	queue_table_close(&queues);
 	open_tables(in);
+	if (kind == QueueKind::log)
+		import_groups_begin(in);
 	if (kind == QueueKind::log && !state->adds && !log_start_raise(queue.log_id, line->int8(queue_line_first_offset)))
 		raise_partition_locked("", queue.name);
-}
-
-void
-import_key_limit(const Import *in, const Line *line)
-{
-	const Name key = line->name(key_limit_line_key);
-
-	if (!in->state->adds || override_find(in->queue.queue_id, key_hash_of(key)) == ledger::no_override)
-		(void) key_configure(name_from_cstring(in->queue.name), key, line->jsonb(key_limit_line_options));
 }
 
 void
@@ -315,6 +290,7 @@ import_line(Import *in, Line *line)
 		case LineType::dead_letter:
 			return import_dead_letter(in, line);
 		case LineType::end:
+			import_partition_end(in);
 			return check_counts(in->state, line);
 	}
 }
@@ -369,6 +345,19 @@ report_changes(const Import *in)
 		ereport(WARNING, (errmsg("%lld of the positions were left out, because their partitions already existed",
 								 (long long) state->positions_left_out),
 						  errdetail("Every group gets all messages that were added to these partitions.")));
+	if (state->keys_left_out > 0)
+		ereport(WARNING, (errmsg("%lld of the dedup keys were left out, because the queue already had them",
+								 (long long) state->keys_left_out),
+						  errdetail("Their jobs were imported, and run as well as the queue's own.")));
+	if (state->key_limit_conflicts > 0)
+		ereport(WARNING, (errmsg("%lld of the keys already had other limits than the exported ones",
+								 (long long) state->key_limit_conflicts),
+						  state->adds ? errdetail("They keep their own.") : errdetail("The exported ones prevail.")));
+	for (const ExistingGroup &group : state->groups)
+		if (group.skips)
+			ereport(WARNING, (errmsg("consumer group \"%s\" skips the imported messages that are older than its start",
+									 group.row.name),
+							  errhint("To deliver them, use queen.seek().")));
 }
 
 bool
@@ -443,6 +432,8 @@ queen_import_queue(PG_FUNCTION_ARGS)
 
 	Jsonb *counts = line_counts_jsonb(&state->counts);
 
+	/* the original may be dropped next, so the copy must survive a crash even with synchronous_commit off */
+	ForceSyncCommit();
 	MemoryContextDelete(state->context);
 	PG_RETURN_JSONB_P(counts);
 }

@@ -5,7 +5,9 @@
 #define QUEEN_TRANSFER_IMPORT_H
 
 #include "core/segment.h"
+#include "log/catalog/groups.h"
 #include "log/catalog/partitions.h"
+#include "server/memory/containers.h"
 #include "server/tables/era_table.h"
 #include "server/transactions/xact.h"
 #include "transfer/lines.h"
@@ -26,6 +28,15 @@ struct ImportedPartition
 	core::Uuid first_id; /* of the messages that it had before */
 };
 
+/* A group that the queue had before the import. */
+struct ExistingGroup
+{
+	GroupRow row;
+	bool is_exported;
+	TimestampTz exported_start; /* DT_NOBEGIN: the earliest message */
+	bool skips;					/* imported messages, because they are older than its start */
+};
+
 /* What lasts from the first line to the last. */
 struct ImportState
 {
@@ -39,6 +50,9 @@ struct ImportState
 	bool adds;		 /* to a queue that has content, whose settings stay */
 	uint64 id_shift; /* 0: jobs and timers keep their ids */
 	int64 positions_left_out;
+	int64 keys_left_out;
+	int64 key_limit_conflicts;
+	LocalArray<ExistingGroup> groups;
 	ImportedPartition partition;
 	LineCounts counts;
 };
@@ -81,11 +95,28 @@ extern const TransactionParticipant import_participant;
 
 void import_log_open(Import *in);
 void import_log_close(Import *in);
-void import_group(Import *in, const Line *line);
 void import_partition(Import *in, const Line *line);
 void import_message(Import *in, const Line *line);
-void import_position(Import *in, const Line *line);
+void import_partition_end(Import *in);
 void import_log_key(Import *in, Line *line);
+
+/* The current partition, or 22023 if the line names another. */
+ImportedPartition *import_partition_of(const Import *in, const Line *line, int column);
+
+/* ---- import_groups.cpp ---- */
+
+void import_groups_begin(Import *in);
+void import_group(Import *in, const Line *line);
+void import_position(Import *in, const Line *line);
+
+/* In a new partition that is complete, make the existing groups start where the exported ones would. */
+void import_group_starts(Import *in);
+
+/* ---- import_settings.cpp ---- */
+
+/* Put the first line's settings into the row, unless the import adds. Warns of those that differ. */
+void import_settings(QueueRow *queue, const Line *line, bool adds);
+void import_key_limit(const Import *in, const Line *line);
 
 /* ---- import_rows.cpp ---- */
 
@@ -102,6 +133,9 @@ void import_dead_letter(Import *in, Line *line);
 
 /* Insert the line as a row of its table, unless a unique key is taken. */
 bool import_row(Table which, int columns, const Line *line);
+
+/* Raise 55000 if the line has this field, for which the tables of version 1.2 have no column. */
+void import_require_1_3(const Line *line, int column);
 
 /* 23505: the queue has this message. */
 [[noreturn]] void raise_already_there(const Import *in, const core::Uuid &id);

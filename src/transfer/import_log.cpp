@@ -1,10 +1,9 @@
 /*
- * import_log.cpp: importing the groups, partitions, messages, positions and dedup keys of a log. See import.h.
+ * import_log.cpp: importing the partitions, messages and dedup keys of a log. See import.h.
  *
- * Raises. Locks, to the end of the transaction: the names of new groups and partitions. Runs in backends.
+ * Raises. Locks, to the end of the transaction: the names of new partitions. Runs in backends.
  */
 #include "hotlist/xact_notes.h"
-#include "log/catalog/groups.h"
 #include "log/catalog/push_feed.h"
 #include "log/push/dedup.h"
 #include "log/push/push_message.h"
@@ -150,17 +149,6 @@ push_frame(Import *in, const core::Frame &frame)
 							  &frame, nullptr);
 }
 
-ImportedPartition *
-partition_of(const Import *in, const Line *line, int column)
-{
-	ImportedPartition *partition = &in->state->partition;
-
-	if (strcmp(line->cstring(column), partition->name) != 0)
-		raise_bad_line(psprintf("partition \"%s\" has not begun, or has ended", line->cstring(column)),
-					   "The lines of a partition follow its line of type \"partition\".");
-	return partition;
-}
-
 } // namespace
 
 void
@@ -184,21 +172,23 @@ import_log_close(Import *in)
 	push_write_through();
 }
 
-void
-import_group(Import *in, const Line *line)
+ImportedPartition *
+import_partition_of(const Import *in, const Line *line, int column)
 {
-	const QueueRow *queue = &in->queue;
-	const Name name = line->name(group_line_name);
-	const TimestampTz start_at = Min(line->int8(group_line_start_at), in->state->began);
-	GroupRow group;
-	const bool is_new =
-		group_subscribe(&queue->tenant, queue->queue_id, name, line->has(group_line_start_at) ? &start_at : nullptr,
-						line->int8(group_line_expires), &group);
+	ImportedPartition *partition = &in->state->partition;
 
-	if (line->has(group_line_library_defaults) && (is_new || !in->state->adds))
-		group_set_defaults(&group, library_defaults_parse(queue->kind, line->jsonb(group_line_library_defaults)));
-	if (line->is_true(group_line_paused) && (is_new || !in->state->adds))
-		(void) group_set_paused(queue->name, queue->queue_id, name, true);
+	if (strcmp(line->cstring(column), partition->name) != 0)
+		raise_bad_line(psprintf("partition \"%s\" has not begun, or has ended", line->cstring(column)),
+					   "The lines of a partition follow its line of type \"partition\".");
+	return partition;
+}
+
+void
+import_partition_end(Import *in)
+{
+	write_segment(in);
+	if (in->state->partition.is_new && in->state->partition.has_messages)
+		import_group_starts(in);
 }
 
 void
@@ -209,7 +199,7 @@ import_partition(Import *in, const Line *line)
 							Min(line->int8(partition_line_deleted_until, DT_NOBEGIN), in->state->began)};
 	PartitionRow row;
 
-	write_segment(in);
+	import_partition_end(in);
 
 	const bool is_new =
 		partition_ensure(&in->partitions, &in->queue.tenant, in->queue.log_id, line->name(partition_line_name), &row);
@@ -228,7 +218,7 @@ import_partition(Import *in, const Line *line)
 void
 import_message(Import *in, const Line *line)
 {
-	ImportedPartition *partition = partition_of(in, line, message_line_partition);
+	ImportedPartition *partition = import_partition_of(in, line, message_line_partition);
 	const int64 offset = line->int8(message_line_offset);
 	const TimestampTz at = line->int8(message_line_enqueued_at);
 	const bool raw = line->has(message_line_payload);
@@ -259,49 +249,9 @@ import_message(Import *in, const Line *line)
 }
 
 void
-import_position(Import *in, const Line *line)
-{
-	const ImportedPartition *partition = partition_of(in, line, position_line_partition);
-	Cursor cursor;
-	GroupRow group;
-
-	cursor.committed = line->int8(position_line_committed);
-	cursor.has_last_lease = line->is_true(position_line_has_completed);
-	cursor.attempt_offset = line->int8(position_line_attempt_offset, -1);
-	cursor.attempts = (int32) line->int8(position_line_attempts);
-	cursor.delivered_to = line->int8(position_line_delivered_to, cursor.committed);
-	cursor.blocked = line->has(position_line_retry_at);
-	cursor.blocked_until = line->int8(position_line_retry_at);
-	if (line->has(position_line_last_error))
-		cursor.last_error = DatumGetTextPP(line->values[position_line_last_error]);
-	if (Max(cursor.committed, Max(cursor.attempt_offset, cursor.delivered_to)) >= partition->next_offset)
-		raise_bad_line("the position is after the end of its partition");
-	if (!group_find(in->queue.queue_id, line->name(position_line_group), &group))
-		raise_unknown_group(in->queue.name, line->name(position_line_group));
-	if (!partition->is_new)
-	{
-		in->state->positions_left_out++;
-		return;
-	}
-
-	MemoryContext caller = MemoryContextSwitchTo(in->context);
-	Snapshot snapshot = register_latest_snapshot();
-	const bool is_new = era_seek(&in->cursors, {partition->id, group.group_id}, snapshot) == EraSeek::absent &&
-						era_create(&in->cursors);
-
-	era_release_snapshot(&in->cursors);
-	UnregisterSnapshot(snapshot);
-	if (!is_new)
-		raise_bad_line(psprintf("group \"%s\" has two positions in this partition", group.name));
-	cursor_store(&in->cursors, &cursor);
-	era_insert_state(&in->cursors);
-	MemoryContextSwitchTo(caller);
-}
-
-void
 import_log_key(Import *in, Line *line)
 {
-	const int64 partition_id = partition_of(in, line, dedup_line_partition)->id;
+	const int64 partition_id = import_partition_of(in, line, dedup_line_partition)->id;
 	const KeyOwner owner = {uuid_from_datum(line->values[dedup_line_message_id]),
 							DatumGetTimestampTz(line->values[dedup_line_at])};
 	DedupTable dedup;

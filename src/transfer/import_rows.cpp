@@ -18,6 +18,7 @@
 #include "workqueue/end/history.h"
 #include "workqueue/rows/keys.h"
 #include "workqueue/rows/message_content.h"
+#include "workqueue/rows/receipts.h"
 
 namespace queen
 {
@@ -181,12 +182,45 @@ take_state(const Import *in, const Line *line, MessageRow *row)
 		(state == JobLineState::ready && row->key_hash == 0 && !is_fresh()))
 		raise_bad_line(psprintf("attempts, started_at, run_at or last_error do not fit state \"%s\"",
 								job_line_states[(int) state]));
-	if (state != JobLineState::running)
+	row->tag.unreported = DatumGetInt32(line->values[job_line_crashes]);
+	if (line->is_true(job_line_once))
+	{
+		if (!was_started)
+			raise_bad_line("once is only for a job that has started");
+		row->in_flight = true;
+		row->visible_at = Min(started_at, in->jobs.now);
+		row->values[message_col_delivered_at] = TimestampTzGetDatum(row->visible_at);
+	}
+	if (state != JobLineState::running || line->is_true(job_line_once))
 		return;
 	row->attempts--;
 	row->in_flight = !is_fresh();
 	row->visible_at = Min(started_at, in->jobs.now);
 	row->nulls[message_col_delivered_at] = true;
+}
+
+/* Give an inserted job the ended lease of a worker that has promised to run it once, so that it becomes a dead letter. */
+void
+forbid_restart(Import *in, const core::Uuid &id)
+{
+	MessageTable *messages = &in->jobs.messages;
+
+	message_table_flush(messages);
+	CommandCounterIncrement();
+	(void) find_row(messages->table, messages->by_id, {&id}, [&](TupleTableSlot *slot) {
+		MessageRow before;
+		pg_uuid_t receipt;
+
+		message_row_read(slot, &before);
+
+		MessageRow row = before;
+
+		receipt_mint(&receipt);
+		row.values[message_col_receipt] = UUIDPGetDatum(&receipt);
+		row.nulls[message_col_receipt] = false;
+		row.tag = {.unreported = Max(before.tag.unreported, 1), .phase = DeliveryPhase::once};
+		(void) message_update_unless_locked(messages, &before, &row, in->queue.queue_id);
+	});
 }
 
 /* The line as a row of timers or rules of the queue. */
@@ -245,6 +279,16 @@ import_row(Table which, int columns, const Line *line)
 }
 
 void
+import_require_1_3(const Line *line, int column)
+{
+	if (line->has(column) && tables_are_before_1_3())
+		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+						errmsg("field \"%s\" needs version 1.3 of extension queen",
+							   std::ranges::find(line_fields[(int) line->type].fields, column, &Field::column)->name),
+						errhint("Run ALTER EXTENSION queen UPDATE.")));
+}
+
+void
 raise_already_there(const Import *in, const core::Uuid &id)
 {
 	ereport(ERROR, (errcode(ERRCODE_UNIQUE_VIOLATION),
@@ -284,6 +328,8 @@ import_job(Import *in, Line *line)
 
 	if (line->int8(message_col_expires_at) <= line->int8(message_col_enqueued_at))
 		raise_bad_line("expires_at is not after enqueued_at");
+	import_require_1_3(line, job_line_crashes);
+	import_require_1_3(line, job_line_once);
 
 	const core::Uuid id = take_id(in, line, message_col_id);
 
@@ -305,6 +351,8 @@ import_job(Import *in, Line *line)
 	take_state(in, line, &row);
 	message_insert(&target->messages, &row, in->queue.queue_id);
 	in->greatest_unwritten = id;
+	if (line->is_true(job_line_once))
+		forbid_restart(in, id);
 	/* so that the error of a user's constraint or trigger names the right line */
 	if (table_is_altered(target->messages.table))
 		message_table_flush(&target->messages);
@@ -321,7 +369,7 @@ import_job_key(Import *in, Line *line)
 	static_assert((int) dedup_line_partition == job_key_col_log_id && dedup_line_at + 1 == job_key_cols);
 	(void) take_id(in, line, dedup_line_message_id);
 	line->set(job_key_col_log_id, Int64GetDatum(in->queue.log_id));
-	(void) import_row(Table::job_keys, job_key_cols, line);
+	in->state->keys_left_out += !import_row(Table::job_keys, job_key_cols, line);
 }
 
 void

@@ -98,6 +98,7 @@ enum PositionLine : int
 	position_line_delivered_to,
 	position_line_retry_at,
 	position_line_last_error,
+	position_line_crashes,
 };
 
 /* A row of queen.log_txns or queen.job_keys, with the partition's name in the place of the first column. */
@@ -120,7 +121,11 @@ inline constexpr int end_line_counts = 0;
 /* After the columns of the rule: the id that its occurrence has promised. */
 inline constexpr int cron_line_next_id = 20;
 
-inline constexpr int max_line_columns = 21;
+/* After the columns of the job: the parts of its delivery tag that outlast the lease. */
+inline constexpr int job_line_crashes = 26;
+inline constexpr int job_line_once = 27;
+
+inline constexpr int max_line_columns = 28;
 
 struct Line
 {
