@@ -2,7 +2,7 @@
 # python.sh [test|test-current|cluster|lint|package]: checks clients/python. Runs inside tools/with_server.sh.
 #
 #   test          its tests and docs/python.md, with Debian's Python and psycopg
-#   test-current  the same with conda-forge's, and the current SQLAlchemy, Django and OpenTelemetry
+#   test-current  the same with conda-forge's, and the current SQLAlchemy, Django and OpenTelemetry, and tests/current
 #   cluster       its tests with several servers, which they start; further arguments are for pytest
 #   lint          ruff and mypy, also on the Celery transport and the Django backend
 #   package       installs the package into empty environments, from its file and from git, and runs the README's example
@@ -35,13 +35,13 @@ run_pytest() {
 		"$1" -m pytest -p no:terminal -p no:cacheprovider -p ok_lines "${@:3}" || failed=1
 }
 
-# run_tests PYTHON LABEL: the manual's examples have a database of their own, so they run beside the tests
+# run_tests PYTHON LABEL [MORE_TESTS]: the manual's examples have a database of their own, so they run beside the tests
 run_tests() {
 	local manual examples
 	manual=$(mktemp)
 	DOCS_PYTHON=$1 "$TOP/test/docs/examples.py" --suite python >"$manual" 2>&1 &
 	examples=$!
-	run_pytest "$1" "$2" tests/test_*.py
+	run_pytest "$1" "$2" tests/test_*.py "${@:3}"
 	wait "$examples" || failed=1
 	cat "$manual"
 	rm "$manual"
@@ -73,7 +73,7 @@ case ${1:-test} in
 		;;
 	test-current)
 		use_conda "python, current"
-		run_tests "$bin/python" "python, current"
+		run_tests "$bin/python" "python, current" tests/current
 		;;
 	cluster)
 		has_modules psycopg psycopg2 pytest xxhash || "$TOP/tools/need.sh" python >&2

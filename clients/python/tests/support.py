@@ -58,3 +58,18 @@ class Queue:
 
     def options(self):
         return self.column("SELECT options FROM queen.describe_queues(%s)")[0]
+
+
+class Scrambler:
+    """A codec whose output differs each time, like that of a cipher."""
+
+    name = "scrambler"
+    trouble = None
+
+    def encode(self, data):
+        return os.urandom(4) + data[::-1]
+
+    def decode(self, data):
+        if self.trouble:
+            raise self.trouble
+        return data[4:][::-1]

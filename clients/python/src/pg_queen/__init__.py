@@ -8,7 +8,7 @@ from . import _calls, aio
 from ._app import App
 from ._calls import JobInfo, NewJob, NewMessage
 from ._cluster import Cluster
-from ._codec import Codec
+from ._codec import Codec, set_default_codec
 from ._deliveries import Delivery, Job, Message
 from ._drivers import blocking as _blocking
 from ._verdicts import Fail, Postpone, Retry
@@ -24,6 +24,7 @@ from .errors import (
     NotInstalled,
     OutcomeUnknown,
     Outdated,
+    TransactionWarning,
     WrongNode,
 )
 
@@ -49,6 +50,7 @@ __all__ = [
     "Outdated",
     "Postpone",
     "Retry",
+    "TransactionWarning",
     "Worker",
     "WrongNode",
     "__version__",
@@ -63,6 +65,7 @@ __all__ = [
     "push",
     "push_many",
     "push_outbox",
+    "set_default_codec",
     "unschedule_cron",
 ]
 

@@ -8,13 +8,16 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property
-from typing import Any, Concatenate, Literal, ParamSpec, TypeAlias, TypeVar
+from typing import Any, Concatenate, Literal, ParamSpec, TypeAlias, TypeVar, cast
+from weakref import WeakSet
 
 import psycopg
 
 from . import _calls
+from ._codec import DEFAULT, Codec, CodecOption, check_option, default_codec
 from ._deliveries import Delivery, Job, Message
 from ._encoding import Duration, seconds, timestamp, to_name
+from .errors import warn
 
 Conninfo: TypeAlias = str | Callable[[], psycopg.Connection[Any]]
 Middleware: TypeAlias = Callable[[Sequence[Delivery[Any]]], AbstractContextManager[Any]]
@@ -50,6 +53,11 @@ class Handler:
     concurrency: int | None = None
     start: str = "earliest"
     middleware: Sequence[Middleware] = field(default_factory=list)
+    own_codec: CodecOption = field(default=DEFAULT, repr=False)
+
+    @property
+    def codec(self) -> Codec | None:
+        return default_codec() if self.own_codec is DEFAULT else self.own_codec
 
     @cached_property
     def is_async(self) -> bool:
@@ -66,9 +74,13 @@ def _cron_method(build: Callable[P, _calls.Call[str]]) -> Callable[Concatenate[A
 
     def cron(self: App, /, *args: P.args, **kwargs: P.kwargs) -> None:
         """Adds a cron rule, which each worker declares when it starts. The arguments are those of declare_cron."""
+        # The message is encoded only when it is declared, since a ciphertext would differ from that of an equal rule.
+        codec, kwargs["codec"] = check_option(cast(CodecOption, kwargs.get("codec", DEFAULT))), None
         rule = _calls.cron_rule(build(*args, **kwargs))
         queue, name = rule["queue"], rule["name"]
-        if self._cron_rules.setdefault((queue, name), rule) != rule:
+        if self._running_workers:
+            warn(f"the worker that is already running will not declare the cron rule {name!r}: add rules first")
+        if self._cron_rules.setdefault((queue, name), (rule, codec))[0] != rule:
             raise ValueError(f"queue {queue!r} already has another cron rule named {name!r}")
 
     return cron
@@ -78,14 +90,16 @@ class App:
     """The handlers of an application. Creating one does not connect.
 
     conninfo is for its workers: a connection string or URL, which the PG* variables complete, or a function that opens
-    a psycopg connection.
+    a psycopg connection. codec is for its messages, results and cron rules, and for what its handlers send.
     """
 
-    def __init__(self, conninfo: Conninfo = "") -> None:
+    def __init__(self, conninfo: Conninfo = "", *, codec: CodecOption = DEFAULT) -> None:
         self.conninfo = conninfo
+        self._codec = check_option(codec)
         self._handlers: list[Handler] = []
         self._middleware: list[Middleware] = []
-        self._cron_rules: dict[tuple[str, str], dict[str, Any]] = {}
+        self._cron_rules: dict[tuple[str, str], tuple[dict[str, Any], CodecOption]] = {}
+        self._running_workers: WeakSet[object] = WeakSet()
 
     def work(
         self,
@@ -180,19 +194,25 @@ class App:
             for other in self._handlers:
                 if other.queue == queue and (other.group == group or None in (other.group, group)):
                     raise ValueError(f"queue {queue!r} already has the handler {other.function!r}")
+            if self._running_workers:
+                warn(f"the worker that is already running will not serve queue {queue!r}: add handlers first")
             settings = (options, decode, limit, concurrency, since)
-            self._handlers.append(Handler(function, queue, group, batch_size, *settings, self._middleware))
+            self._handlers.append(Handler(function, queue, group, batch_size, *settings, self._middleware, self._codec))
             return function
 
         return register
 
-    def _declared_rules(self) -> list[dict[str, Any]]:
+    def _declared_rules(self, codec: CodecOption) -> list[dict[str, Any]]:
         """Marks only those on the app's own queues: another app's worker would take them for rules that it has lost."""
         worked_on = {handler.queue for handler in self._handlers if handler.group is None}
         # The server tells releases apart by this list, so it must not depend on the order of imports.
+        rules = [
+            _calls.sealed_rule(rule, codec if own_codec is DEFAULT else own_codec)
+            for _, (rule, own_codec) in sorted(self._cron_rules.items())
+        ]
         return [
-            rule | {"headers": rule.get("headers", {}) | OWN_RULE} if queue in worked_on else rule
-            for (queue, _), rule in sorted(self._cron_rules.items())
+            rule | {"headers": rule.get("headers", {}) | OWN_RULE} if rule["queue"] in worked_on else rule
+            for rule in rules
         ]
 
     def _handlers_of(self, queues: Iterable[str] | None) -> list[Handler]:

@@ -7,14 +7,17 @@ application's own adapters for JSON, UUIDs and times play no part.
 from __future__ import annotations
 
 import base64
+import itertools
 import json
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, fields, replace
 from datetime import datetime, timedelta, tzinfo
+from functools import partial
 from typing import Any, Generic, Literal, TypeAlias, TypeVar
 from uuid import UUID
 
+from ._codec import DEFAULT, Codec, CodecOption, peek, resolve_codec, seal
 from ._encoding import (
     Duration,
     Headers,
@@ -28,7 +31,7 @@ from ._encoding import (
     to_options,
 )
 from ._tracing import with_trace
-from .errors import EncodeError
+from .errors import EncodeError, warn
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
@@ -54,6 +57,11 @@ class Call(Generic[T_co]):
     parse: Callable[[Rows], T_co] = list  # type: ignore[assignment]
     has_rows: bool = True
     route: Route = ("proxy", ())
+    only_looks: bool = False
+
+    def numbered_sql(self) -> str:
+        numbers = itertools.count(1)
+        return re.sub("%s", lambda _: f"${next(numbers)}", self.sql)
 
     def on_proxy(self) -> Call[T_co]:
         return replace(self, sql=self.sql.replace("queen.", "queen_cluster."))
@@ -146,6 +154,20 @@ def _array(elements: Iterable[T | None]) -> list[T | None] | None:
     return found if found.count(None) < len(found) else None
 
 
+def _content(message: object, codec: CodecOption) -> tuple[str | None, bytes | None]:
+    return seal(resolve_codec(codec), *to_content(message))
+
+
+def _contents(messages: Iterable[object], codec: CodecOption) -> list[tuple[str | None, bytes | None]]:
+    contents, chosen = list(map(to_content, messages)), resolve_codec(codec)
+    return contents if chosen is None else [seal(chosen, *content) for content in contents]
+
+
+def _warn_without_dedup_key(on_duplicate: object, dedup_keys: Iterable[object]) -> None:
+    if on_duplicate in ("replace", "error") and all(key is None for key in dedup_keys):
+        warn(f"on_duplicate={on_duplicate!r} has no effect without a dedup_key")
+
+
 def _priority(value: object) -> str:
     return to_choice(value, "high", "medium", "low")
 
@@ -205,13 +227,15 @@ def enqueue(
     ttl: Duration | None = None,
     max_attempts: int | None = None,
     headers: Headers | None = None,
+    codec: CodecOption = DEFAULT,
 ) -> Call[UUID]:
     """Adds a job to a work queue in the connection's transaction, and returns its id."""
+    _warn_without_dedup_key(on_duplicate, [dedup_key])
     return Call(
         "SELECT (queen.enqueue_array(%s::text, messages => ARRAY[%s::text], payloads => ARRAY[%s::bytea],"
         f" headers => ARRAY[%s::text], dedup_keys => ARRAY[%s::text], {_JOB_OPTIONS}))[1]::text",
         [
-            *(to_name(queue), *to_content(message), to_headers(with_trace(headers)), to_name(dedup_key)),
+            *(to_name(queue), *_content(message, codec), to_headers(with_trace(headers)), to_name(dedup_key)),
             *(to_name(key), _priority(priority), interval(ttl), interval(delay), timestamp(deliver_at)),
             *(_on_duplicate(on_duplicate), _attempts(max_attempts)),
         ],
@@ -232,6 +256,7 @@ def enqueue_many(
     ttl: Duration | None = None,
     max_attempts: int | None = None,
     headers: Headers | None = None,
+    codec: CodecOption = DEFAULT,
 ) -> Call[list[UUID]]:
     """Adds a job for each message or NewJob in one statement, and returns their ids in the same order."""
     elements = _listed(messages)
@@ -239,8 +264,9 @@ def enqueue_many(
         return _NO_IDS
     plain = NewJob(None)
     own = [element if isinstance(element, NewJob) else plain for element in elements]
-    contents = [to_content(element.message if isinstance(element, NewJob) else element) for element in elements]
+    contents = _contents((it.message if isinstance(it, NewJob) else it for it in elements), codec)
     special = [job for job in own if job is not plain]
+    _warn_without_dedup_key(on_duplicate, (job.dedup_key for job in special))
     is_bound = _is_bound(headers, key, delay, deliver_at) or any(
         _is_bound(job.headers, job.key, job.dedup_key, job.delay, job.deliver_at) for job in special
     )
@@ -286,6 +312,7 @@ def _job_object(content: tuple[str | None, bytes | None], job: NewJob, shared: N
         return getattr(shared, name) if value is None else value
 
     _attempts(option("max_attempts"))
+    _warn_without_dedup_key(job.on_duplicate, [job.dedup_key])
     start = shared if job.delay is None and job.deliver_at is None else job
     options = {
         "priority": _priority(option("priority")),
@@ -312,9 +339,10 @@ def push(
     dedup_key: str | None = None,
     delay: Duration | None = None,
     deliver_at: datetime | None = None,
+    codec: CodecOption = DEFAULT,
 ) -> Call[UUID]:
     """Appends a message to a partition of a log when the connection's transaction commits, and returns its id."""
-    text, payload = to_content(message)
+    text, payload = _content(message, codec)
     partition = to_name(partition)
     function = "push(%s::text, %s::text::jsonb" if payload is None else "push_bytes(%s::text, %s::bytea"
     return Call(
@@ -330,7 +358,12 @@ def push(
 
 
 def push_many(
-    queue: str, messages: Iterable[object], *, partition: str = "Default", headers: Headers | None = None
+    queue: str,
+    messages: Iterable[object],
+    *,
+    partition: str = "Default",
+    headers: Headers | None = None,
+    codec: CodecOption = DEFAULT,
 ) -> Call[list[UUID]]:
     """Pushes each message or NewMessage in one statement, in order, and returns their ids."""
     elements = _listed(messages)
@@ -338,7 +371,7 @@ def push_many(
         return _NO_IDS
     plain = NewMessage(None)
     own = [element if isinstance(element, NewMessage) else plain for element in elements]
-    contents = [to_content(element.message if isinstance(element, NewMessage) else element) for element in elements]
+    contents = _contents((it.message if isinstance(it, NewMessage) else it for it in elements), codec)
     partition, partitions = to_name(partition), _array(to_name(message.partition) for message in own)
     return Call(
         "SELECT array_to_string(queen.push_many(%s::text, messages => %s::text[], payloads => %s::bytea[],"
@@ -357,8 +390,8 @@ def push_many(
     )
 
 
-def _outbox_message(message: object) -> str:
-    text, _ = to_content(message)
+def _outbox_message(message: object, codec: CodecOption) -> str:
+    text, _ = _content(message, codec)
     if text is None:
         raise EncodeError("the outbox takes only JSON, not bytes")
     return text
@@ -376,14 +409,16 @@ def enqueue_outbox(
     on_duplicate: OnDuplicate = "drop",
     ttl: Duration | None = None,
     headers: Headers | None = None,
+    codec: CodecOption = DEFAULT,
 ) -> Call[None]:
     """Stores a job in the connection's transaction on a cluster's proxy, which takes it to a node after the commit."""
+    _warn_without_dedup_key(on_duplicate, [dedup_key])
     return Call(
         "SELECT queen_cluster.enqueue_outbox(%s::text, %s::text::jsonb, headers => %s::text::jsonb, key => %s::text,"
         " dedup_key => %s::text, priority => %s::text, on_duplicate => %s::text, ttl => %s::text::interval,"
         " delay => %s::text::interval, deliver_at => %s::text::timestamptz)::text",
         [
-            *(to_name(queue), _outbox_message(message), to_headers(with_trace(headers)), to_name(key)),
+            *(to_name(queue), _outbox_message(message, codec), to_headers(with_trace(headers)), to_name(key)),
             *(to_name(dedup_key), _priority(priority), _on_duplicate(on_duplicate), interval(ttl)),
             *(interval(delay), timestamp(deliver_at)),
         ],
@@ -393,12 +428,17 @@ def enqueue_outbox(
 
 
 def push_outbox(
-    queue: str, message: object, *, partition: str = "Default", headers: Headers | None = None
+    queue: str,
+    message: object,
+    *,
+    partition: str = "Default",
+    headers: Headers | None = None,
+    codec: CodecOption = DEFAULT,
 ) -> Call[None]:
     """Like enqueue_outbox, for a message of a log."""
     return Call(
         "SELECT queen_cluster.push_outbox(%s::text, %s::text::jsonb, %s::text, %s::text::jsonb)::text",
-        [to_name(queue), _outbox_message(message), to_name(partition), to_headers(with_trace(headers))],
+        [to_name(queue), _outbox_message(message, codec), to_name(partition), to_headers(with_trace(headers))],
         _nothing,
         route=("outbox", ()),
     )
@@ -416,7 +456,7 @@ def _time(text: str | None) -> datetime | None:
     return datetime.fromisoformat(re.sub(r"\.\d+", lambda fraction: fraction[0].ljust(7, "0"), text))
 
 
-def _jobs(rows: Rows) -> list[JobInfo]:
+def _jobs(codec: Codec | None, rows: Rows) -> list[JobInfo]:
     jobs = []
     for text, payload, duration in rows:
         row = json.loads(text)
@@ -424,6 +464,7 @@ def _jobs(rows: Rows) -> list[JobInfo]:
         row["id"] = UUID(row["message_id"])
         row["headers"] = row["headers"] or {}
         row["duration"] = None if duration is None else timedelta(seconds=float(duration))
+        row["message"], row["result"] = peek(codec, row["message"]), peek(codec, row["result"])
         if payload is not None:
             row["message"] = bytes.fromhex(payload)
         jobs.append(JobInfo(*(row[field.name] for field in fields(JobInfo))))
@@ -439,13 +480,14 @@ def _id_text(job_id: UUID | str) -> str | None:
     return str(parsed) if parsed.version == 7 else None
 
 
-def get_job(queue: str, job_id: UUID | str) -> Call[JobInfo | None]:
+def get_job(queue: str, job_id: UUID | str, *, codec: CodecOption = DEFAULT) -> Call[JobInfo | None]:
     """Returns a job in whichever state it is, or None. A finished job is found only if its queue has keep_finished."""
-    known = _id_text(job_id)
+    known, chosen = _id_text(job_id), resolve_codec(codec)
     return Call(
         f"SELECT {_JOB_COLUMNS} FROM queen.get_job(%s::text, %s::text::uuid) job" if known else "",
         [to_name(queue), known],
-        lambda rows: _jobs(rows)[0] if rows else None,
+        lambda rows: _jobs(chosen, rows)[0] if rows else None,
+        only_looks=True,
     )
 
 
@@ -492,9 +534,12 @@ def declare_cron(
     max_attempts: int | None = None,
     skip_while: Literal["waiting", "unfinished"] | None = None,
     partition: str | None = None,
+    dedup_key: str | None = None,
+    codec: CodecOption = DEFAULT,
 ) -> Call[Literal["scheduled", "rescheduled", "too_late"]]:
     """Declares a rule that enqueues a message again and again, or with a partition, pushes it to a log."""
     given = {"priority": priority, "ttl": interval(ttl), "max_attempts": max_attempts, "skip_while": skip_while}
+    given["dedup_key"] = to_name(dedup_key)
     options = {option: value for option, value in given.items() if value is not None}
     if partition is None:
         # Only an option makes the call create a missing queue as a work queue.
@@ -504,7 +549,7 @@ def declare_cron(
         " payload => %s::bytea, timezone => %s::text, misfire => %s::text, partition => %s::text,"
         " headers => %s::text::jsonb, key => %s::text, options => %s::text::jsonb)",
         [
-            *(to_name(queue), to_name(name), cron, *to_content(message), str(timezone)),
+            *(to_name(queue), to_name(name), cron, *_content(message, codec), str(timezone)),
             *(to_choice(misfire, "once", "skip"), to_name(partition) or "Default"),
             *(to_headers(headers), to_name(key), to_json(options) if options else None),
         ],
@@ -521,15 +566,23 @@ def cron_rule(declaration: Call[str]) -> dict[str, Any]:
     return rule | {name: json.loads(rule[name]) for name in ("message", "headers", "options") if name in rule}
 
 
+def sealed_rule(rule: dict[str, Any], codec: CodecOption) -> dict[str, Any]:
+    """Encodes the message of what cron_rule has returned."""
+    text, _ = _content(base64.b64decode(rule["payload"]) if "payload" in rule else rule["message"], codec)
+    if text is None:
+        return rule
+    return {name: value for name, value in rule.items() if name != "payload"} | {"message": json.loads(text)}
+
+
 def unschedule_cron(queue: str, name: str) -> Call[Literal["cancelled", "too_late", "absent"]]:
     """Deletes a cron rule."""
     return Call("SELECT queen.unschedule_cron(%s::text, %s::text)", [to_name(queue), to_name(name)], first_value)
 
 
-def complete(job_id: UUID, receipt: str, result: object) -> Call[bool]:
+def complete(job_id: UUID, receipt: str, result: object, codec: Codec | None) -> Call[bool]:
     return Call(
         "SELECT queen.complete(%s::text::uuid, %s::text::uuid, %s::text::jsonb)",
-        [str(job_id), receipt, None if result is None else to_json(result)],
+        [str(job_id), receipt, None if result is None else seal(codec, to_json(result))[0]],
         first_value,
     )
 
@@ -549,7 +602,7 @@ def only_on(node: int, queue: str, call: Call[T]) -> Call[T]:
     return Call(sql, [*call.params, queue, str(node)], call.parse, route=("lease", ()))
 
 
-def list_jobs(queue: str, states: str) -> Call[list[JobInfo]]:
+def list_jobs(queue: str, states: str, codec: CodecOption = None) -> Call[list[JobInfo]]:
     """An unknown queue has no jobs here: the error that list_jobs raises for it would end the transaction."""
     return Call(
         f"SELECT {_JOB_COLUMNS} FROM (SELECT %s::text AS name) queue,"
@@ -558,7 +611,8 @@ def list_jobs(queue: str, states: str) -> Call[list[JobInfo]]:
         " queen.list_jobs(known.name, %s::text, max_rows => 10000) job"
         " WHERE job.message_id IS NOT NULL",
         [to_name(queue), states],
-        _jobs,
+        partial(_jobs, resolve_codec(codec)),
+        only_looks=True,
     )
 
 

@@ -5,7 +5,11 @@ from __future__ import annotations
 import base64
 import inspect
 import json
-from typing import Any, Protocol
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from enum import Enum
+from typing import Any, Final, Protocol, TypeAlias
 
 from ._encoding import to_json
 from ._verdicts import Postpone, Retry
@@ -26,6 +30,48 @@ class Codec(Protocol):
 
     def decode(self, data: bytes, /) -> bytes:
         """Raises Retry or Postpone if it may succeed later. Any other exception makes a dead letter."""
+
+
+class _Default(Enum):
+    DEFAULT = "default"
+
+
+DEFAULT: Final = _Default.DEFAULT
+# The argument codec. None means that there is none, even if there is a default.
+CodecOption: TypeAlias = Codec | _Default | None
+
+_of_process: Codec | None = None
+_of_context: ContextVar[CodecOption] = ContextVar("pg_queen_codec", default=DEFAULT)
+
+
+def set_default_codec(codec: Codec | None) -> None:
+    """Sets the codec for all calls, workers and backends of this process that do not name their own."""
+    global _of_process
+    _of_process = check_codec(codec)
+
+
+def default_codec() -> Codec | None:
+    return _of_process
+
+
+@contextmanager
+def defaulting_to(codec: CodecOption) -> Iterator[None]:
+    """Lets the calls in the block inherit the codec of their handler or Cluster."""
+    outer = _of_context.get()
+    _of_context.set(codec)
+    try:
+        yield
+    finally:
+        _of_context.set(outer)
+
+
+def check_option(codec: CodecOption) -> CodecOption:
+    return codec if codec is DEFAULT else check_codec(codec)
+
+
+def resolve_codec(codec: CodecOption) -> Codec | None:
+    chosen = _of_context.get() if codec is DEFAULT else check_codec(codec)
+    return _of_process if chosen is DEFAULT else chosen
 
 
 def check_codec(codec: Any) -> Codec | None:

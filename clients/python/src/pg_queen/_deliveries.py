@@ -10,9 +10,10 @@ from typing import Any, Generic, TypeVar
 from uuid import UUID
 
 from . import _calls
-from ._drivers import Connection, execute, execute_async
+from ._codec import Codec
+from ._drivers import Connection, commits_at_once, execute, execute_async
 from ._verdicts import Fail as Fail
-from .errors import Lost, NotAllowed, NotInstalled, WrongNode, sqlstate
+from .errors import Lost, NotAllowed, NotInstalled, TransactionWarning, WrongNode, sqlstate, warn
 
 T = TypeVar("T")
 
@@ -35,6 +36,7 @@ class Delivery(Generic[T]):
     _idempotency_key: str = field(repr=False)
     _token: str = field(repr=False)
     _completing: Callable[[], AbstractContextManager[None]] = field(repr=False)
+    _codec: Codec | None = field(default=None, repr=False)
 
     @property
     def id(self) -> UUID:
@@ -58,7 +60,10 @@ class Delivery(Generic[T]):
         return value if isinstance(value, str) else None
 
     @contextmanager
-    def _settling(self, call: _calls.Call[bool]) -> Iterator[_calls.Call[bool]]:
+    def _settling(self, conn: Connection, call: _calls.Call[bool]) -> Iterator[_calls.Call[bool]]:
+        if self._token and commits_at_once(conn):
+            text = "this connection has no open transaction, so the completion commits at once, apart from the work"
+            warn(text, TransactionWarning)
         try:
             with self._completing():
                 yield call if self.node is None else _calls.only_on(self.node, self.queue, call)
@@ -98,12 +103,12 @@ class Job(Delivery[T]):
 
         Raises Lost if it is too late; let that roll the transaction back.
         """
-        with self._settling(_calls.complete(self.id, self._token, result)) as call:
+        with self._settling(conn, _calls.complete(self.id, self._token, result, self._codec)) as call:
             self._check(not self._token or execute(conn, call))
 
     async def complete_async(self, conn: Connection, result: object = None) -> None:
         """Like complete, on an asynchronous connection."""
-        with self._settling(_calls.complete(self.id, self._token, result)) as call:
+        with self._settling(conn, _calls.complete(self.id, self._token, result, self._codec)) as call:
             self._check(not self._token or await execute_async(conn, call))
 
 
@@ -120,10 +125,10 @@ class Message(Delivery[T]):
 
         Raises Lost if it is too late; let that roll the transaction back.
         """
-        with self._settling(_calls.ack(self._token, self.offset)) as call:
+        with self._settling(conn, _calls.ack(self._token, self.offset)) as call:
             self._check(not self._token or execute(conn, call))
 
     async def ack_async(self, conn: Connection) -> None:
         """Like ack, on an asynchronous connection."""
-        with self._settling(_calls.ack(self._token, self.offset)) as call:
+        with self._settling(conn, _calls.ack(self._token, self.offset)) as call:
             self._check(not self._token or await execute_async(conn, call))

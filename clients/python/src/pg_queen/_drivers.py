@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-import itertools
 import os
 import re
 import socket
@@ -17,7 +16,10 @@ import psycopg
 from psycopg.conninfo import conninfo_to_dict
 from psycopg.rows import tuple_row
 
+from . import _django, _sqlalchemy
 from ._calls import Call, Rows
+from ._codec import DEFAULT, CodecOption, defaulting_to
+from ._running import note_sent
 from ._threads import run_now
 from .errors import CannotConnect, translate
 
@@ -41,6 +43,8 @@ _CONNECTION_DEFAULTS = {
 class Router:
     """Stands where a connection does, and decides where in a cluster a call runs."""
 
+    _codec: CodecOption = DEFAULT
+
     async def _route(self, call: Call[T], is_async: bool) -> T:
         """Never suspends unless is_async."""
         raise NotImplementedError
@@ -49,7 +53,25 @@ class Router:
 def _is_instance(conn: object, module: str, *names: str) -> bool:
     """Imports nothing: an object of a module's class can only exist if the application has imported the module."""
     found = sys.modules.get(module)
-    return found is not None and isinstance(conn, tuple(getattr(found, name) for name in names))
+    return found is not None and isinstance(conn, tuple(getattr(found, name, ()) for name in names))
+
+
+def _is_psycopg2(conn: object) -> bool:
+    return _is_instance(conn, "psycopg2.extensions", "connection")
+
+
+def _is_asyncpg(conn: object) -> bool:
+    return _is_instance(conn, "asyncpg", "Connection")
+
+
+def _is_django(conn: object) -> bool:
+    """django.db.connection is a proxy, so its class says nothing."""
+    return bool(getattr(conn, "vendor", None))
+
+
+def _is_sqlalchemy(conn: object) -> bool:
+    is_session = _is_instance(conn, "sqlalchemy.orm", "Session", "scoped_session")
+    return is_session or _is_instance(conn, "sqlalchemy.engine", "Connection")
 
 
 def _is_async_sqlalchemy(conn: object) -> bool:
@@ -63,19 +85,6 @@ def _with_binary_arrays(call: Call[Any]) -> str:
     return call.sql
 
 
-def _on_sqlalchemy(conn: Any, call: Call[Any]) -> Rows:
-    if not hasattr(conn, "exec_driver_sql"):
-        conn = conn.connection()
-    sql = call.sql
-    if conn.dialect.paramstyle == "numeric_dollar":
-        numbers = itertools.count(1)
-        sql = re.sub("%s", lambda _: f"${next(numbers)}", sql)
-    # Outside a transaction, SQLAlchemy 1.4 would take the statement for a query and never commit it.
-    options = {"autocommit": True} if sys.modules["sqlalchemy"].__version__.startswith("1.") else {}
-    result = conn.exec_driver_sql(sql, tuple(call.params), options)
-    return result.fetchall() if call.has_rows else []
-
-
 def _on_cursor(cursor: Any, sql: str, call: Call[Any]) -> Rows:
     with cursor:
         cursor.execute(sql, call.params)
@@ -85,37 +94,59 @@ def _on_cursor(cursor: Any, sql: str, call: Call[Any]) -> Rows:
 def _rows(conn: Connection, call: Call[Any]) -> Rows:
     if isinstance(conn, psycopg.Connection):
         return _on_cursor(psycopg.Cursor(conn, row_factory=tuple_row), _with_binary_arrays(call), call)
-    if _is_instance(conn, "psycopg2.extensions", "connection"):
+    if _is_psycopg2(conn):
         return _on_cursor(conn.cursor(cursor_factory=sys.modules["psycopg2.extensions"].cursor), call.sql, call)
-    if _is_instance(conn, "sqlalchemy.engine", "Connection") or _is_instance(
-        conn, "sqlalchemy.orm", "Session", "scoped_session"
-    ):
-        return _on_sqlalchemy(conn, call)
-    # django.db.connection is a proxy, so its class says nothing.
-    if vendor := getattr(conn, "vendor", None):
-        if vendor != "postgresql":
-            raise TypeError(f"queen needs PostgreSQL, and this Django connection is to {vendor}")
-        return _on_cursor(conn.cursor(), call.sql, call)
-    if isinstance(conn, psycopg.AsyncConnection) or _is_async_sqlalchemy(conn):
-        raise TypeError("this connection is asynchronous: await the function in pg_queen.aio, or the one named *_async")
-    raise TypeError(
-        "expected a connection to PostgreSQL of psycopg, psycopg2, SQLAlchemy or Django, or a SQLAlchemy Session,"
-        f" not {type(conn).__name__}"
-    )
+    if _is_sqlalchemy(conn):
+        return _sqlalchemy.run(conn, call)
+    if not _is_django(conn):
+        raise _refusal(conn)
+    if _django.is_proxy(conn):
+        conn = _django.connection_for(conn.alias, only_looks=call.only_looks)
+    return _django.run(conn, call)
 
 
 async def _rows_async(conn: Connection, call: Call[Any]) -> Rows:
+    rows: Rows
     if isinstance(conn, psycopg.AsyncConnection):
         async with psycopg.AsyncCursor(conn, row_factory=tuple_row) as cursor:
             await cursor.execute(_with_binary_arrays(call), call.params)
-            return await cursor.fetchall() if call.has_rows else []
-    if _is_async_sqlalchemy(conn):
-        rows: Rows = await (conn if hasattr(conn, "run_sync") else conn()).run_sync(_on_sqlalchemy, call)
-        return rows
-    raise TypeError(
-        "expected psycopg's AsyncConnection, or SQLAlchemy's AsyncSession or AsyncConnection,"
-        f" not {type(conn).__name__}"
+            rows = await cursor.fetchall() if call.has_rows else []
+    elif _is_async_sqlalchemy(conn):
+        rows = await (conn if hasattr(conn, "run_sync") else conn()).run_sync(_sqlalchemy.run, call)
+    elif _is_asyncpg(conn):
+        rows = await conn.fetch(call.numbered_sql(), *call.params)
+    else:
+        raise _refusal(conn)
+    return rows
+
+
+def commits_at_once(conn: Connection) -> bool:
+    """Is the connection known to be in autocommit mode, outside any transaction?"""
+    if isinstance(conn, psycopg.BaseConnection) or _is_psycopg2(conn):
+        return bool(conn.autocommit and conn.info.transaction_status == psycopg.pq.TransactionStatus.IDLE)
+    if _is_asyncpg(conn):
+        return not conn.is_in_transaction()
+    return _is_django(conn) and _django.commits_at_once(conn)
+
+
+def _refusal(conn: object) -> TypeError:
+    kind = type(conn).__name__
+    if isinstance(conn, psycopg.AsyncConnection) or _is_async_sqlalchemy(conn) or _is_asyncpg(conn):
+        return TypeError(
+            "this connection is asynchronous: await the function in pg_queen.aio, or the one named *_async"
+        )
+    if isinstance(conn, psycopg.Connection) or _is_psycopg2(conn) or _is_sqlalchemy(conn) or _is_django(conn):
+        how = "through sync_to_async" if _is_django(conn) else "without await"
+        return TypeError(f"this {kind} is not asynchronous: call the plain function of pg_queen, {how}")
+    text = (
+        "expected a connection to PostgreSQL of psycopg, psycopg2, asyncpg, SQLAlchemy or Django,"
+        f" or a SQLAlchemy Session, not {kind}"
     )
+    if kind.endswith(("Engine", "Pool", "sessionmaker", "SQLAlchemy")):
+        text += ": it has no transaction, so pass the connection or session that writes your data"
+    elif inspect.isawaitable(conn):
+        text += ": await it first"
+    return TypeError(text)
 
 
 def _raise_translated(error: Exception, conn: Connection) -> NoReturn:
@@ -157,12 +188,19 @@ def _show_connection(function: Any, build: Callable[..., Any]) -> None:
     )
 
 
+def _build_for(conn: Connection, build: Callable[P, Call[T]], /, *args: P.args, **kwargs: P.kwargs) -> Call[T]:
+    if not isinstance(conn, Router) or conn._codec is DEFAULT:
+        return build(*args, **kwargs)
+    with defaulting_to(conn._codec):
+        return build(*args, **kwargs)
+
+
 def blocking(build: Callable[P, Call[T]]) -> Callable[Concatenate[Connection, P], T]:
     """Makes a function that runs the statement on its first argument."""
 
     @wraps(build)
     def function(conn: Connection, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return execute(conn, build(*args, **kwargs))
+        return note_sent(execute(conn, _build_for(conn, build, *args, **kwargs)))
 
     _show_connection(function, build)
     return function
@@ -173,7 +211,7 @@ def awaitable(build: Callable[P, Call[T]]) -> Callable[Concatenate[Connection, P
 
     @wraps(build)
     async def function(conn: Connection, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return await execute_async(conn, build(*args, **kwargs))
+        return note_sent(await execute_async(conn, _build_for(conn, build, *args, **kwargs)))
 
     _show_connection(function, build)
     return function

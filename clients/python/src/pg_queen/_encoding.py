@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import json
 import math
 import re
@@ -89,6 +90,8 @@ def to_name(value: object) -> str | None:
     """A queue, key or partition. Numbers, UUIDs and enums are welcome, because those are what applications go by."""
     if value is None:
         return None
+    if type(value) is not str and (inspect.isroutine(value) or inspect.iscoroutine(value)):
+        raise TypeError(f"{value!r} is no valid name or key: pass its result")
     text = str(value.value if isinstance(value, Enum) else value)
     if _NO_NAME.search(text) or not 1 <= len(text.encode()) <= 255:
         raise ValueError(f"{text[:300]!r} is no valid name or key: it needs 1 to 255 bytes and no control characters")

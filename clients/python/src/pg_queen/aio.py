@@ -1,4 +1,4 @@
-"""The functions of pg_queen for asyncio: psycopg's AsyncConnection, SQLAlchemy's AsyncSession and AsyncConnection."""
+"""The functions of pg_queen for asyncio: on a connection of psycopg, asyncpg or SQLAlchemy, or an AsyncSession."""
 
 from . import _calls
 from ._drivers import awaitable

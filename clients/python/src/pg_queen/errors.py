@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import sys
 import traceback
+import warnings
 
 _LONGEST_SUMMARY = 2000
 _LONGEST_STACK = 16000
+_LIBRARIES = {"pg_queen", "asgiref", "celery", "contextlib", "django", "kombu", "sqlalchemy"}
 
 
 class Error(Exception):
@@ -46,6 +49,18 @@ class DecodeError(Error):
 
 class Lost(Error):
     """The job or message is no longer this worker's, so the transaction that does its work must roll back."""
+
+
+class TransactionWarning(RuntimeWarning):
+    """The call does not commit with one of the caller's open transactions."""
+
+
+def warn(text: str, category: type[Warning] = RuntimeWarning) -> None:
+    """Points to the application's line, for which Python then shows the warning once."""
+    frame, level = sys._getframe(), 1
+    while frame.f_back and frame.f_globals.get("__name__", "").partition(".")[0] in _LIBRARIES:
+        frame, level = frame.f_back, level + 1
+    warnings.warn(text, category, stacklevel=level)
 
 
 def _driver_error(error: BaseException) -> BaseException | None:

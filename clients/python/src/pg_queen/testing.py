@@ -16,6 +16,7 @@ from typing import Any, TypeAlias, TypeVar
 from . import _calls
 from ._app import App, Handler
 from ._calls import Call, JobInfo, Priority
+from ._codec import DEFAULT, CodecOption, is_envelope
 from ._deliveries import Job, Message
 from ._drivers import Connection, awaitable, blocking, execute, execute_async
 from ._encoding import Headers, to_name
@@ -24,7 +25,7 @@ from ._worker.handling import Resolve, awaited, handle
 from ._worker.leases import UNSTARTED, Lease
 from ._worker.protocol import Result, encode, explain
 from ._worker.task import Task
-from .errors import Error, NotAllowed, Outdated, sqlstate
+from .errors import Error, NotAllowed, Outdated, sqlstate, warn
 
 __all__ = [
     "assert_enqueued",
@@ -46,9 +47,9 @@ _WAITING = "scheduled, ready, retrying"
 _ANY: Any = object()
 
 
-def _enqueued_jobs(queue: str) -> Call[list[JobInfo]]:
+def _enqueued_jobs(queue: str, *, codec: CodecOption = DEFAULT) -> Call[list[JobInfo]]:
     """Returns the jobs that wait in a queue: the ready ones, then those that are retrying or scheduled."""
-    return _calls.list_jobs(queue, _WAITING)
+    return _calls.list_jobs(queue, _WAITING, codec)
 
 
 def _contains(value: object, part: object) -> bool:
@@ -57,16 +58,20 @@ def _contains(value: object, part: object) -> bool:
     return part == value
 
 
-def _assert_enqueued(queue: str, containing: object = _ANY, *, count: int | None = None) -> Call[list[JobInfo]]:
+def _assert_enqueued(
+    queue: str, containing: object = _ANY, *, count: int | None = None, codec: CodecOption = DEFAULT
+) -> Call[list[JobInfo]]:
     """Asserts that a job waits in the queue, or exactly count jobs, and returns them.
 
     With containing, only jobs with that message count. A dict need not have all the keys of the message.
     """
-    call = _enqueued_jobs(queue)
+    call = _enqueued_jobs(queue, codec=codec)
 
     def check(rows: _calls.Rows) -> list[JobInfo]:
         jobs = call.parse([row for row in rows if row[0]])
         found = [job for job in jobs if containing is _ANY or _contains(job.message, containing)]
+        if not found and any(is_envelope(job.message) for job in jobs):
+            raise AssertionError(f"queue {queue!r} has jobs that could not be decoded for comparison: pass their codec")
         is_met = bool(found) if count is None else len(found) == count
         if not is_met:
             wanted = "a job" if count is None else f"{count} job{'' if count == 1 else 's'}"
@@ -80,12 +85,13 @@ def _assert_enqueued(queue: str, containing: object = _ANY, *, count: int | None
             )
         return found
 
-    return Call(f"{call.sql} UNION ALL SELECT NULL, queue, NULL FROM queen.describe_queues()", call.params, check)
+    sql = f"{call.sql} UNION ALL SELECT NULL, queue, NULL FROM queen.describe_queues()"
+    return Call(sql, call.params, check, only_looks=True)
 
 
-def _assert_not_enqueued(queue: str, containing: object = _ANY) -> Call[list[JobInfo]]:
+def _assert_not_enqueued(queue: str, containing: object = _ANY, *, codec: CodecOption = DEFAULT) -> Call[list[JobInfo]]:
     """Asserts that no job waits in the queue, or none with that message."""
-    return _assert_enqueued(queue, containing, count=0)
+    return _assert_enqueued(queue, containing, count=0, codec=codec)
 
 
 enqueued_jobs = blocking(_enqueued_jobs)
@@ -155,6 +161,8 @@ async def _run_jobs(
     raise_errors: bool,
 ) -> int:
     handlers = [handler for handler in app._handlers_of(queues) if handler.group is None]
+    if not handlers:
+        warn("run_jobs has no handler of a work queue to run. For a log, commit and run Worker(app, burst=True)")
     for handler in handlers if scheduled else ():
         for job in await run(_calls.list_jobs(handler.queue, "scheduled, retrying")):
             await run(_calls.run_job(handler.queue, job.id))

@@ -7,7 +7,7 @@ from contextlib import suppress
 import psycopg
 import pytest
 from servers import PATIENCE, Background
-from support import until
+from support import Scrambler, until
 
 import pg_queen
 from pg_queen import CannotConnect, Cluster, NewJob, NewMessage, OutcomeUnknown
@@ -207,3 +207,10 @@ def test_mistakes_are_explained(rig, name, jobs, drain):
             drain(conninfo, cluster=True)
     with pytest.raises(pg_queen.Error, match="is closed"):
         pg_queen.enqueue(cluster, name, 1)
+
+
+def test_a_cluster_has_its_own_codec(rig, cluster, name):
+    with pg_queen.Cluster(cluster._settings[0], codec=Scrambler()) as encoding:
+        job_id = pg_queen.enqueue(encoding, name, "secret")
+        assert pg_queen.get_job(encoding, name, job_id).message == "secret"
+    assert pg_queen.get_job(cluster, name, job_id).message["queen_codec"] == "scrambler"

@@ -22,6 +22,7 @@ DATABASES = {
     "default": {"ENGINE": "django.db.backends.postgresql", "NAME": "shop", **changes.pop("database", {})},
     "other": {"ENGINE": "django.db.backends.postgresql", "NAME": "other", "TEST": {"DEPENDENCIES": []}},
 }
+DATABASES["twin"] = {**DATABASES["default"], "TEST": {"MIRROR": "default"}}
 TASKS = {
     "default": {
         "BACKEND": "pg_queen.django.QueenBackend",

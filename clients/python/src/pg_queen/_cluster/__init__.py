@@ -15,6 +15,7 @@ from psycopg.conninfo import make_conninfo
 
 from .._app import Conninfo
 from .._calls import Call
+from .._codec import DEFAULT, CodecOption, check_option
 from .._deliveries import Delivery
 from .._drivers import Router
 from .._encoding import Duration, seconds
@@ -35,7 +36,14 @@ class Cluster(Router):
     timeout. It connects at its first use in a process; threads and event loops can share it.
     """
 
-    def __init__(self, conninfo: Conninfo = "", *, max_connections: int = 10, timeout: Duration = TIMEOUT) -> None:
+    def __init__(
+        self,
+        conninfo: Conninfo = "",
+        *,
+        max_connections: int = 10,
+        timeout: Duration = TIMEOUT,
+        codec: CodecOption = DEFAULT,
+    ) -> None:
         if not (isinstance(conninfo, str) or callable(conninfo)):
             raise TypeError(f"expected a connection string or a function that connects, not {type(conninfo).__name__}")
         if max_connections < 1:
@@ -44,6 +52,7 @@ class Cluster(Router):
             raise ValueError("timeout must be positive")
         if not find_spec("xxhash"):
             raise ImportError("a Cluster needs the package xxhash: install it, or pg-queen[cluster]", name="xxhash")
+        self._codec = check_option(codec)
         self._settings = conninfo, max_connections, seconds(timeout)
         self._maps: dict[int, BucketMap] = {}  # by process: a child has neither the threads nor a right to the sockets
         self._lock = threading.Lock()
@@ -68,7 +77,7 @@ class Cluster(Router):
         """Lends a connection to the node of a job or message, in a transaction that commits unless the block raises."""
         known, node = run_now(self._node_of(delivery, False))
         conn = node.reuse(NodeConnection) or node.connect(NodeConnection)
-        conn._known, conn._node = known, node
+        conn._known, conn._node, conn._codec = known, node, self._codec
         with node.using(conn, NodeConnection), conn.transaction():
             yield conn
             _check_alive(conn)
@@ -78,7 +87,7 @@ class Cluster(Router):
         """Like transaction, for asyncio."""
         known, node = await self._node_of(delivery, True)
         conn = node.reuse(AsyncNodeConnection) or await node.connect_async(AsyncNodeConnection)
-        conn._known, conn._node = known, node
+        conn._known, conn._node, conn._codec = known, node, self._codec
         with node.using(conn, AsyncNodeConnection):
             async with conn.transaction():
                 yield conn

@@ -28,7 +28,7 @@ def declaration_of(app: App, handlers: Sequence[Handler], library: str, name: st
         **identity(library, name, slots),
         "sources": [_source(handler) for handler in handlers],
         "defaults": "standard",
-        "cron": {"headers": OWN_RULE, "rules": app._declared_rules()},
+        "cron": {"headers": OWN_RULE, "rules": app._declared_rules(handlers[0].codec)},
     }
 
 

@@ -15,15 +15,19 @@ import traceback
 import types
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextlib import ExitStack
+from functools import lru_cache
 from typing import Any, TypeAlias, TypeVar
 
 from .. import _tracing
+from .._app import Handler
+from .._codec import DEFAULT, defaulting_to, seal, unseal
 from .._deliveries import Delivery, Job, Message
 from .._encoding import to_json
+from .._running import own_jobs
 from .._verdicts import Fail, Postpone, Retry
-from ..errors import EncodeError, Lost, describe, storable
-from .leases import COMPLETED, UNSTARTED, Lease, Outcome
-from .logbook import log
+from ..errors import DecodeError, EncodeError, Lost, describe, storable
+from .leases import COMPLETED, UNSTARTED, Content, Lease, Outcome
+from .logbook import log, take_reported_mark
 from .task import Task
 
 T = TypeVar("T")
@@ -70,12 +74,34 @@ async def handle(task: Task, resolve: Resolve, is_stopping: Callable[[], bool] =
             lease.outcome = lease.outcome or Outcome("retry", describe(error), exception=error)
 
 
+class _Undeliverable(Exception):
+    def __init__(self, outcome: Outcome) -> None:
+        self.outcome = outcome
+
+
+def _message(handler: Handler, content: Content) -> Any:
+    stored = json.loads(content.message or "null") if content.payload is None else base64.b64decode(content.payload)
+    try:
+        message = unseal(handler.codec, stored)
+    except (Retry, Postpone) as verdict:
+        raise _Undeliverable(_failure(verdict)) from None
+    except DecodeError as error:
+        raise _Undeliverable(Outcome("fail", str(error), exception=error)) from None
+    try:
+        return handler.decode(message) if handler.decode else message
+    except Exception as error:
+        if message is stored:
+            raise
+        # A validator's error quotes the values that the codec is there to keep from the server.
+        text = f"cannot decode the message: {type(error).__name__}; the worker's log has the details"
+        raise _Undeliverable(Outcome("fail", text, exception=error)) from None
+
+
 def _delivery(lease: Lease, index: int) -> Delivery[Any]:
     handler, taken, content = lease.handler, lease.taken, lease.contents[index]
-    message = json.loads(content.message or "null") if content.payload is None else base64.b64decode(content.payload)
     common: dict[str, Any] = {
         "queue": handler.queue,
-        "message": handler.decode(message) if handler.decode else message,
+        "message": _message(handler, content),
         "headers": json.loads(content.headers) if content.headers else {},
         "attempt": taken["attempt"],
         "node": lease.node,
@@ -84,6 +110,7 @@ def _delivery(lease: Lease, index: int) -> Delivery[Any]:
         "_idempotency_key": content.idempotency_key or content.id,
         "_token": taken["lease"],
         "_completing": lease.ending if index == len(lease.contents) - 1 else lease.touching,
+        "_codec": handler.codec,
     }
     if handler.group is None:
         return Job(**common, priority=taken["priority"], is_last_attempt="is_last" in taken)
@@ -95,6 +122,8 @@ async def _call(task: Task, deliveries: list[Delivery[Any]], resolve: Resolve) -
     handler, result = task.handler, None
     try:
         with ExitStack() as wrappers:
+            if handler.own_codec is not DEFAULT:
+                wrappers.enter_context(defaulting_to(handler.own_codec))
             if _tracing.is_tracing():
                 wrappers.enter_context(_tracing.span(deliveries, no_error=Postpone))
             for middleware in handler.middleware:
@@ -104,8 +133,8 @@ async def _call(task: Task, deliveries: list[Delivery[Any]], resolve: Resolve) -
             # Until a generator or a map is read, its work is not done.
             if handler.batch_size is not None and isinstance(result, (tuple, Generator, map)):
                 result = list(result)
-            if handler.group is not None:
-                _raise_returned(result)
+            if result is not None:
+                _check_result(handler, result)
     except GeneratorExit:
         raise
     except BaseException as error:  # even sys.exit() ends only this attempt
@@ -113,10 +142,16 @@ async def _call(task: Task, deliveries: list[Delivery[Any]], resolve: Resolve) -
     return result, None
 
 
-def _raise_returned(result: object) -> None:
-    """A log keeps no results, but an exception among them must not pass for a success."""
-    for value in result if isinstance(result, list) else [result]:
-        if isinstance(value, BaseException):
+def _check_result(handler: Handler, result: object) -> None:
+    """Neither work that has not run nor an exception that no outcome is made of may pass for a success."""
+    is_batch = handler.batch_size is not None
+    values = list(result.values()) if is_batch and isinstance(result, dict) else [result]
+    if isinstance(result, list) and (is_batch or handler.group is not None):
+        values = result
+    for value in values:
+        if isinstance(value, (types.CoroutineType, types.AsyncGeneratorType)):
+            raise TypeError(f"the handler returned {value.__qualname__}() without awaiting it")
+        if isinstance(value, BaseException) and (handler.group is not None or isinstance(result, dict)):
             raise value
 
 
@@ -129,14 +164,16 @@ def _failure(error: BaseException) -> Outcome:
         reason = error.reason or (describe(error.__cause__) if error.__cause__ else "the handler gave no reason")
         return Outcome("postpone", storable(reason[:_LONGEST_REASON]), error.delay)
     if not isinstance(error, (Retry, Fail)):
-        return Outcome("retry", describe(error), exception=error)
+        return Outcome("retry", describe(error), exception=error, is_reported=take_reported_mark(error))
     text = storable(str(error)[:_LONGEST_REASON]) or describe(error.__cause__ or error)
     if isinstance(error, Retry):
-        return Outcome("retry", text, error.delay, error)
-    return Outcome("fail", text, exception=error)
+        return Outcome("retry", text, error.delay, error, take_reported_mark(error))
+    return Outcome("fail", text, exception=error, is_reported=take_reported_mark(error))
 
 
 def _undecodable(error: Exception) -> Outcome:
+    if isinstance(error, _Undeliverable):
+        return error.outcome
     return Outcome("fail", f"cannot decode the message: {describe(error)}", exception=error)
 
 
@@ -144,13 +181,23 @@ def _success(lease: Lease, result: object) -> Outcome:
     if result is None:
         return COMPLETED
     try:
-        if len(text := to_json(result)) > _LARGEST_RESULT:
+        text, _ = seal(lease.handler.codec, to_json(result))
+        if text and len(text) > _LARGEST_RESULT:
             raise EncodeError("it is too large")
         return Outcome("complete", text)
-    except EncodeError as error:
+    except Exception as error:
         # The work is done, and a retry would only do it again.
         log.error("%s is completed without its result: %s", lease, error)
         return COMPLETED
+
+
+@lru_cache(maxsize=1000)
+def _warn_of_own_duplicate(queue: str) -> None:
+    log.warning(
+        "a handler of queue %r has sent a job with its own job's dedup_key, and it was dropped as a duplicate."
+        " To run again, give the new job a delay or deliver_at",
+        queue,
+    )
 
 
 def _may_start(lease: Lease) -> bool:
@@ -172,7 +219,11 @@ async def _handle_jobs(task: Task, resolve: Resolve) -> None:
             lease.outcome = _undecodable(undecodable)
     if not jobs:
         return
+    own_jobs.set(was_sent := {job._id: False for job in jobs})
     result, error = await _call(task, jobs, resolve)
+    own_jobs.set(None)
+    if True in was_sent.values() and any(was_sent[it.taken["id"]] and not it.is_touched for it in leases):
+        _warn_of_own_duplicate(task.handler.queue)
     results: list[Any] = [None] * len(jobs)
     if task.handler.batch_size is None:
         results = [result]
@@ -188,6 +239,7 @@ async def _handle_jobs(task: Task, resolve: Resolve) -> None:
             lease.outcome = task.cut_short(lease, _stack(error))
         else:
             lease.outcome = failure or (_failure(value) if isinstance(value, BaseException) else _success(lease, value))
+            failure = failure and failure._replace(is_reported=True)  # one exception is one event
 
 
 async def _handle_messages(task: Task, resolve: Resolve, is_stopping: Callable[[], bool]) -> Outcome:

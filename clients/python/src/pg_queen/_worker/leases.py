@@ -13,6 +13,8 @@ from time import monotonic
 from typing import Any, NamedTuple
 
 from .._app import Handler
+from .._verdicts import Retry
+from ..errors import Lost
 from .protocol import Answer, Kind, Report, Taken
 
 _LOCKED_INTERVAL = 0.25
@@ -27,6 +29,8 @@ class Outcome(NamedTuple):
     """The result as JSON, or the reason."""
     delay: float | None = None
     exception: BaseException | None = None
+    is_reported: bool = False
+    """Error trackers get the exception by another record of the log."""
 
 
 COMPLETED = Outcome("complete")
@@ -184,12 +188,23 @@ class Leases:
         self._held.remove(lease)
         self._ended[lease] = lease.report(outcome)
         self._on_ended(lease)
-        if outcome.kind == "fail":
-            self._log.error("%s has failed for good: %s", lease, outcome.text)
-        elif outcome.kind == "retry":
-            self._log.warning("%s has failed in attempt %d: %s", lease, lease.taken["attempt"], outcome.text)
+        if outcome.kind in ("fail", "retry"):
+            self._log_failure(lease, outcome)
         else:
             self._log.debug("%s has ended: %s", lease, outcome.kind)
+
+    def _log_failure(self, lease: Lease, outcome: Outcome) -> None:
+        """Error trackers make an event of each record with the level ERROR, and group them by its exception."""
+        attempt, error, text = lease.taken["attempt"], outcome.exception, outcome.text or ""
+        is_final = outcome.kind == "fail" or ("is_last" in lease.taken and not lease.done)
+        is_routine = isinstance(error, Lost) or (not is_final and (isinstance(error, Retry) or outcome is RUN_OUT))
+        when = "for good" if outcome.kind == "fail" else f"in attempt {attempt}"
+        if is_routine or outcome.is_reported:
+            self._log.warning("%s has failed %s: %s", lease, when, text)
+        else:
+            summary = text if error is None else text.partition("\n")[0]
+            extra = {"queen_queue": lease.handler.queue, "queen_attempt": attempt, "queen_is_final": is_final}
+            self._log.error("%s has failed %s: %s", lease, when, summary, exc_info=error, extra=extra)
 
     def lose_all(self) -> None:
         for lease in self._held:

@@ -3,12 +3,22 @@
 from __future__ import annotations
 
 import logging
+import traceback
 from contextlib import suppress
 from queue import Empty, SimpleQueue
 
 log = logging.getLogger("pg_queen")
 
 _MOST_UNWRITTEN = 10_000
+
+
+def mark_reported(error: BaseException) -> None:
+    """For a framework that has logged a handler's exception as an error, which trackers should not get twice."""
+    vars(error)["_queen_is_reported"] = True
+
+
+def take_reported_mark(error: BaseException) -> bool:
+    return bool(vars(error).pop("_queen_is_reported", False))
 
 
 class Logbook(logging.Logger):
@@ -34,7 +44,10 @@ class Logbook(logging.Logger):
     def write_until_closed(self) -> None:
         admitted = 0
         while record := self._next():
-            log.handle(record)
+            try:
+                log.handle(record)
+            except Exception:  # a handler that mails errors may raise, which must not end the worker
+                traceback.print_exc()
             if self._records.qsize() <= 1 and (dropped := self._dropped - admitted):
                 admitted += dropped
                 log.warning("dropped %d log records, because the log could not keep up", dropped)

@@ -9,9 +9,11 @@ import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from functools import partial
 
 from .._app import App, Conninfo
+from .._codec import DEFAULT, CodecOption, check_codec
 from .._encoding import Duration, seconds, to_name
 from .._threads import start_thread
 from ..errors import storable
@@ -26,7 +28,7 @@ class Worker:
     concurrency is the number of handler calls in progress at once. After a request to stop, they have stop_timeout
     to finish. With burst, the worker stops by itself when nothing is ready or in progress. With cluster, conninfo
     leads to a proxy, and the worker takes from all of its nodes directly. name is shown in
-    queen.pg_stat_queen_app_workers, and defaults to that of the program.
+    queen.pg_stat_queen_app_workers, and defaults to that of the program. codec replaces that of the app.
     """
 
     _library = "python"
@@ -42,8 +44,12 @@ class Worker:
         burst: bool = False,
         cluster: bool = False,
         name: str | None = None,
+        codec: CodecOption = DEFAULT,
     ) -> None:
         self._handlers = app._handlers_of(queues)
+        self._app, self._serves_all, self._concurrency = app, queues is None, concurrency
+        if codec is not DEFAULT:
+            self._handlers = [replace(handler, own_codec=check_codec(codec)) for handler in self._handlers]
         if not self._handlers:
             raise ValueError("the app has no handlers: import the modules that define them first")
         if concurrency < 1:
@@ -103,11 +109,20 @@ class Worker:
     def _prepare(self, event_loop: asyncio.AbstractEventLoop | None, on_started: Callable[[], None]) -> Loop:
         if self._loop:
             raise RuntimeError("a Worker can be run only once")
+        self._warn_of_slips()
         declaration = self._make_declaration()
         self._loop = self._make_loop(declaration, event_loop=event_loop, log=self._log, on_started=on_started)
         if self._is_stopping:
             self._loop.stop()
         return self._loop
+
+    def _warn_of_slips(self) -> None:
+        for handler in self._app._handlers[len(self._handlers) :] if self._serves_all else ():
+            log.warning("queue %r is not served, since its handler was added after the Worker was made", handler.queue)
+        for handler in self._handlers:
+            if (handler.concurrency or 0) > self._concurrency:
+                text = "the handler of queue %r has concurrency %d, but the whole worker has only %d"
+                log.warning(text, handler.queue, handler.concurrency, self._concurrency)
 
     def _launch(self) -> tuple[asyncio.Future[None], asyncio.Future[None]]:
         """Supervises in a thread. Returns futures for the worker's start and its end."""
@@ -161,11 +176,13 @@ class Worker:
             finally:
                 self._log.close()
 
+        self._app._running_workers.add(self)
         start_thread("worker", run_loop)
         try:
             self._log.write_until_closed()
         finally:
             loop.stop(at_once=True)
+            self._app._running_workers.discard(self)
         if loop.error:
             raise loop.error
         log.info("worker stopped")

@@ -1,5 +1,7 @@
 import contextlib
 import dataclasses
+import functools
+import time
 import uuid
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
@@ -7,28 +9,55 @@ from typing import Any
 from django.apps import apps
 from django.conf import settings
 from django.core import checks
+from django.core.exceptions import ImproperlyConfigured
 from django.db import DEFAULT_DB_ALIAS, DatabaseError, connections, transaction
 from django.tasks import Task, TaskResult, task_backends
 from django.tasks.backends.base import BaseTaskBackend
 from django.tasks.exceptions import InvalidTask, InvalidTaskBackend, TaskResultDoesNotExist
 from django.tasks.signals import task_enqueued
 from django.utils import timezone
+from django.utils.module_loading import import_string
 
 import pg_queen
 from pg_queen._calls import Priority
+from pg_queen._codec import check_codec, default_codec, is_envelope
+from pg_queen._django import connection_for
+from pg_queen._encoding import to_name
 from pg_queen.errors import sqlstate
 
+from ._dedup import scoped_key, tasks_with_key, warn_of_shared_key
 from ._messages import Call, decode_call, encode_call
 from ._results import new_result, stored_result
-from ._task import QueenTask, find_task, import_tasks
+from ._task import QueenTask, find_task, import_tasks, undecodable
 
-OPTIONS = ("database", "imports", "keep_finished", "max_attempts", "queue_options")
+OPTIONS = (
+    "codec",
+    "database",
+    "dedup_scope",
+    "imports",
+    "join_transactions",
+    "keep_finished",
+    "max_attempts",
+    "queue_options",
+)
 MAX_ID_LENGTH = 63  # as Django promises
 NO_SUCH_WORK_QUEUE = ("42704", "42809")
 
 
 def job_priority(priority: int) -> Priority:
     return "high" if priority > 0 else "low" if priority < 0 else "medium"
+
+
+@functools.cache
+def _import_codec(path: str) -> Any:
+    """Django makes a backend for each thread, and all of them share the codec."""
+    try:
+        found = import_string(path)
+    except ImportError as error:
+        if "." in path:
+            raise
+        raise type(error)("it is not a dotted path") from None  # it may be a key
+    return found() if isinstance(found, type) else found
 
 
 class QueenBackend(BaseTaskBackend):
@@ -42,14 +71,29 @@ class QueenBackend(BaseTaskBackend):
     def __init__(self, alias: str, params: Mapping[str, Any]) -> None:
         super().__init__(alias, params)
         self.database: str = self.options.get("database", DEFAULT_DB_ALIAS)
+        self._params = params
 
     @property
     def connection(self) -> Any:
         return connections[self.database]
 
-    def savepoint(self) -> contextlib.AbstractContextManager[None]:
+    @property
+    def codec(self) -> pg_queen.Codec | None:
+        given = self.options.get("codec", default_codec())
+        try:
+            return check_codec(_import_codec(given) if isinstance(given, str) else given)
+        except (ImportError, TypeError) as error:
+            raise ImproperlyConfigured(f"The option 'codec' of TASKS[{self.alias!r}] is invalid: {error}") from error
+
+    def _joined_connection(self, only_looks: bool = False) -> Any:
+        if self.options.get("join_transactions", True):
+            return connection_for(self.database, only_looks=only_looks)
+        return self.connection
+
+    def savepoint(self, connection: Any = None) -> contextlib.AbstractContextManager[None]:
         """Keeps an error that is expected from breaking the caller's transaction, if there is one."""
-        return contextlib.nullcontext() if self.connection.get_autocommit() else transaction.atomic(self.database)
+        connection = connection or self.connection
+        return contextlib.nullcontext() if connection.get_autocommit() else transaction.atomic(connection.alias)
 
     def queue_options(self, queue: str) -> dict[str, Any]:
         """Returns the options that a queue is declared with, besides the default retries."""
@@ -65,17 +109,41 @@ class QueenBackend(BaseTaskBackend):
         run_after = task.run_after
         if run_after is not None and timezone.is_naive(run_after):  # without USE_TZ
             run_after = timezone.make_aware(run_after, timezone.get_default_timezone())
+        connection, options, began_at = self._joined_connection(), self.job_options(task), time.time()
         job_id = pg_queen.enqueue(
-            self.connection,
+            connection,
             task.queue_name,
             encode_call(Call(task.module_path, list(args), dict(kwargs), task.priority, task.run_after)),
             priority=job_priority(task.priority),
             deliver_at=run_after,
-            **getattr(task, "job_options", {}),
+            codec=self.codec,
+            **options,
         )
+        if options.get("dedup_key") is not None and not self._dedup_scope(task):
+            is_duplicate = job_id.int >> 80 < int(began_at * 1000)  # a UUIDv7 begins with its time
+            self._check_dedup_key(connection, task, to_name(options["dedup_key"]), job_id if is_duplicate else None)
         result = new_result(task, self.result_id(task.queue_name, job_id), job_id, list(args), dict(kwargs))
         task_enqueued.send(type(self), task_result=result)
         return result
+
+    def job_options(self, task: Task) -> dict[str, Any]:
+        """Returns the task's options as pg_queen.enqueue takes them."""
+        options = {name: value for name, value in getattr(task, "job_options", {}).items() if name != "dedup_scope"}
+        if options.get("dedup_key") is not None and (scope := self._dedup_scope(task)):
+            options["dedup_key"] = scoped_key(options["dedup_key"], scope, task.module_path)
+        return options
+
+    def _dedup_scope(self, task: Task) -> str | None:
+        return task.job_options.get("dedup_scope") or self.options.get("dedup_scope")
+
+    def _check_dedup_key(self, connection: Any, task: Task, key: str, earlier_id: uuid.UUID | None) -> None:
+        paths = tasks_with_key(self.database, task.queue_name, key)
+        if earlier_id and not paths and (earlier := self._get_job(connection, task.queue_name, earlier_id)):
+            with contextlib.suppress(ValueError):
+                paths.add(decode_call(earlier.message).path)
+        paths.add(task.module_path)
+        if len(paths) > 1:
+            warn_of_shared_key(paths)
 
     def get_result(self, result_id: str) -> TaskResult:
         job = self._find_job(result_id)
@@ -90,7 +158,7 @@ class QueenBackend(BaseTaskBackend):
             job = self._find_job(result_id)
         except TaskResultDoesNotExist:
             return "absent"
-        return pg_queen.cancel_job(self.connection, job.queue, job.id, force=force)
+        return pg_queen.cancel_job(self._joined_connection(), job.queue, job.id, force=force)
 
     def result_id(self, queue: str, job_id: uuid.UUID) -> str:
         """The id names the queue if there is room for that. Otherwise the job is looked for in all QUEUES."""
@@ -99,16 +167,18 @@ class QueenBackend(BaseTaskBackend):
 
     def _find_job(self, result_id: str) -> pg_queen.JobInfo:
         for queue, job_id in self._places_of(str(result_id)):
-            try:
-                with self.savepoint():
-                    job = pg_queen.get_job(self.connection, queue, job_id)
-            except (DatabaseError, pg_queen.Error) as error:
-                if sqlstate(error) not in NO_SUCH_WORK_QUEUE:
-                    raise
-            else:
-                if job is not None:
-                    return job
+            if job := self._get_job(self._joined_connection(only_looks=True), queue, job_id):
+                return job
         raise TaskResultDoesNotExist(result_id)
+
+    def _get_job(self, connection: Any, queue: str, job_id: uuid.UUID) -> pg_queen.JobInfo | None:
+        try:
+            with self.savepoint(connection):
+                return pg_queen.get_job(connection, queue, job_id, codec=self.codec)
+        except (DatabaseError, pg_queen.Error) as error:
+            if sqlstate(error) not in NO_SUCH_WORK_QUEUE:
+                raise
+            return None
 
     def _places_of(self, result_id: str) -> Iterator[tuple[str, uuid.UUID]]:
         """Ids often come from a URL, so they may be any text, and must not lead to the queues of others."""
@@ -146,8 +216,13 @@ class QueenBackend(BaseTaskBackend):
         )
 
     def result_of(self, job: pg_queen.JobInfo) -> TaskResult:
-        call = decode_call(job.message)
-        return stored_result(self.task_of(call, job.queue), self.result_id(job.queue, job.id), call, job)
+        if is_envelope(job.message):
+            call = Call("", [job.message], {})
+            task = Task(func=undecodable, backend=self.alias, queue_name=job.queue, priority=0, run_after=None)
+        else:
+            call = decode_call(job.message)
+            task = self.task_of(call, job.queue)
+        return stored_result(task, self.result_id(job.queue, job.id), call, job)
 
     def check(self, **kwargs: Any) -> Iterator[checks.CheckMessage]:
         setting = f"TASKS[{self.alias!r}]"
@@ -165,6 +240,33 @@ class QueenBackend(BaseTaskBackend):
             text = "'pg_queen.django' is not in INSTALLED_APPS."
             hint = "Add it, for the command queen_worker and so that migrate creates the extension."
             yield checks.Warning(text, hint=hint, id="queen.W001")
+        yield from self._check_values(setting)
+        yield from self._check_shared_queues(setting)
+
+    def _check_values(self, setting: str) -> Iterator[checks.CheckMessage]:
+        for name in sorted(self._params.keys() - {"BACKEND", "QUEUES", "OPTIONS"}):
+            hint = "A backend has BACKEND, QUEUES and OPTIONS."
+            yield checks.Warning(f"{setting}[{name!r}] is ignored.", hint=hint, id="queen.W003")
+        for name, value in {"QUEUES": self._params.get("QUEUES"), "imports": self.options.get("imports")}.items():
+            if value and isinstance(value, str):
+                text = f"{setting} has a string for {name}, which is read letter by letter."
+                yield checks.Warning(text, hint=f"Write [{value!r}].", id="queen.W003")
+        for name, choices in (("dedup_scope", ("task", "queue")), ("join_transactions", (True, False))):
+            if self.options.get(name, choices[0]) not in choices:
+                text = f"The option {name!r} of {setting} must be {choices[0]!r} or {choices[1]!r}."
+                yield checks.Error(text, id="queen.E006")
+        try:
+            _ = self.codec
+        except ImproperlyConfigured as error:
+            yield checks.Error(str(error), id="queen.E006")
+
+    def _check_shared_queues(self, setting: str) -> Iterator[checks.CheckMessage]:
+        for other in task_backends.all():
+            if isinstance(other, QueenBackend) and other.alias < self.alias and other.database == self.database:
+                for queue in sorted(self.queues & other.queues):
+                    text = f"{setting} shares the queue {queue!r} with TASKS[{other.alias!r}]."
+                    hint = "Their workers take each other's tasks, and overwrite each other's options and cron rules."
+                    yield checks.Warning(text, hint=hint, id="queen.W004")
 
 
 def queen_backend(alias: str) -> QueenBackend:

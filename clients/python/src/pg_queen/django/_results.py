@@ -128,6 +128,8 @@ def task_error(text: str) -> TaskError:
     """Reads the error of an attempt. The worker begins it with the exception's class; others may write anything."""
     if text in (RUN_OUT.text, INTERRUPTED.text):
         return _own_error(WorkerLost, text)
+    if text.startswith("could not decode the message"):
+        text = f"pg_queen.DecodeError: {text}"
     name = match[1] if (match := _CLASS.match(text)) else ""
     if "." not in name:
         name = f"builtins.{name if name in _BUILTIN_ERRORS else 'Exception'}"

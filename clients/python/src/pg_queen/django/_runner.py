@@ -1,5 +1,6 @@
 """The handler that runs a job as a Django task, in a worker or in a test."""
 
+import contextlib
 import contextvars
 import dataclasses
 import inspect
@@ -15,6 +16,7 @@ from django.tasks.signals import task_finished, task_started
 from django.utils import timezone
 
 import pg_queen
+from pg_queen._worker.logbook import mark_reported
 from pg_queen._worker.runner import interruptible
 from pg_queen.errors import describe
 
@@ -23,6 +25,7 @@ from ._messages import Call, decode_call, decode_result, encode_result
 from ._results import Attempt, new_result, recorded_attempts, set_return_value, task_error, with_attempts
 
 logger = logging.getLogger("pg_queen.django")
+tasks_logger = logging.getLogger("django.tasks")
 
 _job: contextvars.ContextVar[pg_queen.Job[Any] | None] = contextvars.ContextVar("queen_job", default=None)
 
@@ -58,6 +61,15 @@ class TaskRunner:
         # An async task also gets a thread, so that its ORM calls have a connection to themselves.
         return async_to_sync(interruptible)(value) if inspect.isawaitable(value) else value
 
+    def report(self, result: TaskResult, error: BaseException) -> None:
+        """Logs a failure that will be retried as Django logs a final one, but mails each kind of error only once."""
+        kind = task_error(describe(error)).exception_class_path
+        if all(earlier.exception_class_path != kind for earlier in result.errors):
+            text = "Task id=%s path=%s failed in attempt %d, and will be retried"
+            with contextlib.suppress(Exception):  # a broken mail backend must not replace the task's error
+                tasks_logger.error(text, result.id, result.task.module_path, result.attempts, exc_info=error)
+                _leave_to_django(error)
+
     def _running_result(self, job: pg_queen.Job[Any], call: Call) -> TaskResult:
         # An unknown task is retried: during a deployment, only the new workers know it.
         task = self.backend.task_of(call, job.queue)
@@ -77,6 +89,9 @@ class TaskRunner:
             text = describe(error.__cause__ if is_chosen and error.__cause__ and not str(error) else error)
             if not job.cancelled.is_set() and (isinstance(error, pg_queen.Fail) or job.is_last_attempt):
                 self._finish(result, TaskResultStatus.FAILED, errors=[*result.errors, task_error(text)])
+                _leave_to_django(error)
+            elif not (job.cancelled.is_set() or isinstance(error, (pg_queen.Retry, pg_queen.Lost))):
+                self.report(result, error)
             if is_chosen and not error.__cause__:
                 error.args = (text,)  # a reason alone would be recorded without the class and the stack
             raise
@@ -106,6 +121,11 @@ class TaskRunner:
             logger.warning("cannot read the attempts of job %s: %s", job.id, error)
             return []
         return json.loads(history or "[]")
+
+
+def _leave_to_django(error: BaseException) -> None:
+    if tasks_logger.isEnabledFor(logging.ERROR):
+        mark_reported(error)
 
 
 def _storable(value: Any) -> Any:

@@ -1,7 +1,8 @@
 """Makes a database ready for tasks during "migrate", and checks that it is."""
 
 import contextlib
-from collections.abc import Sequence
+import json
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from django.core import checks
@@ -56,7 +57,27 @@ def check_databases(databases: Sequence[str] | None = None, **kwargs: Any) -> li
             text = f"The extension queen has not been created in database '{database}' yet."
             hint = '"manage.py migrate" does that if its role is a superuser. Otherwise: CREATE EXTENSION queen'
             found.append(checks.Warning(text, hint=hint, id="queen.W002"))
+        else:
+            found += [message for backend in queen_backends(database) for message in _leftover_options(backend)]
     return found
+
+
+def _leftover_options(backend: QueenBackend) -> Iterator[checks.CheckMessage]:
+    """An option stays declared after it was removed from the settings, since others may have declared it."""
+    rows = []
+    with contextlib.suppress(DatabaseError), backend.savepoint(), backend.connection.cursor() as cursor:
+        cursor.execute(
+            "SELECT queue, declared::text FROM unnest(%s::text[]) name, queen.describe_queues(name)",
+            [sorted(backend.queues)],
+        )
+        rows = cursor.fetchall()
+    for queue, declared in rows:
+        wanted = backend.queue_options(queue)
+        for name, value in json.loads(declared or "{}").items():
+            # Workers of 1.2 declared their default retries, and one retry delay can imply another.
+            if not (name in wanted or name.startswith("retry_") or (name, value) == ("max_delivery_attempts", 25)):
+                text = f"Queue {queue!r} still has {name} = {value!r}, which TASKS[{backend.alias!r}] does not set."
+                yield checks.Warning(text, hint="To reset it, set it to None in queue_options.", id="queen.W005")
 
 
 def prepare_database(using: str, **kwargs: Any) -> None:

@@ -7,17 +7,20 @@ import sys
 from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
 from importlib import import_module
+from types import ModuleType
 from typing import Any, Literal, TypedDict, Unpack
 
 from django.apps import apps
 from django.conf import settings
-from django.tasks import Task
+from django.tasks import Task, TaskResult
+from django.tasks.exceptions import TaskResultMismatch
 from django.utils.module_loading import module_has_submodule
 
 
 class JobOptions(TypedDict, total=False):
     key: str
     dedup_key: str
+    dedup_scope: Literal["task", "queue"]
     on_duplicate: Literal["drop", "replace", "error"]
     ttl: float | timedelta
     max_attempts: int
@@ -44,6 +47,21 @@ class QueenTask(Task):
         task = Task.using(self, priority=priority, queue_name=queue_name, run_after=run_after, backend=backend)
         return dataclasses.replace(task, job_options=self.job_options | job_options)
 
+    def get_result(self, result_id: str) -> TaskResult:
+        return self._own(self.get_backend().get_result(result_id))
+
+    async def aget_result(self, result_id: str) -> TaskResult:
+        return self._own(await self.get_backend().aget_result(result_id))
+
+    def _own(self, result: TaskResult) -> TaskResult:
+        if result.task.func not in (self.func, undecodable):
+            raise TaskResultMismatch(f"Task does not match (received {result.task.module_path!r})")
+        return result
+
+
+def undecodable(envelope: dict[str, str]) -> None:
+    """Stands for the task of a result whose message this process cannot decode."""
+
 
 def options(**job_options: Unpack[JobOptions]) -> Callable[[Task], QueenTask]:
     """A decorator, above @task, that gives a task defaults for queen's options. Other backends ignore them."""
@@ -64,17 +82,21 @@ class CronRule:
     skip_while: Literal["waiting", "unfinished"] | None
 
 
-cron_rules: dict[str, CronRule] = {}  # by the task's module_path
+cron_rules: dict[str, list[CronRule]] = {}  # by the task's module_path
 
 
 def cron(
     expression: str, *, timezone: str | None = None, skip_while: Literal["waiting", "unfinished"] | None = None
 ) -> Callable[[Task], Task]:
     """A decorator, above @task, that has a task enqueued on a schedule. The default time zone is TIME_ZONE."""
+    if not isinstance(expression, str):
+        raise TypeError('@cron needs a schedule, as in @cron("30 2 * * *").')
 
     def decorate(task: Task) -> Task:
         _require_task(task, "cron")
-        cron_rules[task.module_path] = CronRule(expression, timezone, skip_while)
+        rules, rule = cron_rules.setdefault(task.module_path, []), CronRule(expression, timezone, skip_while)
+        if rule not in rules:  # a module may be imported again
+            rules.insert(0, rule)
         return task
 
     return decorate
@@ -102,6 +124,11 @@ def _import_tree(name: str) -> None:
     for child in pkgutil.iter_modules(getattr(import_module(name), "__path__", [])):
         if not child.name.startswith(("__", "test_")) and child.name not in ("tests", "conftest"):
             _import_tree(f"{name}.{child.name}")
+
+
+def imported_tasks() -> list[Task]:
+    modules = [module for module in list(sys.modules.values()) if type(module) is ModuleType]  # no lazy ones
+    return [value for module in modules for value in list(vars(module).values()) if issubclass(type(value), Task)]
 
 
 def find_task(path: str) -> Task | None:

@@ -24,7 +24,11 @@ def enqueued_tasks(
 ) -> list[TaskResult]:
     """Returns the tasks that wait, for a worker or for their time, in the order in which they were enqueued."""
     found = queen_backend(backend)
-    jobs = [job for queue in _queues(found, queues) for job in pg_queen.testing.enqueued_jobs(found.connection, queue)]
+    jobs = [
+        job
+        for queue in _queues(found, queues)
+        for job in pg_queen.testing.enqueued_jobs(found.connection, queue, codec=found.codec)
+    ]
     return [found.result_of(job) for job in sorted(jobs, key=lambda job: job.id)]
 
 
@@ -66,7 +70,7 @@ def run_tasks(
     found = queen_backend(backend)
     names = _queues(found, queues)
     declare_queues(found, names)
-    app = pg_queen.App()
+    app = pg_queen.App(codec=found.codec)
     _TestRunner(found, "run_tasks").register(app, names)
     return pg_queen.testing.run_jobs(found.connection, app, scheduled=scheduled, raise_errors=raise_errors)
 
@@ -82,6 +86,9 @@ def clear_tasks(*, backend: str = DEFAULT_TASK_BACKEND_ALIAS, queues: Iterable[s
 
 
 class _TestRunner(TaskRunner):
+    def report(self, result: TaskResult, error: BaseException) -> None:
+        """The test gets the exception, and expects no mail to ADMINS in its outbox."""
+
     def call(self, result: TaskResult) -> Any:
         """Undoes a task that breaks the test's transaction. Others keep what they wrote, even if they fail.
 

@@ -28,6 +28,24 @@ class CheckTests(TestCase):
         with self.assertNumQueries(0):
             self.assertEqual(problems().keys(), {"queen.E001", "queen.E002", "queen.E003", "queen.W001"})
 
+    def test_the_checks_find_settings_that_would_not_take_effect(self):
+        backend = tasks_with()["default"]
+        for setting, problem in [
+            ({"default": backend | {"ENQUEUE_ON_COMMIT": True}}, "queen.W003"),
+            (tasks_with("default"), "queen.W003"),
+            ({"default": backend, "second": backend}, "queen.W004"),
+            (tasks_with(dedup_scope="class"), "queen.E006"),
+            (tasks_with(codec="secret"), "queen.E006"),
+        ]:
+            with self.subTest(setting), override_settings(TASKS=setting):
+                self.assertNotIn("secret", problems()[problem])
+
+    def test_the_checks_find_an_option_that_was_removed_but_still_holds(self):
+        for value, expected in ((1, {"queen.W005"}), (None, set())):
+            with override_settings(TASKS=tasks_with(queue_options={"default": {"max_in_flight": value}})):
+                call_command("migrate", verbosity=0)
+            self.assertEqual(problems(databases=["default"]).keys(), expected)
+
     def test_the_checks_refuse_a_database_of_another_kind(self):
         with mock.patch.object(connection, "vendor", "sqlite"):
             self.assertIn("not a PostgreSQL database", problems(tags=None)["queen.E001"])

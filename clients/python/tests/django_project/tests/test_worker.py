@@ -2,10 +2,11 @@
 
 import signal
 
+from django.conf import settings
 from django.core.management import CommandError, call_command
 from django.db import OperationalError, connection, transaction
 from django.tasks import default_task_backend
-from django.test import SimpleTestCase, TransactionTestCase
+from django.test import SimpleTestCase, TransactionTestCase, override_settings
 from psycopg import IsolationLevel
 from shop import tasks
 from shop.models import Note
@@ -14,7 +15,7 @@ import pg_queen
 from pg_queen.django import Cancelled, Expired, WorkerLost
 from pg_queen.django.testing import clear_tasks
 
-from .support import PATIENCE, job_of, manage, place_of, role, sql, wait_for, wait_until, worker
+from .support import PATIENCE, job_of, manage, place_of, role, sql, tasks_with, wait_for, wait_until, worker
 
 
 class RunningWorkerTests(TransactionTestCase):
@@ -52,6 +53,25 @@ class RunningWorkerTests(TransactionTestCase):
     def test_a_task_that_fails_for_good_is_mailed_to_the_admins(self):
         result = wait_for(tasks.sell.using(max_attempts=1).enqueue("tea"))
         self.assertIn(f"mail: [Django] ERROR: Task id={result.id}", self.worker.log())
+
+    def test_the_first_failure_is_mailed_and_each_is_logged_as_one_error(self):
+        result = tasks.sell.enqueue("tea")
+        job_id = place_of(result)[1]
+        self.wait_for_job(job_id)
+        self.assertIn(f"mail: [Django] ERROR: Task id={result.id}", self.worker.log())
+        sql("SELECT queen.run_job('default', %s)", job_id)
+        wait_until(lambda: f"ERROR job {job_id} of queue 'default' has failed in attempt 2" in self.worker.log())
+        lines = [line for line in self.worker.log().splitlines() if job_id in line and "ERROR" in line]
+        self.assertEqual(sorted(line.startswith("mail:") for line in lines), [False, False, True])
+
+    def test_a_failure_outside_a_task_is_mailed_too(self):
+        job_id = pg_queen.enqueue(connection, "default", {"task": "shop.tasks.unknown"})
+        wait_until(lambda: f"mail: [Django] ERROR: job {job_id}" in self.worker.log())
+
+    def test_a_kept_connection_that_the_server_has_closed_costs_no_attempt(self):
+        pid = wait_for(tasks.session.enqueue()).return_value[0]
+        sql("SELECT pg_terminate_backend(%s, %s)", pid, PATIENCE * 1000)
+        self.assertEqual(wait_for(tasks.session.using(max_attempts=1).enqueue()).status, "SUCCESSFUL")
 
     def test_an_error_can_neither_forge_a_line_of_the_log_nor_steer_the_terminal(self):
         wait_for(tasks.sell.using(max_attempts=1).enqueue("tea\x1b[2J\nforged"))
@@ -153,9 +173,26 @@ class WorkerTests(TransactionTestCase):
         self.assertEqual(len({wait_for(result).return_value[0] for result in results}), 3)
         self.assertEqual(job_of(results[0])["attempt_history"][0]["role_name"], "worker")
 
+    def test_the_worker_has_the_codec_for_tasks_and_cron_rules(self):
+        options = {"codec": "shop.codecs.Reverse"}
+        with override_settings(TASKS=tasks_with(**options)):
+            result = tasks.note_exactly_once.enqueue("a")
+            self.burst(options=options)
+            self.assertEqual(wait_for(result).return_value, "a")
+        self.assertEqual(sql("SELECT message ->> 'queen_codec' FROM queen.list_jobs('default')"), [("reverse",)] * 2)
+
+    def test_the_worker_declares_whole_cron_rules_and_warns_of_slips(self):
+        backends = settings.TASKS | tasks_with([], imports=["shop.slips"], queue_options={"mial": {}})
+        log = self.burst("--queue=mail", "--queue=a,b", TASKS=backends)
+        for slip in ("repeat --queue", "queue 'mial'", "priorities [1, 50]", "passes no arguments", "never is ignored"):
+            self.assertIn(slip, log)
+        keys = sql("SELECT options ->> 'dedup_key' FROM queen.list_cron_rules('mail') WHERE timer_key ~ 'twice'")
+        self.assertEqual(keys, [("shop.slips.twice:k",)] * 2)
+
     def burst(self, *arguments, **settings):
         done = manage("queen_worker", "--burst", *arguments, **settings)
         self.assertEqual(done.returncode, 0, done.stdout)
+        return done.stdout
 
 
 class ArgumentTests(SimpleTestCase):

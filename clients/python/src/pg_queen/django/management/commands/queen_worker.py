@@ -1,5 +1,6 @@
 import contextlib
 import logging
+import selectors
 from argparse import ArgumentParser
 from collections.abc import Iterator, Sequence
 from typing import Any
@@ -17,7 +18,8 @@ from pg_queen._drivers import open_connection, process_name
 
 from ..._backend import QueenBackend, job_priority, queen_backend
 from ..._messages import Call, encode_call
-from ..._runner import TaskRunner
+from ..._runner import TaskRunner, logger, tasks_logger
+from ..._slips import slips_of_worker
 from ..._task import cron_rules, find_task
 
 
@@ -57,10 +59,13 @@ class Command(BaseCommand):
         if options["concurrency"] < 1 or options["stop_timeout"] < 0:
             raise CommandError("--concurrency must be at least 1, and --stop-timeout at least 0.")
         _show_logs(options["verbosity"])
+        logging.getLogger("pg_queen").addFilter(_tell_admins)
         backend.import_tasks()
+        for slip in slips_of_worker(backend, queues):
+            logger.warning("%s", slip)
 
         worker_id = process_name("queen_worker")
-        app = pg_queen.App(lambda: _connect(backend, worker_id))
+        app = pg_queen.App(lambda: _connect(backend, worker_id), codec=backend.codec)
         app.middleware(_fresh_connections)
         TaskRunner(backend, worker_id).register(app, queues)
         _declare_cron_rules(app, backend, queues)
@@ -98,6 +103,7 @@ def _connect(backend: QueenBackend, worker_id: str) -> Any:
 def _fresh_connections(jobs: Sequence[object]) -> Iterator[None]:
     """Does around a task what Django does around a request."""
     reset_queries()
+    _close_stale_connections()
     close_old_connections()
     try:
         yield
@@ -107,22 +113,50 @@ def _fresh_connections(jobs: Sequence[object]) -> Iterator[None]:
             close_caches()
 
 
+def _close_stale_connections() -> None:
+    """An idle connection that has something to read was probably ended by its server, which would cost an attempt."""
+    for conn in connections.all(initialized_only=True):
+        if conn.vendor == "postgresql" and conn.connection is not None and not conn.connection.closed:
+            with selectors.DefaultSelector() as selector:
+                selector.register(conn.connection, selectors.EVENT_READ)
+                is_suspect = bool(selector.select(0))
+            if is_suspect and not conn.is_usable():
+                conn.close()
+
+
 def _declare_cron_rules(app: pg_queen.App, backend: QueenBackend, queues: list[str]) -> None:
-    for path, rule in cron_rules.items():
+    for path, rules in cron_rules.items():
         task = find_task(path)
         if task is None or task.backend != backend.alias or task.queue_name not in queues:
             continue
-        options = getattr(task, "job_options", {})
-        app.cron(
-            task.queue_name,
-            path,
-            rule.cron,
-            encode_call(Call(path, [], {}, task.priority)),
-            timezone=rule.timezone or settings.TIME_ZONE,
-            skip_while=rule.skip_while,
-            priority=job_priority(task.priority),
-            **{name: options[name] for name in ("headers", "key", "max_attempts", "ttl") if name in options},
-        )
+        options = {name: value for name, value in backend.job_options(task).items() if name != "on_duplicate"}
+        for number, rule in enumerate(rules, 1):
+            app.cron(
+                task.queue_name,
+                path if number == 1 else f"{path}#{number}",
+                rule.cron,
+                encode_call(Call(path, [], {}, task.priority)),
+                timezone=rule.timezone or settings.TIME_ZONE,
+                skip_while=rule.skip_while,
+                priority=job_priority(task.priority),
+                **options,
+            )
+
+
+def _handlers_of(log: logging.Logger | None) -> set[logging.Handler]:
+    return {*log.handlers, *_handlers_of(log.parent if log.propagate else None)} if log else set()
+
+
+def _tell_admins(record: logging.LogRecord) -> bool:
+    """Passes first and last failures that no task has raised, such as timeouts, to Django's handlers of errors."""
+    if getattr(record, "queen_attempt", None) == 1 or getattr(record, "queen_is_final", False):
+        for handler in _handlers_of(tasks_logger) - _handlers_of(logging.getLogger(record.name)):
+            if handler.level == logging.ERROR:
+                try:
+                    handler.handle(record)
+                except Exception:  # a broken mail backend must not end the worker
+                    handler.handleError(record)
+    return True
 
 
 def _show_logs(verbosity: int) -> None:

@@ -1,0 +1,75 @@
+"""Runs a Call on Django's connections, of which each alias has its own transaction. Works with any Django."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from psycopg.pq import TransactionStatus
+
+from ._calls import Call, Rows
+from ._transactions import Candidate, choose, examine, mark_joined, warn_of_split
+
+
+def run(conn: Any, call: Call[Any]) -> Rows:
+    if conn.vendor != "postgresql":
+        raise TypeError(f"queen needs PostgreSQL, and this Django connection is to {conn.vendor}")
+    with conn.cursor() as cursor:
+        cursor.execute(call.sql, call.params)
+        return cursor.fetchall() if call.has_rows else []
+
+
+def connection_for(alias: str, *, only_looks: bool = False) -> Any:
+    """Returns the connection whose transaction is open on the alias's database, or else the alias's own.
+
+    Warns of a transaction that the caller may expect to commit with, but will not.
+    """
+    from django.db import connections
+
+    own = connections[alias]
+    others = [conn for conn in connections.all() if conn is not own and _is_in_transaction(conn)]
+    if not others or own.vendor != "postgresql" or _is_in_test_case(own):
+        return own
+    home = examine(own, run)
+    candidates = [examine(conn, run) if _can_ask(conn, own) else Candidate(conn) for conn in others]
+    if _is_in_transaction(own):
+        candidates.append(home)
+    chosen = choose(home, candidates)
+    if only_looks:
+        return chosen.conn if chosen.is_joined else own
+    for other in candidates:
+        if other is not chosen and not other.is_read_only and (other.has_written or not chosen.has_written):
+            advice = f"Make the call in transaction.on_commit(..., using={other.conn.alias!r})"
+            warn_of_split(f"the alias {chosen.conn.alias!r}", repr(other.conn.alias), advice)
+    if chosen is not home:
+        mark_joined(chosen, run)
+    return chosen.conn
+
+
+def commits_at_once(conn: Any) -> bool:
+    from django.db import connections
+
+    return not any(map(_is_in_transaction, connections.all() if is_proxy(conn) else [conn]))
+
+
+def is_proxy(conn: Any) -> bool:
+    """Whoever passes django.db.connection means the current transaction, while connections[alias] is a choice."""
+    return type(conn).__name__.endswith("ConnectionProxy")
+
+
+def _is_in_transaction(conn: Any) -> bool:
+    return getattr(conn, "connection", None) is not None and (conn.in_atomic_block or not conn.autocommit)
+
+
+def _is_in_test_case(conn: Any) -> bool:
+    """A TestCase never commits, so its assertions would not see a job on another alias."""
+    return any(getattr(block, "_from_testcase", False) for block in getattr(conn, "atomic_blocks", ()))
+
+
+def _can_ask(conn: Any, own: Any) -> bool:
+    """Another version is another server, on which the query might fail and abort the transaction."""
+    return (
+        conn.vendor == "postgresql"
+        and not conn.needs_rollback
+        and conn.connection.info.transaction_status in (TransactionStatus.IDLE, TransactionStatus.INTRANS)
+        and conn.connection.info.server_version == own.connection.info.server_version
+    )

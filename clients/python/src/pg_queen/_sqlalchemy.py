@@ -1,0 +1,126 @@
+"""Runs a Call on SQLAlchemy's connections and sessions. A session has a transaction for each of its binds."""
+
+from __future__ import annotations
+
+import sys
+from functools import cache
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from ._calls import Call, Rows
+from ._transactions import Candidate, choose, examine, warn_of_split
+
+_NAME_THE_BIND = 'session.connection(bind_arguments={"mapper": Model})'
+
+# For each transaction of a session with several binds, the connection that its calls use.
+_joined: WeakKeyDictionary[Any, Any] = WeakKeyDictionary()
+
+
+def run(conn: Any, call: Call[Any]) -> Rows:
+    if not hasattr(conn, "exec_driver_sql"):
+        is_scoped = isinstance(conn, sys.modules["sqlalchemy.orm"].scoped_session)
+        conn = _connection_of(conn() if is_scoped else conn, call.only_looks)
+    if not _is_postgresql(conn):
+        raise TypeError(f"queen needs PostgreSQL, and this SQLAlchemy connection is to {conn.dialect.name}")
+    sql = call.numbered_sql() if conn.dialect.paramstyle == "numeric_dollar" else call.sql
+    # Outside a transaction, SQLAlchemy 1.4 would take the statement for a query and never commit it.
+    options = {"autocommit": True} if sys.modules["sqlalchemy"].__version__.startswith("1.") else {}
+    result = conn.exec_driver_sql(sql, tuple(call.params), options)
+    return result.fetchall() if call.has_rows else []
+
+
+def _connection_of(session: Any, only_looks: bool) -> Any:
+    from sqlalchemy import event
+
+    if not _may_have_several_binds(session):
+        return session.connection()
+    if (transaction := session.get_transaction()) and transaction in _joined:
+        return _enlist(session, _joined[transaction])
+    conn = _enlist(session, _default_bind(session))
+    if only_looks or not session.in_transaction() or not _is_postgresql(conn):
+        return conn
+    if candidates := _candidates(session, conn):
+        conn = choose(next(it for it in candidates if it.conn is conn), candidates).conn
+        _warn_of_other_writers(session, conn, candidates)
+    _joined[session.get_transaction()] = conn
+    if _check_commit not in session.dispatch.before_commit:
+        event.listen(session, "before_commit", _check_commit)
+    return _enlist(session, conn)
+
+
+def _is_postgresql(conn: Any) -> bool:
+    from sqlalchemy.dialects.postgresql.base import PGDialect
+
+    return isinstance(conn.dialect, PGDialect)
+
+
+def _enlist(session: Any, bind: Any) -> Any:
+    """Also sets the savepoints of begin_nested, which a connection gets only when the session hands it out."""
+    return session.connection(bind_arguments={"bind": bind})
+
+
+def _binds(session: Any) -> set[Any]:
+    binds = getattr(session, "binds", None) or getattr(session, "_Session__binds", {})  # private before 2.1
+    return set(binds.values())
+
+
+def _may_have_several_binds(session: Any) -> bool:
+    routes = type(session).get_bind is not sys.modules["sqlalchemy.orm"].Session.get_bind
+    return routes or session.bind is None or bool(_binds(session))
+
+
+@cache
+def _any_write() -> Any:
+    """Makes a session that sends reads to a replica choose its primary."""
+    from sqlalchemy import MetaData, Table
+
+    return Table("queen", MetaData()).update()
+
+
+def _default_bind(session: Any) -> Any:
+    from sqlalchemy.exc import UnboundExecutionError
+
+    try:
+        return session.get_bind(mapper=None, clause=_any_write())
+    except UnboundExecutionError:
+        if len(binds := _binds(session)) == 1:
+            return binds.pop()
+        raise UnboundExecutionError(f"the session has no default bind for queen: pass {_NAME_THE_BIND}") from None
+
+
+def _candidates(session: Any, own: Any) -> list[Candidate]:
+    """Returns the session's transactions, with those that its next flush would begin, if there are several."""
+    from sqlalchemy import inspect
+
+    is_sharded = session.connection_callable is not None  # then a model alone has no bind
+    models = set() if is_sharded else {type(it) for it in (*session.new, *session.dirty, *session.deleted)}
+    unflushed = {_enlist(session, session.get_bind(inspect(model), clause=_any_write())) for model in models}
+    # SQLAlchemy has no public list of these.
+    conns = dict.fromkeys(entry[0] for entry in session.get_transaction()._connections.values())
+    if len(conns) == 1:
+        return []
+    candidates = [examine(conn, run) if _can_ask(conn, own) else Candidate(conn) for conn in conns]
+    for candidate in candidates:
+        candidate.has_written |= candidate.conn in unflushed
+    return candidates
+
+
+def _can_ask(conn: Any, own: Any) -> bool:
+    """Another version is another server, on which the query might fail and abort the transaction."""
+    return _is_postgresql(conn) and conn.dialect.server_version_info == own.dialect.server_version_info
+
+
+def _check_commit(session: Any) -> None:
+    """The data may have been written after the call."""
+    if conn := _joined.get(session.get_transaction()):
+        _warn_of_other_writers(session, conn, _candidates(session, conn))
+
+
+def _warn_of_other_writers(session: Any, conn: Any, candidates: list[Candidate]) -> None:
+    for other in candidates:
+        if other.conn is not conn and other.has_written and not session.twophase:
+            warn_of_split(
+                f"the session's bind to database {conn.engine.url.database!r}",
+                f"its other bind, to {other.conn.engine.url.database!r}",
+                f"Pass {_NAME_THE_BIND} to choose one, or make the call after the data has committed",
+            )

@@ -1,0 +1,93 @@
+"""Transactions on other aliases than that of the backend."""
+
+import contextlib
+import warnings
+
+from asgiref.sync import async_to_sync
+from django.db import connection, connections, router, transaction
+from django.tasks import default_task_backend
+from django.test import TestCase, TransactionTestCase, override_settings
+from shop import tasks
+from shop.models import Note
+
+import pg_queen
+from pg_queen import TransactionWarning
+from pg_queen.django.testing import assert_enqueued, assert_not_enqueued, clear_tasks
+
+from .support import role, tasks_with
+
+
+class ToTwin:
+    def db_for_write(self, model, **hints):
+        return "twin"
+
+
+@contextlib.contextmanager
+def rolled_back(alias):
+    with transaction.atomic(alias):
+        yield
+        transaction.set_rollback(True, alias)
+
+
+@override_settings(DATABASE_ROUTERS=[ToTwin()])
+class AliasTests(TransactionTestCase):
+    databases = {"default", "twin", "other"}
+
+    def setUp(self):
+        self.addCleanup(clear_tasks)
+        self.enterContext(warnings.catch_warnings(action="error", category=TransactionWarning))
+
+    def test_calls_join_the_transaction_of_another_alias_of_their_database(self):
+        with transaction.atomic(router.db_for_write(Note)):
+            kept = tasks.note.enqueue("kept")
+        with rolled_back("twin"):
+            tasks.note.enqueue("a").refresh()
+            async_to_sync(tasks.note.aenqueue)("b")
+            pg_queen.enqueue(connection, "default", {"task": "shop.tasks.note"})
+            self.assertEqual(default_task_backend.cancel(kept.id), "cancelled")
+        self.assertEqual(assert_enqueued(tasks.note), [kept])
+
+    def test_of_two_transactions_a_task_joins_the_one_that_has_written_and_stays_there(self):
+        with transaction.atomic(), rolled_back("twin"):
+            Note.objects.create(text="a")
+            tasks.note.enqueue("a")
+            Note.objects.using("default").create(text="b")
+            with self.assertWarnsMessage(TransactionWarning, "not with the transaction on 'default'"):
+                tasks.note.enqueue("b")
+        assert_not_enqueued(tasks.note)
+
+    def test_a_transaction_in_another_database_is_warned_of(self):
+        with transaction.atomic("other"):
+            with self.assertRaisesMessage(TransactionWarning, "on_commit(..., using='other')"):
+                tasks.note.enqueue("refused")
+            transaction.on_commit(lambda: tasks.note.enqueue("a"), using="other")
+        assert_enqueued(tasks.note)
+
+    def test_a_transaction_that_cannot_send_is_not_joined(self):
+        with rolled_back("twin"):
+            connections["twin"].cursor().execute("SET TRANSACTION READ ONLY")
+            tasks.note.enqueue("read only")
+        with role("nobody"), rolled_back("twin"), self.assertWarns(TransactionWarning):
+            connections["twin"].cursor().execute("SET LOCAL ROLE nobody")
+            tasks.note.enqueue("no right")
+        with transaction.atomic("twin"), self.assertWarns(TransactionWarning):
+            transaction.set_rollback(True, "twin")
+            tasks.note.enqueue("broken")
+        assert_enqueued(tasks.note, count=3)
+
+    @override_settings(TASKS=tasks_with(join_transactions=False))
+    def test_joining_can_be_turned_off(self):
+        with rolled_back("twin"), rolled_back("other"):
+            tasks.note.enqueue("a")
+        assert_enqueued(tasks.note)
+
+
+class TestCaseTests(TestCase):
+    databases = {"default", "twin"}
+
+    def test_a_test_case_sees_the_tasks_of_any_alias(self):
+        with transaction.atomic("twin"):
+            Note.objects.using("twin").create(text="a")
+            tasks.note.enqueue("a")
+            transaction.set_rollback(True, "twin")
+        assert_enqueued(tasks.note)
