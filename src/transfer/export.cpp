@@ -333,6 +333,9 @@ job_line(const Export *out, TupleTableSlot *slot)
 		state = JobLineState::running;
 	else if (row.in_flight)
 		state = message_is_postponed(&row) ? JobLineState::postponed : JobLineState::retrying;
+	if (state == JobLineState::retrying)
+		job_record_timeout(&row);
+	line.set(message_col_last_error, row.values[message_col_last_error], row.nulls[message_col_last_error]);
 	line.set(job_line_once, BoolGetDatum(row.tag.phase == DeliveryPhase::once));
 	row.tag.unreported -= state == JobLineState::running;
 	set_crashes(&line, job_line_crashes, row.tag, !row.nulls[message_col_receipt]);

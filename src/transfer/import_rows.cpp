@@ -15,6 +15,7 @@
 #include "timers/rule_options.h"
 #include "transfer/fields.h"
 #include "transfer/import.h"
+#include "workqueue/end/ending.h"
 #include "workqueue/end/history.h"
 #include "workqueue/rows/keys.h"
 #include "workqueue/rows/message_content.h"
@@ -219,6 +220,8 @@ forbid_restart(Import *in, const core::Uuid &id)
 		row.values[message_col_receipt] = UUIDPGetDatum(&receipt);
 		row.nulls[message_col_receipt] = false;
 		row.tag = {.unreported = Max(before.tag.unreported, 1), .phase = DeliveryPhase::once};
+		row.values[message_col_last_error] = job_timeout_error(&row);
+		row.nulls[message_col_last_error] = false;
 		(void) message_update_unless_locked(messages, &before, &row, in->queue.queue_id);
 	});
 }

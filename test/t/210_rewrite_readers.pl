@@ -26,7 +26,8 @@ sql(q{
 	CREATE PROCEDURE rewrite(name text) LANGUAGE plpgsql AS $$
 	BEGIN
 		EXECUTE (SELECT format('ALTER TABLE %s ALTER %I TYPE %s USING coalesce(%2$I, %2$I)', attrelid::regclass, attname, atttypid::regtype)
-			FROM pg_attribute WHERE attrelid = ('queen.' || name)::regclass AND attnum = 1);
+			FROM pg_attribute WHERE attrelid = ('queen.' || name)::regclass AND attnum > 0 AND attcollation = 0 AND attgenerated = ''
+			ORDER BY (SELECT count(*) FROM pg_depend WHERE refobjid = attrelid AND refobjsubid = attnum), attnum LIMIT 1);
 	END $$;
 	CREATE FUNCTION rows_of(call text, OUT result text) LANGUAGE plpgsql SET client_min_messages = warning AS $$
 	BEGIN
