@@ -14,17 +14,20 @@
 namespace queen::core
 {
 
-/* A parsed rule. Bit n of a set represents the value n, so days and months never have bit 0 set. */
+/* Stands for "L" among the weeks of a month. */
+inline constexpr int cron_last_week = 6;
+
+/* A parsed rule. Bit n of a set represents the value n. */
 struct CronSpec
 {
 	std::int64_t every; /* the seconds of @every; 0: use the sets */
 	std::uint64_t minutes;
 	std::uint32_t hours;
-	std::uint32_t days;
+	std::uint32_t days; /* bit 0: the last of the month */
 	std::uint16_t months;
-	std::uint8_t weekdays; /* bit 0: Sunday */
-	bool either_day;	   /* days or weekdays must match; if false, both must */
-	bool elapsed;		   /* fires twice in a repeated hour, and not for a skipped one */
+	std::uint64_t weekdays; /* bit 0: Sunday; byte 0 holds for every week, and byte n for "#n" */
+	bool either_day;		/* days or weekdays must match; if false, both must */
+	bool elapsed;			/* fires twice in a repeated hour, and not for a skipped one */
 
 	bool operator==(const CronSpec &) const = default;
 };
@@ -50,6 +53,7 @@ enum class CronReason : std::uint8_t
 	reversed_range,
 	step_without_range,
 	bad_step,
+	bad_week,
 	never_matches,
 	unknown_nickname,
 	bad_interval,
@@ -84,7 +88,7 @@ inline constexpr std::int64_t cron_largest_offset = 86400;
 inline constexpr std::int64_t cron_first_second = -210866803200;
 inline constexpr std::int64_t cron_last_second = 9224318015999;
 
-/* How far ahead to search. The longest possible gap is 36 years: 29 February on a Friday or Sunday. */
+/* How far ahead to search. The longest possible gap is 40 years: a fifth Friday in February. */
 inline constexpr std::int64_t cron_horizon = std::int64_t{50} * 366 * 86400;
 
 /*

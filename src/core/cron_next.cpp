@@ -102,11 +102,18 @@ days_that_match(const CronSpec &spec, const Month &month) noexcept
 
 	/* rotate the weekdays to start at day 1, then repeat them; 1 January 1970 was a Thursday */
 	const std::int64_t weekday = month.first + 4 - floor_div(month.first + 4, 7) * 7;
-	const std::uint64_t week = (spec.weekdays >> weekday | spec.weekdays << (7 - weekday)) & 0x7f;
-	const auto by_weekday = static_cast<std::uint32_t>(week * 0x10204081 << 1);
-	const std::uint32_t valid_days = static_cast<std::uint32_t>((std::uint64_t{2} << month.length()) - 2);
+	const auto days_of = [&](int week) {
+		const std::uint64_t set = spec.weekdays >> (8 * week) & 0x7f;
 
-	return (spec.either_day ? spec.days | by_weekday : spec.days & by_weekday) & valid_days;
+		return ((set >> weekday | set << (7 - weekday)) & 0x7f) * 0x10204081 << 1;
+	};
+	const std::uint64_t by_date = spec.days | std::uint64_t{spec.days & 1} << month.length();
+	const std::uint64_t valid_days = (std::uint64_t{2} << month.length()) - 2;
+	std::uint64_t by_weekday = days_of(0);
+
+	for (int week = 1; week <= cron_last_week; week++)
+		by_weekday |= days_of(week) & std::uint64_t{0x7f} << ((week == cron_last_week ? month.length() : 7 * week) - 6);
+	return static_cast<std::uint32_t>((spec.either_day ? by_date | by_weekday : by_date & by_weekday) & valid_days);
 }
 
 /* Find the first matching day in [day, last]. */

@@ -90,6 +90,12 @@ class Scanner
 		return true;
 	}
 
+	bool
+	take_last() noexcept
+	{
+		return take('L') || take('l');
+	}
+
 	void
 	skip_blanks() noexcept
 	{
@@ -171,7 +177,21 @@ parse_value(Scanner &in, const FieldRule &rule, int first, int &value) noexcept
 	return true;
 }
 
-/* Parse "a", "*[/step]" or "a-b[/step]". */
+/* Parse what follows the "#" of "fri#2" or "fri#L". */
+bool
+parse_week(Scanner &in, int weekday, FieldSet &set) noexcept
+{
+	const std::size_t begin = in.position();
+	const bool is_last = in.take_last();
+	const int week = is_last ? cron_last_week : static_cast<int>(in.number(5));
+
+	if (!is_last && (week < 1 || week > 5))
+		return in.fail(CronReason::bad_week, CronField::weekday, begin);
+	set.bits |= std::uint64_t{1} << (8 * week + weekday % 7);
+	return true;
+}
+
+/* Parse "a", "*[/step]", "a-b[/step]", "L" or "a#week". */
 bool
 parse_item(Scanner &in, const FieldRule &rule, FieldSet &set) noexcept
 {
@@ -181,12 +201,19 @@ parse_item(Scanner &in, const FieldRule &rule, FieldSet &set) noexcept
 	int step = 1;
 	bool range = true;
 
+	if (rule.field == CronField::day && in.take_last())
+	{
+		set.bits |= 1;
+		return true;
+	}
 	if (in.take('*'))
 		set.star = true;
 	else
 	{
 		if (!parse_value(in, rule, 0, first))
 			return false;
+		if (rule.field == CronField::weekday && in.take('#'))
+			return parse_week(in, first, set);
 		last = first;
 		range = in.take('-');
 		if (range && !parse_value(in, rule, first, last))
@@ -249,7 +276,7 @@ matches_ever(const CronSpec &spec) noexcept
 CronSpec
 spec_of(const FieldSet (&set)[fields]) noexcept
 {
-	const std::uint64_t weekdays = (set[4].bits | set[4].bits >> 7) & 0x7f;
+	const std::uint64_t weekdays = (set[4].bits & ~std::uint64_t{0x80}) | (set[4].bits >> 7 & 1);
 	const bool each_hour = set[1].bits == all_of(field_rules[1]);
 
 	return {0,
@@ -257,7 +284,7 @@ spec_of(const FieldSet (&set)[fields]) noexcept
 			static_cast<std::uint32_t>(set[1].bits),
 			static_cast<std::uint32_t>(set[2].bits),
 			static_cast<std::uint16_t>(set[3].bits),
-			static_cast<std::uint8_t>(weekdays),
+			weekdays,
 			!set[2].star && !set[4].star,
 			each_hour || (set[0].star && set[1].star)};
 }
@@ -278,6 +305,10 @@ parse_fields(Scanner &in, CronSpec &spec) noexcept
 	in.skip_blanks();
 	if (!in.at_end())
 		return in.fail(CronReason::extra_field, CronField::whole, in.position());
+
+	/* both would have to match, which they may never do */
+	if (set[4].bits > 0xff && set[2].star && set[2].bits != all_of(field_rules[2]))
+		return in.fail(CronReason::bad_week, CronField::whole, 0);
 
 	const CronSpec parsed = spec_of(set);
 	if (!matches_ever(parsed))

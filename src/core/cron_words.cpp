@@ -51,6 +51,8 @@ cron_reason_text(CronReason reason) noexcept
 			return "A step must follow \"*\" or a range.";
 		case CronReason::bad_step:
 			return "A step must be between 1 and the size of the field's range.";
+		case CronReason::bad_week:
+			return "After \"#\" comes 1 to 5, or L for the last, and the day of the month cannot be \"*\" with a step.";
 		case CronReason::never_matches:
 			return "No year has such a day.";
 		case CronReason::unknown_nickname:

@@ -27,12 +27,12 @@ TEST(CronParse, FieldsAreSets)
 	EXPECT_EQ(rule("*/20 */12 */15 */6 */3").hours, 1u | 1 << 12);
 	EXPECT_EQ(rule("*/20 */12 */15 */6 */3").days, 1u << 1 | 1 << 16 | 1u << 31);
 	EXPECT_EQ(rule("*/20 */12 */15 */6 */3").months, 1 << 1 | 1 << 7);
-	EXPECT_EQ(rule("*/20 */12 */15 */6 */3").weekdays, 1 | 1 << 3 | 1 << 6);
+	EXPECT_EQ(rule("*/20 */12 */15 */6 */3").weekdays, 1u | 1 << 3 | 1 << 6);
 	EXPECT_EQ(rule("*/60 */24 */31 */12 */7").minutes, 1u);
 	EXPECT_EQ(rule("*/60 */24 */31 */12 */7").hours, 1u);
 	EXPECT_EQ(rule("*/60 */24 */31 */12 */7").days, 1u << 1);
 	EXPECT_EQ(rule("*/60 */24 */31 */12 */7").months, 1 << 1);
-	EXPECT_EQ(rule("*/60 */24 */31 */12 */7").weekdays, 1);
+	EXPECT_EQ(rule("*/60 */24 */31 */12 */7").weekdays, 1u);
 	EXPECT_EQ(rule("59 23 31 12 7").minutes, std::uint64_t{1} << 59);
 	EXPECT_EQ(rule("10-20/5,1 0 1 1 1").minutes, (1u << 1 | 1 << 10 | 1 << 15 | 1 << 20));
 }
@@ -45,7 +45,7 @@ TEST(CronParse, NamesAndSunday)
 	EXPECT_EQ(rule("0 0 * * fri-sun"), rule("0 0 * * 5,6,0"));
 	EXPECT_EQ(rule("0 0 * * sun-tue"), rule("0 0 * * 0-2"));
 	EXPECT_EQ(rule("0 0 * * 5-7"), rule("0 0 * * 0,5,6"));
-	EXPECT_EQ(rule("0 0 * * 0-7").weekdays, 0x7f);
+	EXPECT_EQ(rule("0 0 * * 0-7").weekdays, 0x7fu);
 	EXPECT_EQ(rule("  00 \t 000 * 01  *\t"), rule("0 0 * 1 *"));
 }
 
@@ -109,9 +109,11 @@ TEST(CronParse, WhatIsWrongAndWhere)
 		{"0 1- * * *", R::expected_value, F::hour, 4},
 		{"-1 0 * * *", R::expected_value, F::minute, 0},
 		{"0 0 ? * *", R::expected_value, F::day, 4},
-		{"0 0 * * 5#2", R::unexpected_character, F::weekday, 9},
+		{"0 0 * * 5#6", R::bad_week, F::weekday, 10},
+		{"0 0 */2 * 5#2", R::bad_week, F::whole, 0},
+		{"0 0 5#2 * *", R::unexpected_character, F::day, 5},
 		{"0 0 15W * *", R::unexpected_character, F::day, 6},
-		{"0 0 L * *", R::unknown_name, F::day, 4},
+		{"0 0 * L *", R::unknown_name, F::month, 6},
 		{"** 0 * * *", R::unexpected_character, F::minute, 1},
 		{"*-5 0 * * *", R::unexpected_character, F::minute, 1},
 		{"1-2-3 0 * * *", R::unexpected_character, F::minute, 3},
@@ -212,6 +214,8 @@ random_text(Random &random)
 										"@weekly",
 										"59 23 31 12 7",
 										"0 0 30 2,4 *",
+										"0 0 * 2 fri#5",
+										"0 0 L * 7#L",
 										"0 0 29 2 sat-sun"};
 	std::string text;
 
@@ -249,9 +253,9 @@ expect_whole(const CronSpec &spec, const std::string &text)
 	}
 	EXPECT_TRUE(spec.minutes != 0 && spec.minutes >> 60 == 0) << text;
 	EXPECT_TRUE(spec.hours != 0 && spec.hours >> 24 == 0) << text;
-	EXPECT_TRUE(spec.days != 0 && (spec.days & 1) == 0) << text;
+	EXPECT_TRUE(spec.days != 0) << text;
 	EXPECT_TRUE(spec.months != 0 && (spec.months & 1) == 0 && spec.months >> 13 == 0) << text;
-	EXPECT_TRUE(spec.weekdays != 0 && spec.weekdays >> 7 == 0) << text;
+	EXPECT_TRUE(spec.weekdays != 0 && (spec.weekdays & 0xff80808080808080) == 0) << text;
 }
 
 /* No date of a leap year is such a day, whatever the weekday. */
@@ -303,6 +307,7 @@ TEST(CronProperty, AnyTextIsARuleOrAnErrorAndMeansWhatTheNaiveParserSays)
 			between(random, core::cron_first_second, core::cron_last_second - core::cron_horizon);
 		const std::optional<std::int64_t> found = next(spec, after, zone);
 		ASSERT_TRUE(found.has_value() && *found > after) << text << " " << after;
+		ASSERT_TRUE(spec.every > 0 || minute_matches(spec, *found)) << text << " " << after;
 		rules++;
 	}
 	EXPECT_GT(rules, 10'000);

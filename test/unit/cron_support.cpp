@@ -169,8 +169,16 @@ minute_matches(const CronSpec &spec, std::int64_t label)
 	std::tm t{};
 
 	gmtime_r(&time, &t);
-	const bool day = (spec.days >> t.tm_mday & 1) != 0;
-	const bool weekday = (spec.weekdays >> t.tm_wday & 1) != 0;
+	const auto month_ends_within = [&](std::time_t days) {
+		const std::time_t later = time + days * 86400;
+		std::tm then{};
+
+		return gmtime_r(&later, &then)->tm_mon != t.tm_mon;
+	};
+	const auto in_week = [&](int week) { return (spec.weekdays >> (8 * week + t.tm_wday) & 1) != 0; };
+	const bool day = (spec.days >> t.tm_mday & 1) != 0 || ((spec.days & 1) != 0 && month_ends_within(1));
+	const bool weekday =
+		in_week(0) || in_week((t.tm_mday + 6) / 7) || (in_week(core::cron_last_week) && month_ends_within(7));
 	return t.tm_sec == 0 && (spec.minutes >> t.tm_min & 1) != 0 && (spec.hours >> t.tm_hour & 1) != 0 &&
 		   (spec.months >> (t.tm_mon + 1) & 1) != 0 && (spec.either_day ? day || weekday : day && weekday);
 }
@@ -224,6 +232,24 @@ naive_number(const std::string &text)
 	return digits.size() > 8 ? 99999999 : std::stoi(digits);
 }
 
+/* The bit of "l" or "fri#2" in field number n. */
+std::optional<std::uint64_t>
+naive_ordinal(const std::string &item, std::size_t n, const std::map<std::string, int> &names)
+{
+	const std::vector<std::string> parts = cut(item, "#");
+
+	if (n == 2 && item == "l")
+		return 1;
+	if (n != 4 || parts.size() != 2)
+		return std::nullopt;
+
+	const int day = names.count(parts[0]) != 0 ? names.at(parts[0]) : naive_number(parts[0]).value_or(8);
+	const int week = naive_number(parts[1]).value_or(0);
+	if (day > 7 || week > 5 || (week == 0 && parts[1] != "l"))
+		return std::nullopt;
+	return std::uint64_t{1} << (8 * (week == 0 ? core::cron_last_week : week) + day % 7);
+}
+
 /* Field number n of five: its bits, where a weekday's bit 7 is still its own. */
 std::optional<std::uint64_t>
 naive_field(const std::string &text, std::size_t n)
@@ -251,6 +277,11 @@ naive_field(const std::string &text, std::size_t n)
 
 	for (const std::string &item : cut(text, ","))
 	{
+		if (const std::optional<std::uint64_t> bit = naive_ordinal(item, n, names[n]))
+		{
+			bits |= *bit;
+			continue;
+		}
 		const std::vector<std::string> parts = cut(item, "/");
 		const std::vector<std::string> ends = cut(parts[0], "-");
 		std::vector<int> values;
@@ -310,12 +341,14 @@ naive_parse(std::string text)
 		bits[n] = *field;
 	}
 	const auto star = [&words](std::size_t n) { return words[n].find('*') != std::string::npos; };
+	if (words[4].find('#') != std::string::npos && star(2) && bits[2] != 0xfffffffe)
+		return std::nullopt;
 	return CronSpec{0,
 					bits[0],
 					static_cast<std::uint32_t>(bits[1]),
 					static_cast<std::uint32_t>(bits[2]),
 					static_cast<std::uint16_t>(bits[3]),
-					static_cast<std::uint8_t>((bits[4] | bits[4] >> 7) & 0x7f),
+					(bits[4] & 0x80) != 0 ? (bits[4] - 0x80) | 1 : bits[4],
 					!star(2) && !star(4),
 					bits[1] == 0xffffff || (star(0) && star(1))};
 }

@@ -41,8 +41,17 @@ TEST(CronNext, Calendar)
 	EXPECT_EQ(shown("*/50 22-23 31 12 *", "1969-12-31 23:00", utc_zone(), 2),
 			  (Times{"1969-12-31 23:50", "1970-12-31 22:00"}));
 	EXPECT_EQ(shown("0 0 * * mon-fri", "2024-03-01 08:00", utc_zone(), 1), (Times{"2024-03-04 00:00"}));
-	/* the rarest */
 	EXPECT_EQ(shown("0 0 29 2 */5", "2284-02-29 00:00", utc_zone(), 1), (Times{"2320-02-29 00:00"}));
+}
+
+TEST(CronNext, LastDaysAndNthWeekdays)
+{
+	EXPECT_EQ(shown("0 0 L * *", "2024-01-31 00:00", utc_zone(), 3),
+			  (Times{"2024-02-29 00:00", "2024-03-31 00:00", "2024-04-30 00:00"}));
+	EXPECT_EQ(shown("0 0 * * thu#1,fri#L", "2024-02-01 00:00", utc_zone(), 3),
+			  (Times{"2024-02-23 00:00", "2024-03-07 00:00", "2024-03-29 00:00"}));
+	/* the rarest */
+	EXPECT_EQ(shown("0 0 * 2 sun#5", "2088-02-29 00:00", utc_zone(), 1), (Times{"2128-02-29 00:00"}));
 }
 
 TEST(CronNext, EveryCountsFromTheAnchor)
