@@ -27,6 +27,9 @@ Metrics/CyclomaticComplexity:
 Metrics/MethodLength:
   Max: 16
 
+Metrics/ModuleLength:
+  Max: 160
+
 Metrics/ParameterLists:
   CountKeywordArgs: false
 

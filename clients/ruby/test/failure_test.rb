@@ -314,7 +314,36 @@ class FailureTest < QueenTest
     end
   end
 
+  if ActiveJob::Base.respond_to?(:after_discard)
+    test "after_discard runs once, when the job is given up" do
+      configure("default", retry_delay: 0, max_delivery_attempts: 3)
+      seen = @seen
+      script { |name| raise name.constantize }
+      runs = { IOError => 3, Queen::Retry => 3, Queen::Fail => 1, ScriptJob::Flaky => 2, ScriptJob::Obsolete => 1 }
+      runs.each_key { |error| ScriptJob.perform_later(error.name) }
+      callback = proc do |job, error|
+        seen << [error.class, job.queen.attempt * job.executions]
+        raise "the callback is broken" if error.is_a?(Queen::Fail)
+      end
+      with_setting(ScriptJob, :after_discard_procs, [callback]) { work_off }
+      assert_equal runs.tally, all_seen.tally
+    end
+  end
+
   if Rails.respond_to?(:error)
+    test "the error reporter gets each kind of failure once, in its first attempt" do
+      configure("default", retry_delay: "1 hour")
+      script do |how|
+        sleep if how == "sleep"
+        how == "exit" ? Thread.exit : raise(how.constantize)
+      end
+      ScriptJob.set(time_limit: 0.01).perform_later("sleep")
+      ScriptJob.set(max_attempts: 1).perform_later("Queen::Retry")
+      %w[exit LoadError Queen::Retry].each { |how| ScriptJob.perform_later(how) }
+      assert_equal %w[LoadError Queen::Error Queen::Retry Queen::TimeLimitExceeded],
+                   tracked_errors { work_off }.map { |error| error.class.name }.sort
+    end
+
     test "the error reporter gets failures, but no postponement" do
       configure("default", retry_delay: "1 hour")
       seen = @seen

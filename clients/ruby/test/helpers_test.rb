@@ -30,6 +30,35 @@ class QueenHelpersTest < ActiveSupport::TestCase
     assert_match "Flaky", queen_jobs(ScriptJob, state: "dead").first.error
   end
 
+  test "jobs, retries and postponements are due by the test's clock, wherever it has travelled" do
+    [Time.utc(2001), Time.utc(2035)].each do |start|
+      travel_to start
+      steps = [-> { retry_job(wait: 1.hour) }, -> { raise Queen::Postpone.new(delay: 1.hour) }, -> {}]
+      ScriptJob.script = -> { instance_exec(&steps.shift) }
+      ScriptJob.set(wait: 1.hour).perform_later
+      3.times do
+        assert_queen_enqueued ScriptJob, run_at: 1.hour.from_now
+        travel 59.minutes
+        assert_equal 0, perform_queen_jobs
+        travel 1.minute
+        assert_equal 1, perform_queen_jobs
+      end
+    end
+  end
+
+  test "a job does not run if the test has travelled past its ttl" do
+    [1.hour, 3.hours].each { |ttl| NoteJob.set(ttl:).perform_later(ttl.inspect) }
+    travel 2.hours
+    assert_equal [1, ["3 hours"]], [perform_queen_jobs, Note.pluck(:text)]
+  end
+
+  test "a refutation does not hold merely because of how it is written" do
+    options = { queue: :later, key: 7, priority: -1 }
+    NoteJob.set(**options).perform_later("x")
+    assert_raises(Minitest::Assertion) { refute_queen_enqueued NoteJob, **options, state: :ready }
+    assert_raises(ArgumentError) { refute_queen_enqueued ScriptJob, arguments: [] }
+  end
+
   test "a job that always wants to run again at once is an error" do
     ScriptJob.script = -> { raise Queen::Postpone.new(delay: 0) }
     ScriptJob.perform_later

@@ -63,6 +63,48 @@ class RecurringTest < QueenTest
     thread&.join
   end
 
+  test "a run is dropped while a job has its class's dedup_key" do
+    Queen.config.recurring = { often: { class: "NoteJob", cron: "@every 1s", queue: "slow", args: "x" } }
+    with_setting(NoteJob, :queen_defaults, { dedup_key: ->(text) { text }, dedup_scope: :class }) do
+      id = NoteJob.set(queue: "slow").perform_later("x").provider_job_id
+      work_off
+      first = value("SELECT next_at FROM queen.list_cron_rules('slow')")
+      eventually { value("SELECT next_at FROM queen.list_cron_rules('slow')")&.>(first) }
+      assert_equal [id], jobs("slow", "ready").pluck("message_id")
+    end
+  end
+
+  # Debian 12 has Fugit, and Debian 13 does not.
+  if Gem::Specification.find_all_by_name("fugit").any?
+    test "the schedules of other adapters are due when Fugit says" do
+      texts = ["every day at 5pm", "every 15 minutes", "every weekday at 9:30 in America/New_York", "@noon",
+               "0 30 2 * * *", "0 5 * * * Asia/Tokyo", "0 5 * * * +02:00", "5/20 22-2 * * fri-mon", "0 24 13 * fri",
+               "0 0 L * *", "0 0 1,last 2 *", "0 9 * * tue#2", "0 9 * * fri#-1", "0 9 * * 7#5"]
+      Queen.config.recurring = texts.index_with { |schedule| { class: "NoteJob", schedule:, queue: "slow" } }
+      before = Time.current
+      work_off
+      rules = sql("SELECT substr(timer_key, 7), next_at FROM queen.list_cron_rules('slow')").to_h
+      texts.each do |text|
+        due = [before, Time.current].map { |time| Fugit.parse(text).next_time(time).to_i }
+        assert_includes due, rules.fetch(text).to_i, text
+      end
+    end
+
+    test "a schedule becomes an interval or several rules, or is refused, rather than changed" do
+      { "every 30 seconds" => ["@every 30s"], "*/10 * * * * *" => ["@every 10s"], "every 90 minutes" => ["@every 90m"],
+        "every day at 9:15 and 17:30" => ["15 9 * * *", "30 17 * * *"], "0 0 */2 * fri-sun" => ["0 0 */2 * fri-sun"] }
+        .each { |text, rules| assert_equal rules, Queen::Worker::Schedule.read(text).map(&:first) }
+      ["0 9 * * mon%2", "30 0 9 * * *", "0 0 -2 * *", "0 0 13 * 5&", "2035-01-01", ""].each do |text|
+        assert_raises(ArgumentError, text) { Queen::Worker::Schedule.read(text) }
+      end
+    end
+  else
+    test "a schedule that needs Fugit says so" do
+      Queen.config.recurring = { nightly: { class: "NoteJob", schedule: "every day at 5pm" } }
+      assert_match 'add gem "fugit"', assert_raises(Queen::SetupError) { work_off }.message
+    end
+  end
+
   test "a faulty rule is named when the worker starts" do
     [{ class: "NoteJob", cron: "sometimes" }, { class: "Note", cron: "@daily" }, { class: "NoteJob" }].each do |rule|
       Queen.config.recurring = { nightly: rule }

@@ -29,6 +29,7 @@ class QueenTest < ActiveSupport::TestCase
   setup do
     @seen = Thread::Queue.new
     @config = Queen.config.dup
+    Queen::Notice.instance_variable_get(:@given).clear
     @stderr = $stderr
     $stderr = @log = StringIO.new
   end
@@ -38,7 +39,7 @@ class QueenTest < ActiveSupport::TestCase
   ensure
     $stderr = @stderr
     warn @log.string unless passed? || skipped?
-    Queen.config.merge!(@config)
+    Queen.config.replace(@config)
     sql("SELECT queen.drop_queue(queue) FROM queen.list_queues()")
     Note.delete_all
   end
@@ -119,6 +120,18 @@ class QueenTest < ActiveSupport::TestCase
     yield
   ensure
     owner.public_send("#{name}=", usual)
+  end
+
+  # The errors that Rails.error gets during the block.
+  def tracked_errors
+    errors = []
+    tracker = Object.new
+    tracker.define_singleton_method(:report) { |error, **| errors << error }
+    Rails.error.subscribe(tracker)
+    yield
+    errors
+  ensure
+    Rails.error.unsubscribe(tracker)
   end
 
   def free_address

@@ -27,7 +27,10 @@ module Queen
       end
 
       def load_job(json)
-        data = parse(json)
+        restore_job(parse(json))
+      end
+
+      def restore_job(data)
         orders = data.delete(KEY_ORDER) if data.is_a?(Hash)
         orders ? reorder(data, orders.index_by(&:sort)) : data
       end
@@ -54,11 +57,17 @@ module Queen
 
       # The name of a queue, partition or key. A record is named by its global id.
       def name(value)
-        text = utf8((value.respond_to?(:to_global_id) ? value.to_global_id : value).to_s)
+        text = utf8(identify(value).to_s)
         return text if text.valid_encoding? && text.bytesize.between?(1, 255) && !text.match?(/[\x00-\x1f\x7f]/)
 
         raise EncodeError, "#{text.scrub[0, 80].inspect} is no valid name or key: " \
                            "use 1 to 255 bytes of UTF-8 without control characters"
+      end
+
+      def choice(option, value, choices)
+        return value&.to_s if value.nil? || choices.include?(value.to_s)
+
+        raise ArgumentError, "#{option} must be one of #{choices.join(', ')}, not #{value.inspect}"
       end
 
       def id(value)
@@ -94,6 +103,15 @@ module Queen
       end
 
       private
+
+      # The text of an array would have all the columns of its records, which change and may be secret.
+      def identify(value)
+        case value
+        when Array then value.map { |item| identify(item) }
+        when Hash then value.transform_values { |item| identify(item) }
+        else value.respond_to?(:to_global_id) ? value.to_global_id.to_s : value
+        end
+      end
 
       # Also collects the order of each set of keys. Two orders of one set cannot be told apart later.
       def fits_jsonb?(value, orders)

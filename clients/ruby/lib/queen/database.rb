@@ -16,32 +16,26 @@ module Queen
       "3F000" => INSTALL
     }.freeze
 
+    # Stands in for a worker's session.
+    Borrowed = Struct.new(:pool) do
+      def value(*arguments) = Database.value(*arguments, pool:)
+    end
+
     @checked = ObjectSpace::WeakMap.new
 
     class << self
-      # The writer's pool in the default shard, whichever role or shard the caller is connected to: a replica takes no
-      # jobs, and no worker would look for them in another shard.
-      def pool
-        owner = Queen.config.connection_class.to_s.constantize
-        role = (ActiveRecord.respond_to?(:writing_role) ? ActiveRecord : ActiveRecord::Base).writing_role
-        found = owner.default_connection_handler
-                     .retrieve_connection_pool(owner.connection_specification_name, role:, shard: owner.default_shard)
-        found or raise SetupError, "#{owner} has no connection for writing: check config/database.yml"
-      end
-
       # Returns the rows as hashes. exec_query bypasses the query cache, and prepares no statement.
-      def query(sql, *values)
-        source = pool
-        source.with_connection do |connection|
-          @checked[source] ||= check_version(connection.exec_query(VERSION_QUERY, "SCHEMA").first)
+      def query(sql, *values, pool: Pools.home)
+        pool.with_connection do |connection|
+          @checked[pool] ||= check_version(connection.exec_query(VERSION_QUERY, "SCHEMA").first)
           connection.exec_query(sql, "Queen", values).to_a
         end
       rescue ActiveRecord::StatementInvalid => e
         raise explain(e.cause) || e
       end
 
-      def value(sql, *values)
-        query(sql, *values).first&.values&.first
+      def value(...)
+        query(...).first&.values&.first
       end
 
       def check_version(row)

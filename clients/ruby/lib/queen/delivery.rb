@@ -10,6 +10,8 @@ module Queen
 
     attr_reader :queue, :message_id, :group, :partition, :offset, :successors, :time_limit
     attr_accessor :idempotency_key, :retries_exhausted
+    # The message with which a continuation goes on, as a field of queen.enqueue_many.
+    attr_accessor :progress
 
     class << self
       # The delivery that this thread works on, or nil.
@@ -78,7 +80,7 @@ module Queen
     # Completes the message in the current transaction, so that the work and its completion commit together.
     def complete!
       return unless @lease
-      return if @lease.complete(self)
+      return if Transactions.completing { |pool| @lease.complete(self, pool) }
 
       raise Lost, "message #{message_id} is no longer this worker's"
     end
@@ -87,6 +89,22 @@ module Queen
     # A retry for an error still waits: it is due only if complete! is rolled back.
     def follow_with(successor) # :nodoc:
       @lease.completing? && !successor.error ? Successors.add(successor.job) : successors << successor
+    end
+
+    def note_sent(ids) # :nodoc:
+      @sent_itself = true if ids.include?(message_id)
+    end
+
+    # Whether a job that it has enqueued was dropped as its own duplicate. With complete!, the server adds that job.
+    def swallowed_next? # :nodoc:
+      @sent_itself && !@lease.completing?
+    end
+
+    # Whether the error makes a dead letter.
+    def fatal?(error) # :nodoc:
+      return false if error.is_a?(Postpone) || error.is_a?(Lost) || error.instance_of?(Interrupt)
+
+      error.is_a?(Fail) || (retries_exhausted && !error.is_a?(Retry)) || @lease&.last_attempt? || false
     end
 
     def limit_time(seconds) # :nodoc:
@@ -98,12 +116,9 @@ module Queen
       "#{offset ? 'message' : 'job'} #{message_id} of #{queue.inspect}"
     end
 
-    def json # :nodoc:
-      @row["message"]
-    end
-
-    def bytes # :nodoc:
-      @row["payload"]&.unpack1("m")
+    # Returns the value of a JSON message and nil, or nil and the bytes.
+    def content # :nodoc:
+      @row["message"] ? Envelope.unseal(Codec.parse(@row["message"])) : [nil, @row["payload"]&.unpack1("m")]
     end
 
     def inspect

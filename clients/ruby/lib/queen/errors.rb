@@ -12,6 +12,9 @@ module Queen
   # A value cannot be stored. Nothing was sent, so the transaction can go on.
   class EncodeError < Error; end
 
+  # The call cannot commit with the open transactions. Nothing was sent.
+  class TransactionError < Error; end
+
   # The message is no longer this worker's, so the transaction that tried to complete it must roll back.
   class Lost < Error; end
 
@@ -20,6 +23,9 @@ module Queen
 
   # Makes a dead letter at once.
   class Fail < Verdict; end
+
+  # The codec cannot read the message, which therefore becomes a dead letter.
+  class DecodeError < Fail; end
 
   # Uses up an attempt, and makes the next one after the delay.
   class Retry < Verdict

@@ -4,8 +4,10 @@ module Queen
   # What queen adds to every Active Job class.
   module Job
     extend ActiveSupport::Concern
+    include JobFailures
 
-    OPTIONS = %i[key dedup_key on_duplicate ttl max_attempts headers time_limit].freeze
+    OPTIONS = %i[key dedup_key dedup_scope on_duplicate ttl max_attempts headers time_limit].freeze
+    ACTIVE_JOB_OPTIONS = %i[wait wait_until queue priority error].freeze
 
     included do
       class_attribute :queen_defaults, instance_accessor: false, default: {}.freeze
@@ -16,7 +18,13 @@ module Queen
       # Options for every job of this class. A lambda gets the job's arguments.
       def queen_options(**options)
         Codec.time_limit(options[:time_limit]) unless options[:time_limit].is_a?(Proc)
+        Dedup.scope(options[:dedup_scope])
         self.queen_defaults = queen_defaults.merge(options.assert_valid_keys(OPTIONS)).freeze
+      end
+
+      # A queue that a block chooses is taken for the default one, which is itself a block.
+      def queen_queue # :nodoc:
+        queue_name.is_a?(String) ? queue_name : queue_name_from_part(nil)
       end
     end
 
@@ -33,24 +41,14 @@ module Queen
     end
 
     def set(options = {})
-      queen_overrides.merge!(options.slice(*OPTIONS))
+      queen_set(options)
       super
     end
 
     # Before Rails 7.0, this does not call set.
     def enqueue(options = {})
-      queen_overrides.merge!(options.slice(*OPTIONS))
+      queen_set(options)
       super
-    end
-
-    # Active Job does not tell the adapter why it retries.
-    def retry_job(options = {})
-      @queen_last_error = options[:error] || @queen_rescued
-      super
-    end
-
-    def queen_error # :nodoc:
-      @queen_last_error if @queen_last_error.is_a?(Exception)
     end
 
     # Whether a retry asks for options that only a new job can get.
@@ -61,26 +59,37 @@ module Queen
     def deserialize(job_data)
       delivery = Delivery.current
       @queen = delivery if delivery && delivery.message_id == job_data["provider_job_id"]
+      @queen_data = job_data.except("provider_job_id")
       @queen_options = job_data["queen"]&.symbolize_keys&.slice(*OPTIONS)
       super
     end
 
-    # A handler of rescue_from may call retry_job without passing the error.
-    def rescue_with_handler(exception)
-      @queen_rescued = exception
-      super unless exception.is_a?(Verdict) || exception.is_a?(Interrupt)
-    ensure
-      @queen_rescued = nil
-    end
-
     # The options in force. A retry has those of its first enqueue, since its arguments may not be readable.
-    def queen_options # :nodoc:
-      return queen_inherited_options.merge(queen_overrides) if @queen
+    def queen_options(overrides = queen_overrides) # :nodoc:
+      defaults = self.class.queen_defaults
+      given = (@queen ? defaults.slice(:dedup_scope) : defaults.except(:time_limit)).merge(overrides)
+      options = Dedup.apply(self.class, given.transform_values { queen_value(_1) })
+      return queen_inherited_options.merge(options) if @queen
 
-      self.class.queen_defaults.except(:time_limit).merge(queen_overrides).transform_values { queen_value(_1) }
+      Notice.once "#{self.class}: on_duplicate needs a dedup_key" if given[:on_duplicate] && !given.key?(:dedup_key)
+      options
     end
 
     private
+
+    # Other gems add options of their own, so an unknown one is no error.
+    def queen_set(options)
+      queen_overrides.merge!(options.slice(*OPTIONS).symbolize_keys)
+      return if options.empty? || !queue_adapter.is_a?(ActiveJob::QueueAdapters.lookup(:queen))
+
+      known = ACTIVE_JOB_OPTIONS + OPTIONS
+      options.except(*known).each_key do |name|
+        Notice.once "#{self.class}: queen ignores the option #{name.inspect}; it knows #{known.join(', ')}"
+      end
+      return unless options[:priority].is_a?(String) && !options[:priority].match?(/\d/)
+
+      Notice.once "#{self.class}: set takes the priority #{options[:priority].inspect} for 0: pass a number"
+    end
 
     def queen_value(option)
       return option unless option.is_a?(Proc)
@@ -103,11 +112,6 @@ module Queen
       headers["last_error"] = Outcome.summary(queen_error) if queen_error
       { key: @queen.key, max_attempts: @queen.headers["queen_max_attempts"].to_s[/\A[1-9]\d{0,4}\z/], headers: }
         .merge(@queen_options || {})
-    end
-
-    # A job that has only asked for another run is not being discarded.
-    def run_after_discard_procs(exception)
-      super unless [Retry, Postpone, Interrupt].any? { |kind| exception.is_a?(kind) }
     end
   end
 end

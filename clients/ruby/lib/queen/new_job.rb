@@ -19,42 +19,48 @@ module Queen
       def build(queue, content, priority: nil, delay: nil, deliver_at: nil, key: nil, dedup_key: nil,
                 on_duplicate: nil, ttl: nil, max_attempts: nil, headers: nil)
         options = {
-          priority: choice(:priority, priority, PRIORITIES),
+          priority: Codec.choice(:priority, priority, PRIORITIES),
           delay: delay && Codec.interval(delay),
           deliver_at: deliver_at && Codec.timestamp(deliver_at),
           key: key && Codec.name(key),
           dedup_key: dedup_key && Codec.name(dedup_key),
-          on_duplicate: choice(:on_duplicate, on_duplicate, ON_DUPLICATE),
+          on_duplicate: Codec.choice(:on_duplicate, on_duplicate, ON_DUPLICATE),
           ttl: ttl && Codec.interval(ttl),
           max_attempts: max_attempts && Integer(max_attempts),
           headers: Tracing.inject(Codec.plain(headers || {})).presence
         }
-        new(Codec.name(queue), content.merge(options.compact))
+        new(Codec.name(queue), Envelope.seal(content).merge(options.compact))
       end
 
-      # Returns message_id and duplicate for each job, in their order. The queues are sorted, so that two calls lock
-      # their dedup keys in the same order.
+      # The message keeps what a run or a retry needs and a delivery does not tell.
+      def of_active_job(job, data, options, **notes)
+        kept = { dedup_key: options[:dedup_key]&.then { |key| Codec.name(key) }, ttl: options[:ttl]&.to_f,
+                 time_limit: Codec.time_limit(options[:time_limit]), **notes }.compact
+        data = data.except("provider_job_id")
+        data["queen"] = kept.stringify_keys if kept.any?
+        build(job.queue_name, Codec.dump_job(data), priority: priority_of(job.priority), **options.except(:time_limit))
+      end
+
+      # Yields message_id and duplicate for each job, in their order, once they are written. The queues are sorted, so
+      # that two calls lock their dedup keys in the same order.
       def insert(jobs)
         batches = jobs.group_by(&:queue).sort
-        rows = Database.query(INSERT, Codec.generate(batches.map { |queue, some| [queue, some.map(&:fields)] }))
-        row_of = batches.flat_map(&:last).zip(rows).to_h
-        jobs.map { |job| row_of.fetch(job) }
+        json = Codec.generate(batches.map { |queue, some| [queue, some.map(&:fields)] })
+        Transactions.sending("enqueue_many") do |pool|
+          row_of = batches.flat_map(&:last).zip(Database.query(INSERT, json, pool:)).to_h
+          Delivery.current&.note_sent(row_of.values.pluck("message_id"))
+          yield jobs.map { |job| row_of.fetch(job) }
+        end
       end
 
       # In Active Job, smaller numbers come first.
       def priority_of(number)
+        return number.to_s if PRIORITIES.include?(number.to_s)
+
         medium = Queen.config.medium_priorities
         return "medium" if number.nil? || medium.cover?(number.to_i)
 
         medium.begin && number.to_i < medium.begin ? "high" : "low"
-      end
-
-      private
-
-      def choice(option, value, choices)
-        return value&.to_s if value.nil? || choices.include?(value.to_s)
-
-        raise ArgumentError, "#{option} must be one of #{choices.join(', ')}, not #{value.inspect}"
       end
     end
 

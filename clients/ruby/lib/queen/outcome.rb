@@ -7,6 +7,7 @@ module Queen
     MESSAGE_LENGTH = 4000
     BACKTRACE_LENGTH = 50
     CAUSES = 3
+    PAUSED = "it continues from its last checkpoint"
 
     # The error is what the application's code has let escape, if anything.
     attr_reader :kind, :error
@@ -22,16 +23,21 @@ module Queen
           return new(:replace, delivery, error:, send: sends(delivery, delivery.successors))
         end
 
-        new(:retry, delivery, error:, delay: bounded(first.delay), extra_attempt: true, send: sends(delivery, others),
-                              **revision(first.job.fields))
+        fields = { delay: bounded(first.delay), send: sends(delivery, others), **revision(first.job.fields) }
+        return new(:postpone, delivery, error: PAUSED, **fields.except(:dedup_key)) if first.paused
+
+        new(:retry, delivery, error:, extra_attempt: true, **fields)
       end
 
       def of_error(delivery, error)
+        kept = revision(delivery.progress || {})
         case error
-        when TimeLimitExceeded then new(:retry, delivery, error)
+        when TimeLimitExceeded then new(:retry, delivery, error, **kept)
         when Interrupt then new(:interrupt, delivery, error)
-        when Postpone then new(:postpone, delivery, error, delay: bounded(error.delay) || 0, error: text_of(error))
-        when Retry then new(:retry, delivery, error, delay: bounded(error.delay))
+        when Postpone
+          new(:postpone, delivery, error, delay: bounded(error.delay) || 0, error: text_of(error), **kept)
+        when Retry then new(:retry, delivery, error, delay: bounded(error.delay), **kept)
+        when DecodeError then new(:fail, delivery, error, error: text_of(error))
         else new(error.is_a?(Fail) || delivery.retries_exhausted ? :fail : :retry, delivery, error)
         end
       end
@@ -93,6 +99,8 @@ module Queen
       @fields = fields.merge(delivery.offset ? { offset: delivery.offset } : { id: delivery.message_id }).compact
       @fields[:error] ||= Outcome.describe(error) if error
     end
+
+    def delay = @fields[:delay]
 
     def reason
       @fields[:error]&.lines&.first

@@ -10,6 +10,10 @@ module Queen
         Delivery.with(delivery) do
           Tracing.continue(delivery) { ActiveJob::Base.execute(job_data(delivery)) }
         end
+        return unless delivery.swallowed_next?
+
+        Notice.once "a job of #{delivery.queue.inspect} has enqueued another with its own dedup_key, which was " \
+                    "dropped as a duplicate: to pass the key on, enqueue it with set(wait: 0)"
       end
 
       def consume(delivery, class_name)
@@ -17,27 +21,37 @@ module Queen
           Tracing.continue(delivery) do
             consumer = class_name.constantize
             delivery.limit_time(consumer.time_limit)
-            consumer.new.consume(delivery.json ? Codec.parse(delivery.json) : delivery.bytes)
+            message, bytes = delivery.content
+            consumer.new.consume(bytes || message)
           end
         end
       end
 
-      # Returns Active Job's hash, or nil if the message is something else.
-      def decode(delivery)
-        data = Codec.load_job(delivery.json || delivery.bytes)
-        data if data["job_class"].is_a?(String) && data.fetch("arguments", []).is_a?(Array) &&
-                data.fetch("queen", {}).is_a?(Hash)
-      rescue StandardError, SystemStackError
-        nil
+      # Returns Active Job's hash, nil if the message is something else, or false if the codec cannot read it.
+      def peek(delivery)
+        decode(delivery)
+      rescue Verdict
+        false
       end
 
       private
+
+      def decode(delivery)
+        message, bytes = delivery.content
+        data = bytes ? Codec.load_job(bytes) : Codec.restore_job(message)
+        data if data["job_class"].is_a?(String) && data.fetch("arguments", []).is_a?(Array) &&
+                data.fetch("queen", {}).is_a?(Hash)
+      rescue Verdict, SetupError
+        raise
+      rescue StandardError, SystemStackError
+        nil
+      end
 
       # Jobs of cron rules and of SQL may have no more than a class and arguments.
       def job_data(delivery)
         data = decode(delivery) or raise Fail, NO_JOB
         check_class(data["job_class"])
-        data = data.except("executions", "exception_executions") if revived?(delivery, data)
+        data = data.except("executions", "exception_executions", "resumptions") if revived?(delivery, data)
         delivery.idempotency_key = data.dig("queen", "idempotency_key") || delivery.idempotency_key
         { "job_id" => delivery.idempotency_key, "queue_name" => delivery.queue, "arguments" => [], "executions" => 0,
           "exception_executions" => {}, "enqueued_at" => Time.now.utc.iso8601(9) }

@@ -23,15 +23,13 @@ module Queen
       end
     end
 
-    config.queen = ActiveSupport::OrderedOptions.new
-    config.queen.connection_class = "ActiveRecord::Base"
-    config.queen.medium_priorities = 0..0
-    config.queen.queue_options = {}
-    config.queen.recurring = nil
-    config.queen.discovery_interval = 10
-    config.queen.cancel_grace = 10
+    config.queen = ActiveSupport::OrderedOptions.new.merge!(Configuration::DEFAULTS.deep_dup)
+    config.after_initialize { Configuration.check }
 
-    ActiveSupport.on_load(:active_job) { include Queen::Job }
+    ActiveSupport.on_load(:active_job) do
+      include Queen::Job
+      ActiveJob::Continuable.prepend(JobFailures::Resumption) if defined?(ActiveJob::Continuable)
+    end
     ActiveSupport.on_load(:active_record_postgresqladapter) { prepend LeaveSchemasToExtension }
     ActiveSupport.on_load(:active_support_test_case) { ActiveJob::TestHelper.prepend(TestAdapterByDefault) }
 

@@ -10,7 +10,7 @@ module Queen
     COUNT = "queen_retries"
 
     # What a call of retry_job has asked for.
-    Request = Struct.new(:job, :delay, :error, :redefined, keyword_init: true)
+    Request = Struct.new(:job, :delay, :error, :redefined, :paused, keyword_init: true)
 
     ADD = "SELECT message_id::text FROM queen.enqueue_many($1, $2::jsonb) WHERE duplicate"
     WAITING = "SELECT state FROM queen.get_job($1, $2::uuid) WHERE state IN ('scheduled', 'ready', 'retrying')"
@@ -27,22 +27,37 @@ module Queen
 
     class << self
       # Returns the columns of the job, or of its latest successor in the same queue.
-      def latest(queue, id)
-        json = Database.value("SELECT to_json(j)::text FROM queen.get_job($1, $2::uuid) j", queue, id)
+      def latest(queue, id, pool)
+        json = Database.value("SELECT to_json(j)::text FROM queen.get_job($1, $2::uuid) j", queue, id, pool:)
         job = json && Codec.parse(json)
-        return job if (job && !retried?(job)) || !Database.value(MAY_SEARCH)
+        return job if (job && !retried?(job)) || !Database.value(MAY_SEARCH, pool:)
 
-        json = Database.value(SEARCH, queue, id, "scheduled, ready, running, retrying, dead", 1)
-        json ||= Database.value(SEARCH, queue, id, "completed, cancelled, expired, replaced", 1000) if job
+        json = Database.value(SEARCH, queue, id, "scheduled, ready, running, retrying, dead", 1, pool:)
+        json ||= Database.value(SEARCH, queue, id, "completed, cancelled, expired, replaced", 1000, pool:) if job
         json ? Codec.parse(json) : job
+      end
+
+      def cancel(queue, id, force, pool)
+        target = id
+        loop do
+          answer = Database.value("SELECT queen.cancel_job($1, $2::uuid, $3)", queue, target, force, pool:)
+          return answer if answer.start_with?("cancel")
+
+          successor = latest(queue, id, pool)&.fetch("message_id")
+          return answer if successor.nil? || successor == target
+
+          target = successor
+        end
       end
 
       # A dedup_key can outlive its job (dedup_until = window). Only a duplicate that is yet to run stands for a retry.
       def add(job)
-        twin = Database.value(ADD, job.queue, Codec.generate([job.fields]))
-        return if twin.nil? || Database.value(WAITING, job.queue, twin)
+        Transactions.sending("enqueue_many") do |pool|
+          twin = Database.value(ADD, job.queue, Codec.generate([job.fields]), pool:)
+          next if twin.nil? || Database.value(WAITING, job.queue, twin, pool:)
 
-        Database.value(ADD, job.queue, Codec.generate([job.fields.except(:dedup_key)]))
+          Database.value(ADD, job.queue, Codec.generate([job.fields.except(:dedup_key)]), pool:)
+        end
       end
 
       private

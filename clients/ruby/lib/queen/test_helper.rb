@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
 require "queen"
+require "queen/test_clock"
 
 module Queen
   # Lets a test see and run the jobs that are in queen, also inside a transaction that rolls back.
@@ -23,19 +24,20 @@ module Queen
 
     # Active Job's helpers would otherwise replace the adapter.
     def queue_adapter_for_test
-      ActiveJob::QueueAdapters::QueenAdapter.new
+      queen_clock.adapter
     end
 
     def queen_jobs(job_class = nil, queue: nil, state: "ready, scheduled, retrying")
-      jobs = queen_queues(queue).flat_map { |name| queen_rows(name, state) }.filter_map { |row| queen_job(row) }
+      jobs = queen_list(queue, state).map { |row, data| queen_job(row, data) }
       job_class ? jobs.select { |job| job.job_class == job_class.to_s } : jobs
     end
 
     # The expectations are members of EnqueuedJob, and are compared with ===.
     def assert_queen_enqueued(job_class, count: nil, **expected)
+      expected.assert_valid_keys(EnqueuedJob.members)
       jobs = queen_jobs
       found = jobs.select do |job|
-        job.job_class == job_class.to_s && expected.all? { |name, value| value === job[name] } # rubocop:disable Style/CaseEquality
+        job.job_class == job_class.to_s && expected.all? { |name, value| queen_match?(name, value, job[name]) }
       end
       assert count ? found.size == count : found.any?,
              -> { "Expected #{count || 'a'} #{job_class} with #{expected}, found #{found.size} in #{jobs.map(&:to_h)}" }
@@ -46,16 +48,13 @@ module Queen
       assert_queen_enqueued(job_class, count: 0, **expected)
     end
 
-    # Runs the jobs that are ready and those that they enqueue, and returns their number. An error that would be retried
+    # Runs the jobs that are due and those that they enqueue, and returns their number. An error that would be retried
     # or make a dead letter is recorded, and then raised.
     def perform_queen_jobs(queue: nil, scheduled: false)
-      if scheduled
-        queen_jobs(queue:, state: "scheduled, retrying").each do |job|
-          Database.query("SELECT queen.run_job($1, $2::uuid)", job.queue, job.id)
-        end
-      end
+      queen_list(queue, "scheduled, retrying").each { |row, _| queen_call("run_job", row) } if scheduled
+      queen_catch_up(queue)
       runs = Hash.new(0)
-      while (job = queen_next_job(queue))
+      while (job = queen_next_job(queue) || (queen_catch_up(queue) && queen_next_job(queue)))
         queen_perform(job)
         next if (runs[job.current.idempotency_key] += 1) < MOST_RUNS
 
@@ -70,9 +69,57 @@ module Queen
     def clear_enqueued_jobs; end
     def clear_performed_jobs; end
 
+    def queen_clock
+      @queen_clock ||= TestClock.new
+    end
+
+    # Names may be given as they are for enqueueing. Otherwise a refutation would always hold.
+    def queen_match?(member, expected, actual)
+      return true if expected === actual # rubocop:disable Style/CaseEquality
+
+      case member
+      when :queue then expected && queen_names(expected).include?(actual)
+      when :key, :state then expected.present? && Codec.name(expected) == actual
+      when :priority then (expected.is_a?(Integer) ? NewJob.priority_of(expected) : expected.to_s) == actual
+      when :headers then expected.is_a?(Hash) && expected.as_json == actual
+      end
+    end
+
+    def queen_names(queue)
+      [queue.to_s, ActiveJob::Base.queue_name_from_part(queue)]
+    end
+
+    # Does what the server would have done in the time that the test has skipped. Returns whether there is any.
+    def queen_catch_up(queue)
+      return false unless queen_clock.travelling?
+
+      queen_list(queue, "ready, scheduled, retrying").each do |row, data|
+        due = queen_due_at(row, data) or next
+        ttl = data.dig("queen", "ttl")
+        next queen_call("cancel_job", row) if ttl && queen_clock.reached?((due + ttl).ceil)
+
+        queen_call("run_job", row) if row["state"] != "ready" && queen_clock.reached?(due)
+      end
+      true
+    end
+
+    def queen_due_at(row, data)
+      queen_clock.due_at(data["job_id"] || row["message_id"]) || row["run_at"]
+    end
+
+    def queen_call(function, row)
+      Database.query("SELECT queen.#{function}($1, $2::uuid)", *row.values_at("queue", "message_id"))
+    end
+
+    # Returns the row and Active Job's hash of each job.
+    def queen_list(queue, state)
+      rows = queen_queues(queue).flat_map { |name| queen_rows(name, state) }
+      rows.map { |row| [row, Performer.peek(Delivery.new(row))] }.select(&:last)
+    end
+
     def queen_queues(queue)
       names = Database.query("SELECT queue FROM queen.describe_queues() WHERE kind = 'work'").pluck("queue")
-      queue ? names & [queue.to_s] : names
+      queue ? names & queen_names(queue) : names
     end
 
     def queen_rows(queue, state)
@@ -83,19 +130,18 @@ module Queen
       rows
     end
 
-    def queen_job(row)
+    def queen_job(row, data)
       delivery = Delivery.new(row)
-      data = Performer.decode(delivery) or return
       EnqueuedJob.new(job_class: data["job_class"], args: ActiveJob::Arguments.deserialize(data.fetch("arguments", [])),
                       id: delivery.message_id, headers: delivery.headers, error: row["last_error"],
-                      run_at: row["run_at"] && Time.zone.at(row["run_at"]),
+                      run_at: row["run_at"] && Time.zone.at(queen_due_at(row, data)),
                       **row.slice("queue", "state", "priority", "key").symbolize_keys)
     end
 
-    # Queues of other workers are left alone.
+    # Queues of other workers are left alone. A job that cannot be decoded is taken, so that the test learns of it.
     def queen_next_job(queue)
       names = queen_queues(queue).lazy.select do |name|
-        Database.query(LIST, name, "ready", nil, 1).any? { |row| Performer.decode(Delivery.new(row)) }
+        Database.query(LIST, name, "ready", nil, 1).any? { |row| !Performer.peek(Delivery.new(row)).nil? }
       end
       taken = names.filter_map { |name| queen_take(name) }.first or return
       Database.value(PROLONG, taken["id"], taken["lease"], Codec.interval(LEASE_TIME))
@@ -113,8 +159,12 @@ module Queen
 
     def queen_perform(lease)
       outcome = queen_outcome(lease.current)
-      Worker::Completion.report(outcome, lease.token)
-      raise outcome.error if outcome.error && outcome.kind != :postpone
+      answer = Worker::Completion.report(outcome, lease.token, Pools.home)
+      return unless outcome.error
+
+      job_id = (Performer.peek(lease.current) || {})["job_id"] || lease.current.message_id
+      queen_clock.note(job_id, Time.now.to_f + (outcome.delay || (answer["delay_ms"].to_f / 1000)))
+      raise outcome.error unless outcome.kind == :postpone
     end
 
     def queen_outcome(delivery)

@@ -13,11 +13,13 @@ require "queen/performer"
 require "queen/worker/clock"
 require "queen/worker/backoff"
 require "queen/worker/capacity"
+require "queen/worker/checkup"
 require "queen/worker/completion"
 require "queen/worker/connector"
 require "queen/worker/declaration"
 require "queen/worker/handler"
 require "queen/worker/health"
+require "queen/worker/inventory"
 require "queen/worker/lease"
 require "queen/worker/leases"
 require "queen/worker/log"
@@ -26,6 +28,7 @@ require "queen/worker/mailbox"
 require "queen/worker/protocol"
 require "queen/worker/recurring"
 require "queen/worker/runner"
+require "queen/worker/schedule"
 require "queen/worker/session"
 require "queen/worker/slot"
 require "queen/worker/slots"
@@ -53,7 +56,7 @@ module Queen
 
     def initialize(queues: [], concurrency: nil, batch_size: nil, stop_timeout: 25, in_order: false, burst: false,
                    time_limit: nil)
-      concurrency ||= [Integer(ENV.fetch("RAILS_MAX_THREADS", 5)), Database.pool.size].compact.min
+      concurrency ||= [Integer(ENV.fetch("RAILS_MAX_THREADS", 5)), Pools.home.size].compact.min
       raise ArgumentError, "concurrency must be at least 1, not #{concurrency}" unless concurrency.positive?
 
       @settings = Settings.new(concurrency:, batch_size: [batch_size || 0, concurrency].max, in_order:, burst:,
@@ -109,8 +112,9 @@ module Queen
       @loop = Loop.new(@settings, @sources)
       @health = ENV["QUEEN_HEALTH"].presence&.then { |address| Health.new(address, @loop) }
       Rails.application.eager_load!
-      Database.pool.release_connection
-      Database.pool.flush!
+      Configuration.check
+      Pools.home.release_connection
+      Pools.home.flush!
       @loop.prepare
       announce
       @loop.start { |error| ended(error) }
@@ -118,13 +122,7 @@ module Queen
 
     def announce
       Log.info "worker started with #{@settings.concurrency} threads for #{@sources}"
-      size = Database.pool.size
-      if size && size < @settings.concurrency
-        Log.warn "Active Record's pool has only #{size} connections: raise it in config/database.yml"
-      end
-      return unless [true, :always].include?(ActiveJob::Base.try(:enqueue_after_transaction_commit))
-
-      Log.warn "jobs do not commit with their data: set config.active_job.enqueue_after_transaction_commit = false"
+      Checkup.new(@settings, @sources).warnings.each { |text| Log.warn(text) }
     end
 
     def ended(error)

@@ -36,34 +36,31 @@ module ActiveJob
       private
 
       def insert(jobs, new_jobs)
-        jobs.zip(Queen::NewJob.insert(new_jobs)) do |job, row|
-          job.provider_job_id = row.fetch("message_id")
-          job.queen_duplicate = row.fetch("duplicate")
+        Queen::NewJob.insert(new_jobs) do |rows|
+          jobs.zip(rows) do |job, row|
+            job.provider_job_id = row.fetch("message_id")
+            job.queen_duplicate = row.fetch("duplicate")
+            Queen::Dedup.check(job.class) if job.queen_duplicate?
+          end
         end
       end
 
       def successor(job, time)
         Queen::Successors::Request.new(job: new_job(job, time, job.queen.idempotency_key), error: job.queen_error,
-                                       delay: time ? time.to_f - Time.now.to_f : 0, redefined: job.queen_redefined?)
-      end
-
-      # The message keeps what a run or a retry needs and a delivery does not tell.
-      def message(job, options, idempotency_key)
-        kept = { "dedup_key" => options[:dedup_key]&.then { |key| Queen::Codec.name(key) },
-                 "ttl" => options[:ttl]&.to_f, "time_limit" => Queen::Codec.time_limit(options[:time_limit]),
-                 "idempotency_key" => idempotency_key, "counted" => idempotency_key && true }.compact
-        data = job.serialize.except("provider_job_id")
-        data["queen"] = kept if kept.any?
-        Queen::Codec.dump_job(data)
+                                       delay: time ? time.to_f - Time.now.to_f : 0, redefined: job.queen_redefined?,
+                                       paused: job.queen_paused?)
       end
 
       def new_job(job, time, idempotency_key = nil)
         options = job.queen_options
         headers = options[:headers].to_h.stringify_keys.except(Queen::Successors::HEADER)
-        headers.merge!(Queen::Successors::HEADER => idempotency_key, Queen::Successors::COUNT => 0) if idempotency_key
-        Queen::NewJob.build(job.queue_name, message(job, options, idempotency_key),
-                            priority: Queen::NewJob.priority_of(job.priority), deliver_at: time,
-                            **options.except(:time_limit), headers:)
+        if idempotency_key
+          headers.merge!(Queen::Successors::HEADER => idempotency_key, Queen::Successors::COUNT => 0)
+          # The server does not count a pause.
+          counted = true if !job.queen_paused? || job.queen.headers.key?(Queen::Successors::COUNT)
+        end
+        Queen::NewJob.of_active_job(job, job.serialize, { **options, headers:, deliver_at: time },
+                                    idempotency_key:, counted:)
       end
     end
   end

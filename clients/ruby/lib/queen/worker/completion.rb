@@ -10,24 +10,24 @@ module Queen
 
       class << self
         # Returns whether the delivery was still this worker's.
-        def call(delivery, token)
+        def call(delivery, token, pool)
           if delivery.offset
-            Database.value("SELECT queen.ack($1::uuid, $2::bigint) >= 0", token, delivery.offset)
+            Database.value("SELECT queen.ack($1::uuid, $2::bigint) >= 0", token, delivery.offset, pool:)
           elsif delivery.successors.any?
-            %w[retrying done].include?(report(Outcome.of_return(delivery), token))
+            %w[retrying done].include?(report(Outcome.of_return(delivery), token, pool)["status"])
           else
-            Database.value("SELECT queen.acknowledge($1::uuid, $2::uuid)", delivery.message_id, token)
+            Database.value("SELECT queen.acknowledge($1::uuid, $2::uuid)", delivery.message_id, token, pool:)
           end
         rescue ActiveRecord::StatementInvalid => e
           Database.sqlstate(e.cause) == "QN001" ? false : raise
         end
 
-        # Returns the status of the answer.
-        def report(outcome, token)
+        # Returns the server's answer.
+        def report(outcome, token, pool)
           TRIES.times do
-            answer = Protocol.new(Database).report([outcome.report(token)]).dig("answers", 0)
+            answer = Protocol.new(Database::Borrowed.new(pool)).report([outcome.report(token)]).dig("answers", 0)
             next sleep(PAUSE) if answer["status"] == "locked"
-            return answer["status"] unless answer["error"]
+            return answer unless answer["error"]
 
             raise Database.advise(answer["sqlstate"], answer["error"]) || Error.new(answer["error"])
           end

@@ -36,7 +36,7 @@ module Queen
       private
 
       def config
-        Database.pool.db_config
+        Pools.home.db_config
       end
 
       def new_adapter

@@ -72,8 +72,7 @@ module Queen
 
       def describe(source)
         queue, group = source
-        all = Queen.config.queue_options.to_h
-        options = (all[queue] || all[queue.to_sym]).to_h.transform_values do |value|
+        options = @sources.inventory.options_for(queue, group).to_h.transform_values do |value|
           value.is_a?(ActiveSupport::Duration) ? Codec.interval(value) : value
         end
         { queue:, group:, options: options.presence, repeat: @complete.include?(source) }.compact

@@ -52,7 +52,7 @@ module Queen
 
       private
 
-      # The reloader runs the executor, which returns connections and passes errors to the error reporter.
+      # The reloader runs the executor, which returns connections. It would report only some kinds of errors.
       # A LoadError or exit fails the job, not the worker.
       # rubocop:disable Lint/RescueException
       def attempt
@@ -61,12 +61,23 @@ module Queen
           conclude { Outcome.of_return(@delivery) }
         rescue Exception => e
           conclude { Outcome.of_error(@delivery, e) }
-          raise unless e.is_a?(Retry) || e.is_a?(Postpone) || e.instance_of?(Interrupt)
+          report(e) if failure?(e)
         end
       rescue Exception => e
         conclude { Outcome.of_error(@delivery, e) } unless @outcome&.error
       end
       # rubocop:enable Lint/RescueException
+
+      def failure?(error)
+        error.is_a?(Retry) ? @delivery.fatal?(error) : !error.is_a?(Postpone) && !error.instance_of?(Interrupt)
+      end
+
+      def report(error, reporter = Notice)
+        return if @reported
+
+        @reported = true
+        reporter.report(error, queen: { queue: @delivery.queue, id: @delivery.message_id, attempt: @delivery.attempt })
+      end
 
       def perform
         @consumer ? Performer.consume(@delivery, @consumer) : Performer.perform(@delivery)
@@ -102,11 +113,16 @@ module Queen
 
       # A lease that has expired uses an attempt, since the work itself may have kept the heartbeats from running.
       def early_outcome
-        return Outcome.new(:retry, @delivery, @interrupt) if @interrupt.is_a?(TimeLimitExceeded)
-        return Outcome.new(:retry, @delivery, Error.new("the job has ended its thread")) unless @lease.signalled?
+        return failed(@interrupt) if @interrupt.is_a?(TimeLimitExceeded)
+        return failed(Error.new("the job has ended its thread")) unless @lease.signalled?
         return Outcome.new(:interrupt, @delivery) if @lease.interrupted?
 
         Outcome.new(:retry, @delivery, Error.new("the lease was not extended in time"), delay: 0)
+      end
+
+      def failed(error)
+        report(error, Log)
+        Outcome.of_error(@delivery, error)
       end
     end
   end

@@ -124,13 +124,13 @@ module Queen
       end
 
       # Completes the delivery in the application's transaction, and returns whether it could.
-      def complete(delivery)
-        return Completion.call(delivery, token) unless delivery.equal?(deliveries.last)
+      def complete(delivery, pool)
+        return Completion.call(delivery, token, pool) unless delivery.equal?(deliveries.last)
 
         begin
           @successors_at_completion = delivery.successors.size
           @completed_at = Float::INFINITY
-          done = Completion.call(delivery, token)
+          done = Completion.call(delivery, token, pool)
         ensure
           @completed_at = done ? now : 0
         end

@@ -2,8 +2,7 @@
 
 module Queen
   class Worker
-    # The worker's own lines go to the application's log, and to its terminal or journal. A thread
-    # writes them, so that a full pipe or a slow logger holds up no heartbeat.
+    # Writes the worker's own lines in a thread, so that a full pipe or a slow logger holds up no heartbeat.
     module Log
       # Further lines are dropped.
       BACKLOG = 10_000
@@ -13,11 +12,15 @@ module Queen
 
       class << self
         def info(text)
-          later { write(:info, text) }
+          later { Notice.write(:info, text) }
         end
 
         def warn(text)
-          later { write(:warn, text) }
+          later { Notice.write(:warn, text) }
+        end
+
+        def report(error, **context)
+          later { Notice.report(error, **context) }
         end
 
         def flush(timeout)
@@ -36,15 +39,6 @@ module Queen
             @thread = Thread.new { loop { @writes.pop.call } }
             @thread.name = "queen-log"
           end
-        end
-
-        def write(level, text)
-          line = "[queen] #{text.scrub.strip.gsub(/\s*\n\s*/, ' ').gsub(/[[:cntrl:]]/) { |char| char.dump[1..-2] }}"
-          Rails.logger&.public_send(level, line)
-          $stderr.write("#{line}\n") unless ActiveSupport::Logger.logger_outputs_to?(Rails.logger, $stdout, $stderr)
-        rescue StandardError
-          # A closed terminal or a broken logger is no reason to stop working.
-          nil
         end
       end
     end

@@ -6,10 +6,11 @@ module Queen
     class Recurring
       PREFIX = "rails:"
       HEADERS = { "recurring" => true }.freeze
-      KEYS = %i[class cron args timezone queue priority misfire skip_while key ttl max_attempts headers].freeze
+      JOB_KEYS = %i[key dedup_key dedup_scope ttl max_attempts headers time_limit].freeze
+      KEYS = (%i[class cron schedule args timezone queue priority misfire skip_while description] + JOB_KEYS).freeze
 
       def initialize
-        @rules = Queen.config.recurring.to_h.map { |name, settings| rule(name, settings.to_h.symbolize_keys) }
+        @rules = Queen.config.recurring.to_h.flat_map { |name, settings| rules(name, settings) }
       end
 
       def queues
@@ -23,27 +24,41 @@ module Queen
 
       private
 
-      def rule(name, settings)
-        job = job_of(settings.assert_valid_keys(KEYS))
-        options = job.fields.slice(:priority, :ttl, :max_attempts).merge(settings.slice(:skip_while)).compact
-        { queue: job.queue, name: "#{PREFIX}#{name}", cron: settings.fetch(:cron).to_s, timezone: timezone_of(settings),
-          misfire: settings.fetch(:misfire, "once"), options:, **job.fields.slice(:message, :payload, :key, :headers) }
-      rescue ArgumentError, KeyError, NameError, ActiveJob::SerializationError => e
+      def rules(name, given)
+        settings = given.to_h.symbolize_keys.assert_valid_keys(KEYS)
+        shared = fields(job_of(settings), settings)
+        Schedule.read(schedule_of(settings)).map.with_index(1) do |(cron, zone), number|
+          { name: "#{PREFIX}#{name}#{"##{number}" if number > 1}", cron:, timezone: timezone_of(settings, zone),
+            **shared }
+        end
+      rescue ArgumentError, KeyError, NameError, EncodeError => e
         raise SetupError, "config.queen.recurring, #{name}: #{e.message.lines.first.strip}"
       end
 
-      def timezone_of(settings)
-        Time.find_zone!(settings[:timezone] || Time.zone || "UTC").tzinfo.name
+      def fields(job, settings)
+        options = job.fields.slice(:priority, :ttl, :max_attempts, :dedup_key).merge(settings.slice(:skip_while))
+        { queue: job.queue, misfire: settings.fetch(:misfire, "once"), options: options.compact,
+          **job.fields.slice(:message, :payload, :key, :headers) }
       end
 
-      # The message leaves out the job's id and time, so that each run gets its own. It has the ttl for a retry.
+      def schedule_of(settings)
+        given = settings.values_at(:cron, :schedule).compact
+        given.one? ? given.first.to_s : raise(ArgumentError, "it needs either cron or schedule")
+      end
+
+      def timezone_of(settings, zone)
+        names = [zone, settings[:timezone]].compact.presence || [Time.zone || "UTC"]
+        zones = names.map { |name| Time.find_zone!(name).tzinfo.name }.uniq
+        zones.one? ? zones.first : raise(ArgumentError, "it has two time zones, #{zones.to_sentence}")
+      end
+
+      # The message leaves out the job's id and time, so that each run gets its own.
       def job_of(settings)
         job = instantiate(settings)
-        options = job.queen_options.merge(settings).slice(:key, :ttl, :max_attempts, :headers)
+        options = job.queen_options(settings.slice(*JOB_KEYS))
         options[:headers] = options[:headers].to_h.merge(HEADERS)
-        data = job.serialize.except("job_id", "provider_job_id", "enqueued_at", "scheduled_at")
-        data["queen"] = { "ttl" => Float(options[:ttl]) } if options[:ttl]
-        NewJob.build(job.queue_name, Codec.dump_job(data), priority: NewJob.priority_of(job.priority), **options)
+        data = job.serialize.except("job_id", "enqueued_at", "scheduled_at")
+        NewJob.of_active_job(job, data, options)
       end
 
       # A hash at the end of the arguments serves as keywords too.

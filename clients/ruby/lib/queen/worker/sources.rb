@@ -12,14 +12,27 @@ module Queen
           THEN EXISTS (SELECT FROM queen.list_jobs(q.queue, 'ready, running, retrying, scheduled', max_rows => 1)
             WHERE message -> 'job_class' IS NOT NULL OR substring(payload FOR 12) = '{"job_class"') END
       SQL
+      # Only the codec can tell whose these are. It gets several, since one may be damaged.
+      ENCODED_JOBS = <<~SQL
+        SELECT q.queue, j.message::text
+        FROM (SELECT queue FROM queen.describe_queues()
+            WHERE kind = 'work' AND queue <> ALL ($1::text[]) AND coalesce(messages + scheduled, 1) > 0 OFFSET 0) q,
+          queen.list_jobs(q.queue, 'ready, running, retrying, scheduled', max_rows => 5) j
+        WHERE j.message ->> 'queen_codec' = $2
+      SQL
 
       # Each queue with its consumer group, or with nil. It is replaced rather than changed, since two threads read it.
       attr_reader :list
-      attr_reader :recurring
+      attr_reader :asked, :recurring, :inventory
+
+      def self.pattern(name)
+        /\A#{Regexp.escape(name).gsub('\*', '.*')}\z/
+      end
 
       def initialize(names)
         @everything = names.empty?
-        @names = names.uniq
+        @asked = @names = names.uniq
+        @others = []
         @queues = []
         @mutex = Mutex.new
       end
@@ -27,8 +40,9 @@ module Queen
       def prepare(session)
         Rails.application.executor.wrap do
           @recurring = Recurring.new
+          @inventory = Inventory.new(recurring)
           @logs = consumers.to_h { |consumer| [[consumer.queue, consumer.group], consumer.name] }
-          @names = application_queues if @everything
+          @names = inventory.queues if @everything
         end
         @list = @logs.keys.freeze
         @names -= @list.map(&:first)
@@ -44,7 +58,7 @@ module Queen
       # Returns the queues that are new.
       def discover(session)
         return [] unless open?
-        return add(session.query(ACTIVE_JOB_QUEUES, Codec.array(@queues)).pluck("queue")) if @everything
+        return add(plain_queues(session) | encoded_queues(session)) if @everything
 
         known = session.query("SELECT queue FROM queen.describe_queues() WHERE kind = 'work'").pluck("queue")
         add((known - @queues).select { |queue| rank(queue) })
@@ -68,6 +82,21 @@ module Queen
 
       private
 
+      def plain_queues(session)
+        session.query(ACTIVE_JOB_QUEUES, Codec.array(@queues)).pluck("queue")
+      end
+
+      # A codec may call a key service, so another program's queue is looked into only once.
+      def encoded_queues(session)
+        codec = Configuration.codec or return []
+        rows = session.query(ENCODED_JOBS, Codec.array(@queues + @others), codec.name)
+        rows.group_by { |row| row["queue"] }.filter_map do |queue, some|
+          jobs = Rails.application.executor.wrap { some.map { |row| Performer.peek(Delivery.new(row)) } }
+          @others << queue if jobs.all?(nil)
+          queue if jobs.any?
+        end
+      end
+
       def add(found)
         return found if found.empty?
 
@@ -80,8 +109,7 @@ module Queen
 
       # The position of the first name or pattern that matches.
       def rank(queue)
-        @names.index(queue) ||
-          @names.index { |name| name.include?("*") && queue.match?(/\A#{Regexp.escape(name).gsub('\*', '.*')}\z/) }
+        @names.index(queue) || @names.index { |name| name.include?("*") && queue.match?(Sources.pattern(name)) }
       end
 
       def consumers
@@ -91,13 +119,6 @@ module Queen
         raise SetupError, "#{twins.join(' and ')} consume the same queue: give each a group of its own" if twins
 
         found
-      end
-
-      def application_queues
-        named = ActiveJob::Base.descendants.select { |job| job.queue_adapter_name == "queen" }.map(&:queue_name)
-        mailers = defined?(ActionMailer::Base) ? [ActionMailer::Base.deliver_later_queue_name] : []
-        defaults = [nil, *mailers].map { |name| ActiveJob::Base.queue_name_from_part(name) }
-        (defaults + named.grep(String) + @recurring.queues).uniq
       end
     end
   end

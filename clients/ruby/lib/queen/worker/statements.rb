@@ -21,19 +21,14 @@ module Queen
 
         # Whether this thread has a connection of any pool.
         def connection_held?
-          pools.any?(&:active_connection?)
+          Pools.all.any?(&:active_connection?)
         end
 
         private
 
-        def pools
-          handler = ActiveRecord::Base.default_connection_handler
-          handler.try(:each_connection_pool) || handler.all_connection_pools
-        end
-
         # An adapter's raw_connection would wait for the statement.
         def connections_of(owners)
-          adapters = pools.flat_map { |pool| pool.connections.to_a }.select { |adapter| owners.include?(adapter.owner) }
+          adapters = Pools.all.flat_map { |pool| pool.connections.to_a }.select { owners.include?(_1.owner) }
           adapters.flat_map { |adapter| adapter.instance_values.values.grep(PG::Connection) }
         end
 

@@ -1,0 +1,45 @@
+# frozen_string_literal: true
+
+module Queen
+  # The names, defaults and valid values of config.queen.
+  module Configuration
+    DEFAULTS = { connection_class: "ActiveRecord::Base", other_transactions: :follow, medium_priorities: 0..0,
+                 dedup_scope: nil, codec: nil, queue_options: {}, recurring: nil, discovery_interval: 10,
+                 cancel_grace: 10 }.freeze
+    CHOICES = { other_transactions: %w[follow raise ignore], dedup_scope: %w[class queue] }.freeze
+
+    class << self
+      def check
+        (Queen.config.keys - DEFAULTS.keys).each do |name|
+          Notice.once "config.queen.#{name} is ignored: the settings are #{DEFAULTS.keys.join(', ')}"
+        end
+        %i[discovery_interval cancel_grace].reject { |name| Float(Queen.config[name], exception: false) }.each do |name|
+          Notice.once "config.queen.#{name} must be a number of seconds, not #{Queen.config[name].inspect}"
+        end
+        CHOICES.each_key { |name| choice(name) }
+        codec
+      end
+
+      def choice(name)
+        Codec.choice("config.queen.#{name}", Queen.config[name], CHOICES.fetch(name))
+      rescue ArgumentError => e
+        raise SetupError, e.message
+      end
+
+      # The error names only the class, since the value may be a key.
+      def codec
+        codec = Queen.config.codec
+        return codec if codec.nil? || codec?(codec)
+
+        raise SetupError, "config.queen.codec needs the methods name, encode and decode, and a string as its name, " \
+                          "which this #{codec.class} lacks"
+      end
+
+      private
+
+      def codec?(codec)
+        %i[name encode decode].all? { codec.respond_to?(_1) } && codec.name.is_a?(String) && codec.name.present?
+      end
+    end
+  end
+end

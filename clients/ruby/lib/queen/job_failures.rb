@@ -1,0 +1,78 @@
+# frozen_string_literal: true
+
+module Queen
+  # Fits Active Job's handling of errors to a queue that has retries and verdicts of its own.
+  module JobFailures
+    # Prepended to ActiveJob::Continuable, which resumes a job after any error if it has made progress.
+    module Resumption
+      private
+
+      def resume_job(reason)
+        error = reason.is_a?(Hash) ? reason[:exception] : reason
+        raise error if error.is_a?(Verdict) || error.is_a?(Lost)
+
+        @queen_paused = error.is_a?(ActiveJob::Continuation::Interrupt)
+        @queen_rescued = error unless @queen_paused
+        super.tap { Notice.report(error, handled: true) if @queen && !@queen_paused }
+      rescue ActiveJob::Continuation::ResumeLimitError
+        queen.retries_exhausted = true
+        raise
+      ensure
+        @queen_paused = @queen_rescued = nil
+      end
+    end
+
+    def perform_now
+      super
+    rescue Exception => e # rubocop:disable Lint/RescueException
+      queen_failed(e) if @queen
+      raise
+    end
+
+    # Active Job does not tell the adapter why it retries.
+    def retry_job(options = {})
+      @queen_last_error = options[:error] || @queen_rescued
+      super
+    end
+
+    # A handler of rescue_from may call retry_job without passing the error.
+    def rescue_with_handler(exception)
+      @queen_rescued = exception
+      super unless exception.is_a?(Verdict) || exception.is_a?(Interrupt)
+    ensure
+      @queen_rescued = nil
+    end
+
+    def queen_error # :nodoc:
+      @queen_last_error if @queen_last_error.is_a?(Exception)
+    end
+
+    # Whether a continuation is being resumed without having failed.
+    def queen_paused? = @queen_paused || false # :nodoc:
+
+    private
+
+    def queen_failed(error)
+      return queen_discard(error) if @queen.fatal?(error)
+      return unless error.is_a?(Verdict) || error.is_a?(TimeLimitExceeded)
+      return unless is_a?(Resumption) && continuation.advanced?
+
+      @queen.progress = Envelope.seal(Codec.dump_job(@queen_data.merge(serialize.slice("continuation"))))
+    end
+
+    # An error in after_discard must not bring the job back.
+    def queen_discard(error)
+      @queen.retries_exhausted = true
+      @queen_dying = true
+      run_after_discard_procs(error) if respond_to?(:after_discard_procs) && !@queen_discarded
+    end
+
+    # Active Job calls this for each error that nothing handles, although queen will retry the job.
+    def run_after_discard_procs(exception)
+      return if @queen ? !(@queen_rescued || @queen_dying) : [Retry, Postpone, Interrupt].any? { exception.is_a?(_1) }
+
+      @queen_discarded = true
+      super
+    end
+  end
+end

@@ -1,0 +1,84 @@
+# frozen_string_literal: true
+
+module Queen
+  # Active Record's connection pools, and the transactions that this thread has open in them.
+  module Pools
+    # Settings cannot tell whether two pools lead to the same queues, since a server has many addresses. This reads only
+    # catalogs, because an error would abort the application's transaction.
+    IDENTITY = <<~SQL
+      SELECT concat_ws(' ', extract(epoch FROM pg_postmaster_start_time()), current_database(),
+          current_setting('queen.tenant', true)) AS queues,
+        current_setting('default_transaction_read_only') = 'off' AND EXISTS (
+          SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
+          WHERE nspname = 'queen' AND proname = $1 AND has_schema_privilege(n.oid, 'USAGE')
+            AND has_function_privilege(p.oid, 'EXECUTE')) AS allowed
+    SQL
+    # Other servers speak PostgreSQL's protocol without having all its functions.
+    INSTALLED = "SELECT 1 FROM pg_namespace WHERE nspname = 'queen'"
+
+    @reaches = Concurrent::Map.new
+
+    class << self
+      # The writer's pool in the default shard, whichever role or shard the caller is connected to: a replica takes no
+      # jobs, and no worker would look for them in another shard.
+      def home
+        owner = Queen.config.connection_class.to_s.constantize
+        role = (ActiveRecord.respond_to?(:writing_role) ? ActiveRecord : ActiveRecord::Base).writing_role
+        found = owner.default_connection_handler
+                     .retrieve_connection_pool(owner.connection_specification_name, role:, shard: owner.default_shard)
+        found or raise SetupError, "#{owner} has no connection for writing: check config/database.yml"
+      end
+
+      # Before Rails 7.1, each role may have a handler of its own.
+      def all
+        handlers = [ActiveRecord::Base.default_connection_handler, ActiveRecord::Base.connection_handler].uniq
+        handlers.flat_map { |handler| (handler.try(:each_connection_pool) || handler.all_connection_pools).to_a }.uniq
+      end
+
+      # The connections whose transactions a job must commit with.
+      def in_transaction
+        return [] if Configuration.choice(:other_transactions) == "ignore"
+
+        open = all.filter_map(&:active_connection?).select { |each| each.transaction_open? && !each.replica? }
+        open.any? && transactional_test? ? open.select { |each| each.current_transaction.joinable? } : open
+      end
+
+      # The pool in which a call of this function commits with all those transactions, or nil. In a transactional test
+      # nothing commits, so the jobs must all be on one connection to be seen.
+      def joining(open, function)
+        return home if open.empty?
+        return if open.many?
+
+        pool = open.first.pool
+        pool if pool.equal?(home) || (!transactional_test? && reaches?(open.first, function))
+      end
+
+      # Whether the connection has the queues of the home pool, and its role may call the function.
+      def reaches?(connection, function)
+        key = [connection.pool.db_config, home.db_config, function]
+        @reaches.fetch_or_store(key) do
+          next false unless connection.respond_to?(:postgresql_version)
+          next false if connection.exec_query(INSTALLED, "SCHEMA").empty?
+
+          found = identity(connection, function)
+          found["allowed"] && found["queues"] == home.with_connection { identity(_1, function)["queues"] }
+        end
+      end
+
+      # Rails wraps each pool in a transaction that is not joinable, and has no method that returns the outermost one.
+      def transactional_test?
+        home.with_connection { _1.transaction_manager.instance_variable_get(:@stack).first&.joinable? == false }
+      end
+
+      def names(connections)
+        connections.map { |connection| connection.pool.db_config.name.inspect }.to_sentence
+      end
+
+      private
+
+      def identity(connection, function)
+        connection.exec_query(IDENTITY, "SCHEMA", [function]).first
+      end
+    end
+  end
+end

@@ -1,0 +1,111 @@
+# frozen_string_literal: true
+
+module Queen
+  class Worker
+    # Finds the slips with which a worker would start as usual, and then not do what the application expects.
+    class Checkup
+      def initialize(settings, sources)
+        @settings = settings
+        @sources = sources
+        @inventory = sources.inventory
+        @job_classes = @inventory.job_classes
+      end
+
+      def warnings
+        [adapter, pool, late_enqueues, order, *queue_names, *queue_options, *priorities, *consumers, other_schedule,
+         *other_limits, *Dedup.overlaps(@job_classes)].compact
+      end
+
+      private
+
+      def adapter
+        return if @job_classes.any? || (@sources.list.all?(&:last) && !@sources.open?)
+
+        "no job class uses queen, since the adapter is #{ActiveJob::Base.queue_adapter_name}: look for " \
+          "config.active_job.queue_adapter in config/environments/#{Rails.env}.rb"
+      end
+
+      def pool
+        size = Pools.home.size
+        return unless size && size < @settings.concurrency
+
+        "Active Record's pool has only #{size} connections: raise it in config/database.yml"
+      end
+
+      def late_enqueues
+        late = @job_classes.select { |job| [true, :always].include?(job.try(:enqueue_after_transaction_commit)) }
+        roots = late.reject { |job| late.include?(job.superclass) }
+        return if roots.empty?
+
+        "jobs of #{roots.to_sentence} do not commit with their data: set enqueue_after_transaction_commit = false"
+      end
+
+      def order
+        "--in-order needs the names of the queues, in their order" if @settings.in_order && @sources.asked.empty?
+      end
+
+      def queue_names
+        @sources.asked.reject { |name| used?(name) }.filter_map do |name|
+          advice = advice_on(name)
+          "no job class or consumer names the queue #{name.inspect}: #{advice}" if advice
+        end
+      end
+
+      def used?(name)
+        @inventory.uses?(name) || @inventory.queues.grep(Sources.pattern(name)).any?
+      end
+
+      def advice_on(name)
+        full = @inventory.prefixed(name).find { used?(_1) } || ActiveJob::Base.queue_name_from_part(name)
+        if name.match?(/[,;]|:\d+\z/)
+          "separate queues by spaces, and give them no weights"
+        elsif !name.start_with?("*", full.delete_suffix(name))
+          "with its queue_name_prefix, it is #{full.inspect}"
+        elsif name.exclude?("*") && !@inventory.options_for(name)
+          "if the name is right, add it to config.queen.queue_options"
+        end
+      end
+
+      # A worker that was given names cannot know what others serve, beyond the application's queues.
+      def queue_options
+        served = @sources.list.map(&:first)
+        Queen.config.queue_options.to_h.filter_map do |name, options|
+          names = [name.to_s, *@inventory.prefixed(name.to_s)]
+          next if options.blank? || names.any? { |queue| @inventory.uses?(queue) || served.include?(queue) }
+
+          "config.queen.queue_options has #{name.to_s.inspect}, which no job class or consumer names: " \
+            "these options apply only once a worker serves such a queue"
+        end
+      end
+
+      def priorities
+        ranked = @job_classes.select { |job| job.priority.is_a?(Numeric) }
+        ranked.group_by { |job| [job.queen_queue, NewJob.priority_of(job.priority)] }.filter_map do |(_, level), jobs|
+          numbers = jobs.map(&:priority).uniq.sort
+          next unless numbers.many? && Queen.config.medium_priorities == Configuration::DEFAULTS[:medium_priorities]
+
+          "the priorities #{numbers.to_sentence} all count as #{level}: set config.queen.medium_priorities"
+        end
+      end
+
+      def consumers
+        unbound = Consumer.descendants.reject(&:queue)
+        idle = unbound.select { _1.subclasses.none? && _1.method_defined?(:consume, false) }
+        idle.map { |consumer| "#{consumer} gets no messages: name its queue with consumes" }
+      end
+
+      def other_schedule
+        return if Queen.config.recurring
+
+        file = %w[config/recurring.yml config/schedule.yml].find { |name| Rails.root.join(name).file? }
+        "queen does not read #{file}: set config.queen.recurring" if file
+      end
+
+      def other_limits
+        @job_classes.select { _1.try(:concurrency_key) || _1.try(:good_job_concurrency_config).present? }.map do |job|
+          "the concurrency limit of #{job} is another adapter's: use queen_options key: and max_in_flight_per_key"
+        end
+      end
+    end
+  end
+end

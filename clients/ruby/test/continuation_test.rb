@@ -1,0 +1,50 @@
+# frozen_string_literal: true
+
+require "test_helper"
+
+return unless defined?(ActiveJob::Continuable)
+
+class ContinuationTest < QueenTest
+  class ImportJob < ScriptJob
+    include ActiveJob::Continuable
+    self.resume_options = { wait: 0 }
+    self.max_resumptions = 2
+  end
+
+  setup { configure("default", retry_delay: "1 hour", keep_finished: "1 day") }
+
+  test "verdicts hold after a step has advanced, and the progress is kept" do
+    errors = [Queen::Fail.new, Queen::Postpone.new(delay: 1.hour), Queen::Retry.new, Queen::TimeLimitExceeded.new]
+    script do |number|
+      step(:pages, start: 0) do |pages|
+        Note.create!(text: pages.cursor)
+        pages.advance!
+        raise errors[number] if pages.cursor == 1
+      end
+    end
+    ids = errors.each_index.map { |number| ImportJob.perform_later(number).provider_job_id }
+    work_off
+    assert_equal(%w[dead scheduled retrying retrying], ids.map { |id| Queen.get_job("default", id)["state"] })
+    ids.drop(1).each { |id| sql("SELECT queen.run_job('default', ?)", id) }
+    work_off
+    assert_equal %w[0 0 0 0 1 1 1], notes
+  end
+
+  test "a pause is no failure, and max_resumptions ends the job" do
+    script { |count| count.times { |n| step(:"step#{n}", isolated: true) { Note.create!(text: count) } } }
+    [3, 9].each { |count| ImportJob.perform_later(count) }
+    work_off
+    assert_equal [["completed", 1], ["dead", 1]], jobs.pluck("state", "attempts").sort
+    assert_equal({ "3" => 3, "9" => 3 }, notes.tally)
+  end
+
+  test "the error after which a job resumes is recorded and reported" do
+    script do
+      step(:first) { nil }
+      step(:second) { raise IOError, "no luck" if resumptions.zero? }
+    end
+    ImportJob.perform_later
+    assert_equal [IOError], tracked_errors { work_off }.map(&:class)
+    assert_equal ["completed", "IOError: no luck"], [jobs.first["state"], jobs.first["headers"]["last_error"]]
+  end
+end
