@@ -77,7 +77,7 @@ All arrays that are given must have the same length (22023). If an element is in
 CREATE FUNCTION queen.dequeue(queue text, max_messages integer DEFAULT 1, visibility interval DEFAULT NULL, wait interval DEFAULT '0')
 RETURNS SETOF queen.delivery LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_dequeue';
 COMMENT ON FUNCTION queen.dequeue(text, integer, interval, interval) IS
-'Takes messages from a work queue, highest priority first. Within a priority, keys take turns. Within a key, retried messages come first, then the others in the order in which they were enqueued. Returns fewer messages when the queue''s limits require it. Never waits for a locked message, and never returns an expired message. Errors: 25000 outside READ COMMITTED, 42809 for a log queue, 55000 if the queue has limits and queen is not preloaded.
+'Takes messages from a work queue, highest priority first. Within a priority, keys take turns. Within a key, retried messages come first, then the others in the order in which they were enqueued; messages that keep coming back take turns with those. Returns fewer messages when the queue''s limits require it. Never waits for a locked message, and never returns an expired message. Errors: 25000 outside READ COMMITTED, 42809 for a log queue, 55000 if the queue has limits and queen is not preloaded.
 
 Arguments:
   queue: the work queue; an unknown queue returns no rows

@@ -20,7 +20,7 @@ struct StoredTag
 	uint32 take;
 	uint16 unreported;
 	DeliveryPhase phase;
-	uint8 unused;
+	uint8 returns; /* JobReturns: six bits of uncounted, then requeued and regained */
 };
 static_assert(sizeof(StoredTag) == UUID_LEN);
 
@@ -39,18 +39,28 @@ delivery_tag_read(Datum value, bool is_null, bool leased)
 	return {pg_ntoh64(stored.worker), pg_ntoh32(stored.take), pg_ntoh16(stored.unreported), stored.phase};
 }
 
+JobReturns
+delivery_tag_returns(Datum value, bool is_null)
+{
+	const uint8 stored = is_null ? 0 : DatumGetUUIDP(value)->data[offsetof(StoredTag, returns)];
+
+	return {stored >> 2, (stored & 2) != 0, (stored & 1) != 0};
+}
+
 void
-delivery_tag_store(const DeliveryTag &tag, bool leased, Datum *value, bool *is_null)
+delivery_tag_store(const DeliveryTag &tag, bool leased, Datum *value, bool *is_null, JobReturns returns)
 {
 	*is_null =
 		leased ? tag.worker == 0 && tag.unreported <= 1 && tag.phase == DeliveryPhase::taken : tag.unreported <= 0;
+	*is_null &= returns.uncounted == 0;
 	if (*is_null)
 		return;
 
 	auto *stored = (StoredTag *) palloc(sizeof(StoredTag));
 
 	*stored = {pg_hton64(tag.worker), pg_hton32(tag.take),
-			   pg_hton16((uint16) std::clamp<int32>(tag.unreported, 0, PG_INT16_MAX)), tag.phase, 0};
+			   pg_hton16((uint16) std::clamp<int32>(tag.unreported, 0, PG_INT16_MAX)), tag.phase,
+			   (uint8) (Min(returns.uncounted, 63) << 2 | returns.requeued << 1 | (int) returns.regained)};
 	*value = PointerGetDatum(stored);
 }
 

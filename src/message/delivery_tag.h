@@ -1,7 +1,7 @@
 /*
  * delivery_tag.h: what a job's row, or a cursor, records about its last delivery for the workers' protocol.
  *
- * It is stored in 16 bytes of one column, which is null where only dequeue and pop have delivered. Raises for memory only.
+ * It is stored in 16 bytes of one column, which is null unless there is something to record. Raises for memory only.
  */
 #ifndef QUEEN_MESSAGE_DELIVERY_TAG_H
 #define QUEEN_MESSAGE_DELIVERY_TAG_H
@@ -29,9 +29,18 @@ struct DeliveryTag
 	DeliveryPhase phase;
 };
 
+/* How a job has come back without using up attempts. It is stored with the tag, but outlasts each delivery. */
+struct JobReturns
+{
+	int32 uncounted; /* postponements and requeues, up to 63 */
+	bool requeued;	 /* the last of them was the requeue of a first attempt */
+	bool regained;	 /* such a requeue has given it back its place among the new jobs */
+};
+
 /* A lease without a tag is a first unreported delivery. */
 DeliveryTag delivery_tag_read(Datum value, bool is_null, bool leased);
-void delivery_tag_store(const DeliveryTag &tag, bool leased, Datum *value, bool *is_null);
+JobReturns delivery_tag_returns(Datum value, bool is_null);
+void delivery_tag_store(const DeliveryTag &tag, bool leased, Datum *value, bool *is_null, JobReturns returns = {});
 
 /* A worker extends the lease. Phases only advance, because a report on a broken connection may arrive after a later one. */
 inline void

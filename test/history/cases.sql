@@ -16,6 +16,7 @@ CREATE TABLE history.cases (
 );
 
 \set complete 'PERFORM queen.acknowledge(message_id, receipt) FROM queen.dequeue(q); ASSERT FOUND;'
+\set postpone_zero 'PERFORM CASE message WHEN ''0'' THEN queen.postpone(message_id, receipt, ''0'') ELSE queen.complete(message_id, receipt) END FROM queen.dequeue(q, 2);'
 \set one_job 'PERFORM queen.enqueue(q, ''1'');'
 \set one_message 'PERFORM queen.push(q, ''1''); PERFORM queen.subscribe(q, ''default'');'
 \set backlog 'FOR i IN 1..n LOOP PERFORM queen.push(q, ''1''); COMMIT; END LOOP; PERFORM queen.subscribe(q, ''default'');'
@@ -44,6 +45,10 @@ INSERT INTO history.cases (name, kind, options, setup, step) VALUES
 	$$ASSERT queen.change_visibility(r.message_id, r.receipt, '1 h') IS NOT NULL;$$),
 ('one job requeued', 'work', '{}', :'one_job', $$PERFORM queen.requeue(message_id, receipt) FROM queen.dequeue(q); ASSERT FOUND;$$),
 ('one job postponed', 'work', '{}', :'one_job', $$PERFORM queen.postpone(message_id, receipt, '0') FROM queen.dequeue(q); ASSERT FOUND;$$),
+('a backlog beside a job that is postponed', 'work', '{}', $$PERFORM queen.enqueue(q, to_jsonb(k)) FROM generate_series(0, 2 * n) k;$$,
+	:'postpone_zero'),
+('a backlog beside a job that is postponed, one key', 'work', '{}',
+	$$PERFORM queen.enqueue(q, to_jsonb(k), key => 'k') FROM generate_series(0, 2 * n) k;$$, :'postpone_zero'),
 ('jobs with a history', 'work', '{"keep_finished": "1 day", "retry_delay": 0}', '',
 	:'one_job' || 'PERFORM queen.reject(message_id, receipt) FROM queen.dequeue(q); COMMIT;' || :'complete'),
 ('retries of one job', 'work', '{"retry_delay": 0, "max_delivery_attempts": 100}', '',
@@ -127,7 +132,6 @@ SELECT unnest(names) AS name, most, reason FROM (VALUES
 	('{timers of different keys fired, occurrences of one cron rule}', 50, 'fire_timers passes the fired timers; background workers do not'),
 	('{timers of one prefix cancelled}', NULL, 'cancel_prefix passes the deleted timers that have the prefix'),
 	('{one job redriven}', 20, 'redrive passes the deleted dead letters of the queue'),
-	('{one job requeued}', 20, 'the job keeps its position, which all its old versions have, too'),
 	('{empty pops under retention}', 20, 'a pop passes up to 1,000 deleted segments')) e (names, most, reason);
 
 -- Each case runs with commits under a snapshot that another session holds, and in one transaction if it can.

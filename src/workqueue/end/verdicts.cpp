@@ -160,9 +160,10 @@ put_back(ReceiptReader *reader, MessageRow *row, const JobVerdict *verdict)
 		row->nulls[message_col_delivered_at] = true;
 	else if (row->attempts == 0)
 	{
-		/* it keeps its position among the new messages */
-		row->in_flight = false;
-		row->nulls[message_col_last_error] = true;
+		/* it regains its position among the new messages only once, or it could keep them waiting forever */
+		row->in_flight = row->returns.regained;
+		row->returns.requeued = row->returns.regained = true;
+		row->nulls[message_col_delivered_at] = row->nulls[message_col_last_error] = true;
 	}
 	if (row->priority != reader->row.priority)
 		message_revise(&reader->messages, &reader->row, row, queue->queue_id);
@@ -237,7 +238,7 @@ delivery_give_back(ReceiptReader *reader, const JobVerdict *verdict)
 	else if (said == DeliveryEnd::interrupt)
 		said = DeliveryEnd::requeue;
 	if (said == DeliveryEnd::requeue || said == DeliveryEnd::postpone)
-		row.attempts--;
+		message_uncount_attempt(&row);
 	else
 	{
 		event_note_work(reader->messages.install_id, queue->queue_id, row.priority, Event::rejected, 1);

@@ -109,7 +109,7 @@ lock_message(PutTarget *target, Earlier *earlier, Fate *fate)
 	if (job_due_end(&target->queue, row, JobClaim::none, deliveries, now) != JobEnd::none)
 		*fate = Fate::lost;
 	else if (message_lock(&target->messages, row, earlier->scan.snapshot, target->queue.queue_id, false))
-		*fate = deliveries > 0 || row->in_flight ? Fate::retrying : Fate::waiting;
+		*fate = deliveries > 0 || !message_is_undelivered(row) ? Fate::retrying : Fate::waiting;
 	return *fate != Fate::running || row_is_locked(slot);
 }
 

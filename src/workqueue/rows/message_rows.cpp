@@ -146,7 +146,7 @@ fill_state(MessageTable *messages, MessageRow *row)
 	row->values[message_col_attempts] = Int16GetDatum((int16) Min(row->attempts, PG_INT16_MAX));
 	row->tag.unreported = Min(row->tag.unreported, row->attempts);
 	delivery_tag_store(row->tag, !row->nulls[message_col_receipt], &row->values[message_col_delivery_tag],
-					   &row->nulls[message_col_delivery_tag]);
+					   &row->nulls[message_col_delivery_tag], row->returns);
 }
 
 void
@@ -222,6 +222,7 @@ message_row_read(TupleTableSlot *slot, MessageRow *row)
 	row->tid = slot->tts_tid;
 	row->tag = delivery_tag_read(row->values[message_col_delivery_tag], row->nulls[message_col_delivery_tag],
 								 !row->nulls[message_col_receipt]);
+	row->returns = delivery_tag_returns(row->values[message_col_delivery_tag], row->nulls[message_col_delivery_tag]);
 	row->key_hash = row->nulls[message_col_key_hash] ? 0 : DatumGetInt64(row->values[message_col_key_hash]);
 	row->log_id = DatumGetInt64(row->values[message_col_log_id]);
 	row->order = DatumGetInt64(row->values[message_col_order]);

@@ -80,6 +80,7 @@ struct MessageRow
 	TimestampTz expires_at;
 	TimestampTz visible_at; /* 0 unless it is in flight */
 	DeliveryTag tag;
+	JobReturns returns;
 	Datum values[message_cols];
 	bool nulls[message_cols];
 };
@@ -120,6 +121,22 @@ inline bool
 message_is_postponed(const MessageRow *row)
 {
 	return row->in_flight && row->nulls[message_col_delivered_at];
+}
+
+/* Its last delivery was no attempt. */
+inline void
+message_uncount_attempt(MessageRow *row)
+{
+	row->attempts--;
+	row->returns.uncounted++;
+	row->returns.requeued = false;
+}
+
+/* Does it count as never delivered? A requeue of its first attempt restores that, but makes it READY only once. */
+inline bool
+message_is_undelivered(const MessageRow *row)
+{
+	return row->attempts == 0 && (!row->in_flight || row->returns.requeued);
 }
 
 /* The end of a delay that begins now. It is never before the last delivery, even if the clock was set back. */

@@ -11,12 +11,14 @@
 
 #include "limits/shared_ledger.h"
 #include "server/memory/kept_array.h"
+#include "server/memory/local_cache.h"
 #include "server/memory/shared_cache.h"
 #include "server/settings.h"
 #include "wakeup/board.h"
 #include "wakeup/gates.h"
 #include "workqueue/rows/key_marks.h"
 #include "workqueue/rows/queue_turns.h"
+#include "workqueue/rows/retry_leads.h"
 
 namespace queen
 {
@@ -43,7 +45,7 @@ struct MarkEntry
 /* 12,288 marks in about 3 MB, enough for 1,365 queues */
 using Marks = SharedCache<MarkEntry, 1536, 8>;
 
-constinit Passed passed_here = nothing_passed; /* used without shared memory */
+constinit LocalCache<Passed, 251> passed_here = {}; /* by log; used without shared memory */
 
 /* What a sub-transaction has done to an index. */
 struct MarkNote
@@ -197,16 +199,10 @@ queue_key(Oid install_id, int64 log_id)
 	return {install_id, log_id, 0, MarkedIndex::none};
 }
 
-bool
-is_of_queue(const PassedBy *by, const MarkKey *queue)
-{
-	return by->key.install_id == queue->install_id && by->key.log_id == queue->log_id;
-}
-
 void
 note_passed(Passed *passed, const PassedBy *by)
 {
-	if (by->enqueued_at < passed->by.enqueued_at)
+	if (passed->times == 0 || by->since < passed->by.since)
 		passed->by = *by;
 	passed->times++;
 }
@@ -339,6 +335,7 @@ scan_marks_init()
 {
 	Marks::init("queen claim marks");
 	QueueTurns::init("queen queue turns");
+	retry_leads_init();
 }
 
 void
@@ -435,7 +432,8 @@ bool
 passed_by_due(Oid install_id, int64 log_id, PassedBy *due)
 {
 	const MarkKey key = queue_key(install_id, log_id);
-	bool is_due = is_of_queue(&passed_here.by, &key) && take_if_due(&passed_here, due);
+	Passed *own = passed_here.find((uint64) log_id, install_id);
+	bool is_due = own != nullptr && take_if_due(own, due);
 
 	find_entry(&key, [&](MarkEntry &found) { is_due = take_if_due(&found.passed, due); });
 	return is_due;
@@ -446,13 +444,9 @@ passed_by_note(const PassedBy *by)
 {
 	const MarkKey key = queue_key(by->key.install_id, by->key.log_id);
 
-	Assert(by->enqueued_at != DT_NOEND);
+	Assert(by->since != DT_NOEND);
 	if (!Marks::exists())
-	{
-		if (!is_of_queue(&passed_here.by, &key))
-			passed_here = nothing_passed;
-		note_passed(&passed_here, by);
-	}
+		note_passed(&passed_here.enter((uint64) key.log_id, key.install_id), by);
 	else
 		find_or_create_entry(&key, [&](MarkEntry &found) { note_passed(&found.passed, by); });
 }

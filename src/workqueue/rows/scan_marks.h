@@ -85,13 +85,14 @@ bool scan_mark_has_lost_keys(const MarkKey *key);
 
 /*
  * A message that must be delivered alone, and was skipped by a call that had already taken others. Each queue remembers
- * its oldest one, so each gets its turn. This is best effort. Without preloading, each session remembers one queue's.
+ * its oldest one, so each gets its turn. This is best effort. Without preloading, each session remembers its own.
  */
 struct PassedBy
 {
 	MarkKey key;
-	int64 at;				 /* its key in that index */
-	TimestampTz enqueued_at; /* DT_NOEND: there is none */
+	int64 at;		   /* its key in that index */
+	TimestampTz since; /* when its wait began; DT_NOEND: there is none */
+	int64 order;
 };
 
 inline constexpr PassedBy passed_none = {{}, 0, DT_NOEND};

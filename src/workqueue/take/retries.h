@@ -19,8 +19,11 @@ struct DueRetries
 /* Take them or, if keys take turns, hand them to the rotation. retries_end must follow. */
 void retries_begin(Take *take, DueRetries *retries, KeyRotation *rotation);
 
-/* Take those of the key whose turn it is, until the call has most. refused: the key is at its limit. */
-void retries_take_turn(Take *take, const DueRetries *retries, KeyRotation *rotation, int64 most, bool refused);
+/*
+ * Take those of the key whose turn it is, and the new messages to which they yield, until the call has most. refused: the
+ * key is at its limit. Returns the order from which the key may still have new messages.
+ */
+int64 retries_take_turn(Take *take, const DueRetries *retries, KeyRotation *rotation, int64 most, bool refused);
 
 /* If the call has taken nothing, find out when the next one is due. */
 void retries_look_ahead(Take *take, const DueRetries *retries);

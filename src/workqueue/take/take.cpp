@@ -115,7 +115,7 @@ void
 take_close(Take *take)
 {
 	Assert(take->taken.count <= take->max_messages);
-	take->taken.passed = take->passed.enqueued_at != DT_NOEND;
+	take->taken.passed = take->passed.since != DT_NOEND;
 	if (take->taken.passed)
 		passed_by_note(&take->passed);
 	if (take->taken.count == 0)
@@ -137,6 +137,7 @@ take_in_order(Take *take)
 	if (!limits_refuse(take))
 		take_passed_by(take);
 	take_by_priority(take);
+	take_last_resort(take);
 	take_close(take);
 }
 

@@ -12,6 +12,7 @@
 #include "workqueue/rows/delivery_rows.h"
 #include "workqueue/rows/receipts.h"
 #include "workqueue/take/bulk.h"
+#include "workqueue/take/fairness.h"
 #include "workqueue/take/take_limits.h"
 
 namespace queen
@@ -28,12 +29,14 @@ constexpr int64 held_retry = USECS_PER_SEC;
 
 /* Skip a message that must be delivered alone. A later call will start with it. */
 RowOutcome
-pass_by(Take *take, const MessageRow *row)
+pass_by(Take *take, const MessageRow *row, TimestampTz since = DT_NOBEGIN)
 {
-	const TimestampTz enqueued_at = DatumGetTimestampTz(row->values[message_col_enqueued_at]);
-
-	if (enqueued_at < take->passed.enqueued_at)
-		take->passed = {message_mark(&take->messages, row), message_key(row), enqueued_at};
+	/* one that can come back forever must not stay the oldest */
+	if (row->in_flight && row->returns.uncounted > 0)
+		since = Max(since, row->visible_at);
+	since = Max(since, DatumGetTimestampTz(row->values[message_col_enqueued_at]));
+	if (since < take->passed.since)
+		take->passed = {message_mark(&take->messages, row), message_key(row), since, row->order};
 	return RowOutcome::left;
 }
 
@@ -90,7 +93,7 @@ without_unstarted(MessageRow row)
 {
 	if (row.tag.phase == DeliveryPhase::unstarted)
 	{
-		row.attempts--;
+		message_uncount_attempt(&row);
 		row.tag = {.unreported = row.tag.unreported - 1};
 		row.nulls[message_col_receipt] = true;
 	}
@@ -171,8 +174,16 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	/* deliver it alone after a rollback and on its last attempt, so that it cannot fail other messages */
 	alone = deliveries > 0 && (aborted > 0 || deliveries + 1 >= limit || job_was_rolled_back(&before));
 	alone |= take->worker != nullptr && delivery_runs_alone(row.tag.unreported, deliveries + 1 >= limit);
+	if (keeps_rolling_back(take, &before, aborted, &not_before))
+	{
+		if (take->chosen == nullptr)
+			return limits_refuse(take, before.key_hash) ? RowOutcome::refused : pass_by(take, &before, not_before);
+		alone = true;
+	}
 	if (alone && has_delivered(take))
 		return pass_by(take, &before);
+	if (must_yield(take, &before, alone))
+		return RowOutcome::yields;
 	if (!limits_admit(take, &before))
 		return RowOutcome::refused;
 
@@ -204,6 +215,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 		put_worker_delivery(take->worker, take->queue, &row, limit);
 	else
 		put_delivery(take->fcinfo, take->queue, &row);
+	fairness_note_delivery(take, &before);
 	take->taken.count++;
 	take->taken.alone = alone;
 	Assert(!alone || take->taken.count == 1);
@@ -235,6 +247,7 @@ line_up(Take *take, TupleTableSlot *slot)
 	MessageRow row = without_unstarted(before);
 
 	job_record_timeout(&row);
+	choose_place_in_line(take, &row);
 	row.in_flight = false;
 	if (message_update_unless_locked(&take->messages, &before, &row, take->queue->queue_id) &&
 		before.tag.phase != DeliveryPhase::unstarted)

@@ -17,6 +17,7 @@ enum class RowOutcome
 	later,	 /* in the delay after a rollback, or held by a producer; there are few of either */
 	refused, /* by a limit */
 	queued,	 /* a retry that waits for its key's turn */
+	yields,	 /* a retry that lets new messages go first: see fairness.h */
 };
 
 /* Deliver, bury or leave the message in the slot, which was found with this snapshot. */

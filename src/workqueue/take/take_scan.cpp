@@ -6,6 +6,7 @@
 #include "workqueue/take/take_scan.h"
 
 #include "server/memory/row_context.h"
+#include "workqueue/take/fairness.h"
 #include "workqueue/take/horizon.h"
 #include "workqueue/take/scan_front.h"
 #include "workqueue/take/take_row.h"
@@ -67,7 +68,7 @@ stops_before(Take *take, const Leftovers *left, bool in_flight, int64 key)
 }
 
 RowOutcome
-take_or_leave(Take *take, TupleTableSlot *slot, Snapshot snapshot, int64 key, Leftovers *left)
+take_or_leave(Take *take, TupleTableSlot *slot, Snapshot snapshot, Leftovers *left)
 {
 	RowOutcome outcome = take_row(take, slot, snapshot);
 
@@ -79,10 +80,35 @@ take_or_leave(Take *take, TupleTableSlot *slot, Snapshot snapshot, int64 key, Le
 		left->lined_up += enough && outcome != RowOutcome::queued;
 		left->keyless += enough && outcome == RowOutcome::queued;
 	}
-	if (outcome != RowOutcome::gone)
-		left->first = Min(left->first, key);
 	left->rows += outcome == RowOutcome::left;
 	return outcome;
+}
+
+/* Retries that are taken during their scan have no key, and no keys to take turns with. */
+RowOutcome
+take_found(Take *take, const IndexScan *rows, int16 priority, int64 most, Leftovers *left)
+{
+	const auto take_it = [&] {
+		RowOutcome outcome;
+
+		with_row_context(take->per_row, [&] { outcome = take_or_leave(take, rows->slot, rows->snapshot, left); });
+		return outcome;
+	};
+
+	return take_or_yield(take, most, take_it, [&](int64 up_to, TimestampTz enqueued_by) {
+		take_keyless(take, priority, {.most = up_to, .enqueued_by = enqueued_by});
+	});
+}
+
+/* It may be gone, or have another key by now. */
+void
+take_chosen(Take *take, PassedBy chosen)
+{
+	MarkedScan one = {chosen.key, false, {}, chosen.at};
+
+	take->chosen = &chosen;
+	(void) take_scan(take, &one, {.last = chosen.at});
+	take->chosen = nullptr;
 }
 
 } // namespace
@@ -131,7 +157,11 @@ take_scan(Take *take, MarkedScan *marked, const TakeScanOptions &options)
 		marked_scan_reached(marked);
 		if (key > options.last)
 			break;
-		if (stops_before(take, &left, in_flight, key))
+		/* a batch that has timed out has one visible_at */
+		if (take->chosen != nullptr && slot_int8(rows.slot, message_col_order) != take->chosen->order)
+			continue;
+		if (stops_before(take, &left, in_flight, key) ||
+			slot_int8(rows.slot, message_col_enqueued_at) > options.enqueued_by)
 		{
 			left.first = Min(left.first, key);
 			break;
@@ -141,7 +171,9 @@ take_scan(Take *take, MarkedScan *marked, const TakeScanOptions &options)
 			scan_start(&rows, marked, next, horizon);
 			continue;
 		}
-		with_row_context(take->per_row, [&] { outcome = take_or_leave(take, rows.slot, snapshot, key, &left); });
+		outcome = take_found(take, &rows, marked->key.priority, most, &left);
+		if (outcome != RowOutcome::gone)
+			left.first = Min(left.first, key);
 		if (is_done(take) || take->taken.count == most || left.keyless == max_retries ||
 			(keyed && outcome == RowOutcome::refused))
 		{
@@ -159,7 +191,7 @@ take_scan(Take *take, MarkedScan *marked, const TakeScanOptions &options)
 }
 
 void
-take_keyless(Take *take, int16 priority, int64 most)
+take_keyless(Take *take, int16 priority, const TakeScanOptions &options)
 {
 	const MarkKey key = {take->messages.install_id, take->queue->log_id, priority, MarkedIndex::ready};
 	MarkedScan marked;
@@ -169,7 +201,7 @@ take_keyless(Take *take, int16 priority, int64 most)
 	/* take the ticket only now, so that a turn to scan from the bottom is not wasted */
 	marked_scan_begin(&marked, &key);
 	if (!mark_is_idle(take->now, key.index, marked.from))
-		(void) take_scan(take, &marked, {.most = most});
+		(void) take_scan(take, &marked, options);
 }
 
 void
@@ -177,13 +209,19 @@ take_passed_by(Take *take)
 {
 	PassedBy due;
 
-	if (take->look_only || has_delivered(take) || !passed_by_due(take->messages.install_id, take->queue->log_id, &due))
+	if (!take->look_only && !has_delivered(take) && passed_by_due(take->messages.install_id, take->queue->log_id, &due))
+		take_chosen(take, due);
+}
+
+void
+take_last_resort(Take *take)
+{
+	if (take->passed.since == DT_NOEND || has_delivered(take) || is_done(take))
 		return;
-
-	/* it may be gone, or have another key by now */
-	MarkedScan one = {due.key, false, {}, due.at};
-
-	(void) take_scan(take, &one, {.last = due.at});
+	take_chosen(take, take->passed);
+	take->passed = passed_none;
+	/* another consumer may have been faster, and there may be more */
+	look_again_at(take, take->now);
 }
 
 } // namespace queen

@@ -10,6 +10,20 @@
 namespace queen
 {
 
+/* The new jobs that a redelivery lets go first. */
+struct Yield
+{
+	int64 jobs;
+	TimestampTz enqueued_by;
+};
+
+enum class Yielded
+{
+	no,
+	yes,
+	in_vain, /* no new job was delivered */
+};
+
 struct Take
 {
 	FunctionCallInfo fcinfo; /* receives the deliveries */
@@ -28,6 +42,9 @@ struct Take
 	int16 shard; /* counts the messages that this process has in flight */
 	int64 burials;
 	PassedBy passed = passed_none;
+	const PassedBy *chosen; /* while the call tries a message that was skipped */
+	Yield yield;			/* after RowOutcome::yields */
+	Yielded yielded;		/* of the row that is being taken */
 	Admission admission;
 	bool at_limit; /* of the whole queue */
 	MemoryContext per_row;

@@ -56,20 +56,20 @@ turns_take(Take *take, KeyRotation *rotation, const DueRetries *retries)
 		const auto may_go_on = [&] { return !is_done(take) && take->taken.count < most; };
 		const bool refused = limits_refuse(take, turn.key);
 		MarkedScan of_key = {rotation->any.key, false, {}, turn.from};
-		int64 left = turn.from;
+		int64 left;
 
 		of_key.key.key_hash = turn.key;
 		/* the key has no mark that would skip what this call has taken */
 		if (rotation->looked_up && before > 0)
 			CommandCounterIncrement();
-		retries_take_turn(take, retries, rotation, most, refused);
+		left = of_key.from = retries_take_turn(take, retries, rotation, most, refused);
 		if (may_go_on() && key_rotation_walk(rotation))
 			left = of_key.from = take_on_walk(take, &rotation->walk, turn.key, most);
 		if (turn.key != ledger::no_key && left != core::mark_nothing && !refused && may_go_on())
 			left = take_scan(take, &of_key, {.most = most, .turn = rotation});
 		else if (turn.key == ledger::no_key && keyless && may_go_on())
 		{
-			take_keyless(take, rotation->any.key.priority, most);
+			take_keyless(take, rotation->any.key.priority, {.most = most});
 			keyless = take->taken.count > before;
 		}
 		key_rotation_end(rotation, take->taken.count > before, left, refused && !take->at_limit);
