@@ -284,6 +284,18 @@ skip_to_mark(JobWalk *walk, const Stretch *stretch, Bounds bounds)
 	return mark;
 }
 
+/*
+ * The index of a key's deliveries has all priorities, and under an old snapshot all its finished jobs. So the first pass
+ * over a range notes which priorities need another. Null if the stretch is not such a range.
+ */
+uint32 *
+key_priorities_of(JobWalk *walk, Range range)
+{
+	if (walk->key_hash == 0 || walk->choice->may_skip || walk->is_brief || walk->page != nullptr)
+		return nullptr;
+	return range == Range::due || range == Range::hidden ? &walk->key_priorities[range == Range::hidden] : nullptr;
+}
+
 /* Open the current stretch, unless it can hold no job that is wanted. */
 void
 enter_stretch(JobWalk *walk)
@@ -303,6 +315,12 @@ enter_stretch(JobWalk *walk)
 		return;
 	if (is_front)
 		walk->read_from[walk->stretch] = bounds.from;
+	if (uint32 *priorities = key_priorities_of(walk, stretch->range))
+	{
+		if (*priorities != 0 && (*priorities & 1U << stretch->priority) == 0)
+			return;
+		*priorities |= 1U << stretch->priority;
+	}
 	walk->patience = brief_patience;
 	scan_open(walk, stretch->range, stretch->range == Range::open ? not_dead(walk) : walk->reader->snapshot);
 	scan_start(walk, stretch, bounds);
@@ -412,6 +430,8 @@ examine(JobWalk *walk, Job *job)
 	const PartColumns columns = place == JobPlace::message ? message_part_columns() : parts[(int) place];
 	TupleTableSlot *slot = walk->scan.slot;
 
+	if (uint32 *priorities = key_priorities_of(walk, stretch->range))
+		*priorities |= 1U << DatumGetInt16(slot_datum(slot, message_col_priority));
 	/* the index of a key's deliveries has all priorities */
 	if (walk->key_hash != 0 && place == JobPlace::message &&
 		DatumGetInt16(slot_datum(slot, message_col_priority)) != stretch->priority)

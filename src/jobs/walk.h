@@ -70,6 +70,7 @@ struct JobWalk
 	bool is_brief;	  /* it can hold only jobs that await their cleanup */
 	bool has_expired; /* such jobs are wanted, and there are some */
 	int64 key_hash;
+	uint32 key_priorities[2];		  /* as bits, those that the key's due and hidden jobs may have; 0: not read yet */
 	TimestampTz oldest_write;		  /* 0 until it is needed */
 	int64 read_from[front_stretches]; /* the least key that this call has read */
 	SnapshotData not_dead;
