@@ -57,6 +57,14 @@ is(wait_until(sub { $sql->($pop->('told', 9)) }, 'a delivery'), 'b:1', 'and is l
 $queue->('many');
 $sql->("SELECT queen.push('many', '0', 'p' || i) FROM generate_series(1, 3000) i");
 is($sql->("SELECT count(DISTINCT partition) FROM queen.hotlist_candidates('many', 'default', 10000)"), '3000', 'queen.hotlist_candidates names all that are ready');
+foreach my $count (1, 3, 100)
+{
+	my $named = "SELECT partition FROM queen.hotlist_candidates('many', 'default', $count) ORDER BY 1";
+	my $first_look = $sql->($named);
+
+	is($sql->("$named; SELECT partition FROM queen.pop('many', max_messages => $count, max_partitions => $count, auto_ack => true) ORDER BY 1"),
+		"$first_look\n$first_look", "the next pop takes the first $count, however often they are looked at");
+}
 $sql->("SELECT queen.drop_queue('many')");
 
 # what lies behind a batch and is prepared: a pop has not drained the partition

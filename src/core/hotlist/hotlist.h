@@ -233,8 +233,9 @@ void owe_install(const Hotlist &hotlist, std::uint32_t database, std::uint32_t i
 std::uint32_t take(const Hotlist &hotlist, RingRef ring, std::uint32_t most, std::uint64_t want, Micros now,
 				   Owner owner, Taken *out, const Listener &listener) noexcept;
 
-/* List ready candidates without checking them out or draining deadlines. */
-std::uint32_t candidates(const Hotlist &hotlist, RingRef ring, std::uint32_t most, Taken *out) noexcept;
+/* List ready candidates as the next takes of per_take each would get them. Checks out and drains nothing. */
+std::uint32_t candidates(const Hotlist &hotlist, RingRef ring, std::uint32_t most, Taken *out,
+						 std::uint32_t per_take = UINT32_MAX) noexcept;
 
 /* End a check-out, unless it has been reclaimed. Returns true if the candidate is ready again. */
 bool check_in(const Hotlist &hotlist, RingRef ring, const Taken &taken, const Outcome &outcome, Micros now,

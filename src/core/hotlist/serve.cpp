@@ -1,6 +1,8 @@
 /*
  * serve.cpp: checks candidates out and in, during pops and at transaction end. Takes shard locks.
  */
+#include <algorithm>
+
 #include "core/hotlist/directory.h"
 #include "core/hotlist/slots.h"
 
@@ -38,6 +40,8 @@ take_from(const Area &area, Lane &lane, std::uint32_t most, std::uint64_t *want,
 	return got;
 }
 
+constexpr std::uint32_t golden_angle = 0x9e3779b9;
+
 /* Where a take begins. */
 struct Start
 {
@@ -48,25 +52,55 @@ struct Start
 /*
  * Think of the lanes' ready candidates as one circle, of which a take gets an arc. Successive arcs begin a golden angle
  * apart, which spreads them evenly however the circle's size changes. So each lane is served in proportion to its
- * length, and concurrent pops seldom want the same lock.
+ * length, and concurrent pops seldom want the same lock. listed: so many of each lane count as taken.
  */
 Start
-next_start(const Hotlist &hotlist, std::uint32_t ring_index, Ring &ring) noexcept
+start_at(const Hotlist &hotlist, std::uint32_t ring_index, std::uint32_t angle,
+		 const std::uint32_t *listed = nullptr) noexcept
 {
-	constexpr std::uint32_t golden = 0x9e3779b9;
 	const std::uint32_t shards = hotlist.pool->shards;
-	const std::uint32_t angle = ring.cursor.fetch_add(golden, memory_order_relaxed);
 	std::uint32_t ready[max_shards];
 	std::uint64_t total = 0;
 
 	for (std::uint32_t s = 0; s < shards; s++)
-		total += ready[s] = lane_at(hotlist, ring_index, s).ready.load(memory_order_relaxed);
+	{
+		ready[s] = lane_at(hotlist, ring_index, s).ready.load(memory_order_relaxed);
+		if (listed != nullptr)
+			ready[s] -= std::min(listed[s], ready[s]);
+		total += ready[s];
+	}
 
 	std::uint64_t position = angle * total >> 32;
 	for (std::uint32_t s = 0; s < shards; position -= ready[s++])
 		if (position < ready[s])
 			return {s, static_cast<std::uint32_t>(ready[s] - position)};
 	return {0, steps_per_hold};
+}
+
+/*
+ * Visit the lanes in the order of a take, until `most` candidates are found or no lane has more.
+ * visit(area, lane, most, out) returns how many it has found.
+ */
+template <typename Visit>
+std::uint32_t
+visit_lanes(const Hotlist &hotlist, std::uint32_t ring_index, Start start, std::uint32_t most, Taken *out,
+			Visit visit) noexcept
+{
+	const std::uint32_t shards = hotlist.pool->shards;
+	std::uint32_t got = 0;
+
+	for (std::uint32_t turn = 0, passed = 0; got < most && passed < shards; turn++)
+	{
+		const Area area = area_of(hotlist, (start.shard + turn) % shards);
+		/* no more than one lock hold allows */
+		const std::uint32_t share = turn == 0 && start.left < steps_per_hold ? start.left : steps_per_hold;
+		const std::uint32_t some =
+			visit(area, lane_at(hotlist, ring_index, area.number), share < most - got ? share : most - got, out + got);
+
+		got += some;
+		passed = some > 0 ? 0 : passed + 1;
+	}
+	return got;
 }
 
 /*
@@ -215,7 +249,6 @@ take(const Hotlist &hotlist, RingRef reference, std::uint32_t most, std::uint64_
 	const std::uint32_t shards = hotlist.pool->shards;
 	Ring *ring = ring_of(hotlist, reference);
 	News news(listener);
-	std::uint32_t got = 0;
 
 	if (ring == nullptr || shards == 0)
 		return 0;
@@ -227,67 +260,66 @@ take(const Hotlist &hotlist, RingRef reference, std::uint32_t most, std::uint64_
 		if (area.shard->earliest.load(memory_order_acquire) <= now)
 			(void) drain_shard(hotlist, area, steps_per_hold, now, &news);
 	}
-
-	const Start start = next_start(hotlist, reference.index, *ring);
-	std::uint32_t passed = 0;
-
 	want = want != 0 ? want : 1;
-	for (std::uint32_t turn = 0; got < most && want > 0 && passed < shards; turn++)
-	{
-		const Area area = area_of(hotlist, (start.shard + turn) % shards);
-		/* no more than one lock hold allows */
-		const std::uint32_t share = turn == 0 && start.left < steps_per_hold ? start.left : steps_per_hold;
-		Lane &lane = lane_at(hotlist, reference.index, area.number);
+
+	const auto check_out = [&](const Area &area, Lane &lane, std::uint32_t share, Taken *to) {
 		std::uint32_t some = 0;
 
-		if (lane.ready.load(memory_order_acquire) > 0)
-		{
-			lock_shard(hotlist, area);
-			if (lane.ring_id == reference.id)
-				some = take_from(area, lane, share < most - got ? share : most - got, &want, owner, out + got);
-			unlock_shard(hotlist, area);
-		}
-		got += some;
-		passed = some > 0 ? 0 : passed + 1;
-	}
+		if (want == 0 || lane.ready.load(memory_order_acquire) == 0)
+			return some;
+		lock_shard(hotlist, area);
+		if (lane.ring_id == reference.id)
+			some = take_from(area, lane, share, &want, owner, to);
+		unlock_shard(hotlist, area);
+		return some;
+	};
+	const Start start = start_at(hotlist, reference.index, ring->cursor.fetch_add(golden_angle, memory_order_relaxed));
+	const std::uint32_t got = visit_lanes(hotlist, reference.index, start, most, out, check_out);
+
 	news_tell(hotlist, &news);
 	return got;
 }
 
 std::uint32_t
-candidates(const Hotlist &hotlist, RingRef ring, std::uint32_t most, Taken *out) noexcept
+candidates(const Hotlist &hotlist, RingRef reference, std::uint32_t most, Taken *out, std::uint32_t per_take) noexcept
 {
+	const Ring *ring = ring_of(hotlist, reference);
+	const Taken *last_of_shard[max_shards] = {};
+	std::uint32_t listed[max_shards] = {};
 	std::uint32_t got = 0;
+	const auto list = [&](const Area &area, const Lane &lane, std::uint32_t share, Taken *to) {
+		const Taken *&last = last_of_shard[area.number];
+		std::uint32_t some = 0;
+		std::uint32_t i = 0;
 
-	if (ring_of(hotlist, ring) == nullptr)
-		return 0;
-	for (std::uint32_t s = 0; s < hotlist.pool->shards && got < most; s++)
-	{
-		const Area area = area_of(hotlist, s);
-		const Lane &lane = lane_at(hotlist, ring.index, s);
-		std::uint32_t last = 0;
-		bool more = true;
-
-		while (more && got < most)
+		lock_shard_shared(hotlist, area);
+		/* after retaking the lock, resume at the last slot unless a pop has taken it */
+		if (lane.ring_id == reference.id && last == nullptr)
+			i = lane.head;
+		else if (lane.ring_id == reference.id && is_ready(area.slots[last->slot], reference, *last))
+			i = area.slots[last->slot].next;
+		for (; i != 0 && some < share; i = area.slots[i].next)
 		{
-			std::uint32_t i = 0;
-
-			lock_shard_shared(hotlist, area);
-			/* after retaking the lock, resume at the last slot unless a pop has taken it */
-			if (lane.ring_id == ring.id && last == 0)
-				i = lane.head;
-			else if (lane.ring_id == ring.id && is_ready(area.slots[last], ring, out[got - 1]))
-				i = area.slots[last].next;
-			for (int steps = 0; i != 0 && got < most && steps < steps_per_hold; i = area.slots[i].next, steps++)
-			{
-				out[got++] = {area.slots[i].partition_id, area.slots[i].epoch, 0, area.slots[i].ready_since, 0};
-				last = i;
-			}
-			more = i != 0;
-			unlock_shard(hotlist, area);
+			to[some] = {area.slots[i].partition_id, area.slots[i].epoch, 0, area.slots[i].ready_since, i};
+			last = &to[some++];
+			listed[area.number]++;
 		}
+		unlock_shard(hotlist, area);
+		return some;
+	};
+
+	if (ring == nullptr)
+		return 0;
+	for (std::uint32_t angle = ring->cursor.load(memory_order_relaxed);; angle += golden_angle)
+	{
+		const Start start = start_at(hotlist, reference.index, angle, listed);
+		const std::uint32_t some =
+			visit_lanes(hotlist, reference.index, start, std::min(per_take, most - got), out + got, list);
+
+		if (some == 0)
+			return got;
+		got += some;
 	}
-	return got;
 }
 
 bool

@@ -72,7 +72,7 @@ queen_hotlist_candidates(PG_FUNCTION_ARGS)
 	/* a pop would do that first */
 	(void) hot::drain(hotlist(), max_candidates, monotonic_now(), hotlist_listener());
 	taken = (hot::Taken *) palloc(sizeof(hot::Taken) * k);
-	count = hot::candidates(hotlist(), asked.served.ring, k, taken);
+	count = hot::candidates(hotlist(), asked.served.ring, k, taken, hotlist_max_taken);
 	partition_table_open(&partitions, AccessShareLock);
 	for (uint32 i = 0; i < count; i++)
 	{
