@@ -4,7 +4,7 @@
 
 CREATE FUNCTION queen.verify_segments(repair boolean, OUT partition_id bigint, OUT base_offset bigint, OUT problem text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_verify_segments';
-COMMENT ON FUNCTION queen.verify_segments(boolean) IS 'Part of queen.verify(): segments that do not decode.';
+COMMENT ON FUNCTION queen.verify_segments(boolean) IS 'Part of queen.verify(): segments that do not decode, and messages that cannot be printed.';
 
 CREATE FUNCTION queen.verify_mend(text, bigint, bigint)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_verify_mend';
@@ -33,6 +33,8 @@ explained AS (
 	SELECT -log_id FROM live_logs
 	UNION
 	SELECT -log_id FROM queen.log_dropped WHERE log_id IS NOT NULL),
+unreadable AS (
+	SELECT * FROM queen.verify_segments(verify.repair)),
 spans AS (
 	SELECT partition_id, base_offset, end_offset, created_at,
 		lag(end_offset) OVER w AS end_before, lag(created_at) OVER w AS created_before
@@ -101,7 +103,10 @@ problems (item, object, problem, mend, first_id, second_id) AS (
 	FROM spans WHERE base_offset < 0 OR end_offset < base_offset OR base_offset <= end_before OR created_at < created_before
 	UNION ALL
 	SELECT 'segment', format('partition %s, offset %s', s.partition_id, s.base_offset), s.problem, NULL, NULL, NULL
-	FROM queen.verify_segments(verify.repair) s
+	FROM unreadable s WHERE s.partition_id IS NOT NULL
+	UNION ALL
+	SELECT 'message', split_part(s.problem, E'\t', 1), split_part(s.problem, E'\t', 2), NULL, NULL, NULL
+	FROM unreadable s WHERE s.partition_id IS NULL
 	UNION ALL
 	-- beginnings
 	SELECT 'start', format('partition %s', partition_id),
@@ -292,7 +297,7 @@ FROM (VALUES ('queues', 24), ('log_partitions', 4), ('log_starts', 3), ('log_dro
 		-- the update adds these after those of users
 		AND NOT (k.name = 'messages' AND a.attname IN ('ttl_chosen', 'expires_by_id', 'message_text', 'delivery_tag'))
 		AND (k.name, a.attname) NOT IN (('log_cursors', 'delivery_tag'), ('log_groups', 'library_defaults'))
-		AND NOT (k.name = 'log_txns' AND a.attname = 'blob')
+		AND (k.name, a.attname) NOT IN (('log_txns', 'blob'), ('log_segments', 'pushed_at'))
 		AND NOT (k.name = 'log_timer_rules' AND a.attname IN ('payload', 'options', 'last_message_id', 'ahead', 'skipped', 'last_skipped_at'))
 UNION ALL
 SELECT h.item, h.object, h.problem,
@@ -330,8 +335,9 @@ FROM (
 	SELECT 'partition_ids', last_value, is_called, greatest((SELECT max(partition_id) FROM queen.log_partitions WHERE partition_id <= 68719476735),
 		(SELECT max(partition_id) FROM queen.log_starts WHERE partition_id <= 68719476735)) FROM queen.partition_ids
 	UNION ALL
+	-- once it has been used, this one may have cycled; ids that are in use are then skipped
 	SELECT 'group_ids', last_value, is_called, greatest((SELECT max(group_id) FROM queen.log_groups WHERE group_id <= 67108863),
-		(SELECT max(group_id) FROM queen.log_retired_groups WHERE group_id <= 67108863)) FROM queen.group_ids
+		(SELECT max(group_id) FROM queen.log_retired_groups WHERE group_id <= 67108863)) FROM queen.group_ids WHERE NOT is_called
 	UNION ALL
 	SELECT 'dead_ids', last_value, is_called, (SELECT max(dead_id) FROM queen.dead_letters) FROM queen.dead_ids
 	UNION ALL

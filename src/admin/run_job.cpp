@@ -8,6 +8,7 @@
 #include "jobs/steering.h"
 #include "log/push/push_message.h"
 #include "message/headers.h"
+#include "message/printable.h"
 #include "server/calls/json.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
@@ -83,7 +84,8 @@ corrected(const Run *run, const Job *job)
 	if (message.content == 0)
 		ereport(ERROR, (errcode(ERRCODE_DATA_CORRUPTED), errmsg("job has no message"),
 						errhint("Pass a message, or remove the job with queen.cancel_job().")));
-	message_check_size(toast_raw_datum_size(message.content) - VARHDRSZ, message.headers);
+	message_check_printable(stored_value(message.content, value_form(message.raw, message.is_text)),
+							stored_value(message.headers));
 	return message;
 }
 

@@ -8,9 +8,12 @@
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
 #include "log/segments/segment_rows.h"
+#include "message/printable.h"
 #include "queue/queues.h"
 #include "server/calls/errors.h"
+#include "server/calls/json.h"
 #include "server/calls/result_rows.h"
+#include "server/calls/uuids.h"
 #include "server/rights/guards.h"
 #include "server/tables/rewrites.h"
 #include "upkeep/dropped.h"
@@ -38,6 +41,8 @@ trouble_of(const LogReader *segment)
 		/* queen.find relies on this */
 		if (frames.ids_ascend && !core::uuid7_less(last, frame.message_id))
 			trouble = psprintf("the message id at offset %lld is not above the one before", (long long) offset);
+		else if (const char *reason = unprintable_reason({frame_content(&frame), frame_headers(&frame)}))
+			trouble = psprintf("message %s %s: queen.erase() removes it", uuid_text(frame.message_id), reason);
 		last = frame.message_id;
 	}
 	if (frames.trouble != nullptr)
@@ -45,6 +50,41 @@ trouble_of(const LogReader *segment)
 						   frames.trouble);
 	segment_frames_close(&frames);
 	return trouble;
+}
+
+/* Return "object<tab>problem" for each row whose JSON would fail a dump. */
+void
+put_unprintable_rows(FunctionCallInfo fcinfo, Table table, MemoryContext per_row)
+{
+	Relation rel = open_table(table, AccessShareLock);
+	const auto number_of = [&](const char *column) { return get_attnum(RelationGetRelid(rel), column); };
+	const bool of_rules = table == Table::log_timer_rules;
+	const AttrNumber id = number_of(of_rules ? "timer_key" : "message_id");
+	const AttrNumber message = number_of("message");
+	const AttrNumber headers = number_of("headers");
+	const AttrNumber result = table == Table::finished_jobs ? number_of("result") : AttrNumber{0};
+
+	table_each(table, GetActiveSnapshot(), [&](TupleTableSlot *slot) {
+		MemoryContext caller = MemoryContextSwitchTo(per_row);
+		const auto json = [&](AttrNumber number) {
+			return stored_value(number == 0 || slot_attisnull(slot, number) ? 0 : slot_datum(slot, number - 1),
+								ValueForm::jsonb);
+		};
+
+		if (const char *reason = unprintable_reason({json(message), json(headers), json(result)}))
+		{
+			const Datum name = slot_datum(slot, id - 1);
+
+			put_row(fcinfo,
+					{nullptr, nullptr,
+					 of_rules ? psprintf("rule %s\t%s", json_string(TextDatumGetCString(name)), reason)
+							  : psprintf("message %s in %s\t%s: queen.erase() removes it",
+										 uuid_text(DatumGetUUIDP(name)), RelationGetRelationName(rel), reason)});
+		}
+		MemoryContextSwitchTo(caller);
+		MemoryContextReset(per_row);
+	});
+	table_close(rel, NoLock);
 }
 
 /* A cursor without an identity, or the reverse. */
@@ -98,7 +138,8 @@ QUEEN_FUNCTION(queen_verify_mend)
 
 /*
  * queen.verify_segments(repair boolean) returns setof (partition_id, base_offset, problem): the segments in the
- * statement's snapshot that do not decode. Checks `repair`, because queen.verify always calls this.
+ * statement's snapshot that do not decode or print and, without a partition, the rows of other tables that do not
+ * print. Checks `repair`, because queen.verify always calls this.
  */
 Datum
 queen_verify_segments(PG_FUNCTION_ARGS)
@@ -123,6 +164,10 @@ queen_verify_segments(PG_FUNCTION_ARGS)
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_segment);
 	});
+	if (!tables_are_before_1_3())
+		for (const Table table :
+			 {Table::messages, Table::dead_letters, Table::finished_jobs, Table::log_timers, Table::log_timer_rules})
+			put_unprintable_rows(fcinfo, table, per_segment);
 	return (Datum) 0;
 }
 

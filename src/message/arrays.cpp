@@ -104,11 +104,11 @@ contents_arguments(FunctionCallInfo fcinfo, int messages_argno, int payloads_arg
 Content
 content_element(const Contents *contents, int i, const Jsonb *headers)
 {
-	return content_element(contents, i, headers != nullptr ? (Size) VARSIZE_ANY_EXHDR(headers) : 0);
+	return content_element(contents, i, stored_value(headers));
 }
 
 Content
-content_element(const Contents *contents, int i, Size headers_size)
+content_element(const Contents *contents, int i, StoredValue headers)
 {
 	const bool raw = contents->payloads.has(i);
 	const ArrayArgument *array = raw ? &contents->payloads : &contents->messages;
@@ -126,7 +126,7 @@ content_element(const Contents *contents, int i, Size headers_size)
 					   {(const uint8 *) VARDATA_ANY(value), VARSIZE_ANY_EXHDR(value)},
 					   false,
 					   checked.is_text};
-		message_check_size(content.bytes.size() + headers_size, nullptr);
+		message_check_printable({content.bytes, value_form(content.raw, content.text)}, headers);
 	});
 	return content;
 }

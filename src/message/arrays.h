@@ -18,6 +18,7 @@
 #define QUEEN_MESSAGE_ARRAYS_H
 
 #include "core/types.h"
+#include "message/printable.h"
 #include "server/calls/errors.h"
 #include "server/calls/json_fields.h"
 
@@ -74,7 +75,7 @@ struct Content
 
 /* Message i: exactly one of both elements (22004, 22023), valid, and not too large with its headers, which may be null. */
 Content content_element(const Contents *contents, int i, const Jsonb *headers);
-Content content_element(const Contents *contents, int i, Size headers_size);
+Content content_element(const Contents *contents, int i, StoredValue headers);
 
 /* Element i, which is not null, as a name; see name_argument. */
 Name name_element(const ArrayArgument *array, int i, const char *what);

@@ -6,6 +6,7 @@
  */
 #include "log/push/push_message.h"
 #include "message/headers.h"
+#include "message/printable.h"
 #include "queue/queues.h"
 #include "queue/quotas.h"
 #include "server/calls/call_site.h"
@@ -171,9 +172,11 @@ void
 check_size(const RuleRow *row, TimestampTz next)
 {
 	constexpr Size digits = 16;
+	const StoredValue content = stored_value(rule_content(row), value_form(row->nulls[rule_col_message]));
+	const Jsonb *headers = occurrence_headers(row, next, next);
 
-	message_check_size(VARSIZE_ANY_EXHDR(DatumGetPointer(rule_content(row))) + digits,
-					   occurrence_headers(row, next, next));
+	message_check_size(content.bytes.size() + digits, headers);
+	message_check_printable(content, stored_value(headers));
 }
 
 void

@@ -5,6 +5,7 @@
  */
 #include "log/push/push_message.h"
 #include "message/headers.h"
+#include "message/printable.h"
 #include "queue/quotas.h"
 #include "server/calls/result_rows.h"
 #include "server/calls/uuids.h"
@@ -128,7 +129,7 @@ schedule_one(FunctionCallInfo fcinfo, const char *function, bool raw)
 	mode = mode_argument(fcinfo, 9);
 	message.raw = raw;
 	message.content = PointerGetDatum(PG_GETARG_VARLENA_P(2));
-	message_check_size(VARSIZE_ANY_EXHDR(DatumGetPointer(message.content)), message.headers);
+	message_check_printable(stored_value(message.content, value_form(raw)), stored_value(message.headers));
 	message.id = message_id_mint(message_id_time());
 	verdict = schedule(&name, &message, mode, exists ? &queue : nullptr);
 	return timer_verdict_record(fcinfo, verdict, uuid_to_datum(message.id));

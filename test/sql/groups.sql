@@ -227,6 +227,7 @@ SELECT setval('queen.group_ids', 67108862) IS NOT NULL AS near_the_end;
 SELECT queen.subscribe('groups ids', name) FROM unnest('{b,c,d}'::text[]) name;
 SELECT g.name, g.group_id = 67108863 AS is_last, g.group_id BETWEEN 1 AND :last_group + 3 AS begins_again FROM group_ids g WHERE queue = 'groups ids' ORDER BY 1;
 SELECT count(DISTINCT group_id) = count(*) AS each_its_own FROM group_ids;
+SELECT problem FROM queen.verify() WHERE object = 'group_ids';
 BEGIN;
 SELECT count(queen.push('groups ids', '1'));
 COMMIT;

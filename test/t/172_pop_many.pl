@@ -25,13 +25,16 @@ $sql->(q{SELECT queen.create_queue('q', options => '{"retry_delay": 0, "max_deli
 $sql->(q{BEGIN; SELECT FROM queen.pop_many('q'); ROLLBACK});
 is(join(' ', map { $take->('q') } 1 .. 2), '0|{0}|2 1|{1}|2', 'a delivery that rolls back counts for all its messages');
 
-# 100 kB of jsonb, and more than 1 GB as text
+# 100 kB of jsonb, and more than 1 GB as text. A push refuses that, so it gets in as a dead letter of an older version would.
 $sql->(q{SELECT queen.create_queue('huge', options => '{"retry_delay": 0, "max_deliveries": 1}'),
-	queen.push_many('huge', ARRAY['0', '[1' || repeat(', 1e131071', 8200) || ']', '2'])});
-is($take->('huge'), '0|{0}|1', 'a message that cannot be printed does not fail those before it');
-like(($node->psql('postgres', q{SELECT FROM queen.pop_many('huge')}))[2], qr/string buffer/, 'its own delivery fails');
-is($take->('huge') . $sql->(q{SELECT msg_offset FROM queen.list_dead('huge')}), '1', '… and counts, so it becomes a dead letter');
-is($take->('huge'), '2|{2}|1', 'the partition goes on');
+	queen.push_many('huge', '{-1, 0}');
+	SELECT queen.nack(lease, dead => true) FROM queen.pop('huge');
+	UPDATE queen.dead_letters SET message = ('[1' || repeat(', 1e131071', 8200) || ']')::jsonb WHERE queue = 'huge';
+	SELECT queen.redrive('huge'); SELECT queen.push('huge', '2')});
+is($take->('huge'), '1|{0}|1', 'a message that cannot be printed does not fail those before it');
+like(($node->psql('postgres', q{SELECT FROM queen.pop_many('huge')}))[2], qr/too large to be printed/, 'its own delivery fails');
+is($take->('huge') . $sql->(q{SELECT msg_offset FROM queen.list_dead('huge')}), '2', '… and counts, so it becomes a dead letter');
+is($take->('huge'), '3|{2}|1', 'the partition goes on');
 
 $node->stop;
 done_testing();

@@ -9,6 +9,7 @@
 #include "log/pop/lease_arrays.h"
 
 #include "message/arrays.h"
+#include "message/printable.h"
 #include "message/redriven.h"
 #include "server/calls/json.h"
 #include "server/calls/result_rows.h"
@@ -28,9 +29,6 @@ constexpr int batch_columns = 14;
  * copies of a row while it sends it.
  */
 constexpr Size max_row_bytes = Size{32} << 20;
-
-/* Even if it is full of numbers like 1e131071, a jsonb value of this size prints as less than 250 MB. */
-constexpr Size surely_printable = Size{16} << 10;
 
 constexpr int array_header = ARR_OVERHEAD_NONULLS(1);
 
@@ -111,50 +109,13 @@ add_value(const LeaseArrays *arrays, GrowingArray *array, core::ByteView value, 
 	bytes->len = (int) INTALIGN(bytes->len);
 }
 
-/* An upper bound on the size of a string with its escapes. */
-Size
-escaped_bound(std::string_view string)
-{
-	constexpr Size longest_escape = sizeof("\\u0001") - 1;
-	Size size = 0;
-
-	for (const char c : string)
-		size += (uint8) c < ' ' ? longest_escape : c == '"' || c == '\\' ? 2 : 1;
-	return size;
-}
-
-/* An upper bound on the size of a jsonb value as text. Stops counting at max_row_bytes. */
-Size
-printed_bound(const LeaseArrays *arrays, core::ByteView value)
-{
-	constexpr Size longest_token = sizeof("false, ") - 1;
-
-	MemoryContext caller = MemoryContextSwitchTo(arrays->per_value);
-	JsonbIterator *iterator = JsonbIteratorInit(aligned_copy(value));
-	JsonbIteratorToken token;
-	JsonbValue item;
-	Size size = 0;
-
-	while (size <= max_row_bytes && (token = JsonbIteratorNext(&iterator, &item, false)) != WJB_DONE)
-	{
-		size += longest_token;
-		if (token != WJB_KEY && token != WJB_VALUE && token != WJB_ELEM)
-			continue;
-		if (item.type == jbvString)
-			size += escaped_bound({item.val.string.val, (Size) item.val.string.len});
-		else if (item.type == jbvNumeric)
-			size += strlen(DatumGetCString(DirectFunctionCall1(numeric_out, NumericGetDatum(item.val.numeric))));
-	}
-	MemoryContextSwitchTo(caller);
-	MemoryContextReset(arrays->per_value);
-	return size;
-}
-
 /* The size of a value as text; only a guess for a small jsonb. */
 inline Size
-text_size(const LeaseArrays *arrays, core::ByteView value, bool is_jsonb)
+text_size(StoredValue value, Size room)
 {
-	return is_jsonb && value.size() > surely_printable ? printed_bound(arrays, value) : value.size();
+	const Size size = value.bytes.size();
+
+	return value.form == ValueForm::jsonb && size > surely_printable ? printed_size(value, room) : size;
 }
 
 Size
@@ -304,9 +265,8 @@ lease_arrays_add(LeaseArrays *arrays, int64 offset, TimestampTz enqueued_at, con
 	if (row->huge != nullptr)
 		return false;
 
-	const bool fits = row_bytes(row) + text_size(arrays, frame->payload, has_jsonb_message(frame)) +
-						  text_size(arrays, frame->headers, !frame->text_headers) <=
-					  max_row_bytes;
+	const Size room = max_row_bytes - Min(row_bytes(row), max_row_bytes);
+	const bool fits = text_size(frame_content(frame), room / 2) + text_size(frame_headers(frame), room / 2) <= room;
 
 	if (row->count == 0)
 	{
@@ -337,7 +297,11 @@ lease_arrays_put(LeaseArrays *arrays, const MessageOrigin *origin)
 	const bool leased = origin->lease != nullptr;
 
 	if (row->huge != nullptr)
+	{
+		stored_check_printable(frame_content(row->huge), row->huge->message_id);
+		stored_check_printable(frame_headers(row->huge), row->huge->message_id);
 		add_frame(arrays, row->huge);
+	}
 	Assert(row->count > 0);
 	/* several copies of a row exist while it is sent */
 	keep_memory_for(4 * row_bytes(row));

@@ -9,6 +9,7 @@
 #include "log/pop/leases.h"
 #include "log/segments/log_reader.h"
 #include "log/segments/starts.h"
+#include "message/printable.h"
 #include "queue/event_counts.h"
 #include "queue/queues.h"
 #include "server/calls/call_site.h"
@@ -29,6 +30,7 @@ nack_arguments(FunctionCallInfo fcinfo, NackArguments *args)
 	args->own_delay = !PG_ARGISNULL(2);
 	args->delay = args->own_delay ? interval_in_range(PG_GETARG_INTERVAL_P(2), "delay", 0, max_message_delay) : 0;
 	args->error = PG_ARGISNULL(3) ? nullptr : PG_GETARG_TEXT_PP(3);
+	error_check_printable(PointerGetDatum(args->error));
 	if (PG_ARGISNULL(4))
 		raise_null_argument("dead");
 	args->dead = PG_GETARG_BOOL(4);

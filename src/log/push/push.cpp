@@ -6,6 +6,7 @@
  */
 #include "log/push/push_message.h"
 #include "message/headers.h"
+#include "message/printable.h"
 #include "queue/quotas.h"
 #include "server/calls/errors.h"
 #include "server/calls/result_rows.h"
@@ -46,7 +47,7 @@ is_for_later(FunctionCallInfo fcinfo, int key_arg, int delay_arg, int deliver_at
 
 /* Store a delayed message as a timer. function names the caller in errors. */
 core::Uuid
-add_later(FunctionCallInfo fcinfo, const char *function, bool raw, Datum content, Size size, Jsonb *headers)
+add_later(FunctionCallInfo fcinfo, const char *function, bool raw, Datum content, Jsonb *headers)
 {
 	TimerMessage message = {};
 	Name queue;
@@ -61,7 +62,7 @@ add_later(FunctionCallInfo fcinfo, const char *function, bool raw, Datum content
 	message.raw = raw;
 	message.content = content;
 	message.headers = headers_with_producer(headers, record_producer);
-	message_check_size(size, message.headers);
+	message_check_printable(stored_value(content, value_form(raw)), stored_value(message.headers));
 	message.id = message_id_mint(message_id_time());
 	timer_insert_delayed(queue, &message);
 	return message.id;
@@ -101,8 +102,7 @@ push_one(FunctionCallInfo fcinfo, const char *function, bool raw)
 	headers = headers_traced(headers_argument(fcinfo, 3));
 	content = raw ? PG_GETARG_BYTEA_PP(1) : PG_GETARG_VARLENA_P(1);
 	if (is_for_later(fcinfo, 4, 5, 6))
-		return uuid_to_datum(
-			add_later(fcinfo, function, raw, PointerGetDatum(content), VARSIZE_ANY_EXHDR(content), headers));
+		return uuid_to_datum(add_later(fcinfo, function, raw, PointerGetDatum(content), headers));
 	target = target_argument(fcinfo);
 	headers = headers_with_producer(headers, target->queue->record_producer);
 	id = add_single(fcinfo, 4, target, raw, headers, VARDATA_ANY(content), VARSIZE_ANY_EXHDR(content));

@@ -129,7 +129,7 @@ push_element(const Batch *batch, Progress *progress, int i, BufferedPartition *t
 	if (i == 0 || (batch->headers.is_given && !element_repeats(&batch->headers, i)))
 		read_headers(batch, progress, i);
 	frame = progress->blank;
-	content = content_element(&batch->contents, i, frame.headers.size());
+	content = content_element(&batch->contents, i, frame_headers(&frame));
 	if (key != nullptr && is_duplicate(batch, i, key, &frame.message_id))
 		return frame.message_id;
 	frame.message_id = message_id_mint(progress->ms);

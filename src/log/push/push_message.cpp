@@ -8,6 +8,7 @@
 #include "core/key_hash.h"
 #include "log/push/flush.h"
 #include "log/push/known_names.h"
+#include "message/printable.h"
 #include "queue/node.h"
 #include "queue/quotas.h"
 #include "server/calls/uuids.h"
@@ -104,7 +105,7 @@ push_message(BufferedPartition *target, uint64 ms, bool raw, const Jsonb *header
 {
 	core::Uuid id;
 
-	message_check_size(size, headers);
+	message_check_printable({{(const uint8 *) payload, size}, value_form(raw)}, stored_value(headers));
 	id = message_id_mint(ms);
 	push_buffer_add(target, &id, raw, headers, payload, size, key_hash, addressed);
 	return id;

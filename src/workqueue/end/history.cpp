@@ -6,6 +6,7 @@
 #include "workqueue/end/history.h"
 
 #include "message/dead_letters.h"
+#include "message/printable.h"
 #include "server/calls/json.h"
 #include "server/calls/uuids.h"
 #include "workqueue/rows/message_content.h"
@@ -168,6 +169,7 @@ history_add_completed(CompletedJobs *jobs, const QueueRow *queue, const MessageR
 {
 	if (!keeps_history(queue))
 		return;
+	result_check_printable(result);
 	if (!jobs->open)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(jobs->context);

@@ -10,6 +10,7 @@
 
 #include "message/arguments.h"
 #include "message/headers.h"
+#include "message/printable.h"
 #include "queue/event_counts.h"
 #include "server/calls/errors.h"
 #include "server/calls/json.h"
@@ -137,7 +138,9 @@ revise(const QueueRow *queue, MessageRow *row, const JobRevision *revision)
 		message_set_content(row, revision->message != 0 ? message_col_message : message_col_payload, content);
 	for (MessageColumn column : {message_col_message, message_col_payload, message_col_message_text})
 		if (!row->nulls[column])
-			message_check_size(toast_raw_datum_size(row->values[column]) - VARHDRSZ, headers);
+			message_check_printable(stored_value(row->values[column], value_form(column == message_col_payload,
+																				 column == message_col_message_text)),
+									stored_value(headers));
 	row->values[message_col_headers] = PointerGetDatum(headers);
 	row->nulls[message_col_headers] = headers == nullptr;
 	if (revision->priority != 0)
@@ -246,6 +249,7 @@ delivery_give_back(ReceiptReader *reader, const JobVerdict *verdict)
 	}
 	if (verdict->detail != 0 && (said != DeliveryEnd::requeue || verdict->delay > 0))
 	{
+		error_check_printable(verdict->detail);
 		row.values[message_col_last_error] = verdict->detail;
 		row.nulls[message_col_last_error] = false;
 	}

@@ -10,6 +10,7 @@
 #include "message/arrays.h"
 #include "message/headers.h"
 #include "message/json_text.h"
+#include "message/printable.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
 #include "server/calls/uuids.h"
@@ -80,7 +81,7 @@ set_content(WorkMessage *message, Datum content, bool raw)
 {
 	const varlena *plain = PG_DETOAST_DATUM(content);
 
-	message_check_size(VARSIZE_ANY_EXHDR(plain), message->headers);
+	message_check_printable(stored_value(PointerGetDatum(plain), value_form(raw)), stored_value(message->headers));
 	message->raw = raw;
 	message->content = PointerGetDatum(plain);
 }

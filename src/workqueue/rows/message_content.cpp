@@ -6,6 +6,8 @@
 #include "workqueue/rows/message_content.h"
 
 #include "message/json_text.h"
+#include "message/printable.h"
+#include "server/calls/uuids.h"
 
 namespace queen
 {
@@ -90,12 +92,18 @@ message_jsonb(const MessageRow *row)
 Datum
 message_json(const MessageRow *row)
 {
+	const core::Uuid id = uuid_from_datum(row->values[message_col_id]);
+
+	/* whoever prints the message prints these, too */
+	if (!row->nulls[message_col_headers] && toast_raw_datum_size(row->values[message_col_headers]) > surely_printable)
+		stored_check_printable(stored_value(row->values[message_col_headers], ValueForm::jsonb), id);
 	if (row->nulls[message_col_message])
 		return column_or_0(row, message_col_message_text);
 
 	Jsonb *stored = DatumGetJsonbP(row->values[message_col_message]);
 	StringInfoData json;
 
+	stored_check_printable(stored_value(stored), id);
 	/* print it behind room for the header, which spares a copy */
 	initStringInfo(&json);
 	appendStringInfoSpaces(&json, VARHDRSZ);
