@@ -80,7 +80,7 @@ CREATE TABLE queen.log_dropped (
 	queue           text        COLLATE "C"
 );
 
--- The log itself: only queen.erase updates rows; no index but the key. The blob is compressed and checksummed by the writer.
+-- The log itself: only queen.erase and a step of the clock update rows; no index but the key. The blob is compressed and checksummed by the writer.
 CREATE TABLE queen.log_segments (
 	partition_id    bigint      NOT NULL,
 	base_offset     bigint      NOT NULL,
@@ -293,7 +293,7 @@ CREATE TABLE queen.messages (
 	headers         jsonb,
 	last_error      text        COLLATE "C",
 	key_hash        bigint,                 -- of the header queen_key
-	message_text    json,                   -- in place of message, from queen.enqueue_array
+	message_text    text        COLLATE "C", -- in place of message, from queen.enqueue_array; json would have no equality
 	ttl_chosen      boolean,                -- expires_at is not the default; null if it was enqueued before version 1.2
 	expires_by_id   boolean,                -- true: the default ttl after the time in its id; false: never; null: see messages_expires_at_idx
 	delivery_tag    uuid,                   -- src/message/delivery_tag.h

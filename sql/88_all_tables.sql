@@ -25,7 +25,7 @@ BEGIN
 	FOR content IN
 		SELECT c.relname, a.attname FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid
 		WHERE c.relnamespace = 'queen'::regnamespace AND c.relkind = 'r'
-			AND a.attname = ANY ('{blob, dedup_key, error, headers, key_hash, last_error, message, payload, timer_key}')
+			AND a.attname = ANY ('{blob, dedup_key, error, headers, key_hash, last_error, message, message_text, payload, timer_key}')
 	LOOP
 		EXECUTE format('ALTER TABLE queen.%I ALTER %I SET STATISTICS 0', content.relname, content.attname);
 	END LOOP;

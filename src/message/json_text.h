@@ -26,7 +26,7 @@ CheckedJson json_text_check(core::ByteView json);
 /* The jsonb of a text, in the current memory context, where nothing else is left behind. */
 Jsonb *json_text_to_jsonb(core::ByteView json);
 
-/* The same for a stored value of type json, which may be toasted. */
+/* The same for a stored text, which may be toasted. */
 Jsonb *json_datum_to_jsonb(Datum json);
 
 /* A frame's message or headers as a jsonb in the current memory context, whichever way they are stored. */

@@ -21,7 +21,8 @@ def numbered(count, bad=None):
 def arrived(db, kind, columns="(message ->> 'n')::int", queue=None):
     """In the order of each partition, or of the work queue."""
     source = ("queen.pop(%s, 'g' || md5(random()::text), 100000, max_partitions => 100)" if kind == "log" else
-              "(SELECT message_id, CASE WHEN payload IS NULL THEN coalesce(message, to_jsonb(m) -> 'message_text') "
+              "(SELECT message_id, CASE WHEN payload IS NULL THEN "
+              "coalesce(message, (to_jsonb(m) ->> 'message_text')::jsonb) "
               "END AS message, payload, headers FROM queen.messages m JOIN queen.queues q USING (log_id) "
               "WHERE name = %s ORDER BY enqueue_order) jobs")
     return [row[0] if len(row) == 1 else row for row in db.sql(f"SELECT {columns} FROM {source}", queue or kind)]

@@ -1,0 +1,44 @@
+# Whole rows of every table can be compared, also after the update from 1.2, where messages.message_text was json.
+# tier: more
+use strict;
+use warnings;
+
+use FindBin;
+use lib $FindBin::RealBin;
+use PostgreSQL::Test::Cluster;
+use PostgreSQL::Test::Utils;
+use Queen;
+use Test::More;
+
+my $node = new_node('row_comparison', no_extension => 1);
+
+sub sql { return $node->safe_psql('postgres', $_[0]); }
+sub stderr_of { return ($node->psql('postgres', $_[0]))[2]; }
+
+my $compare = q{SELECT format('SELECT DISTINCT * FROM %s', oid::regclass) FROM pg_class WHERE relnamespace = 'queen'::regnamespace AND relkind = 'r' \gexec};
+my $old = q{DROP EXTENSION queen CASCADE; CREATE EXTENSION queen VERSION '1.2'; SELECT queen.enqueue_array('jobs', ARRAY['{"a": 1}'])};
+
+sql('CREATE EXTENSION queen');
+is(stderr_of($compare), '', 'every column of a fresh install has equality');
+
+sql(qq{$old;
+	CREATE ROLE reader;
+	CREATE VIEW everything WITH (security_barrier) AS SELECT * FROM queen.messages WHERE priority > 0 WITH CHECK OPTION;
+	CREATE VIEW parts AS SELECT coalesce(message, message_text::jsonb) AS message, m.message_text ->> 'a' AS a FROM queen.messages m JOIN queen.queues USING (log_id);
+	CREATE VIEW above AS SELECT message_text -> 'a' AS a FROM everything;
+	CREATE INDEX ON queen.messages ((message_text::jsonb ->> 'a'));
+	GRANT SELECT ON parts TO reader});
+my $state = q{TABLE everything; TABLE parts; TABLE above; SELECT pg_relation_filenode('queen.messages'); SELECT count(*) FROM pg_cast;
+	SELECT oid, relacl, reloptions, (SELECT count(*) FROM pg_depend WHERE objid = c.oid AND deptype = 'e')
+	FROM pg_class c WHERE relnamespace = 'public'::regnamespace ORDER BY oid};
+my $before = sql($state);
+is(stderr_of('ALTER EXTENSION queen UPDATE'), '', 'the update works beside views on the column');
+is(sql($state), $before, 'they stay as they were, and the table is not rewritten');
+is(stderr_of($compare), '', 'every column then has equality');
+is(sql(q{SELECT message FROM queen.dequeue('jobs')}), '{"a": 1}', 'a stored job is delivered');
+
+sql("$old; CREATE MATERIALIZED VIEW frozen AS SELECT message_text FROM queen.messages; CREATE VIEW plain AS SELECT message_text FROM queen.messages");
+like(stderr_of('ALTER EXTENSION queen UPDATE'), qr/^[^\n]*WARNING: .*keeps the type json.*frozen/s, 'the update warns of an object that it cannot adapt');
+is(sql(q{TABLE plain; SELECT message FROM queen.dequeue('jobs')}), qq[{"a":1}\n{"a": 1}], 'and everything works as before');
+
+done_testing();
