@@ -87,6 +87,7 @@ CREATE TABLE queen.log_segments (
 	end_offset      bigint      NOT NULL,
 	created_at      timestamptz NOT NULL,
 	blob            bytea       NOT NULL,
+	pushed_at       timestamptz,            -- the clock's time, if that was well before created_at, which never decreases
 	PRIMARY KEY (partition_id, base_offset)
 );
 ALTER TABLE queen.log_segments ALTER COLUMN blob SET STORAGE EXTERNAL;

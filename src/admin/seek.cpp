@@ -44,7 +44,7 @@ wanted_offset(const Seek *seek, int64 partition_id, const PartitionEnds *ends, S
 	if (seek->to == SeekTo::offset)
 		return seek->offset - 1;
 	if (seek->to == SeekTo::time)
-		return log_before_time(&seek->moves.positions, partition_id, ends, seek->at, snapshot);
+		return log_before_push(&seek->moves.positions, partition_id, ends, seek->at, snapshot);
 	return ends->last;
 }
 

@@ -18,6 +18,7 @@
 #include "server/tables/expired_rows.h"
 #include "timers/due.h"
 #include "timers/fire.h"
+#include "upkeep/clock_steps.h"
 #include "upkeep/maintain.h"
 #include "upkeep/retention_watch.h"
 #include "workqueue/counts/repair_requests.h"
@@ -250,6 +251,7 @@ constexpr Task tasks[] = {
 	{"throughput", TaskNeeds::tables, false, nullptr, sample_throughput},
 	{"stand-in", TaskNeeds::tables, false, pulse_has_no_slot, stand_in},
 	{"leases", TaskNeeds::tables, false, roster_take_news, worker_leases_sweep},
+	{"clock", TaskNeeds::tables, false, nullptr, [](core::Micros) { return after(deadlines_follow_clock()); }},
 };
 
 } // namespace

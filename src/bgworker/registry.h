@@ -31,7 +31,7 @@ enum class WorkerState : int
 	leaving,
 };
 
-inline constexpr int max_tasks = 11;
+inline constexpr int max_tasks = 12;
 
 /* Statistics of a task since its process started. Timestamps are 0 if there is none. */
 struct TaskRecord

@@ -45,7 +45,7 @@ struct ErasePass
 struct Rewrite
 {
 	ItemPointerData tid;
-	Datum values[segment_cols];
+	SegmentRow row;
 	int erased;
 };
 
@@ -123,9 +123,8 @@ prepare(ErasePass *pass, TupleTableSlot *slot, Size *bytes)
 	}
 	if (rewrite.erased > 0)
 	{
-		for (int column = 0; column < segment_col_blob; column++)
-			rewrite.values[column] = Int64GetDatum(slot_int8(slot, column));
-		rewrite.values[segment_col_blob] = segment_blob({kept.items, (Size) kept.count}, erasure->compression);
+		rewrite.row = SegmentRow(slot);
+		rewrite.row.values[segment_col_blob] = segment_blob({kept.items, (Size) kept.count}, erasure->compression);
 	}
 	segment_frames_close(&frames);
 	return rewrite;
@@ -145,8 +144,6 @@ tell_groups(const ErasePass *pass, Snapshot snapshot)
 void
 store(ErasePass *pass, const IndexScan *scan, const LocalArray<Rewrite> &rewrites)
 {
-	const bool nulls[segment_cols] = {};
-
 	tell_groups(pass, scan->snapshot);
 	if (!partition_lock(pass->partition_id))
 		raise_partition_locked(pass->name, pass->erasure->queue.data);
@@ -155,11 +152,12 @@ store(ErasePass *pass, const IndexScan *scan, const LocalArray<Rewrite> &rewrite
 		/* retention may have deleted it; the next step finds out */
 		if (lock_row(scan->table, &rewrite.tid, scan->snapshot, true) != TM_Ok)
 		{
-			pass->next = DatumGetInt64(rewrite.values[segment_col_base_offset]);
+			pass->next = DatumGetInt64(rewrite.row.values[segment_col_base_offset]);
 			return;
 		}
 		Assert(holds_partition_lock(pass->partition_id));
-		update_row(scan->table, rewrite.tid, segment_cols, rewrite.values, nulls);
+		update_row(scan->table, rewrite.tid, known_column_count(Table::log_segments), rewrite.row.values,
+				   rewrite.row.nulls);
 		pass->erasure->erased += rewrite.erased;
 		pass->is_rewritten = true;
 	}

@@ -10,6 +10,7 @@
 
 #include "limits/admission.h"
 #include "limits/overrides.h"
+#include "server/clock_steps.h"
 #include "server/memory/kept_array.h"
 #include "server/processes/keeper_presence.h"
 #include "server/processes/one_shot_worker.h"
@@ -305,9 +306,11 @@ rate_rows_expire_step(BlockNumber *next)
 	if (*next == 0)
 		store_all_copies(false, now - USECS_PER_SEC);
 	return sweep_step(Table::recent_deliveries, next, [&](TupleTableSlot *slot) {
+		const TimestampTz delivered_at = slot_int8(slot, col_delivered_at);
+		const int64 age = least_age(delivered_at, now);
 		QueueRow queue;
 
-		if (slot_int8(slot, col_expires_at) > now)
+		if (age < slot_int8(slot, col_expires_at) - delivered_at)
 			return false;
 		/* the interval may have been lengthened */
 		if (slot_int8(slot, col_queue_id) != queue_id)
@@ -315,8 +318,6 @@ rate_rows_expire_step(BlockNumber *next)
 			queue_id = slot_int8(slot, col_queue_id);
 			limits = queue_find_by_id(queue_id, &queue) ? limits_of(&queue) : ledger::Limits{};
 		}
-
-		const int64 age = now - slot_int8(slot, col_delivered_at);
 
 		if (age < limits.longest_interval() || age >= limits.longest_interval_of_all())
 			return age >= limits.longest_interval();

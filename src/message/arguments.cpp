@@ -7,6 +7,7 @@
 #include "core/segment.h"
 #include "core/uuid7.h"
 #include "server/calls/uuids.h"
+#include "server/clock_steps.h"
 
 namespace queen
 {
@@ -23,8 +24,13 @@ core::Uuid
 message_id_mint(uint64 ms)
 {
 	static constinit core::Uuid7Source message_ids{};
+	static constinit uint64 newest_ms = 0;
+	constexpr uint64 tolerance_ms = clock_tolerance / 1000;
 	uint8 random[core::Uuid7Source::random_bytes] = {};
 
+	/* a session's ids ascend, but must not stay in the future after the clock was set back */
+	if (ms + tolerance_ms < newest_ms && message_id_time() + tolerance_ms < newest_ms)
+		message_ids = {};
 	if (message_ids.needs_random(ms))
 	{
 		/*
@@ -33,6 +39,7 @@ message_id_mint(uint64 ms)
 		 */
 		const int64 micros = GetCurrentTimestamp() - ((int64) ms - epoch_difference_ms) * 1000;
 
+		newest_ms = ms;
 		random_bytes(random, sizeof(random));
 		core::store_be(random, (uint16) (Min(Max(micros, 0), 999) * 4096 / 1000));
 	}

@@ -7,6 +7,8 @@
 
 #include "message/dead_letters.h"
 
+#include "server/clock_steps.h"
+
 namespace queen
 {
 
@@ -240,6 +242,9 @@ dead_letters_expire_step(int64 queue_id, TimestampTz before)
 	{
 		ItemPointerData tid = scan.slot->tts_tid;
 
+		/* the clock was set back, and this letter must not keep the later ones */
+		if (is_from_future(slot_int8(scan.slot, dead_col_dead_at)))
+			continue;
 		if (slot_int8(scan.slot, dead_col_dead_at) >= before)
 			break;
 		if (delete_row_unless_kept(scan.table, &tid, scan.snapshot, &kept))

@@ -13,6 +13,7 @@
 #include "log/segments/cursors.h"
 #include "log/segments/partition_lock.h"
 #include "log/segments/segment_rows.h"
+#include "log/segments/segment_times.h"
 #include "log/segments/starts.h"
 #include "log/segments/tail_cache.h"
 #include "server/settings.h"
@@ -91,19 +92,35 @@ ask_groups(GroupLimit *limit, const QueueRow *queue, int64 partition_id, Timesta
 }
 
 bool
-is_due(const RetentionRules *rules, const GroupLimit *limit, TimestampTz created_at, int64 end_offset)
+is_due(const RetentionRules *rules, const GroupLimit *limit, TimestampTz pushed_by, TimestampTz created_at,
+	   int64 end_offset)
 {
-	return created_at < rules->old ||
-		   (created_at < rules->completed && end_offset <= limit->completed && created_at < limit->start_at);
+	return pushed_by < rules->old ||
+		   (pushed_by < rules->completed && end_offset <= limit->completed && created_at < limit->start_at);
 }
 
 /* The partition's first segment. */
 struct FirstSegment
 {
 	bool any; /* one is visible */
+	TimestampTz pushed_by;
 	TimestampTz created_at;
 	int64 end;
 };
+
+/*
+ * segment_pushed_by, unless the clock is already nearer to created_at. Then it may have been behind, and not quite have
+ * caught up, in which case the earlier time is the wrong one.
+ */
+TimestampTz
+pushed_by_of(SegmentTable table, TupleTableSlot *slot, int64 partition_id, DatedSegment *next = nullptr)
+{
+	const TimestampTz created_at = slot_int8(slot, segment_col_created_at);
+	const TimestampTz pushed_by =
+		segment_pushed_by(&table, partition_id, slot_int8(slot, segment_col_base_offset), segment_time(slot), next);
+
+	return pushed_by < created_at && GetCurrentTimestamp() < pushed_by / 2 + created_at / 2 ? pushed_by : created_at;
+}
 
 /* Read the first segment without a lock, because usually there is nothing to do. */
 FirstSegment
@@ -114,7 +131,8 @@ first_segment(Relation segments, Relation index, int64 partition_id, const LogSt
 
 	index_scan_open(&scan, segments, index);
 	if (index_scan_first(&scan, {partition_id, {key_from, start->offset}}))
-		first = {true, slot_int8(scan.slot, segment_col_created_at), slot_int8(scan.slot, segment_col_end_offset)};
+		first = {true, pushed_by_of({segments, index}, scan.slot, partition_id),
+				 slot_int8(scan.slot, segment_col_created_at), slot_int8(scan.slot, segment_col_end_offset)};
 	index_scan_close(&scan);
 	return first;
 }
@@ -136,6 +154,7 @@ void
 find_due(Relation segments, Relation index, int64 partition_id, const RetentionRules *rules, const GroupLimit *limit,
 		 TimestampTz stop_at, Due *due)
 {
+	DatedSegment next;
 	IndexScan scan;
 
 	Assert(holds_partition_lock(partition_id));
@@ -146,10 +165,12 @@ find_due(Relation segments, Relation index, int64 partition_id, const RetentionR
 	index_scan_start(&scan, {partition_id, {key_from, due->start.offset}});
 	while (index_scan_next(&scan))
 	{
+		const TimestampTz pushed_by = pushed_by_of({segments, index}, scan.slot, partition_id, &next);
 		const TimestampTz created_at = slot_int8(scan.slot, segment_col_created_at);
 		const int64 end = slot_int8(scan.slot, segment_col_end_offset);
 
-		if (dirty_row_owner(&scan.dirty, scan.slot) == RowOwner::running || !is_due(rules, limit, created_at, end))
+		if (dirty_row_owner(&scan.dirty, scan.slot) == RowOwner::running ||
+			!is_due(rules, limit, pushed_by, created_at, end))
 			break;
 		/* half of the time is for the deletion */
 		if (due->count == max_rows || (due->count > 0 && GetCurrentTimestamp() >= stop_at))
@@ -159,7 +180,8 @@ find_due(Relation segments, Relation index, int64 partition_id, const RetentionR
 		}
 		due->tids[due->count++] = scan.slot->tts_tid;
 		due->start.offset = end + 1;
-		due->start.last_created_at = Max(due->start.last_created_at, created_at);
+		/* so a partition that has run empty forgets a time from the future */
+		due->start.last_created_at = pushed_by < created_at ? pushed_by : Max(due->start.last_created_at, created_at);
 	}
 	index_scan_close(&scan);
 }
@@ -171,7 +193,7 @@ find_due(Relation segments, Relation index, int64 partition_id, const RetentionR
 void
 give_back(int64 partition_id, const Tail *tail)
 {
-	if (tail->base != no_tail)
+	if (tail->base != no_tail && !is_from_future(tail->created_at))
 		tail_put(own_install_id(), partition_id, tail);
 }
 
@@ -203,15 +225,14 @@ warn_locked(const QueueRow *queue, const PartitionRow *partition)
 	return RetentionStep::nothing;
 }
 
-/* A group may be waiting to retry one of the deleted messages, and can now go on with the next. */
 void
-tell_groups(const QueueRow *queue, int64 partition_id)
+tell_groups(const QueueRow *queue, int64 partition_id, decltype(xact_notes_touched) *note)
 {
 	int count;
 	const GroupRow *groups = group_list(queue->queue_id, nullptr, &count);
 
 	for (int i = 0; i < count; i++)
-		xact_notes_touched(own_install_id(), queue->queue_id, groups[i].group_id, partition_id);
+		note(own_install_id(), queue->queue_id, groups[i].group_id, partition_id);
 }
 
 /* Delete as many due segments as the time allows. */
@@ -232,7 +253,7 @@ delete_due(Relation segments, Relation index, const QueueRow *queue, const Parti
 			return warn_locked(queue, partition);
 		/* before the append lock, so that pushes do not wait however many groups there are */
 		ask_groups(&limit, queue, partition_id, rules->idle);
-		if (!is_due(rules, &limit, first->created_at, first->end))
+		if (!is_due(rules, &limit, first->pushed_by, first->created_at, first->end))
 			return unlock(partition_id, false, true);
 	}
 	if (!partition_lock(partition_id, &tail))
@@ -247,7 +268,8 @@ delete_due(Relation segments, Relation index, const QueueRow *queue, const Parti
 	stop_at = GetCurrentTimestamp() + max_time / 2;
 	find_due(segments, index, partition_id, rules, &limit, stop_at, &due);
 	Assert(tail.base == no_tail || tail.base >= due.start.offset);
-	if (due.count == 0)
+	/* the rules must not come from a clock that has been set back since */
+	if (due.count == 0 || is_from_future(rules->now))
 	{
 		give_back(partition_id, &tail);
 		return unlock(partition_id, true, asks);
@@ -258,11 +280,46 @@ delete_due(Relation segments, Relation index, const QueueRow *queue, const Parti
 		delete_row_seen(segments, &due.tids[i], GetActiveSnapshot());
 	PopActiveSnapshot();
 	log_start_write(partition_id, &due.start);
-	if (first->created_at < rules->old || rules->idle != DT_NOBEGIN)
-		tell_groups(queue, partition_id);
+	/* a group may be waiting to retry one of the deleted messages, and can now go on with the next */
+	if (first->pushed_by < rules->old || rules->idle != DT_NOBEGIN)
+		tell_groups(queue, partition_id, xact_notes_touched);
 	CommandCounterIncrement();
 	give_back(partition_id, &tail);
 	return due.more ? RetentionStep::more : RetentionStep::done;
+}
+
+/* If the newest segment is undated, record that it was pushed by now, which dates all before it. Keeps the lock then. */
+bool
+date_newest(Relation segments, Relation index, const QueueRow *queue, const PartitionRow *partition,
+			const LogStart *start)
+{
+	const int64 partition_id = partition->partition_id;
+	IndexScan scan;
+	bool dates;
+
+	if (tables_are_before_1_3())
+		return false;
+	index_scan_open(&scan, segments, index);
+	dates = index_scan_first(&scan, {partition_id, {key_from, start->offset}}, BackwardScanDirection) &&
+			is_from_future(segment_time(scan.slot)) && partition_lock(partition_id);
+	if (dates && lock_row(segments, &scan.slot->tts_tid, scan.snapshot, false) != TM_Ok)
+	{
+		partition_unlock(partition_id);
+		dates = false;
+	}
+	if (dates)
+	{
+		SegmentRow row(scan.slot);
+
+		row.set_pushed_at(GetCurrentTimestamp());
+		PushActiveSnapshot(scan.snapshot);
+		update_row(segments, scan.slot->tts_tid, known_column_count(Table::log_segments), row.values, row.nulls);
+		PopActiveSnapshot();
+		/* a pop's dirty scan may have missed both versions */
+		tell_groups(queue, partition_id, xact_notes_pending);
+	}
+	index_scan_close(&scan);
+	return dates;
 }
 
 } // namespace
@@ -274,7 +331,8 @@ retention_rules(const QueueOptions *options, TimestampTz now)
 
 	return {before(options->retention), before(options->completed_retention), before(options->group_expiry),
 			setting_partition_expiry == 0 ? (TimestampTz) DT_NOBEGIN
-										  : now - (int64) setting_partition_expiry * USECS_PER_SEC};
+										  : now - (int64) setting_partition_expiry * USECS_PER_SEC,
+			now};
 }
 
 RetentionStep
@@ -292,7 +350,9 @@ retention_step(const QueueRow *queue, const PartitionRow *partition, const Reten
 	first = first_segment(segments, index, partition_id, &start);
 	if (!first.any)
 		step = partition_expire(partition, &start, rules->unused) ? RetentionStep::done : RetentionStep::nothing;
-	else if (first.created_at < Max(rules->old, rules->completed))
+	else if (date_newest(segments, index, queue, partition, &start))
+		step = RetentionStep::more;
+	else if (first.pushed_by < Max(rules->old, rules->completed))
 		step = delete_due(segments, index, queue, partition, rules, &first);
 	index_close(index, NoLock);
 	table_close(segments, NoLock);
@@ -330,7 +390,7 @@ retention_due(const PartitionRow *partition, int64 age)
 	index_close(index, NoLock);
 	table_close(segments, NoLock);
 	return retention_due_since(!first.any,
-							   first.any ? first.created_at : Max(partition->created_at, start.last_created_at), age);
+							   first.any ? first.pushed_by : Max(partition->created_at, start.last_created_at), age);
 }
 
 } // namespace queen

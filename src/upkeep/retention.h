@@ -18,6 +18,7 @@ struct RetentionRules
 	TimestampTz completed; /* older segments are deleted once every group has completed them */
 	TimestampTz idle;	   /* groups that last popped before this do not count */
 	TimestampTz unused;	   /* an empty partition that was last used before this is deleted */
+	TimestampTz now;
 };
 
 RetentionRules retention_rules(const QueueOptions *options, TimestampTz now);
@@ -30,7 +31,7 @@ enum class RetentionStep
 };
 
 /*
- * One bounded step in one partition. If it deletes anything, it keeps the partition's locks, so commit at once. Warns
+ * One bounded step in one partition. If it changes anything, it keeps the partition's locks, so commit at once. Warns
  * and does nothing if a lock is not granted within queen.flush_timeout.
  */
 RetentionStep retention_step(const QueueRow *queue, const PartitionRow *partition, const RetentionRules *rules);

@@ -6,7 +6,7 @@
 #include "upkeep/retention_watch.h"
 
 #include "log/catalog/push_feed.h"
-#include "server/clock.h"
+#include "server/clock_steps.h"
 #include "server/settings.h"
 #include "upkeep/partition_watch.h"
 #include "upkeep/retention.h"
@@ -168,7 +168,13 @@ on_walked(WatchedPartition *entry, TimestampTz used_at)
 {
 	const bool empty = entry->last < entry->first;
 
-	if (!entry->in_line)
+	if (entry->in_line)
+		return;
+	/* only a step can tell how old undated segments are */
+	if (const TimestampTz now = GetCurrentTimestamp();
+		!empty && is_from_future(Max(entry->first_at, entry->last_at), now))
+		set_due(entry, now);
+	else
 		set_due(entry, retention_due_since(empty, empty ? used_at : entry->first_at, queue_of(entry->queue_id)->age));
 }
 

@@ -361,6 +361,14 @@ group_save_activity(const GroupRow *group, TimestampTz now)
 }
 
 bool
+group_move_start(const GroupRow *group, TimestampTz start_at)
+{
+	return change_if_idle(group->group_id, DT_NOEND, [&](Relation table, LockedGroup *locked) {
+		update_locked(table, locked, col_start_at, TimestampTzGetDatum(start_at));
+	});
+}
+
+bool
 group_has_expired(const GroupRow *group, TimestampTz now)
 {
 	return group->expires > 0 && group->active_at <= now - touch_interval - group->expires &&

@@ -74,6 +74,9 @@ bool group_delete(int64 queue_id, Name name, GroupRow *row);
 /* Store the defaults of the group's library. If they are new, this waits for the row's lock. */
 void group_set_defaults(const GroupRow *group, Jsonb *defaults);
 
+/* Change its start_at. Returns false if its row is locked or gone. */
+bool group_move_start(const GroupRow *group, TimestampTz start_at);
+
 /* Has the group expired? Allows an extra minute, since active_at may lag by that much. */
 bool group_has_expired(const GroupRow *group, TimestampTz now);
 

@@ -58,7 +58,7 @@ log_bury(const LogBurial *letter, const LogReader *reader)
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("no message at offset %lld of partition \"%s\"",
 																(long long) letter->msg_offset, letter->partition)));
 	}
-	insert_letter(letter, &frame, reader->created_at);
+	insert_letter(letter, &frame, reader->pushed_at);
 	/* an older key has expired anyway */
 	if (reader->created_at > GetCurrentTimestamp() - letter->queue->options.dedup_window)
 		dedup_end(letter->partition_id, &frame.message_id);

@@ -8,6 +8,7 @@
 #include "log/catalog/partition_cache.h"
 #include "log/pop/bury.h"
 #include "log/pop/window.h"
+#include "log/segments/segment_times.h"
 #include "message/failed_deliveries.h"
 #include "queue/consumers.h"
 #include "queue/event_counts.h"
@@ -128,8 +129,14 @@ deferred_until(const Claim *claim)
 {
 	const int64 delay = claim->request->queue->options.delayed_processing;
 
-	/* without a delay, ignore created_at: it is in the future if the clock was set back */
-	return delay > 0 ? claim->reader.created_at + delay : DT_NOBEGIN;
+	if (delay == 0)
+		return DT_NOBEGIN;
+
+	const TimestampTz pushed_by = segment_pushed_by(&claim->tables->segments, claim->candidate->partition_id,
+													claim->reader.base, claim->reader.pushed_at);
+
+	/* the next push or the clean-up will date it */
+	return (pushed_by != DT_NOEND ? pushed_by : GetCurrentTimestamp() + USECS_PER_SEC) + delay;
 }
 
 /*
@@ -140,14 +147,14 @@ TimestampTz
 head_deferred_until(const Claim *claim)
 {
 	const int64 window = claim->request->queue->options.window_buffer;
-	const TimestampTz ends_at = claim->reader.created_at + window;
+	const TimestampTz ends_at = claim->reader.pushed_at + window;
 	TimestampTz newest;
 	int64 end;
 
 	if (window == 0 || window_has_ended(&claim->cursor, claim->head))
 		return deferred_until(claim);
 	/* a head from the future has an unknown age: the clock was set back */
-	if (const TimestampTz now = GetCurrentTimestamp(); ends_at <= now || claim->reader.created_at > now)
+	if (const TimestampTz now = GetCurrentTimestamp(); ends_at <= now || claim->reader.pushed_at > now)
 		return deferred_until(claim);
 	if (log_newest(&claim->tables->segments, claim->candidate->partition_id, &newest, &end))
 	{
@@ -429,8 +436,8 @@ deliver(Claim *claim, int64 limit, const MessageOrigin *origin, const PopSink *s
 		while (candidate->messages < limit && segment_frames_next(&frames, &frame, &offset))
 		{
 			if (sink->rows != nullptr)
-				message_sink_put(sink->rows, origin, offset, claim->reader.created_at, &frame);
-			else if (!lease_arrays_add(sink->arrays, offset, claim->reader.created_at, &frame))
+				message_sink_put(sink->rows, origin, offset, claim->reader.pushed_at, &frame);
+			else if (!lease_arrays_add(sink->arrays, offset, claim->reader.pushed_at, &frame))
 			{
 				limit = candidate->messages;
 				break;

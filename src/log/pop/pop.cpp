@@ -237,7 +237,7 @@ queen_peek(PG_FUNCTION_ARGS)
 
 			segment_frames_open(&frames, &reader, Max(from, reader.base), queue.name, partition.name);
 			for (; left > 0 && segment_frames_next(&frames, &frame, &offset); left--)
-				message_sink_put(&sink, &origin, offset, reader.created_at, &frame);
+				message_sink_put(&sink, &origin, offset, reader.pushed_at, &frame);
 			if (left == 0 && is_defaulted(fcinfo, 3, peek_default_messages) &&
 				(offset < reader.end || log_reader_has_more(&reader)))
 				notice_default_limit(

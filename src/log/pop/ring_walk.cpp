@@ -15,6 +15,7 @@
 #include "log/segments/ends_walk.h"
 #include "log/segments/log_reader.h"
 #include "log/segments/segment_rows.h"
+#include "log/segments/segment_times.h"
 #include "server/clock.h"
 
 namespace queen
@@ -45,7 +46,7 @@ struct TailLook
 	bool any;
 	bool settled; /* the newest segment is committed */
 	int64 end;
-	TimestampTz created_at;
+	TimestampTz pushed_at;
 };
 
 struct Walk
@@ -67,9 +68,9 @@ TailLook
 tail_in(const IndexScan *scan)
 {
 	/* in one go: each further call costs as much as several columns */
-	slot_getsomeattrs(scan->slot, segment_col_created_at + 1);
+	slot_getallattrs(scan->slot);
 	return {true, dirty_row_owner(&scan->dirty, scan->slot) == RowOwner::committed,
-			slot_int8(scan->slot, segment_col_end_offset), slot_int8(scan->slot, segment_col_created_at)};
+			slot_int8(scan->slot, segment_col_end_offset), segment_time(scan->slot)};
 }
 
 TailLook
@@ -117,7 +118,7 @@ find_pending(Walk *walk, const GroupRow *group, int count, bool *pending)
 	{
 		const TailLook *tail = &walk->ends[i];
 
-		pending[i] = tail->any && (!group->has_start || tail->created_at >= group->start_at || !tail->settled);
+		pending[i] = tail->any && (!group->has_start || tail->pushed_at >= group->start_at || !tail->settled);
 	}
 	page_cursors_read(&walk->cursors, std::span(walk->rows, (Size) count), group->group_id, walk->snapshot,
 					  [&](Size i, TupleTableSlot *slot) {
@@ -154,7 +155,7 @@ is_pending(Walk *walk, const GroupRow *group, int64 partition_id, const TailLook
 			break;
 		}
 		case EraSeek::absent:
-			pending = !group->has_start || tail->created_at >= group->start_at || !tail->settled;
+			pending = !group->has_start || tail->pushed_at >= group->start_at || !tail->settled;
 			break;
 		default:
 			*settled = false;

@@ -12,6 +12,7 @@
 #include "log/segments/starts.h"
 #include "log/segments/tail_cache.h"
 #include "log/segments/tail_lock.h"
+#include "server/clock_steps.h"
 #include "server/tables/relations.h"
 
 namespace queen
@@ -174,7 +175,7 @@ void
 appender_open(Appender *appender)
 {
 	appender->segments = open_table(Table::log_segments, RowExclusiveLock);
-	table_writer_open(&appender->writer, appender->segments, segment_cols, false);
+	table_writer_open(&appender->writer, appender->segments, known_column_count(Table::log_segments), false);
 	appender->context = CurrentMemoryContext;
 	appender->plain = table_is_as_installed(&appender->writer);
 	appender->toast_locked = false;
@@ -241,20 +242,22 @@ append_segment(Appender *appender, const FlushTarget *target, uint32 count, Datu
 		result = Append::changing;
 	else if (log != LogState::gone)
 	{
-		Datum values[segment_cols];
-		bool nulls[segment_cols] = {};
+		const TimestampTz now = GetCurrentTimestamp();
+		SegmentRow row;
 
 		/* stamped under the lock and never below the predecessor's: a clock that steps back does not break the order */
-		tail.created_at = Max(GetCurrentTimestamp(), tail.created_at);
-		values[segment_col_partition_id] = Int64GetDatum(partition_id);
-		values[segment_col_base_offset] = Int64GetDatum(tail.base);
-		values[segment_col_end_offset] = Int64GetDatum(tail.base + count - 1);
-		values[segment_col_created_at] = TimestampTzGetDatum(tail.created_at);
-		values[segment_col_blob] = blob;
+		tail.created_at = Max(now, tail.created_at);
+		if (is_from_future(tail.created_at, now))
+			row.set_pushed_at(now);
+		row.values[segment_col_partition_id] = Int64GetDatum(partition_id);
+		row.values[segment_col_base_offset] = Int64GetDatum(tail.base);
+		row.values[segment_col_end_offset] = Int64GetDatum(tail.base + count - 1);
+		row.values[segment_col_created_at] = TimestampTzGetDatum(tail.created_at);
+		row.values[segment_col_blob] = blob;
 		Assert(held == Held::tail ? holds_tail_lock(partition_id) : holds_partition_lock(partition_id));
 		/* user code must not run under the tail lock */
 		Assert(appender->plain || !holds_any_tail_lock());
-		table_writer_insert(&appender->writer, values, nulls);
+		table_writer_insert(&appender->writer, row.values, row.nulls);
 		/* not reached if the insertion fails: the row is then never visible, and the tail does not advance */
 		tail.base += count;
 		/* a drop waits for us, but may have passed this partition: later appends must check for it, too */

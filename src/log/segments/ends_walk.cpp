@@ -6,6 +6,7 @@
 #include "log/segments/ends_walk.h"
 
 #include "log/segments/segment_rows.h"
+#include "log/segments/segment_times.h"
 #include "log/segments/starts.h"
 
 namespace queen
@@ -71,7 +72,8 @@ read_last_segments(const SegmentTable *table, std::span<PageEnds> page, Snapshot
 		ends->settled = !ends->any;
 		if (!ends->any)
 			continue;
-		ends->newest_at = slot_int8(slot, segment_col_created_at);
+		ends->newest_at = segment_time(slot);
+		ends->is_ahead = ends->newest_at != slot_int8(slot, segment_col_created_at);
 		ends->last = slot_int8(slot, segment_col_end_offset);
 		ends->last_base = slot_int8(slot, segment_col_base_offset);
 		if (ends->last_base == ends->first)
@@ -92,7 +94,7 @@ read_first_segments(const SegmentTable *table, std::span<PageEnds> page, Snapsho
 	key_merge_open(&segments, table->table, table->index, snapshot, ForwardScanDirection, page.back().partition_id);
 	for (PageEnds &ends : page)
 		if (ends.any && ends.first_at == 0 && key_merge_seek(&segments, ends.partition_id, ends.first))
-			ends.first_at = slot_int8(segments.scan.slot, segment_col_created_at);
+			ends.first_at = segment_time(segments.scan.slot);
 	key_merge_close(&segments);
 }
 

@@ -6,6 +6,7 @@
 #include "log/segments/log_reader.h"
 
 #include "log/segments/segment_rows.h"
+#include "log/segments/segment_times.h"
 #include "server/tables/relations.h"
 
 namespace queen
@@ -181,6 +182,7 @@ log_reader_next(LogReader *reader)
 void
 log_reader_take(LogReader *reader, TupleTableSlot *slot)
 {
+	reader->pushed_at = segment_time(slot);
 	reader->base = slot_int8(slot, segment_col_base_offset);
 	reader->end = slot_int8(slot, segment_col_end_offset);
 	reader->created_at = slot_int8(slot, segment_col_created_at);

@@ -49,7 +49,8 @@ struct LogReader
 	/* the current segment; blob points into the scan's slot */
 	int64 base;
 	int64 end;
-	TimestampTz created_at;
+	TimestampTz created_at; /* never decreases in a partition */
+	TimestampTz pushed_at;	/* segment_time() */
 	Datum blob;
 	/* behind_push: the transaction to wait for */
 	TransactionId running;

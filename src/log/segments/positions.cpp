@@ -6,6 +6,7 @@
 #include "log/segments/positions.h"
 
 #include "log/segments/segment_rows.h"
+#include "log/segments/segment_times.h"
 #include "log/segments/starts.h"
 #include "server/tables/relations.h"
 
@@ -18,6 +19,7 @@ struct Span
 	int64 base;
 	int64 end;
 	TimestampTz created_at;
+	TimestampTz pushed_at; /* segment_time() */
 };
 
 /* The segment nearest to base_offset <op> offset: the last one for < and <=, the first one for >= and >. */
@@ -34,7 +36,7 @@ find_span(const LogPositions *positions, int64 partition_id, StrategyNumber op, 
 		index_scan_first(&scan, {partition_id, {op, offset}}, backward ? BackwardScanDirection : ForwardScanDirection);
 	if (found)
 		*span = {slot_int8(scan.slot, segment_col_base_offset), slot_int8(scan.slot, segment_col_end_offset),
-				 slot_int8(scan.slot, segment_col_created_at)};
+				 slot_int8(scan.slot, segment_col_created_at), segment_time(scan.slot)};
 	index_scan_close(&scan);
 	return found;
 }
@@ -86,6 +88,38 @@ first_unsettled(const LogPositions *positions, int64 partition_id, int64 first, 
 	return result;
 }
 
+/* The offset before the first segment for which is_since(span) holds; ends->last if there is none. */
+template <typename IsSince>
+int64
+bisect(const LogPositions *positions, int64 partition_id, const PartitionEnds *ends, Snapshot snapshot,
+	   IsSince is_since)
+{
+	Span low; /* pushed before */
+	Span high = {};
+
+	if (!find_span(positions, partition_id, key_from, ends->first, snapshot, &low) || is_since(low))
+		return ends->first - 1;
+	if (!find_span(positions, partition_id, key_up_to, PG_INT64_MAX, snapshot, &high) || !is_since(high))
+		return ends->last;
+	/* low was pushed before the time, high since */
+	for (;;)
+	{
+		const int64 middle = low.base + (high.base - low.base) / 2;
+		Span span;
+
+		if (!find_span(positions, partition_id, key_up_to, middle, snapshot, &span) || span.base <= low.base)
+		{
+			/* none between low and the middle: try the next one after it */
+			if (!find_span(positions, partition_id, key_above, middle, snapshot, &span) || span.base >= high.base)
+				return high.base - 1;
+		}
+		if (is_since(span))
+			high = span;
+		else
+			low = span;
+	}
+}
+
 } // namespace
 
 void
@@ -122,7 +156,8 @@ log_ends(const LogPositions *positions, int64 partition_id, Snapshot snapshot, P
 	if (ends->any)
 	{
 		ends->last = slot_int8(scan.slot, segment_col_end_offset);
-		ends->newest_at = slot_int8(scan.slot, segment_col_created_at);
+		ends->newest_at = segment_time(scan.slot);
+		ends->is_ahead = ends->newest_at != slot_int8(scan.slot, segment_col_created_at);
 	}
 	index_scan_close(&scan);
 }
@@ -136,7 +171,8 @@ log_time_after(const LogPositions *positions, int64 partition_id, int64 offset, 
 
 	found = found || find_span(positions, partition_id, key_above, offset + 1, snapshot, &span);
 	if (found)
-		*created_at = span.created_at;
+		*created_at =
+			Min(span.pushed_at, segment_pushed_by(positions->segments, partition_id, span.base, span.pushed_at));
 	return found;
 }
 
@@ -144,32 +180,23 @@ int64
 log_before_time(const LogPositions *positions, int64 partition_id, const PartitionEnds *ends, TimestampTz at,
 				Snapshot snapshot)
 {
-	Span low; /* pushed before */
-	Span high = {};
+	if (!ends->any || (ends->newest_at < at && !ends->is_ahead))
+		return ends->last;
+	return bisect(positions, partition_id, ends, snapshot, [&](const Span &span) { return span.created_at >= at; });
+}
 
+int64
+log_before_push(const LogPositions *positions, int64 partition_id, const PartitionEnds *ends, TimestampTz at,
+				Snapshot snapshot)
+{
+	/* such a time may be by the clock as it was before it was set back */
+	if (is_from_future(at))
+		return log_before_time(positions, partition_id, ends, at, snapshot);
 	if (!ends->any || ends->newest_at < at)
 		return ends->last;
-	if (!find_span(positions, partition_id, key_from, ends->first, snapshot, &low) || low.created_at >= at)
-		return ends->first - 1;
-	if (!find_span(positions, partition_id, key_up_to, PG_INT64_MAX, snapshot, &high))
-		return ends->last;
-	/* low was pushed before the time, high since */
-	for (;;)
-	{
-		const int64 middle = low.base + (high.base - low.base) / 2;
-		Span span;
-
-		if (!find_span(positions, partition_id, key_up_to, middle, snapshot, &span) || span.base <= low.base)
-		{
-			/* none between low and the middle: try the next one after it */
-			if (!find_span(positions, partition_id, key_above, middle, snapshot, &span) || span.base >= high.base)
-				return high.base - 1;
-		}
-		if (span.created_at >= at)
-			high = span;
-		else
-			low = span;
-	}
+	return bisect(positions, partition_id, ends, snapshot, [&](const Span &span) {
+		return segment_pushed_by(positions->segments, partition_id, span.base, span.pushed_at) >= at;
+	});
 }
 
 int64
@@ -189,7 +216,7 @@ group_start_in(const LogPositions *positions, int64 partition_id, const GroupRow
 
 	if (!group->has_start)
 		return ends->first - 1;
-	start = log_before_time(positions, partition_id, ends, group->start_at, snapshot);
+	start = log_before_push(positions, partition_id, ends, group->start_at, snapshot);
 	return exact ? log_settled(positions, partition_id, ends, start, snapshot) : start;
 }
 

@@ -32,7 +32,8 @@ struct PartitionEnds
 	int64 first; /* the first offset that is retained */
 	int64 last;	 /* the last one, first - 1 without a segment */
 	bool any;
-	TimestampTz newest_at; /* of the last segment */
+	TimestampTz newest_at; /* segment_time() of the last segment */
+	bool is_ahead;		   /* its created_at is later than that */
 };
 
 void log_ends(const LogPositions *positions, int64 partition_id, Snapshot snapshot, PartitionEnds *ends);
@@ -46,6 +47,10 @@ bool log_time_after(const LogPositions *positions, int64 partition_id, int64 off
  * decreases in a partition, so this is a binary search, with at most two probes for each bit of the offsets.
  */
 int64 log_before_time(const LogPositions *positions, int64 partition_id, const PartitionEnds *ends, TimestampTz at,
+					  Snapshot snapshot);
+
+/* The same by the times of segment_times.h, which differ after the clock was set back. */
+int64 log_before_push(const LogPositions *positions, int64 partition_id, const PartitionEnds *ends, TimestampTz at,
 					  Snapshot snapshot);
 
 /*

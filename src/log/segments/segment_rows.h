@@ -5,6 +5,7 @@
 #define QUEEN_LOG_SEGMENTS_SEGMENT_ROWS_H
 
 #include "server/pg.h"
+#include "server/tables/relations.h"
 
 namespace queen
 {
@@ -17,7 +18,34 @@ enum SegmentColumn : int
 	segment_col_end_offset,
 	segment_col_created_at,
 	segment_col_blob,
-	segment_cols,
+	segment_col_pushed_at, /* since version 1.3; see segment_times.h */
+	segment_all_cols,
+	segment_cols = segment_col_pushed_at,
+};
+
+/* A row. Write it with known_column_count() columns. */
+struct SegmentRow
+{
+	Datum values[segment_all_cols] = {};
+	bool nulls[segment_all_cols] = {};
+
+	SegmentRow()
+	{
+		nulls[segment_col_pushed_at] = true;
+	}
+
+	/* The blob points into the slot. */
+	explicit SegmentRow(TupleTableSlot *slot)
+	{
+		read_known_columns(Table::log_segments, slot, segment_all_cols, values, nulls);
+	}
+
+	void
+	set_pushed_at(TimestampTz at)
+	{
+		values[segment_col_pushed_at] = TimestampTzGetDatum(at);
+		nulls[segment_col_pushed_at] = false;
+	}
 };
 
 } // namespace queen

@@ -57,8 +57,10 @@ constexpr struct
 {
 	Table table;
 	const char *name;
-} columns_of_1_3[] = {
-	{Table::log_groups, "library_defaults"}, {Table::log_cursors, "delivery_tag"}, {Table::messages, "delivery_tag"}};
+} columns_of_1_3[] = {{Table::log_segments, "pushed_at"},
+					  {Table::log_groups, "library_defaults"},
+					  {Table::log_cursors, "delivery_tag"},
+					  {Table::messages, "delivery_tag"}};
 
 constexpr int rule_columns_of_1_2 = 6;
 constexpr int message_columns_of_1_2 = 3;

@@ -1,0 +1,295 @@
+/*
+ * clock_steps.cpp: brings deadlines forward after the clock was set back. See clock_steps.h and README.md.
+ *
+ * Raises. Locks: the rows that it changes, without waiting. Runs in the keeper.
+ */
+#include "upkeep/clock_steps.h"
+
+#include "hotlist/xact_notes.h"
+#include "log/pop/ack.h"
+#include "server/clock_steps.h"
+#include "server/memory/containers.h"
+#include "workqueue/counts/in_flight_scan.h"
+#include "workqueue/rows/message_rows.h"
+
+namespace queen
+{
+
+namespace
+{
+
+constexpr int64 look_interval = 5 * USECS_PER_SEC;
+constexpr int max_changes = 1000;
+
+/* After a pass that changes nothing, pause for this many times its duration, up to a minute. */
+constexpr int64 pass_share = 100;
+
+/* After a smaller step, a row's deadline is trusted unless the row itself shows that it is wrong. */
+constexpr int64 large_step = 10 * USECS_PER_MINUTE;
+
+/* The last step back, or the start of this process. */
+struct Step
+{
+	int64 noticed;			/* clock_steady_since() */
+	TimestampTz earliest;	/* when it may have taken place, by the new clock */
+	TimestampTz before;		/* the old clock's last reading; DT_NOBEGIN if that is unknown, or the step is small */
+	TransactionId next_xid; /* later transactions know only the new clock */
+	int64 next_pass;		/* by the monotonic clock */
+};
+
+constinit Step step = {};
+
+/* Both clocks at the last look. */
+constinit TimestampTz last_wall = DT_NOBEGIN;
+constinit int64 last_monotonic = 0;
+
+struct Pass
+{
+	Snapshot snapshot;
+	TimestampTz now; /* read after the snapshot, so that no new row seems to be from the future */
+	int changes;
+	int64 again = PG_INT64_MAX; /* by the monotonic clock; 0 after a locked row */
+};
+
+constexpr int64 not_stranded = -1;
+
+/* If a row's deadline is by the old clock, which had reached `anchor`, the most that was left of it. */
+int64
+stranded_rest(const Pass *pass, TupleTableSlot *slot, TimestampTz deadline, TimestampTz anchor)
+{
+	anchor = Max(anchor, step.before);
+	if (!is_from_future(anchor, pass->now) || deadline <= pass->now / 2 + anchor / 2 ||
+		!TransactionIdPrecedes(row_inserter(slot), step.next_xid))
+		return not_stranded;
+	return Max(deadline, anchor) - anchor;
+}
+
+/* A delay is ended only when it has really passed. If the clock is behind, it is then unharmed by the correction. */
+TimestampTz
+delay_end(Pass *pass, TimestampTz deadline, int64 rest)
+{
+	if (rest == not_stranded || rest > max_message_delay)
+		return deadline;
+	if (monotonic_now() >= step.noticed + rest)
+		return Min(deadline, pass->now);
+	pass->again = Min(pass->again, step.noticed + rest);
+	return deadline;
+}
+
+/* A lease is shortened at once, so that heartbeats count again. A living consumer gets time for one. */
+TimestampTz
+lease_end(const Pass *pass, TimestampTz deadline, int64 rest, int64 usual, int64 longest)
+{
+	if (rest == not_stranded && !is_from_future(deadline, pass->now + longest))
+		return deadline;
+	return Min(deadline, pass->now + Min(Max(rest, usual), longest));
+}
+
+void
+follow_job(Pass *pass, MessageTable *messages, const QueueRow *queue, TupleTableSlot *slot)
+{
+	MessageRow before;
+	Admission admission;
+
+	message_row_read(slot, &before);
+
+	const bool is_postponed = message_is_postponed(&before);
+	const TimestampTz anchor =
+		DatumGetTimestampTz(before.values[is_postponed ? message_col_enqueued_at : message_col_delivered_at]);
+	int64 rest = stranded_rest(pass, slot, before.visible_at, anchor);
+	MessageRow row = before;
+
+	/* even a new deadline is never before the delivery */
+	if (rest == not_stranded && !is_postponed && is_from_future(anchor, pass->now))
+		rest = row.visible_at - anchor;
+	row.visible_at = row.nulls[message_col_receipt]
+						 ? delay_end(pass, row.visible_at, rest)
+						 : lease_end(pass, row.visible_at, rest, queue->options.visibility_timeout, max_visibility);
+	if (row.visible_at == before.visible_at)
+		return;
+	if (!message_lock(messages, &before, pass->snapshot, queue->queue_id, false))
+	{
+		pass->again = 0;
+		return;
+	}
+	if (!is_postponed)
+		row.values[message_col_delivered_at] = TimestampTzGetDatum(Min(anchor, pass->now));
+	if (!row.nulls[message_col_receipt])
+	{
+		/* a lease that has lost its permit is shortened all the same */
+		work_admission_open(&admission, queue);
+		(void) admission_extend(&admission, row.order, row.key_hash, false, before.visible_at, row.visible_at);
+	}
+	message_update(messages, &before, &row, queue->queue_id, false);
+	pass->changes++;
+}
+
+void
+follow_jobs(Pass *pass, const QueueRow *queue)
+{
+	const int changes = pass->changes;
+	MessageTable messages;
+	IndexScan scan;
+
+	message_table_open(&messages, RowExclusiveLock);
+	in_flight_scan_open(&scan, messages.table, in_flight_all, pass->snapshot);
+	for (int16 priority = priority_low; priority <= priority_high; priority++)
+	{
+		message_scan_start(&scan, MarkedIndex::in_flight, queue->log_id, priority, pass->now + clock_tolerance);
+		while (pass->changes < max_changes && index_scan_next(&scan))
+			follow_job(pass, &messages, queue, scan.slot);
+	}
+	index_scan_close(&scan);
+	message_table_close(&messages);
+	if (pass->changes > changes)
+		queue_tell(queue->queue_id);
+}
+
+void
+follow_lease(Pass *pass, const QueueRow *queue, const Cursor *cursor, TimestampTz until)
+{
+	HeldLease held;
+
+	if (lease_try(&held, (const pg_uuid_t *) cursor->lease.bytes, DT_NOBEGIN, &queue->tenant) == LeaseState::held &&
+		lease_move_end(&held, queue, until))
+		pass->changes++;
+	else
+		pass->again = 0;
+	lease_close(&held);
+}
+
+void
+follow_retry(Pass *pass, const GroupRow *group, int64 partition_id, TimestampTz until)
+{
+	EraHandle cursors;
+	Cursor cursor;
+
+	era_open(&cursors, &cursor_table);
+	if (era_seek(&cursors, {partition_id, group->group_id}, pass->snapshot) == EraSeek::found &&
+		era_lock(&cursors, false) == EraLock::ok)
+	{
+		cursor_read(&cursors, &cursor);
+		cursor.blocked_until = until;
+		cursor_store(&cursors, &cursor);
+		era_update(&cursors);
+		xact_notes_pending(own_install_id(), group->queue_id, group->group_id, partition_id);
+		pass->changes++;
+	}
+	else
+		pass->again = 0;
+	era_close(&cursors);
+}
+
+/* A cursor does not record when it was written, so its group's last pop stands in for that. */
+void
+follow_cursor(Pass *pass, const LocalHash<GroupRow> *groups, TupleTableSlot *slot)
+{
+	int64 keys[2];
+	Cursor cursor;
+	QueueRow queue;
+
+	cursor_read_slot(slot, keys, &cursor);
+
+	const GroupRow *group = cursor.leased || cursor.blocked ? groups->find(keys[1]) : nullptr;
+	const TimestampTz deadline = cursor.leased ? cursor.lease_until : cursor.blocked_until;
+
+	if (group == nullptr || !is_from_future(deadline, pass->now) || !queue_find_by_id(group->queue_id, &queue))
+		return;
+
+	const int64 rest = stranded_rest(pass, slot, deadline, group->active_at);
+	const TimestampTz until = cursor.leased ? lease_end(pass, deadline, rest, queue.options.lease_time, max_lease_time)
+											: delay_end(pass, deadline, rest);
+
+	if (until == deadline)
+		return;
+	if (cursor.leased)
+		follow_lease(pass, &queue, &cursor, until);
+	else
+		follow_retry(pass, group, keys[0], until);
+	queue_tell(queue.queue_id);
+}
+
+/* When initdb ran, which the system identifier records. A clock before that is certainly behind. */
+TimestampTz
+cluster_created_at()
+{
+	return time_t_to_timestamptz((pg_time_t) (GetSystemIdentifier() >> 32));
+}
+
+/* A group that was to start no later than its creation needs all that was pushed since the clock was set back. */
+void
+follow_start(Pass *pass, const GroupRow *group)
+{
+	if (!group->has_start || group->start_at > group->created_at || !is_from_future(group->start_at, pass->now) ||
+		pass->now < cluster_created_at())
+		return;
+	if (group_move_start(group, step.earliest - (group->created_at - group->start_at)))
+	{
+		xact_notes_owe_queue(own_install_id(), group->queue_id);
+		pass->changes++;
+	}
+	else
+		pass->again = 0;
+}
+
+void
+follow_groups(Pass *pass)
+{
+	LocalHash<GroupRow> groups;
+
+	groups.create("queen groups");
+	groups_each(
+		pass->snapshot,
+		[](const GroupRow *group, void *all) { *((LocalHash<GroupRow> *) all)->enter(group->group_id) = *group; },
+		&groups);
+	groups.each([&](const GroupRow *group) { follow_start(pass, group); });
+	table_each(Table::log_cursors, pass->snapshot, [&](TupleTableSlot *slot) {
+		if (pass->changes < max_changes)
+			follow_cursor(pass, &groups, slot);
+	});
+}
+
+void
+look_at_clock()
+{
+	const int64 steady_since = clock_steady_since();
+	const TimestampTz now = GetCurrentTimestamp();
+
+	if (steady_since != step.noticed)
+		step = {steady_since, last_monotonic != 0 ? now - (monotonic_now() - last_monotonic) : Min(PgStartTime, now),
+				last_wall > now + large_step ? last_wall : (TimestampTz) DT_NOBEGIN, ReadNextTransactionId(), 0};
+	last_wall = now;
+	last_monotonic = monotonic_now();
+}
+
+} // namespace
+
+int64
+deadlines_follow_clock()
+{
+	look_at_clock();
+	if (last_monotonic < step.next_pass)
+		return look_interval;
+
+	Pass pass = {register_latest_snapshot(), GetCurrentTimestamp()};
+	QueueRow queue;
+
+	PushActiveSnapshot(pass.snapshot);
+	follow_groups(&pass);
+	for (int64 id = 0; pass.changes < max_changes && queue_find_from(id, &queue); id = queue.queue_id + 1)
+		if (queue.kind == QueueKind::work)
+			follow_jobs(&pass, &queue);
+	PopActiveSnapshot();
+	UnregisterSnapshot(pass.snapshot);
+	/* only a pass that changes nothing is complete, since this one may fail to commit */
+	if (pass.changes > 0)
+	{
+		ereport(LOG, (errmsg("queen: the clock was set back; deadlines brought forward: %d", pass.changes)));
+		return 0;
+	}
+	step.next_pass =
+		Max(pass.again, last_monotonic + Min((monotonic_now() - last_monotonic) * pass_share, USECS_PER_MINUTE));
+	return look_interval;
+}
+
+} // namespace queen
