@@ -7,9 +7,9 @@ module.exports = typescript.config(
   js.configs.recommended,
   { rules: { 'max-len': ['error', 120], eqeqeq: 'error' } },
   { files: ['**/*.js'], languageOptions: { sourceType: 'commonjs', globals: globals.node } },
-  { files: ['test/*.ts'], extends: [typescript.configs.recommended] },
+  { files: ['test/*.{ts,mts}'], extends: [typescript.configs.recommended] },
   {
-    files: ['src/**/*.ts'],
+    files: ['src/**/*.{ts,mts}'],
     extends: [typescript.configs.strictTypeChecked],
     languageOptions: { parserOptions: { projectService: true, tsconfigRootDir: __dirname } },
     rules: { '@typescript-eslint/restrict-template-expressions': ['error', { allowNumber: true }] },

@@ -2,7 +2,7 @@
 # node.sh [test|lint|package]: the library for Node. test and package run inside tools/with_server.sh.
 #
 #   test      clients/node/test, and the examples of docs/node.md. TESTS="jobs logs" runs only these files
-#   lint      ESLint, and the compiler on test/types.ts, where wrong payloads must not compile
+#   lint      ESLint, and the compiler on test/*types.*, where wrong payloads must not compile
 #   package   the package from its file and from a git URL, each in an empty project outside the checkout
 # tier: more
 . "$(dirname "$0")/../../tools/env.sh"
@@ -113,7 +113,9 @@ case $action in
 	test) run_tests ;;
 	lint)
 		check eslint node_modules/.bin/eslint --max-warnings 0 .
-		check "wrong payloads do not compile" node_modules/.bin/tsc --noEmit --strict --skipLibCheck --module node16 --target es2022 test/types.ts
+		typed=(test/types.ts)
+		[ ! -e node_modules/typeorm ] || typed+=(test/orm-types.mts) # see tools/need_npm.sh
+		check "wrong payloads do not compile" node_modules/.bin/tsc --noEmit --strict --skipLibCheck --module node16 --target es2022 "${typed[@]}"
 		check "the two package.json agree" compare_manifests
 		;;
 	package)

@@ -1,4 +1,5 @@
 #!/usr/bin/env node
+import './bundle';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';

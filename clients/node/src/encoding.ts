@@ -40,10 +40,13 @@ export interface Encoded {
   base64?: string;
 }
 
+export function toBuffer(bytes: Uint8Array): Buffer {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+}
+
 export function encode(message: unknown): Encoded {
-  return isUint8Array(message)
-    ? { base64: Buffer.from(message.buffer, message.byteOffset, message.byteLength).toString('base64') }
-    : { json: toJson(message, 'the message') };
+  if (isUint8Array(message)) return { base64: toBuffer(message).toString('base64') };
+  return { json: toJson(message, 'the message') };
 }
 
 export function decode(message: unknown, base64: string | null | undefined): unknown {

@@ -45,6 +45,11 @@ export function awaitsUpdate(extension = 'queen'): string {
 }
 
 /** @internal */
+export function transactionEnded(cause?: unknown): QueenError {
+  return new QueenError('the transaction has ended, or has not begun; is an await missing?', '25P01', cause);
+}
+
+/** @internal */
 export const ignore = () => undefined;
 
 interface DriverError {
@@ -55,7 +60,7 @@ interface DriverError {
   meta?: { code?: string; message?: string; driverAdapterError?: { cause?: Record<string, string | undefined> } };
 }
 
-/** @internal Turns an error of node-postgres, Knex or Prisma into one that says what to do. */
+/** @internal Turns a driver's error into one that says what to do. */
 export function translate(error: unknown, right: 'producer' | 'consumer' | 'admin', extension = 'queen'): QueenError {
   if (error instanceof QueenError) return error;
   const driver = Object(error) as DriverError;
@@ -64,6 +69,8 @@ export function translate(error: unknown, right: 'producer' | 'consumer' | 'admi
   // Node's error for a host with several addresses has no message.
   const message = (prisma?.originalMessage ?? driver.meta?.message ?? driver.message) || (code ?? String(error));
   const hint = prisma?.hint ?? driver.hint;
+  // These are the refusals of postgres.js and of Kysely.
+  if (code === 'UNSAFE_TRANSACTION' || (!code && message.startsWith('Transaction is '))) return transactionEnded(error);
 
   switch (code) {
     case 'ERR_INVALID_URL': // The cause would show the URL, with its password.
@@ -131,11 +138,4 @@ function withCauses(thrown: unknown, depth: number): string {
 /** @internal Escapes every character that matches. */
 export function escapeCharacters(text: string, pattern: RegExp): string {
   return text.replace(pattern, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`);
-}
-
-/** @internal JavaScript would silently ignore a misspelt option, such as `dedup_key`. */
-export function checkOptions(options: object, known: readonly string[]): void {
-  for (const name of Object.keys(options)) {
-    if (!known.includes(name)) throw new TypeError(`unknown option "${name}"; the options are ${known.join(', ')}`);
-  }
 }

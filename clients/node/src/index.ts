@@ -1,8 +1,11 @@
+import './bundle';
+
 export { Cluster } from './cluster/cluster';
 export type { Duration } from './duration';
 export { Interruption, QueenError } from './errors';
 export { Queen } from './queen';
-export type { Database } from './sql/database';
+export { Postpone, Retry } from './signals';
+export type { Adapter, Database } from './sql/drivers';
 export type * from './types';
 export type { Job, Message } from './worker/delivery';
 export type * from './worker/options';

@@ -1,13 +1,19 @@
+/* eslint-disable prefer-rest-params -- a rest parameter would show in the types */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { PoolConfig } from 'pg';
+import { checked, checkSurplus, kindOf } from './checks';
 import { nodeTransactions } from './cluster/transaction';
-import { checkOptions, QueenError } from './errors';
+import { checkCodec, peekJob, sendSealed } from './codec';
+import { clientConfig } from './config';
+import { encode, type Encoded } from './encoding';
+import { QueenError } from './errors';
 import { createPool } from './hosts';
-import { clientConfig, executorOf, isDatabase, type Database } from './sql/database';
+import { bind, type Begin } from './sql/database';
+import { isDatabase, type Database } from './sql/drivers';
 import { CRON_OPTIONS, ProducerCalls } from './sql/producer';
 import type {
-  AnyQueues, CancelResult, CronOptions, EnqueueOptions, JobInfo, OptionsForMany, PushManyOptions, PushOptions,
-  QueueKind, QueueName, QueueOptions,
+  AnyQueues, CancelResult, Codec, CronOptions, EnqueueOptions, JobInfo, OptionsForMany, PushManyOptions, PushOptions,
+  QueenOptions, QueueKind, QueueName, QueueOptions,
 } from './types';
 
 const SHARED_JOB_OPTIONS = ['priority', 'delay', 'deliverAt', 'ttl', 'key', 'onDuplicate', 'maxAttempts', 'headers'];
@@ -16,9 +22,20 @@ const SHARED_PUSH_OPTIONS = ['partition', 'headers'];
 const PUSH_MANY_OPTIONS = [...SHARED_PUSH_OPTIONS, 'dedupKey'];
 const PUSH_OPTIONS = [...PUSH_MANY_OPTIONS, 'delay', 'deliverAt'];
 
-function checked<Options extends object>(options: Options, known: string[]): Options {
-  checkOptions(options, known);
-  return options;
+function checkArray(messages: unknown): void {
+  if (!Array.isArray(messages)) throw new TypeError(`the messages must be an array, not ${kindOf(messages)}`);
+}
+
+/** @internal A configuration may have the codec, too. */
+export function codecOf(options: QueenOptions, config?: unknown): Codec | undefined {
+  return checkCodec(checked(options, ['codec']).codec ?? (config as QueenOptions | null | undefined)?.codec);
+}
+
+function callsOn(database: Database, caller?: string): Begin<ProducerCalls> {
+  const begin = bind(database, caller);
+  // A node would accept a job whose key another node looks after, and create a queue that the others lack.
+  const onNode = nodeTransactions.get(database);
+  return (isDeferred) => onNode ?? new ProducerCalls(begin(isDeferred));
 }
 
 /** A cron rule cannot be changed at the moment when its message is delivered. */
@@ -33,99 +50,129 @@ async function untilInTime(call: () => Promise<string>): Promise<string> {
 
 /** Sends jobs and messages. `Queues` maps the name of each queue to the type of its messages. */
 export class Queen<Queues = AnyQueues> {
-  private readonly calls: ProducerCalls;
+  /** @internal */
+  private begin: Begin<ProducerCalls>;
+  /** @internal It is a function, so that logging the client shows no key. */
+  private readonly codec: () => Codec | undefined;
+  /** @internal The calls under way that have a codec. The pool does not know those that still wait for it. */
+  private readonly pending = new Set<Promise<unknown>>();
   private ownPool?: ReturnType<typeof createPool>;
 
   /**
-   * @param database The application's pool, client, Knex or Prisma. With a URL or a configuration instead, or with
+   * @param database The application's pool, client, ORM or transaction. With a URL or a configuration instead, or with
    * nothing (the `PG…` variables), the instance has a pool of its own.
    */
-  constructor(database?: Database | string | PoolConfig);
+  constructor(database?: Database | string | PoolConfig | (PoolConfig & QueenOptions), options?: QueenOptions);
   /** @internal */
-  constructor(calls: ProducerCalls);
-  constructor(database?: Database | string | PoolConfig | ProducerCalls) {
-    if (database instanceof ProducerCalls) {
-      this.calls = database;
-      return;
-    }
-    if (!isDatabase(database)) database = this.ownPool = createPool(clientConfig(database));
-    // A node would accept a job whose key another node looks after, and create a queue that the others lack.
-    this.calls = nodeTransactions.get(database) ?? new ProducerCalls(executorOf(database));
+  constructor(calls: ProducerCalls, options: QueenOptions);
+  constructor(database?: Database | string | PoolConfig | ProducerCalls, options: QueenOptions = {}) {
+    const codec = codecOf(options, isDatabase(database) ? undefined : database);
+    this.codec = () => codec;
+    if (database instanceof ProducerCalls) this.begin = () => database;
+    else this.begin = callsOn(isDatabase(database) ? database : this.ownPool = createPool(clientConfig(database)));
   }
 
-  /** Returns a client whose calls are part of this transaction. */
-  using(transaction: Database): Queen<Queues> {
-    // The constructor would take anything else for a configuration, and send outside of the transaction.
-    if (!isDatabase(transaction)) throw new TypeError('using() needs a client or transaction of pg, Knex or Prisma');
-    return new Queen(transaction);
+  /** Returns a client whose calls are part of this transaction. By default it has the same codec. */
+  using(transaction: Database, options: QueenOptions = {}): Queen<Queues> {
+    const begin = callsOn(transaction, 'using()');
+    const client = new Queen<Queues>(transaction, { codec: codecOf(options) ?? this.codec() });
+    client.begin = begin;
+    return client;
   }
 
   /** Adds a job to a work queue, and returns its id. A Buffer is sent as bytes, and anything else as JSON. */
   async enqueue<Name extends QueueName<Queues>>(
     queue: Name, message: Queues[Name], options: EnqueueOptions = {},
   ): Promise<string> {
-    return (await this.calls.enqueue(queue, [message], checked(options, JOB_OPTIONS)))[0] as string;
+    checkSurplus(arguments[3]);
+    const own = checked(options, JOB_OPTIONS);
+    return (await this.sendEncoded([message], (calls, encoded) => calls.enqueue(queue, encoded, own)))[0] as string;
   }
 
   /** Adds jobs in one statement, all or none, and returns their ids in order. */
   async enqueueMany<Name extends QueueName<Queues>>(
     queue: Name, messages: readonly Queues[Name][], options: OptionsForMany<EnqueueOptions, Queues[Name]> = {},
   ): Promise<string[]> {
+    checkSurplus(arguments[3]);
+    checkArray(messages);
     if (messages.length === 0) return [];
-    if (typeof options !== 'function') return this.calls.enqueue(queue, messages, checked(options, SHARED_JOB_OPTIONS));
+    if (typeof options !== 'function') {
+      const shared = checked(options, SHARED_JOB_OPTIONS);
+      return this.sendEncoded(messages, (calls, encoded) => calls.enqueue(queue, encoded, shared));
+    }
     const each = messages.map((message, i) => checked(options(message, i), JOB_OPTIONS));
-    return this.calls.enqueueEach(queue, messages, each);
+    return this.sendEncoded(messages, (calls, encoded) => calls.enqueueEach(queue, encoded, each));
   }
 
   /** Appends a message to a partition of a log queue, and returns its id. */
   async push<Name extends QueueName<Queues>>(
     queue: Name, message: Queues[Name], options: PushOptions = {},
   ): Promise<string> {
-    return this.calls.push(queue, message, checked(options, PUSH_OPTIONS));
+    checkSurplus(arguments[3]);
+    const own = checked(options, PUSH_OPTIONS);
+    return this.sendEncoded([message], (calls, [encoded]) => calls.push(queue, encoded as Encoded, own));
   }
 
   /** Appends messages in one statement, all or none, and returns their ids in order. */
   async pushMany<Name extends QueueName<Queues>>(
     queue: Name, messages: readonly Queues[Name][], options: OptionsForMany<PushManyOptions, Queues[Name]> = {},
   ): Promise<string[]> {
+    checkSurplus(arguments[3]);
+    checkArray(messages);
     if (messages.length === 0) return [];
-    return this.calls.pushMany(queue, messages, messages.map((message, i) => (typeof options === 'function'
-      ? checked(options(message, i), PUSH_MANY_OPTIONS)
-      : checked(options, SHARED_PUSH_OPTIONS))));
+    const each = typeof options === 'function'
+      ? messages.map((message, i) => checked(options(message, i), PUSH_MANY_OPTIONS))
+      : Array<PushManyOptions>(messages.length).fill(checked(options, SHARED_PUSH_OPTIONS));
+    return this.sendEncoded(messages, (calls, encoded) => calls.pushMany(queue, encoded, each));
   }
 
   /** Returns a job in any state, or null. A finished job is found only if its queue has `keep_finished`. */
   async getJob<Name extends QueueName<Queues>>(queue: Name, id: string): Promise<JobInfo<Queues[Name]> | null> {
-    return await this.calls.getJob(queue, id) as JobInfo<Queues[Name]> | null;
+    const job = await this.begin().getJob(queue, id);
+    return job && await peekJob(this.codec(), job) as JobInfo<Queues[Name]>;
   }
 
   /** Cancels a job. If it is running, its handler's signal fires at the next heartbeat. */
   async cancelJob(queue: QueueName<Queues>, id: string, options: { force?: boolean } = {}): Promise<CancelResult> {
-    return this.calls.cancelJob(queue, id, checked(options, ['force']).force ?? false);
+    return this.begin().cancelJob(queue, id, checked(options, ['force']).force ?? false);
   }
 
   /** Creates a queue if it is missing, and declares its options. What an admin has configured prevails. */
   async declareQueue(queue: QueueName<Queues>, kind: QueueKind, options: QueueOptions = {}): Promise<void> {
-    await this.calls.declareQueue(queue, kind, options);
+    await this.begin().declareQueue(queue, kind, options);
   }
 
   /** Creates or updates a cron rule, which the database runs. Every process may declare it at every start. */
   async declareCron<Name extends QueueName<Queues>>(
     queue: Name, name: string, cron: string, message: Queues[Name], options: CronOptions = {},
   ): Promise<void> {
-    checkOptions(options, CRON_OPTIONS);
-    await untilInTime(() => this.calls.declareCron(queue, name, cron, message, options));
+    const own = checked(options, CRON_OPTIONS);
+    await this.sendEncoded([message], (calls, [encoded]) => (
+      untilInTime(() => calls.declareCron(queue, name, cron, encoded as Encoded, own))), () => this.begin(true));
   }
 
   /** Deletes a cron rule, and returns whether there was one. */
   async unscheduleCron(queue: QueueName<Queues>, name: string): Promise<boolean> {
-    return await untilInTime(() => this.calls.unscheduleCron(queue, name)) === 'cancelled';
+    const calls = this.begin();
+    return await untilInTime(() => calls.unscheduleCron(queue, name)) === 'cancelled';
   }
 
   /** Ends the instance's own pool. A pool of the application stays open. */
   async close(): Promise<void> {
     const pool = this.ownPool;
     this.ownPool = undefined;
+    if (this.pending.size) await Promise.allSettled(this.pending);
     await pool?.end();
+  }
+
+  /** @internal */
+  protected sendEncoded<T>(
+    messages: readonly unknown[], send: (calls: ProducerCalls, encoded: Encoded[]) => Promise<T>, begin = this.begin,
+  ): Promise<T> {
+    const codec = this.codec();
+    const call = sendSealed(codec, Array.from(messages, encode), begin, send);
+    if (!codec) return call;
+    this.pending.add(call);
+    return call.finally(() => this.pending.delete(call));
   }
 }

@@ -1,12 +1,19 @@
-/** Helpers for an application's tests. They work inside a transaction of pg, Knex or Prisma that rolls back. */
+/** Helpers for an application's tests. They work inside a transaction that rolls back. */
+import './bundle';
 import { AssertionError } from 'node:assert';
 import { AsyncResource } from 'node:async_hooks';
 import { inspect } from 'node:util';
 import { Client, type ClientBase, type ClientConfig, type Pool } from 'pg';
+import { checkOptions, warnOnce } from './checks';
+import { isEnvelope, peek, peekJob } from './codec';
+import { clientConfig } from './config';
 import { decode, toJson } from './encoding';
+import { codecOf } from './queen';
+import { Retry } from './signals';
 import { AdminCalls } from './sql/admin';
-import { clientConfig, executorOf, isDatabase, type Database } from './sql/database';
-import type { ClusterNode, JobInfo } from './types';
+import { executorOf } from './sql/database';
+import { isDatabase, type Database } from './sql/drivers';
+import type { ClusterNode, JobInfo, QueenOptions } from './types';
 import { declarationOf, errorOf } from './worker/declaration';
 import { JobHold } from './worker/hold';
 import { WorkerCalls, type TakenJob } from './worker/protocol';
@@ -17,6 +24,9 @@ import type { Worker } from './worker/worker';
 export async function withRollback<T>(
   database: Pool | ClientConfig | string | undefined, test: (transaction: ClientBase) => T | Promise<T>,
 ): Promise<T> {
+  if (isDatabase(database) && typeof database.connect !== 'function') {
+    throw new TypeError('withRollback needs a Pool of node-postgres; with an ORM, roll back its own transaction');
+  }
   const pooled = isDatabase(database) ? await database.connect() : undefined;
   const own = pooled ? undefined : new Client(clientConfig(database as ClientConfig | string | undefined));
   const client = pooled ?? own as Client;
@@ -32,10 +42,27 @@ export async function withRollback<T>(
   }
 }
 
+/** The operator `@>` of jsonb, for messages that the server cannot read. */
+function contains(whole: unknown, part: unknown): boolean {
+  if (typeof part !== 'object' || part === null) return whole === part;
+  if (Array.isArray(part)) return Array.isArray(whole) && part.every((one) => whole.some((own) => contains(own, one)));
+  if (typeof whole !== 'object' || whole === null || Array.isArray(whole) || Buffer.isBuffer(whole)) return false;
+  return Object.entries(part).every(([name, value]) => contains((whole as Record<string, unknown>)[name], value));
+}
+
 /** The jobs that are ready, scheduled or waiting for a retry, and whose messages contain `containing` (like `@>`). */
-export async function enqueuedJobs(transaction: Database, queue: string, containing?: unknown): Promise<JobInfo[]> {
+export async function enqueuedJobs(
+  transaction: Database, queue: string, containing?: unknown, options: QueenOptions = {},
+): Promise<JobInfo[]> {
   const json = containing === undefined ? undefined : toJson(containing, 'the expected message');
-  return new AdminCalls(executorOf(transaction)).waitingJobs(queue, json);
+  // A message for the assertion may stand here, as in node:assert.
+  const codec = typeof options === 'object' ? codecOf(options) : undefined;
+  const stored = await new AdminCalls(executorOf(transaction)).waitingJobs(queue, codec ? undefined : json);
+  if (!codec) return stored;
+  const jobs = await Promise.all(stored.map((job) => peekJob(codec, job)));
+  if (json === undefined) return jobs;
+  const part: unknown = JSON.parse(json);
+  return jobs.filter(({ message }) => contains(message, part) || (Array.isArray(message) && message.includes(part)));
 }
 
 function expectation(queue: string, containing: unknown): string {
@@ -45,15 +72,23 @@ function expectation(queue: string, containing: unknown): string {
 const messagesOf = (jobs: JobInfo[]) => inspect(jobs.map((job) => job.message), { depth: 5, maxArrayLength: 20 });
 
 /** Asserts that such a job waits, and returns the first. */
-export async function assertEnqueued(transaction: Database, queue: string, containing?: unknown): Promise<JobInfo> {
-  const [job] = await enqueuedJobs(transaction, queue, containing);
+export async function assertEnqueued(
+  transaction: Database, queue: string, containing?: unknown, options: QueenOptions = {},
+): Promise<JobInfo> {
+  const [job] = await enqueuedJobs(transaction, queue, containing, options);
   if (job) return job;
-  const found = messagesOf(await enqueuedJobs(transaction, queue));
+  const found = messagesOf(await enqueuedJobs(transaction, queue, undefined, options));
   throw new AssertionError({ message: `expected a job ${expectation(queue, containing)}, but found ${found}` });
 }
 
-export async function assertNotEnqueued(transaction: Database, queue: string, containing?: unknown): Promise<void> {
-  const jobs = await enqueuedJobs(transaction, queue, containing);
+export async function assertNotEnqueued(
+  transaction: Database, queue: string, containing?: unknown, options: QueenOptions = {},
+): Promise<void> {
+  const jobs = await enqueuedJobs(transaction, queue, containing, options);
+  if (jobs.length === 0 && containing !== undefined) {
+    const all = await enqueuedJobs(transaction, queue, undefined, options);
+    if (all.some(({ message }) => isEnvelope(message))) warnOnce(`searching queue "${queue}" needs its codec`);
+  }
   if (jobs.length === 0) return;
   const found = messagesOf(jobs);
   throw new AssertionError({ message: `expected no job ${expectation(queue, containing)}, but found ${found}` });
@@ -82,14 +117,17 @@ export interface JobReport {
  * transaction. Each job runs once. The worker need not be started.
  */
 export async function runJobs<Queues>(
-  transaction: Database, worker: Worker<Queues>, { queues, scheduled, throwErrors = true }: RunJobsOptions = {},
+  transaction: Database, worker: Worker<Queues>, options: RunJobsOptions = {},
 ): Promise<JobReport[]> {
+  checkOptions(options, ['queues', 'scheduled', 'throwErrors'], warnOnce);
+  const { queues, scheduled, throwErrors = true } = options;
   const execute = executorOf(transaction);
   const calls = new WorkerCalls(execute, { worker: null });
   const admin = new AdminCalls(execute);
-  const { middleware, log, sources: all } = worker.settingsFor({ queues });
+  const { middleware, log, failures, sources: all } = worker.settingsFor({ queues });
   const node = nodeWithin(transaction);
   const sources = all.filter(({ group }) => group === undefined).map((source) => ({ ...source, node }));
+  if (queues && sources.length < all.length) warnOnce('runJobs runs no handlers of logs');
 
   for (const { queue } of scheduled ? sources : []) {
     for (const job of await admin.waitingJobs(queue, undefined)) await admin.runJob(queue, job.id);
@@ -110,10 +148,13 @@ export async function runJobs<Queues>(
       const messages = holds.map(({ taken: { message = null, payload } }) => (
         decode(JSON.parse(JSON.stringify(message)), payload)));
       await new JobRun(context, source, holds).start();
-      holds.forEach((hold, i) => reports.set(hold, reportOf(hold, messages[i])));
+      for (const [i, hold] of holds.entries()) {
+        reports.set(hold, await reportOf(hold, messages[i]));
+        failures.note(hold);
+      }
       await record(calls, holds.filter(({ verdict }) => verdict.outcome === 'complete'), reports);
       unfinished.push(...holds.filter(({ verdict }) => verdict.outcome !== 'complete'));
-      thrown = throwErrors ? holds.find((hold) => hold.thrown)?.thrown : undefined;
+      thrown = throwErrors ? holds.find(hasThrownError)?.thrown : undefined;
       if (thrown) break;
     }
   }
@@ -129,6 +170,10 @@ export async function runJobs<Queues>(
   }
   if (thrown) throw thrown.error;
   return [...reports.values()];
+}
+
+function hasThrownError({ thrown, verdict: { outcome } }: JobHold): boolean {
+  return thrown !== undefined && outcome !== 'postpone' && !(thrown.error instanceof Retry);
 }
 
 /** Reports the outcomes, and corrects the reports where the server decides otherwise than the handler. */
@@ -165,13 +210,14 @@ const OUTCOMES = {
   complete: 'completed', retry: 'failed', fail: 'dead', postpone: 'postponed', requeue: 'failed', interrupt: 'failed',
 } as const;
 
-function reportOf({ source, taken, verdict: { outcome, result, error } }: JobHold, message: unknown): JobReport {
+async function reportOf({ source, taken, verdict }: JobHold, stored: unknown): Promise<JobReport> {
+  const { outcome, result, error } = verdict;
   return {
     queue: source.queue,
     id: taken.id,
-    message,
+    message: await peek(source.codec, stored),
     outcome: OUTCOMES[outcome],
-    ...(result !== undefined && { result: JSON.parse(result) as unknown }),
+    ...(result !== undefined && { result: await peek(source.codec, JSON.parse(result)) }),
     ...(error !== undefined && outcome !== 'postpone' && { error }),
   };
 }

@@ -12,6 +12,20 @@ export type QueueKind = 'work' | 'log';
 /** The options of a queue, with their SQL names and values, such as `{ keep_finished: '1 day' }`. */
 export type QueueOptions = Record<string, string | number | boolean | null>;
 
+/** Transforms messages and results on their way to and from the server, for example to encrypt them. */
+export interface Codec {
+  /** Stored with each message. Only a codec of the same name decodes it. */
+  readonly name: string;
+  /** Null stores the message as it is. */
+  encode(data: Buffer): Uint8Array | null | PromiseLike<Uint8Array | null>;
+  /** Throws a `Retry` or a `Postpone` if it may succeed later. Any other error makes a dead letter. */
+  decode(data: Buffer): Uint8Array | PromiseLike<Uint8Array>;
+}
+
+export interface QueenOptions {
+  codec?: Codec;
+}
+
 export interface EnqueueOptions {
   priority?: Priority;
   delay?: Duration;

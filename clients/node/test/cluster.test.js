@@ -105,6 +105,25 @@ runner.test("a node's connection is completed from that of the proxy", () => {
   assert.deepEqual([secure.host, secure.ssl], ['127.0.0.1', { key: 'k', servername: 'a' }]);
 });
 
+test("a codec covers the nodes, the outbox, and a handler's transaction", async (t) => {
+  const codec = { name: 'mirror', encode: async (data) => data.reverse(), decode: (data) => data.reverse() };
+  const decode = t.mock.method(codec, 'decode').mock;
+  const [cluster, queue, seen] = [createCluster(t, {}, { ...asShop(), codec }), unique(), new Set()];
+  await cluster.enqueue(queue, 'direct');
+  await connected(asShop(), async (client) => {
+    await client.query('BEGIN');
+    await cluster.outbox(client).enqueue(queue, 'forwarded');
+    await client.query('COMMIT');
+  });
+  await clusterWorker(t, { codec }).work(queue, (job) => job.node.transaction(async (tx) => {
+    if (job.message === 'direct') await cluster.using(tx).enqueue(queue, 'next');
+    await job.complete(tx, 'result');
+    seen.add(job.message);
+  }), { queueOptions }).start();
+  await until(() => seen.size === 3);
+  assert.deepEqual([[...seen].sort(), decode.callCount()], [['direct', 'forwarded', 'next'], 3]);
+});
+
 test("buckets are the server's, in any encoding", async (t) => {
   const samples = ['Default', 'Zoë', '客户', '🐝', '\ud800', ...range(250).map((n) => 'x'.repeat(n + 1))];
   assert.deepEqual(await bucketsOf(samples),

@@ -9,7 +9,7 @@ test('the library has no import cycles, not even through types', () => {
     assert.ok(!path.includes(name), [...path, name].join(' imports '));
     if (checked.has(name)) return;
     checked.add(name);
-    const source = readFileSync(join(__dirname, '..', 'src', `${name}.ts`), 'utf8');
+    const source = readFileSync(join(__dirname, '..', 'src', `${name}.ts`.replace('.mjs.ts', '.mts')), 'utf8');
     for (const [, imported] of source.matchAll(/(?:from|import|require)[ (]'(\.[^']+)'/g)) {
       visit(join(dirname(name), imported), [...path, name]);
     }

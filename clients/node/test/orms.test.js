@@ -2,28 +2,21 @@ const assert = require('node:assert/strict');
 const { test } = require('node:test');
 const { Queen, Worker } = require('pg-queen');
 const { assertEnqueued, runJobs } = require('pg-queen/testing');
-const { column, createWorker, gate, lag, logQueue, needs, queen, reaches, unique, workQueue } = require('./support');
+const libraries = require('./libraries');
+const {
+  column, createWorker, gate, lag, logQueue, needs, pool, queen, reaches, rows, unique, warningsOf, workQueue,
+} = require('./support');
 
-function openKnex(t) {
-  const camelCase = (row) => Object.fromEntries(
-    Object.entries(row).map(([name, value]) => [name.replace(/_(.)/g, (_, letter) => letter.toUpperCase()), value]));
-  const postProcessResponse = (result) => (result?.rows ? { ...result, rows: result.rows.map(camelCase) } : result);
-  const knex = require('knex')({ client: 'pg', connection: {}, postProcessResponse });
-  t.after(() => knex.destroy());
-  return { database: knex, transaction: (work) => knex.transaction(work) };
-}
+const messagesIn = (queue) => column('SELECT message FROM queen.list_jobs($1)', queue);
+const rolledBack = (transaction, work) => assert.rejects(transaction(async (tx) => {
+  await work(tx);
+  throw new Error('roll back');
+}), /roll back/);
+const codecAfter = (opened) => ({ name: 'slow', encode: () => opened.then(() => null), decode() {} });
 
-function openPrisma(t) {
-  const { PrismaPg } = require('@prisma/adapter-pg');
-  const { PrismaClient } = require('@prisma/client');
-  const prisma = new PrismaClient({ adapter: new PrismaPg({}), transactionOptions: { maxWait: 36e5, timeout: 36e5 } });
-  t.after(() => prisma.$disconnect());
-  return { database: prisma, transaction: (work) => prisma.$transaction(work) };
-}
-
-for (const [name, module, open] of [['Knex', 'knex', openKnex], ['Prisma', '@prisma/adapter-pg', openPrisma]]) {
+for (const [name, { module, open, ended = '25P01' }] of Object.entries(libraries)) {
   test(`${name}: every call commits and rolls back with the transaction`, needs(module), async (t) => {
-    const { database, transaction } = open(t);
+    const { database, transaction } = await open(t);
     const [queue, log] = [await workQueue(), await logQueue()];
     const own = new Queen(database);
     const messages = ['2020-01-02T03:04:05Z', { text: 'what? $1 :name \\?' }, Buffer.from([0, 200]), [1], null];
@@ -37,10 +30,7 @@ for (const [name, module, open] of [['Knex', 'knex', openKnex], ['Prisma', '@pri
       assert.equal(await inside.cancelJob(queue, later), 'cancelled');
       return [...await inside.enqueueMany(queue, messages), ...await inside.enqueueMany(queue, messages, () => ({}))];
     };
-    await assert.rejects(transaction(async (tx) => {
-      await send(tx);
-      throw new Error('roll back');
-    }), /roll back/);
+    await rolledBack(transaction, send);
     const ids = await transaction(send);
     assert.deepEqual(await column("SELECT message_id FROM queen.list_jobs($1, 'ready')", queue), ids);
     const jobs = await Promise.all(ids.map((id) => own.getJob(queue, id)));
@@ -49,15 +39,84 @@ for (const [name, module, open] of [['Knex', 'knex', openKnex], ['Prisma', '@pri
     await assert.rejects(own.enqueue(log, 1), { name: 'QueenError', code: '42809' });
   });
 
+  test(`${name}: a job shares the fate of the data, also in a savepoint`, needs(module), async (t) => {
+    const { transaction, savepoint, run } = await open(t);
+    const [queue, warnings] = [await workQueue(), warningsOf(t)];
+    await rows(`CREATE TABLE ${queue} (n integer)`);
+    const write = async (tx, n) => {
+      await run(tx, `INSERT INTO ${queue} VALUES (${n}), (${-n})`);
+      await new Queen(tx).enqueue(queue, n);
+      await queen.using(tx).enqueue(queue, -n);
+    };
+    await rolledBack(transaction, (tx) => savepoint(tx, (inner) => write(inner, 1)));
+    await transaction(async (tx) => {
+      await rolledBack((work) => savepoint(tx, work), (inner) => write(inner, 2));
+      await savepoint(tx, (inner) => write(inner, 3));
+      await write(tx, 4);
+      await assert.rejects(queen.enqueue(queue, 5, tx), /belongs in using/);
+      assert.deepEqual(await messagesIn(queue), []);
+    });
+    assert.deepEqual([await messagesIn(queue), await column(`TABLE ${queue}`)], [[3, -3, 4, -4], [3, -3, 4, -4]]);
+    assert.deepEqual(warnings, []);
+  });
+
+  test(`${name}: times, large numbers and errors arrive as they are`, needs(module), async (t) => {
+    const { transaction } = await open(t);
+    const queue = await workQueue();
+    const options = { deliverAt: new Date('2100-01-02T03:04:05.678Z'), key: 2n ** 63n, headers: { snake_case: [1] } };
+    await assert.rejects(transaction(async (tx) => {
+      const inside = queen.using(tx);
+      const { runAt, key, headers } = await inside.getJob(queue, await inside.enqueue(queue, 1, options));
+      assert.deepEqual([runAt, key, headers.snake_case], [options.deliverAt, '9223372036854775808', [1]]);
+      await inside.enqueueMany(queue, ['hunter2', 'hunter2'], () => ({ dedupKey: 'k', onDuplicate: 'error' }));
+    }), { name: 'QueenError', code: '23505', message: /^(?![^]*hunter2)/ });
+  });
+
+  test(`${name}: a call that a rollback overtakes adds nothing`, needs(module), async (t) => {
+    const { transaction, savepoint, run } = await open(t);
+    const queue = await workQueue();
+    const overtake = async (scope) => {
+      const encoded = gate();
+      let call;
+      await rolledBack(scope, (tx) => { call = new Queen(tx, { codec: codecAfter(encoded) }).enqueue(queue, 1); });
+      encoded.open();
+      await assert.rejects(call, { code: ended });
+    };
+    await overtake(transaction);
+    await transaction(async (tx) => {
+      // Prisma knows nothing of a savepoint in raw SQL.
+      if (name !== 'Prisma') await overtake((work) => savepoint(tx, work));
+      await run(tx, 'SELECT');
+      await new Queen(tx, { codec: codecAfter(Promise.resolve()) }).enqueue(queue, 2);
+    });
+    assert.deepEqual(await messagesIn(queue), [2]);
+  });
+
+  // A client of node-postgres is a connection, which goes on working after its transaction.
+  if (name !== 'node-postgres') test(`${name}: a transaction that has ended is refused`, needs(module), async (t) => {
+    const { transaction, savepoint } = await open(t);
+    const [queue, stale] = [await workQueue(), []];
+    await rolledBack(transaction, (tx) => savepoint(tx, async (inner) => stale.push(new Queen(inner))));
+    await transaction(async (tx) => stale.push(queen.using(tx)));
+    await rolledBack(transaction, (tx) => queen.using(tx).enqueue(queue, stale.push(queen.using(tx))));
+    await transaction(() => assert.rejects(stale[2].enqueue(queue, 1), { code: ended }));
+    for (const client of stale) await assert.rejects(client.enqueue(queue, 1), { code: ended });
+    assert.deepEqual(await messagesIn(queue), []);
+  });
+
   test(`${name}: a handler completes its job, and acknowledges its message, in a transaction`, needs(module),
     async (t) => {
-      const { transaction } = open(t);
+      const { transaction } = await open(t);
       const [queue, log] = [await workQueue(), await logQueue()];
       const [acknowledged, checked] = [gate(), gate()];
       const id = await queen.enqueue(queue, 1);
       await queen.push(log, 1);
       await createWorker(t)
-        .work(queue, (job) => transaction((tx) => job.complete(tx, 'done')).then(() => checked))
+        .work(queue, async (job) => {
+          await rolledBack(transaction, (tx) => job.complete(tx, 'undone'));
+          await transaction((tx) => job.complete(tx, 'done'));
+          await checked;
+        })
         .consume(log, (message) => transaction((tx) => message.ack(tx)).then(acknowledged.open).then(() => checked))
         .start();
       assert.equal((await reaches(queue, id, 'completed')).result, 'done');
@@ -69,7 +128,7 @@ for (const [name, module, open] of [['Knex', 'knex', openKnex], ['Prisma', '@pri
   test(`${name}: the helpers for tests work in a transaction`, needs(module), async (t) => {
     const queue = unique();
     const worker = new Worker().work(queue, (job) => (job.message.n === 1 ? 'one' : job.fail('no')));
-    await open(t).transaction(async (tx) => {
+    await (await open(t)).transaction(async (tx) => {
       await queen.using(tx).enqueueMany(queue, [{ n: 1 }, { n: 2 }], { delay: '1 day' });
       await assertEnqueued(tx, queue, { n: 2 });
       const reports = await runJobs(tx, worker, { scheduled: true });
@@ -77,3 +136,31 @@ for (const [name, module, open] of [['Knex', 'knex', openKnex], ['Prisma', '@pri
     });
   });
 }
+
+test('TypeORM: a query runner and a repository work while their transaction lasts', needs('typeorm'), async (t) => {
+  const runner = (await libraries.TypeORM.open(t)).database.createQueryRunner();
+  const queue = await workQueue();
+  const clients = [runner, runner.manager.getRepository('User')].map((owner) => queen.using(owner));
+  for (const end of ['rollback', 'commit']) {
+    await runner.startTransaction();
+    for (const client of clients) await client.enqueue(queue, end);
+    await runner[`${end}Transaction`]();
+    for (const client of clients) await assert.rejects(client.enqueue(queue, 'late'), { code: '25P01' });
+  }
+  assert.deepEqual(await messagesIn(queue), ['commit', 'commit']);
+});
+
+test('Sequelize: with CLS, a client of the instance joins the current transaction', needs('sequelize'), async (t) => {
+  require('sequelize').useCLS(require('cls-hooked').createNamespace('test'));
+  const { database, transaction } = libraries.Sequelize.open(t);
+  const [queue, encoded, own] = [await workQueue(), gate(), new Queen(database)];
+  let overtaken;
+  await Promise.all([transaction(() => own.enqueue(queue, 'committed')), rolledBack(transaction, async () => {
+    await own.enqueue(queue, 'rolled back');
+    overtaken = new Queen(pool, { codec: codecAfter(encoded) }).using(database).enqueue(queue, 'overtaken');
+  })]);
+  encoded.open();
+  await assert.rejects(overtaken, { code: '25P01' });
+  await own.enqueue(queue, 'alone');
+  assert.deepEqual(await messagesIn(queue), ['committed', 'alone']);
+});

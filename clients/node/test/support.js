@@ -172,6 +172,13 @@ const expire = (id) => rows(
 
 const block = (time) => { Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, time); };
 
+/** Collects the library's warnings until the test ends. */
+function warningsOf(t) {
+  const warnings = [];
+  t.mock.method(process, 'emitWarning', (text, type) => type === 'QueenWarning' && warnings.push(text));
+  return warnings;
+}
+
 /** The options of a test that needs a package. */
 function needs(name) {
   try {
@@ -185,5 +192,5 @@ function needs(name) {
 module.exports = {
   aborted, block, changeRights, column, createProxy, createRole, createWorker, deliveriesOf, expire, gate,
   inTransaction, intercept, isWaiting, lag, logQueue, needs, pool, queen, range, reaches, rows, sessions, shown, unique,
-  until, value, workQueue,
+  until, value, warningsOf, workQueue,
 };

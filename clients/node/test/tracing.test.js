@@ -30,5 +30,6 @@ test("a handler's span continues the trace of its producer", needs('@opentelemet
   assert.deepEqual(spansOf(queue).map((span) => span.parentSpanContext.spanId), [producer.spanId, producer.spanId]);
   assert.deepEqual(spansOf(log)[0].links.map((link) => link.context.spanId), [producer.spanId, producer.spanId]);
   assert.equal(spansOf(log)[0].status.code, SpanStatusCode.ERROR);
+  assert.match(spansOf(log)[0].events[0].attributes['exception.stacktrace'], /^Error: no\n +at /);
   assert.equal(spansOf(odd)[0].parentSpanContext, undefined);
 });

@@ -1,7 +1,7 @@
 // This is compiled, not run. The compiler reports each @ts-expect-error whose line has no error.
 import type { Knex } from 'knex';
 import type { Client, Pool, PoolClient } from 'pg';
-import { Cluster, Queen, Worker, type Job } from 'pg-queen';
+import { Cluster, Queen, Worker, type Adapter, type Codec, type Job } from 'pg-queen';
 import { runJobs, withRollback } from 'pg-queen/testing';
 
 interface Queues {
@@ -37,6 +37,16 @@ export async function produce(pool: Pool, transactions: (Client | PoolClient | K
   await queen.enqueueMany('mail', [], { dedupKey: 'k' });
   // @ts-expect-error not a transaction
   queen.using({});
+}
+
+export function configure(client: Client, codec: Codec) {
+  const adapter: Adapter = { executeSql: (text, values) => client.query(text, values), isTransaction: true };
+  new Queen(adapter, { codec }).using(adapter);
+  new Cluster({ database: 'app', codec });
+  new Worker({ codec, onError: (error, { isLast }) => isLast && error.stack });
+
+  // @ts-expect-error a codec that returns text
+  new Queen({ codec: { ...codec, encode: () => 'text' } });
 }
 
 export async function produceInCluster(client: Client) {

@@ -1,10 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClientBase } from 'pg';
-import { codeOf, QueenError, translate } from '../errors';
+import { codeOf, QueenError, transactionEnded, translate } from '../errors';
 import { QUEEN } from '../sql/calls';
 import { routed } from '../sql/cluster';
 import { ConsumerCalls } from '../sql/consumer';
-import { executorOf, type Database, type Execute } from '../sql/database';
+import { executorOf, type Execute } from '../sql/database';
+import type { Database } from '../sql/drivers';
 import { ProducerCalls, type Sending } from '../sql/producer';
 import type { ClusterNode } from '../types';
 import type { BucketMap } from './map';
@@ -29,7 +30,7 @@ class NodeProducer extends ProducerCalls {
   }
 
   private readonly inTransaction: Execute = (text, values) => {
-    if (!this.isOpen) throw new QueenError('the transaction has ended', '25P01');
+    if (!this.isOpen) throw transactionEnded();
     return executorOf(this.client)(text, values);
   };
 
@@ -107,8 +108,7 @@ export class HandlerNode implements ClusterNode {
   }
 
   /** For complete and ack, in a transaction that may be on the wrong server. */
-  callsIn(transaction: Database): ConsumerCalls {
-    const execute = executorOf(transaction);
+  callsIn(transaction: Database, execute: Execute): ConsumerCalls {
     if (nodeTransactions.get(transaction)?.member === this.#member) return new ConsumerCalls(execute);
     return new ConsumerCalls((text, values) => execute(text, values).catch((error: unknown) => {
       const code = codeOf(translate(error, 'consumer'));

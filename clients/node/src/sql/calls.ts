@@ -1,5 +1,5 @@
 import { translate } from '../errors';
-import type { Execute } from './database';
+import { firstColumn, type Execute } from './database';
 import { sql, type Sql } from './statement';
 
 /** A proxy has queen's functions in the schema of queen_cluster. */
@@ -16,7 +16,7 @@ export abstract class Calls {
     this.schema = extension === 'queen' ? QUEEN : sql`queen_cluster`;
   }
 
-  /** Column names have no underscores, because Knex can be set up to rename those that do. */
+  /** On the application's connections, a statement must have a single column. */
   protected async rows<Row>(statement: Sql, execute = this.execute): Promise<Row[]> {
     const values: (string | null)[] = [];
     const text = statement.compile(values);
@@ -27,12 +27,12 @@ export abstract class Calls {
     }
   }
 
-  /** The column `value` of each row. */
+  /** The value of each row. */
   protected async values(statement: Sql, execute?: Execute): Promise<string[]> {
-    return (await this.rows<{ value: string }>(statement, execute)).map((row) => row.value);
+    return (await this.rows(statement, execute)).map(firstColumn);
   }
 
-  /** The column `value` of the first row, or an empty string. */
+  /** The value of the first row, or an empty string. */
   protected async value(statement: Sql): Promise<string> {
     return (await this.values(statement))[0] ?? '';
   }

@@ -1,52 +1,90 @@
-import type { ClientBase, ClientConfig } from 'pg';
+/**
+ * Runs statements on the application's pool, client or transaction. Several libraries go on using a transaction's
+ * connection after its end, where a job would commit by itself. Only the server knows whether a ROLLBACK was ahead of
+ * a statement, so there the statement carries the condition.
+ */
+import { kindOf, warnOnce } from '../checks';
+import { ignore, transactionEnded } from '../errors';
+import { driverOf, SUPPORTED, type Database, type Driver } from './drivers';
 
-/** A pool, client or transaction of node-postgres, Knex or Prisma. */
-export type Database =
-  | { query: (...parameters: never[]) => unknown }
-  | { raw: (...parameters: never[]) => unknown }
-  | { $queryRawUnsafe: (...parameters: never[]) => unknown };
+/** Results are all text, on which the drivers agree. */
+export type Execute = (text: string, values: (string | null)[]) => Promise<readonly unknown[]>;
 
-/** @internal Results are all text, on which the drivers agree. */
-export type Execute = (text: string, values: (string | null)[]) => Promise<unknown[]>;
+/** Begins a call. It is deferred if it waits before a statement, so that its transaction might end meanwhile. */
+export type Begin<T = Execute> = (isDeferred?: boolean) => T;
 
-interface Drivers {
-  query?: ClientBase['query'];
-  raw?: (text: string, values: unknown[]) => PromiseLike<{ rows: unknown[] }>;
-  $queryRawUnsafe?: (text: string, ...values: unknown[]) => PromiseLike<unknown[]>;
+const BEGAN = 'extract(epoch FROM now())';
+/** A local setting, which the rollback to a savepoint takes back. */
+const MARKS = "coalesce(nullif(current_setting('pg_queen.marks', true), ''), '0')::integer";
+/** Without parameters it is a simple query, whose two times differ only in a transaction block. */
+const MARK = `SELECT concat_ws(' ', ${BEGAN}, set_config('pg_queen.marks', (${MARKS} + 1)::text, true),
+  now() <> statement_timestamp()) AS value`;
+const ENDED = 'the transaction has ended';
+
+/** When the transaction began that an object stands for. */
+const beginnings = new WeakMap<object, string>();
+
+/** Libraries can be set up to rename columns, or to return arrays. */
+export function firstColumn(row: unknown): string {
+  return (typeof row === 'string' ? row : Object.values(row ?? {})[0]) as string;
 }
 
-const asText = (text: string) => text;
-// The application may have set global type parsers, which must not see our results.
-const types = { getTypeParser: () => asText };
-
-/** @internal */
-export function isDatabase(candidate: unknown): candidate is Database {
-  const { query, raw, $queryRawUnsafe } = Object(candidate) as Drivers;
-  return [query, raw, $queryRawUnsafe].some((method) => typeof method === 'function');
-}
-
-/** @internal */
-export function executorOf(database: Database): Execute {
-  if (!isDatabase(database)) throw new TypeError('expected a pool, client or transaction of pg, Knex or Prisma');
-  const driver = database as Required<Drivers>;
-  if (typeof driver.$queryRawUnsafe === 'function') {
-    return async (text, values) => driver.$queryRawUnsafe(text, ...values);
-  }
-  if (typeof driver.raw === 'function') {
-    return async (text, values) => (await driver.raw(text.replace(/\$\d+/g, '?'), values)).rows;
-  }
-  return async (text, values) => (await driver.query({ text, values, types })).rows as unknown[];
-}
-
-/** @internal */
-export function clientConfig(connection: string | ClientConfig = {}, name = 'pg-queen'): ClientConfig {
-  const defaults = {
-    fallback_application_name: name,
-    connectionTimeoutMillis: 30_000,
-    keepAlive: true,
-    keepAliveInitialDelayMillis: 30_000,
+function direct(driver: Driver, caller?: string): Execute {
+  return async (text, values) => {
+    const result: unknown = await driver.executeSql(text, values);
+    const rows = Array.isArray(result) ? result : (Object(result) as { rows?: unknown }).rows;
+    if (!Array.isArray(rows)) throw new TypeError(`the adapter must return the rows, not ${kindOf(result)}`);
+    if (caller && (driver.kind === 'pool' || driver.hasCommitted?.())) {
+      warnOnce(`${caller} was given no open transaction, so the call has committed by itself`);
+    }
+    return rows as unknown[];
   };
-  if (typeof connection === 'string') return { ...defaults, connectionString: connection };
-  // The options of a Pool have a password that is not enumerable.
-  return { ...defaults, ...connection, password: connection.password };
+}
+
+/** The statement raises no error, since that would abort the transaction of whoever has the connection now. */
+function guarded(execute: Execute, began: string, marks = '0'): Execute {
+  const isOpen = (n: number) => `(${BEGAN} = $${n + 1}::text::numeric AND ${MARKS} >= $${n + 2}::text::integer)`;
+  return async (text, values) => {
+    if (!/^\s*SELECT/.test(text)) return execute(text, values);
+    const rows = await execute(`SELECT value::text FROM (${text}) call (value) WHERE ${isOpen(values.length)}
+      UNION ALL SELECT '${ENDED}' WHERE NOT ${isOpen(values.length + 2)}`, [...values, began, marks, began, marks]);
+    if (firstColumn(rows[0]) === ENDED) throw transactionEnded();
+    return rows;
+  };
+}
+
+/** Confines later statements to the transaction and savepoint that are current now. */
+async function mark(database: Database, { kind, isTransaction }: Driver, execute: Execute): Promise<Execute> {
+  const [, began, marks, isInBlock] = /^(\S+) (\d+) ([tf])$/.exec(firstColumn((await execute(MARK, []))[0])) ?? [];
+  if (began === undefined) throw new TypeError('the adapter must return the rows as they are');
+  if (!isTransaction && isInBlock === 'f') return execute;
+  if (kind !== 'session' && !beginnings.has(database)) beginnings.set(database, began);
+  return guarded(execute, beginnings.get(database) ?? began, marks);
+}
+
+/** `caller` names the method, if that promises to be part of a transaction. */
+export function bind(database: Database, caller?: string): Begin {
+  const first = driverOf(database);
+  if (!first) {
+    throw new TypeError(
+      `${caller ?? 'this call'} needs a client or transaction of ${SUPPORTED}; it got ${kindOf(database)}`);
+  }
+  const needsTransaction = caller !== undefined || first.isTransaction;
+  return (isDeferred) => {
+    const driver = driverOf(database) ?? first;
+    const { kind, isTransaction } = driver;
+    const execute = direct(driver, caller);
+    if (kind === 'session' && isTransaction === false && needsTransaction) throw transactionEnded();
+    if (!isTransaction && !(isDeferred && kind === 'session')) return execute;
+    const began = beginnings.get(database);
+    if (began !== undefined && !isDeferred) return guarded(execute, began);
+    const marked = mark(database, driver, execute);
+    marked.catch(ignore);
+    return async (text, values) => (await marked)(text, values);
+  };
+}
+
+export function executorOf(database: Database): Execute {
+  const begin = bind(database);
+  return async (text, values) => begin()(text, values);
 }

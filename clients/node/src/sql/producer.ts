@@ -1,5 +1,6 @@
+import { kindOf, textOf, warnOnce } from '../checks';
 import { interval } from '../duration';
-import { encode, toJson, type Encoded } from '../encoding';
+import { toJson, type Encoded } from '../encoding';
 import { QueenError } from '../errors';
 import { withTrace } from '../tracing';
 import type {
@@ -34,12 +35,34 @@ function content({ json, base64 }: Encoded): Record<string, Sql | undefined> {
   return json === undefined ? { payload: sql`decode(${base64}, 'base64')` } : { message: cast(json, 'jsonb') };
 }
 
-function timing({ delay, deliverAt }: EnqueueOptions | PushOptions): Record<string, Sql | undefined> {
-  return { delay: cast(interval(delay), 'interval'), deliver_at: cast(deliverAt?.toISOString(), 'timestamptz') };
+function timeOf(deliverAt: Partial<Date> | null | undefined): string | undefined {
+  if (deliverAt === undefined || deliverAt === null) return undefined;
+  if (!deliverAt.toISOString) throw new TypeError(`deliverAt must be a Date, not ${kindOf(deliverAt)}`);
+  return deliverAt.toISOString();
 }
 
-function terms({ key, priority, ttl, onDuplicate }: EnqueueOptions): Record<string, Sql | string | undefined> {
-  return { key, priority, ttl: cast(interval(ttl), 'interval'), on_duplicate: onDuplicate };
+/** A key as a field of JSON, where the server takes only a string. As a parameter, a number works, too. */
+export function keyField(key: unknown): unknown {
+  return key === undefined || key === null || 'toJSON' in Object(key) ? key : textOf(key);
+}
+
+/** The same for a number that is given as a string, such as that of an environment variable. */
+function countField(count: unknown): unknown {
+  return /^\d+$/.test(String(count)) ? Number(count) : count;
+}
+
+function onDuplicateOf(options: EnqueueOptions): string | undefined {
+  if (options.onDuplicate && !('dedupKey' in options)) warnOnce('onDuplicate has no effect without a dedupKey');
+  return options.onDuplicate;
+}
+
+function timing({ delay, deliverAt }: EnqueueOptions | PushOptions): Record<string, Sql | undefined> {
+  return { delay: cast(interval(delay), 'interval'), deliver_at: cast(timeOf(deliverAt), 'timestamptz') };
+}
+
+function terms(options: EnqueueOptions): Record<string, Sql | string | undefined> {
+  const { key, priority, ttl } = options;
+  return { key, priority, ttl: cast(interval(ttl), 'interval'), on_duplicate: onDuplicateOf(options) };
 }
 
 /** An element of the argument of queen.enqueue_many. */
@@ -49,12 +72,12 @@ function jobJson({ json, base64 }: Encoded, options: EnqueueOptions): string {
     payload: base64,
     priority: options.priority,
     delay: interval(options.delay),
-    deliver_at: options.deliverAt?.toISOString(),
+    deliver_at: timeOf(options.deliverAt),
     ttl: interval(options.ttl),
-    key: options.key,
-    dedup_key: options.dedupKey,
-    on_duplicate: options.onDuplicate,
-    max_attempts: options.maxAttempts,
+    key: keyField(options.key),
+    dedup_key: keyField(options.dedupKey),
+    on_duplicate: onDuplicateOf(options),
+    max_attempts: countField(options.maxAttempts),
     headers: withTrace(options.headers) ?? null,
   }, 'the options');
   return json === undefined ? fields : `{"message":${json},${fields.slice(1)}`;
@@ -65,7 +88,7 @@ export const CRON_OPTIONS =
 
 /** The argument `options` of queen.declare_cron. */
 export function cronJobOptions({ priority, ttl, maxAttempts, skipWhile }: CronOptions): object | undefined {
-  const options = { priority, ttl: interval(ttl), max_attempts: maxAttempts, skip_while: skipWhile };
+  const options = { priority, ttl: interval(ttl), max_attempts: countField(maxAttempts), skip_while: skipWhile };
   return Object.values(options).some((value) => value !== undefined) ? options : undefined;
 }
 
@@ -94,10 +117,10 @@ const joined = (ids: Sql) => sql`SELECT array_to_string(${ids}, ',') AS value`;
 export class ProducerCalls extends Calls {
   protected readonly right = 'producer';
 
-  async enqueue(queue: string, messages: readonly unknown[], options: EnqueueOptions): Promise<string[]> {
+  async enqueue(queue: string, messages: Encoded[], options: EnqueueOptions): Promise<string[]> {
     const headers = headersJson(withTrace(options.headers));
     const rest = named({
-      ...contents(messages.map(encode)),
+      ...contents(messages),
       ...timing(options),
       headers: ifAny(messages.map(() => headers), jsonTexts),
       dedup_keys: ifAny([options.dedupKey], array),
@@ -110,8 +133,8 @@ export class ProducerCalls extends Calls {
     });
   }
 
-  async enqueueEach(queue: string, messages: readonly unknown[], options: EnqueueOptions[]): Promise<string[]> {
-    const jobs = `[${options.map((own, i) => jobJson(encode(messages[i]), own)).join(',')}]`;
+  async enqueueEach(queue: string, messages: Encoded[], options: EnqueueOptions[]): Promise<string[]> {
+    const jobs = `[${options.map((own, i) => jobJson(messages[i] as Encoded, own)).join(',')}]`;
     return this.send({
       queue, kind: 'work', partitions: partitionsOf(options),
       statement: (schema, name) => sql`
@@ -119,11 +142,10 @@ export class ProducerCalls extends Calls {
     });
   }
 
-  async push(queue: string, message: unknown, options: PushOptions): Promise<string> {
-    const encoded = encode(message);
-    const routine = encoded.json === undefined ? sql`push_bytes` : sql`push`;
+  async push(queue: string, message: Encoded, options: PushOptions): Promise<string> {
+    const routine = message.json === undefined ? sql`push_bytes` : sql`push`;
     const rest = named({
-      ...content(encoded),
+      ...content(message),
       ...timing(options),
       partition: options.partition,
       headers: cast(headersJson(withTrace(options.headers)), 'jsonb'),
@@ -136,8 +158,7 @@ export class ProducerCalls extends Calls {
     return id;
   }
 
-  async pushMany(queue: string, messages: readonly unknown[], options: PushManyOptions[]): Promise<string[]> {
-    const encoded = messages.map(encode);
+  async pushMany(queue: string, messages: Encoded[], options: PushManyOptions[]): Promise<string[]> {
     const partitions = options.map((own) => own.partition);
     const headers = options.map((own) => headersJson(withTrace(own.headers)));
     const keys = options.map((own) => own.dedupKey);
@@ -146,7 +167,7 @@ export class ProducerCalls extends Calls {
       statement(schema, name, only) {
         const pick = <T>(all: T[]) => only?.map((i) => all[i] as T) ?? all;
         return joined(sql`${schema}.push_many(${name}${named({
-          ...contents(pick(encoded)),
+          ...contents(pick(messages)),
           partitions: ifAny(pick(partitions), array),
           headers: ifAny(pick(headers), jsonTexts),
           dedup_keys: ifAny(pick(keys), array),
@@ -155,8 +176,7 @@ export class ProducerCalls extends Calls {
     });
   }
 
-  async storeInOutbox(kind: QueueKind, queue: string, message: unknown, options: EnqueueOptions & PushOptions) {
-    const { json } = encode(message);
+  async storeInOutbox(kind: QueueKind, queue: string, { json }: Encoded, options: EnqueueOptions & PushOptions) {
     if (json === undefined) throw new TypeError('the outbox takes only JSON, and no Buffer');
     const routine = kind === 'work' ? sql`enqueue_outbox` : sql`push_outbox`;
     const rows = await this.rows(sql`SELECT queen_cluster.${routine}(${queue}, ${json}::jsonb${named({
@@ -170,13 +190,13 @@ export class ProducerCalls extends Calls {
   }
 
   async getJob(queue: string, id: string): Promise<JobInfo | null> {
-    if (!MESSAGE_ID.test(id)) return null;
+    if (!MESSAGE_ID.test(textOf(id))) return null;
     const job = await this.value(sql`SELECT ${JOB} AS value FROM ${this.schema}.get_job(${queue}, ${id}::uuid) job`);
     return job ? toJobInfo(job) : null;
   }
 
   async cancelJob(queue: string, id: string, force: boolean): Promise<CancelResult> {
-    if (!MESSAGE_ID.test(id)) return 'absent';
+    if (!MESSAGE_ID.test(textOf(id))) return 'absent';
     return await this.value(sql`
       SELECT ${this.schema}.cancel_job(${queue}, ${id}::uuid, ${force}::boolean) AS value`) as CancelResult;
   }
@@ -187,10 +207,10 @@ export class ProducerCalls extends Calls {
       SELECT ${this.schema}.declare_queue(${queue}, ${kind}, ${toJson(options, 'the options')}::jsonb)::text`);
   }
 
-  async declareCron(queue: string, name: string, cron: string, message: unknown, options: CronOptions) {
+  async declareCron(queue: string, name: string, cron: string, message: Encoded, options: CronOptions) {
     const forJobs = cronJobOptions(options);
     const statement = sql`SELECT verdict AS value FROM ${this.schema}.declare_cron(${queue}, ${name}, ${cron}${named({
-      ...content(encode(message)),
+      ...content(message),
       timezone: options.timezone,
       misfire: options.misfire,
       partition: options.partition,

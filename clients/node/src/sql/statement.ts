@@ -1,7 +1,9 @@
 /**
  * Builds statements. Every value becomes a parameter of type text, and each is used once and in order, so that the
- * same statement runs on node-postgres, Knex and Prisma.
+ * same statement runs on every driver.
  */
+import { textOf } from '../checks';
+
 type Scalar = string | number | boolean | null | undefined;
 
 export class Sql {
@@ -21,7 +23,7 @@ export class Sql {
 
 function parameter(value: Scalar): string | null {
   if (value === undefined || value === null) return null;
-  const text = String(value);
+  const text = textOf(value);
   if (text.includes('\0')) throw new TypeError('a name or key must not contain a NUL');
   return text;
 }
@@ -35,7 +37,7 @@ export function cast(value: Scalar, type: string): Sql | undefined {
 }
 
 function element(value: Scalar): string {
-  return value === undefined || value === null ? 'NULL' : `"${String(value).replace(/["\\]/g, '\\$&')}"`;
+  return value === undefined || value === null ? 'NULL' : `"${textOf(value).replace(/["\\]/g, '\\$&')}"`;
 }
 
 export function array(values: readonly Scalar[], type = 'text'): Sql {

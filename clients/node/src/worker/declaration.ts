@@ -1,9 +1,10 @@
 import { hostname } from 'node:os';
+import { seal } from '../codec';
 import { SECOND } from '../duration';
 import { encode, toJson } from '../encoding';
 import { messageOf, QueenError, translate } from '../errors';
-import { cronJobOptions, headersJson } from '../sql/producer';
-import type { CronOptions } from '../types';
+import { cronJobOptions, headersJson, keyField } from '../sql/producer';
+import type { Codec, CronOptions } from '../types';
 import { VERSION } from '../version';
 import type { Logger } from './options';
 import type { Declared, Problem, WorkerCalls } from './protocol';
@@ -21,9 +22,15 @@ export function ruleOf(queue: string, name: string, cron: string, message: unkno
   // An option for jobs makes the rule's queue a work queue, if it is still missing.
   const forJobs = cronJobOptions(kind === 'work' ? { ...options, priority: options.priority ?? 'medium' } : options);
   return JSON.parse(toJson({
-    queue, name, cron, timezone, misfire, partition, key, headers, options: forJobs,
+    queue, name, cron, timezone, misfire, partition: keyField(partition), key: keyField(key), headers, options: forJobs,
     ...payload === undefined ? { message } : { payload },
   }, 'the cron rule')) as Rule;
+}
+
+export async function sealRule(codec: Codec, rule: Rule): Promise<Rule> {
+  const { message, payload, ...rest } = rule;
+  const { json } = await seal(codec, payload === undefined ? encode(message) : { base64: payload });
+  return json === undefined ? rule : { ...rest, message: JSON.parse(json) };
 }
 
 /** A rule on another application's queue gets no mark, or that application's workers would delete it. */

@@ -1,18 +1,27 @@
-import { DAY, milliseconds, SECOND, type Duration } from '../duration';
+import { warnOnce } from '../checks';
+import { sendSealed } from '../codec';
+import { milliseconds, type Duration } from '../duration';
 import { toJson } from '../encoding';
-import { describe, Interruption, QueenError } from '../errors';
+import { Interruption, QueenError } from '../errors';
 import { ConsumerCalls } from '../sql/consumer';
-import { executorOf, type Database } from '../sql/database';
+import { bind, type Begin } from '../sql/database';
+import type { Database } from '../sql/drivers';
 import type { ClusterNode, MessageHeaders, Priority } from '../types';
 import type { Abort } from './abort';
 import type { JobHold, LeaseHold } from './hold';
 import type { Verdict } from './protocol';
+import type { Source } from './source';
+import { verdictFor } from './verdicts';
 
 /** A larger result could fail the statement, and with it the reports on other jobs. */
 const MAX_RESULT_BYTES = 128 * 2 ** 20;
 
-function secondsOf(delay: Duration): number {
-  return Math.round(Math.min(Math.max(milliseconds(delay), 0), 365 * DAY)) / SECOND;
+function callsIn(transaction: Database, caller: string, { node }: Source): Begin<ConsumerCalls> {
+  const begin = bind(transaction, caller);
+  return (isDeferred) => {
+    const execute = begin(isDeferred);
+    return node?.callsIn?.(transaction, execute) ?? new ConsumerCalls(execute);
+  };
 }
 
 /** What jobs and the messages of a log have in common. */
@@ -29,6 +38,7 @@ export abstract class Delivery<T> {
   declare verdict?: Verdict;
   readonly #abort: Abort;
   readonly #node?: ClusterNode;
+  #isClosed = false;
 
   /** @internal */
   constructor(hold: JobHold | LeaseHold, id: string, message: T, headers?: MessageHeaders | null, key?: string | null) {
@@ -55,18 +65,28 @@ export abstract class Delivery<T> {
 
   /** Counts this attempt as failed, and makes the next after `delay`, or after the queue's own delay. */
   retry(delay?: Duration, error: unknown = 'the handler asked for a retry'): void {
-    const seconds = delay === undefined ? undefined : secondsOf(delay);
-    this.verdict = { outcome: 'retry', error: describe(error), delay: seconds };
+    this.#choose(verdictFor('retry', error, delay));
   }
 
   /** Delivers it again after `delay`, without using an attempt. The reason shows as its last error. */
   postpone(delay: Duration, reason: unknown = 'the handler asked for it'): void {
-    this.verdict = { outcome: 'postpone', error: describe(reason), delay: secondsOf(delay) };
+    this.#choose(verdictFor('postpone', reason, milliseconds(delay)));
   }
 
   /** Makes it a dead letter, however many attempts it has left. */
   fail(error: unknown = 'the handler gave up'): void {
-    this.verdict = { outcome: 'fail', error: describe(error) };
+    this.#choose(verdictFor('fail', error));
+  }
+
+  /** @internal Its handler has ended. */
+  close(): void {
+    this.#isClosed = true;
+  }
+
+  #choose(verdict: Verdict): void {
+    this.verdict = verdict;
+    if (!this.#isClosed || this.#abort.reason) return;
+    warnOnce(`${verdict.outcome}() has no effect after the handler of queue "${this.queue}" has ended`);
   }
 }
 
@@ -104,9 +124,13 @@ export class Job<T = unknown> extends Delivery<T> {
    */
   async complete(transaction: Database, result?: unknown): Promise<void> {
     const hold = this.#hold;
-    const calls = hold.source.node?.callsIn?.(transaction) ?? new ConsumerCalls(executorOf(transaction));
+    const { source, taken: { id, lease } } = hold;
+    const begin = callsIn(transaction, 'complete()', source);
     if (result !== undefined) this.setResult(result);
-    if (await hold.completing(() => calls.complete(hold.taken.id, hold.taken.lease, this.result))) return;
+    const results = this.result === undefined ? [] : [{ json: this.result }];
+    const isCompleted = await sendSealed(source.codec, results, begin,
+      (calls, [sealed]) => hold.completing(() => calls.complete(id, lease, sealed?.json)));
+    if (isCompleted) return;
     hold.lose(new Interruption('lost'));
     throw new QueenError(`job ${this.id} was cancelled, is completed already, or its delivery has ended`, 'QN001');
   }
@@ -136,7 +160,7 @@ export class Message<T = unknown> extends Delivery<T> {
   async ack(transaction: Database): Promise<void> {
     const hold = this.#hold;
     const { lease, offset, ids } = hold.taken;
-    const calls = hold.source.node?.callsIn?.(transaction) ?? new ConsumerCalls(executorOf(transaction));
+    const calls = callsIn(transaction, 'ack()', hold.source)();
     const ack = () => calls.ack(lease, this.offset);
     await (this.offset === offset + ids.length - 1 ? hold.completing(ack) : ack());
   }

@@ -1,11 +1,9 @@
 import { decode } from '../encoding';
 import type { Interruption } from '../errors';
 import { Abort } from './abort';
-import { encodeReport, type TakenJob, type TakenLease, type Verdict } from './protocol';
+import { encodeReport, type TakenJob, type TakenLease } from './protocol';
 import type { Source } from './source';
-
-export const COMPLETE: Verdict = { outcome: 'complete' };
-const REQUEUE: Verdict = { outcome: 'requeue' };
+import { COMPLETE, REQUEUE } from './verdicts';
 
 /** A job or the lease of a partition, from when it is taken until its outcome is recorded. */
 abstract class AnyHold<Taken> {
@@ -70,7 +68,7 @@ export class JobHold extends AnyHold<TakenJob> {
     const { id, lease } = this.taken;
     // The usual report has nothing to escape, and this is several times faster.
     if (this.verdict === COMPLETE) return `{"id":"${id}","lease":"${lease}","outcome":"complete"}`;
-    return encodeReport({ id, lease, ...this.verdict });
+    return encodeReport({ id, lease, ...this.verdict, cause: undefined });
   }
 }
 
@@ -93,7 +91,7 @@ export class LeaseHold extends AnyHold<TakenLease> {
   }
 
   outcome(): string {
-    return encodeReport({ lease: this.taken.lease, offset: this.offset, ...this.verdict });
+    return encodeReport({ lease: this.taken.lease, offset: this.offset, ...this.verdict, cause: undefined });
   }
 }
 

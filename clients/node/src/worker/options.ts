@@ -1,12 +1,25 @@
 import type { ClientConfig } from 'pg';
 import type { Duration } from '../duration';
-import type { QueueOptions } from '../types';
+import type { Codec, QueueOptions } from '../types';
 import type { Job, Message } from './delivery';
 
 /** `console`, pino and winston all fit. */
 export interface Logger {
   info(message: string): unknown;
   warn(message: string): unknown;
+}
+
+/** An attempt that has failed. `group`, `partition` and `offset` are those of a log's message. */
+export interface Failure {
+  queue: string;
+  id: string;
+  /** 1 at first. */
+  attempt: number;
+  /** No attempt follows. */
+  isLast: boolean;
+  group?: string;
+  partition?: string;
+  offset?: number;
 }
 
 export interface WorkerOptions {
@@ -20,6 +33,10 @@ export interface WorkerOptions {
   stopTimeout?: Duration;
   /** The default writes to standard error. */
   logger?: Logger;
+  /** Called for each failed attempt, from the first one on. It is meant for an error tracker. */
+  onError?: (error: Error, failure: Failure) => unknown;
+  /** Decodes messages, and encodes results and the messages of cron rules. */
+  codec?: Codec;
 }
 
 /** For one run, in place of the worker's own options. */

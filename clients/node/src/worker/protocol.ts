@@ -24,6 +24,7 @@ interface Taken extends SourceName {
   attempt: number;
   /** In microseconds. */
   enqueued_at: number;
+  is_last?: boolean;
   after_crash?: boolean;
   alone_ms?: number;
   time_limit_ms?: number;
@@ -54,6 +55,8 @@ export interface Verdict {
   readonly result?: string;
   readonly error?: string;
   readonly delay?: number;
+  /** What `error` describes. It is for `onError`, and is not reported. */
+  readonly cause?: unknown;
 }
 
 export interface Report extends Omit<Verdict, 'outcome'> {
@@ -62,6 +65,7 @@ export interface Report extends Omit<Verdict, 'outcome'> {
   id?: string;
   offset?: number;
   started?: false;
+  cause?: undefined;
 }
 
 /** A character that the database's encoding lacks would fail the whole statement. */
@@ -155,7 +159,7 @@ export class WorkerCalls extends Calls {
       ${listOf(reports)}, ${interval(timeout)}::interval, ${await this.options({ ...options, inline: true })})`);
   }
 
-  /** Knex and Prisma would parse JSON themselves. A worker's own connection saves the server that copy. */
+  /** Other drivers would parse JSON themselves. A worker's own connection saves the server that copy. */
   private get column(): Sql {
     return this.caller.worker === null ? sql`::text AS result` : sql` AS result`;
   }
@@ -169,8 +173,7 @@ export class WorkerCalls extends Calls {
   }
 
   private async result<T>(statement: Sql): Promise<T> {
-    const [row] = await this.rows<{ result: string }>(statement);
-    return JSON.parse(row?.result ?? '') as T;
+    return JSON.parse(await this.value(statement)) as T;
   }
 }
 

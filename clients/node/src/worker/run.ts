@@ -1,15 +1,19 @@
 import { AsyncResource } from 'node:async_hooks';
 import { isPromise } from 'node:util/types';
+import { isEnvelope, seal, unseal } from '../codec';
 import { SECOND } from '../duration';
-import { codeOf, describe, Interruption, messageOf } from '../errors';
+import { Interruption, messageOf } from '../errors';
 import { inSpan } from '../tracing';
+import type { Codec } from '../types';
 import { Abort } from './abort';
 import { Job, Message } from './delivery';
-import { COMPLETE, leaseUsedAt, nameOf, type Hold, type JobHold, type LeaseHold } from './hold';
+import { leaseUsedAt, nameOf, type Hold, type JobHold, type LeaseHold } from './hold';
+import { callThrough } from './middleware';
 import type { HandlerCall, Logger, Middleware } from './options';
 import type { Verdict } from './protocol';
 import type { Source } from './source';
 import { Alarm } from './time';
+import { COMPLETE, verdictBeforeStart, verdictFor, verdictOf, verdictOnThrow, type Ending } from './verdicts';
 
 /** How long an interrupted handler is waited for. JavaScript has no way to kill it. */
 export const GRACE = SECOND;
@@ -26,7 +30,10 @@ export interface RunContext {
   readonly scope: AsyncResource;
 }
 
-type Ending = { value: unknown } | { error: unknown };
+/** A message on its way to the handler, or the verdict on one that will not get there. */
+type Input = { message: unknown } | { verdict: Verdict };
+
+const asInput = (message: unknown): Input => ({ message });
 
 class Call implements HandlerCall {
   readonly #abort: Abort;
@@ -40,19 +47,6 @@ class Call implements HandlerCall {
   get signal(): AbortSignal {
     return this.#abort.signal;
   }
-}
-
-const LOST = 'Lost: the lease was not extended in time; the event loop was blocked, or the database did not answer';
-
-/** A handler that returns after its signal may have done only a part of the work, so that completes nothing. */
-function verdictOf(ending: Ending, reason?: Interruption): Verdict {
-  if (reason?.kind === 'timeout') return { outcome: 'retry', error: `Timeout: ${reason.message}` };
-  // The error of job.complete says more, and it may have failed although the lease lives.
-  if (reason?.kind === 'lost' && 'error' in ending && codeOf(ending.error) === 'QN001') return verdictOf(ending);
-  // It counts as an attempt, like any lease that ends. Otherwise a handler that blocks would run again forever.
-  if (reason?.kind === 'lost') return { outcome: 'retry', error: LOST, delay: 0 };
-  if (reason) return { outcome: 'interrupt' };
-  return 'error' in ending ? { outcome: 'retry', error: describe(ending.error) } : COMPLETE;
 }
 
 /** Calls the handler, and sets the verdicts of its holds. It never rejects. */
@@ -114,12 +108,18 @@ export abstract class Run<H extends Hold = Hold> {
   }
 
   protected async call(deliveries: (Job | Message)[]): Promise<Ending> {
-    const { queue, group, handler, timeout = this.holds[0]?.taken.time_limit_ms } = this.source;
-    const call = new Call(queue, group, deliveries, this.abort);
-    const next = async (i: number): Promise<unknown> => {
-      const middleware = this.context.middleware[i];
-      return await (middleware ? middleware(call, () => next(i + 1)) : handler(call));
-    };
+    const { queue, group, handler } = this.source;
+    // The handler may change its array.
+    const call = new Call(queue, group, [...deliveries], this.abort);
+    const ending = await this.supervise(
+      () => inSpan(queue, deliveries, () => callThrough(this.context.middleware, handler, call)));
+    for (const delivery of deliveries) delivery.close();
+    return ending;
+  }
+
+  /** Runs a handler or a codec, either of which may hang, within the time limit. */
+  protected async supervise(work: () => Promise<unknown>): Promise<Ending> {
+    const { timeout = this.holds[0]?.taken.time_limit_ms } = this.source;
     const alarm = timeout === undefined ? undefined : new Alarm(() => { this.interrupt('timeout'); });
     alarm?.ringBy(performance.now() + (timeout ?? 0));
     // AsyncLocalStorage.enterWith changes the current resource, so each call gets one of its own.
@@ -130,7 +130,7 @@ export abstract class Run<H extends Hold = Hold> {
         this.handling = undefined;
         resolve(how);
       };
-      this.handling = scope.runInAsyncScope(() => inSpan(queue, deliveries, () => next(0)))
+      this.handling = scope.runInAsyncScope(work)
         .then((value) => { end({ value }); }, (error: unknown) => { end({ error }); });
     });
     this.settle = undefined;
@@ -139,18 +139,30 @@ export abstract class Run<H extends Hold = Hold> {
     return ending;
   }
 
+  /** If it is interrupted, only the messages that the codec is still busy with are to blame. */
+  protected async decode(stored: unknown[]): Promise<Input[]> {
+    const { abort } = this;
+    const inputs: (Input | undefined)[] = [];
+    await this.supervise(() => Promise.all(stored.map(async (message, i) => {
+      const input = await unseal(this.source.codec, message)
+        .then(asInput, (error: unknown) => ({ verdict: verdictOnThrow(error, 'fail') }));
+      if (!abort.reason) inputs[i] = input;
+    })));
+    return stored.map((_, i) => inputs[i] ?? { verdict: verdictBeforeStart(abort.reason) });
+  }
+
   /** Returns the message as the handler expects it, or the verdict on one that is not. */
-  protected parse(message: unknown): { message: unknown } | { error: unknown; verdict: Verdict } {
+  protected parse(input: Input): Input {
     try {
-      if (!this.source.parse) return { message };
-      const parsed = this.source.parse(message);
+      if (!this.source.parse || 'verdict' in input) return input;
+      const parsed = this.source.parse(input.message);
       if (!isPromise(parsed)) return { message: parsed };
       // Its rejection would end the process. The message is not to blame, so it waits for a repaired worker.
       parsed.catch(() => undefined);
       const error = new TypeError('parse has returned a promise; check the message in the handler instead');
-      return { error, verdict: { outcome: 'retry', error: describe(error) } };
+      return { verdict: verdictFor('retry', error) };
     } catch (error) {
-      return { error, verdict: { outcome: 'fail', error: describe(error) } };
+      return { verdict: verdictOnThrow(error, 'fail') };
     }
   }
 }
@@ -158,16 +170,18 @@ export abstract class Run<H extends Hold = Hold> {
 export class JobRun extends Run<JobHold> {
   async start(): Promise<void> {
     const jobs = new Map<JobHold, Job>();
-    for (const hold of this.holds) {
-      if (hold.isLost) continue;
-      const parsed = this.parse(hold.message());
-      if ('message' in parsed) {
-        jobs.set(hold, new Job(hold, parsed.message));
+    const stored = this.holds.map((hold) => hold.message());
+    const inputs = stored.some(isEnvelope) ? await this.decode(stored) : stored.map(asInput);
+    this.holds.forEach((hold, i) => {
+      if (hold.isLost) return;
+      const input = this.parse(inputs[i] as Input);
+      if ('message' in input) {
+        if (!hold.abort.reason) jobs.set(hold, new Job(hold, input.message));
       } else {
-        hold.verdict = parsed.verdict;
-        hold.thrown = parsed;
+        hold.verdict = input.verdict;
+        hold.thrown = { error: input.verdict.cause };
       }
-    }
+    });
     if (jobs.size === 0) return;
 
     const ending = await this.call([...jobs.values()]);
@@ -180,15 +194,35 @@ export class JobRun extends Run<JobHold> {
       if (this.source.batchSize === undefined && 'value' in ending) this.keepResult(hold, job, ending.value);
       if (job.result !== undefined) hold.verdict = { outcome: 'complete', result: job.result };
     }
+    if (this.source.codec) await this.sealResults(this.source.codec);
   }
 
-  /** The work is done, so a result that cannot be stored is no reason to do it again. */
+  private async sealResults(codec: Codec): Promise<void> {
+    const holds = this.holds.filter(({ verdict }) => verdict.result !== undefined);
+    if (holds.length === 0) return;
+    await this.supervise(() => Promise.all(holds.map(async (hold) => {
+      const json = hold.verdict.result;
+      // This is what is reported if the codec fails or hangs.
+      hold.verdict = COMPLETE;
+      try {
+        hold.verdict = { outcome: 'complete', result: (await seal(codec, { json })).json };
+      } catch (error) {
+        this.dropResult(hold, error);
+      }
+    })));
+  }
+
   private keepResult(hold: JobHold, job: Job, result: unknown): void {
     try {
       if (result !== undefined) job.setResult(result);
     } catch (error) {
-      this.context.log.warn(`${nameOf(hold)} is completed without its result: ${messageOf(error)}`);
+      this.dropResult(hold, error);
     }
+  }
+
+  /** The work is done, so a result that cannot be stored is no reason to do it again. */
+  private dropResult(hold: JobHold, error: unknown): void {
+    this.context.log.warn(`${nameOf(hold)} is completed without its result: ${messageOf(error)}`);
   }
 }
 
@@ -219,18 +253,22 @@ export class LeaseRun extends Run<LeaseHold> {
 
   /** Calls the handler with the next messages, and counts those that it completes. */
   private async step(hold: LeaseHold): Promise<Verdict> {
-    const messages = [];
+    const messages: Message[] = [];
     const end = Math.min(hold.done + (this.source.batchSize ?? 1), hold.taken.ids.length);
-    for (let index = hold.done; index < end; index++) {
-      const parsed = this.parse(hold.message(index));
+    const stored = Array.from({ length: end - hold.done }, (_, i) => hold.message(hold.done + i));
+    const inputs = stored.some(isEnvelope) ? await this.decode(stored) : stored.map(asInput);
+    const { reason: earlyReason } = hold.abort;
+    if (earlyReason) return verdictBeforeStart(earlyReason);
+    for (const input of inputs) {
+      const parsed = this.parse(input);
       if ('verdict' in parsed) {
         if (messages.length === 0) return parsed.verdict;
         break;
       }
-      messages.push(new Message(hold, index, parsed.message));
+      messages.push(new Message(hold, hold.done + messages.length, parsed.message));
     }
 
-    const ending = await this.call([...messages]);
+    const ending = await this.call(messages);
     const { reason } = hold.abort;
     const chosen = reason ? undefined : messages.find((message) => message.verdict);
     // After a throw, nothing says that the messages before the chosen one were worked on.

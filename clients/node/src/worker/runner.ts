@@ -218,7 +218,10 @@ export class Runner {
     if (!owner) return;
     this.runs.delete(run);
     this.waiting.delete(run);
-    for (const hold of run.holds) owner.leases.end(hold);
+    for (const hold of run.holds) {
+      owner.leases.end(hold);
+      this.settings.failures.note(hold);
+    }
     if (partition !== undefined) {
       if (source.partitions.get(partition) === run) source.partitions.delete(partition);
       // The partition's next message is free once this one is recorded.

@@ -1,4 +1,6 @@
 import type { ClientConfig } from 'pg';
+import type { Codec } from '../types';
+import type { Failures } from './failures';
 import type { Logger, Middleware } from './options';
 import type { Source } from './source';
 import type { Timing } from './time';
@@ -8,6 +10,8 @@ export interface Rule {
   queue: string;
   name: string;
   headers?: object;
+  message?: unknown;
+  payload?: string;
 }
 
 /** A worker's options and handlers, checked and with their defaults. */
@@ -17,6 +21,8 @@ export interface Settings {
   concurrency: number;
   stopTimeout: number;
   log: Logger;
+  failures: Failures;
+  codec?: Codec;
   sources: Source[];
   rules: Rule[];
   middleware: Middleware[];

@@ -1,6 +1,7 @@
 import type { ConsumerCalls } from '../sql/consumer';
-import type { Database } from '../sql/database';
-import type { ClusterNode, QueueOptions } from '../types';
+import type { Execute } from '../sql/database';
+import type { Database } from '../sql/drivers';
+import type { ClusterNode, Codec, QueueOptions } from '../types';
 
 /** A queue with its handler, and what the worker knows about it. Each node of a cluster has a shallow copy. */
 export interface Source {
@@ -12,11 +13,12 @@ export interface Source {
   readonly batchSize?: number;
   readonly concurrency: number;
   readonly timeout?: number;
+  readonly codec?: Codec;
   readonly parse?: (message: unknown) => unknown;
   readonly queueOptions: QueueOptions;
   readonly handler: (call: { deliveries: readonly unknown[]; signal: AbortSignal }) => unknown;
   /** The calls fail if the transaction is on another server. */
-  readonly node?: ClusterNode & { callsIn?(transaction: Database): ConsumerCalls };
+  readonly node?: ClusterNode & { callsIn?(transaction: Database, execute: Execute): ConsumerCalls };
 
   /** It may have messages. */
   isReady: boolean;

@@ -1,12 +1,16 @@
 import { hostname } from 'node:os';
 import type { ClientConfig } from 'pg';
+import { checkFunction, checkOptions, kindOf, textOf, warnOnce } from '../checks';
+import { checkCodec } from '../codec';
+import { clientConfig } from '../config';
 import { milliseconds, SECOND } from '../duration';
-import { checkOptions, escapeCharacters, ignore, QueenError } from '../errors';
-import { clientConfig, isDatabase } from '../sql/database';
+import { escapeCharacters, ignore, QueenError } from '../errors';
+import { isDatabase } from '../sql/drivers';
 import { CRON_OPTIONS } from '../sql/producer';
 import type { AnyQueues, CronOptions, QueueName } from '../types';
-import { ruleOf, withOwner } from './declaration';
+import { ruleOf, sealRule, withOwner } from './declaration';
 import type { Job, Message } from './delivery';
+import { Failures } from './failures';
 import { Fleet } from './fleet';
 import { serveHealth } from './health';
 import { Loop } from './loop';
@@ -24,6 +28,7 @@ const toStandardError = (message: string) => { console.error('pg-queen: %s', mes
 
 /** Errors quote messages, which must neither steer a terminal nor pass for lines of the log. */
 function safely(logger: Logger): Logger {
+  if (typeof logger.warn !== 'function') warnOnce('the logger has no method warn, so failures are not logged');
   const write = (level: keyof Logger) => (message: string) => {
     try {
       logger[level](escapeCharacters(message, /(?![\n\t])\p{Cc}/gu).replace(/\n(?! {4})/g, '\n    '));
@@ -47,13 +52,17 @@ function flag(value: unknown, name: string): boolean {
 /** A name as it comes back from the server. JavaScript may pass a number, or half of a surrogate pair. */
 function asText(name: string | number | null | undefined): string {
   if (name === undefined || name === null) throw new TypeError('a queue needs a name');
-  return Buffer.from(String(name)).toString();
+  if (Array.isArray(name) && name.length !== 1) throw new TypeError('a handler has one queue, and one group');
+  return Buffer.from(textOf(name)).toString();
 }
 
 function configOf(connection: WorkerOptions['connection']): ClientConfig {
   if (isDatabase(connection)) {
     throw new TypeError('a worker opens its own connections; pass a URL or a configuration, such as pool.options');
   }
+  const { codec, onConnect } = Object(connection) as Record<string, unknown>;
+  if (codec) throw new TypeError('codec is an option of the worker, not of its connection');
+  if (onConnect) warnOnce("a worker does not call onConnect; pass settings as options: '-c name=value'");
   // This finds the process behind a session. PostgreSQL keeps 63 bytes of it.
   return clientConfig(connection, `pg-queen ${hostname().replace(/[^ -~]/g, '?').slice(0, 43)}:${process.pid}`);
 }
@@ -69,16 +78,22 @@ export class Worker<Queues = AnyQueues> {
   readonly settings: Settings;
   /** @internal */
   private loop?: Loop | Fleet;
+  /** @internal Ends the wait for a codec at the start. */
+  private abortStart?: () => void;
   private unrecorded = Promise.resolve(0);
 
   constructor(options: WorkerOptions = {}) {
-    checkOptions(options, ['connection', 'cluster', 'concurrency', 'stopTimeout', 'logger']);
+    checkOptions(options, ['connection', 'cluster', 'concurrency', 'stopTimeout', 'logger', 'onError', 'codec']);
+    if (options.onError) checkFunction(options.onError, 'onError');
+    const log = safely(options.logger ?? { info: toStandardError, warn: toStandardError });
     this.settings = {
       config: configOf(options.connection),
       cluster: flag(options.cluster ?? false, 'cluster'),
       concurrency: count(options.concurrency ?? 10, 'concurrency'),
       stopTimeout: milliseconds(options.stopTimeout ?? 25 * SECOND),
-      log: safely(options.logger ?? { info: toStandardError, warn: toStandardError }),
+      log,
+      failures: new Failures(options.onError, log),
+      codec: checkCodec(options.codec),
       sources: [],
       rules: [],
       middleware: [],
@@ -142,6 +157,7 @@ export class Worker<Queues = AnyQueues> {
 
   /** Wraps every call of a handler. The middleware that is added first is the outermost. */
   use(middleware: Middleware): this {
+    checkFunction(middleware, 'the middleware');
     this.settings.middleware.push(middleware);
     return this;
   }
@@ -156,9 +172,13 @@ export class Worker<Queues = AnyQueues> {
     const loop = this.loop = settings.cluster ? new Fleet(settings) : new Loop(settings);
     const health = serveHealth(
       process.env.QUEEN_HEALTH, () => (loop.isStopping ? 'the worker is stopping' : loop.obstacle));
-    const prepared = health.then(() => loop.prepare());
+    const prepared = health.then(async () => {
+      if (!loop.isStopping) await this.sealRules(settings);
+      if (!loop.isStopping) await loop.prepare();
+    });
     this.unrecorded = prepared.then(() => loop.work(), () => 0).finally(async () => {
       await health.then((end) => { end(); }, ignore);
+      await settings.failures.flush();
       this.loop = undefined;
     });
     await prepared.catch(async (error: unknown) => {
@@ -172,9 +192,12 @@ export class Worker<Queues = AnyQueues> {
    * Takes no more messages, and waits for the handlers. After `stopTimeout` it interrupts them, and gives their
    * messages back without using an attempt. Rejects if the database could not be told.
    */
-  async stop(): Promise<void> {
+  stop(): Promise<void>;
+  async stop(unexpected?: unknown): Promise<void> {
+    // As a listener, it gets the name of a signal.
+    if (unexpected && typeof unexpected !== 'string') warnOnce('stop() takes no options; see stopTimeout');
     if (!this.loop) return;
-    this.loop.stop();
+    this.requestStop();
     await this.stopped();
   }
 
@@ -185,7 +208,7 @@ export class Worker<Queues = AnyQueues> {
       firstAt ??= performance.now();
       // One Ctrl-C arrives twice under npm, which passes on the signal that the terminal also sends.
       if (signal === 'SIGINT' && performance.now() > firstAt + SECOND) process.exit(130);
-      this.loop?.stop();
+      this.requestStop();
     };
     process.on('SIGTERM', onSignal).on('SIGINT', onSignal);
     try {
@@ -201,6 +224,8 @@ export class Worker<Queues = AnyQueues> {
     checkOptions(options, ['connection', 'cluster', 'concurrency', 'stopTimeout', 'queues', 'burst']);
     const { settings } = this;
     const { concurrency = settings.concurrency, stopTimeout = settings.stopTimeout, queues, burst } = options;
+    if (queues && !Array.isArray(queues)) throw new TypeError(`queues must be an array, not ${kindOf(queues)}`);
+    if (burst && typeof burst !== 'boolean') warnOnce(`burst is ${kindOf(burst)}, which counts as true`);
     const sources = settings.sources.filter(({ queue }) => queues?.includes(queue) ?? true);
     const unknown = queues?.find((queue) => !sources.some((source) => source.queue === queue));
     if (unknown !== undefined) throw new QueenError(`the worker has no handler for queue "${unknown}"`);
@@ -214,25 +239,46 @@ export class Worker<Queues = AnyQueues> {
     };
   }
 
+  /** @internal Once for each start, so that repeated declarations have the same ciphertext. */
+  private async sealRules(settings: Settings): Promise<void> {
+    const { codec, rules } = settings;
+    if (!codec) return;
+    await Promise.race([
+      Promise.all(rules.map((rule) => sealRule(codec, rule))).then((sealed) => { settings.rules = sealed; }),
+      new Promise<void>((resolve) => { this.abortStart = resolve; }),
+    ]);
+  }
+
+  /** @internal */
+  private requestStop(): void {
+    this.loop?.stop();
+    this.abortStart?.();
+  }
+
   private async stopped(): Promise<void> {
     const left = await this.unrecorded;
     if (left) throw new QueenError(`${left} outcome(s) could not be recorded; those messages will be delivered again`);
   }
 
   private add(
-    queue: string, handler: (given: never, signal: AbortSignal) => unknown,
+    name: string, handler: (given: never, signal: AbortSignal) => unknown,
     options: ConsumeOptions<unknown> & BatchOptions,
   ): this {
-    const { sources } = this.settings;
-    const { group, batchSize, concurrency, timeout, start = 'earliest' } = options;
+    const { sources, codec } = this.settings;
+    const { batchSize, concurrency, timeout, start = 'earliest' } = options;
+    const queue = asText(name);
+    const group = options.group === undefined ? undefined : asText(options.group);
     if (this.loop) throw new Error('add handlers before the worker starts');
-    if (typeof handler !== 'function') throw new TypeError(`the handler of queue "${queue}" is not a function`);
+    checkFunction(handler, `the handler of queue "${queue}"`);
+    if (options.parse) checkFunction(options.parse, `parse of queue "${queue}"`);
+    if (options.queueOptions) checkOptions(options.queueOptions, Object.keys(options.queueOptions));
     if (sources.some((source) => source.queue === queue && source.group === group)) {
       throw new Error(`queue "${queue}" has a handler already${group === undefined ? '' : ` in group "${group}"`}`);
     }
     sources.push({
-      queue: asText(queue),
-      group: group === undefined ? undefined : asText(group),
+      queue,
+      group,
+      codec,
       start: start instanceof Date ? start.toISOString() : start,
       batchSize: batchSize === undefined ? undefined : count(batchSize, 'batchSize', 10_000),
       concurrency: concurrency === undefined ? Infinity : count(concurrency, 'concurrency'),

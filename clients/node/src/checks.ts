@@ -1,0 +1,68 @@
+/** Catches the slips that JavaScript would let pass. Errors show no values, which may be secret. */
+import { isDate, isGeneratorFunction, isMap, isPromise } from 'node:util/types';
+import { isDatabase } from './sql/drivers';
+
+const warned = new Set<string>();
+
+/** For a slip that may do no harm. */
+export function warnOnce(message: string): void {
+  if (warned.has(message)) return;
+  warned.add(message);
+  process.emitWarning(message, 'QueenWarning');
+}
+
+export function kindOf(value: unknown): string {
+  if (value === undefined || value === null) return String(value);
+  if (isPromise(value)) return 'a promise (is an await missing?)';
+  if (typeof value !== 'object') return `a ${typeof value}`;
+  const name = (value as { constructor?: { name?: string } }).constructor?.name;
+  return name && name !== 'Object' ? `an instance of ${name}` : 'an object';
+}
+
+function refuse(message: string): never {
+  throw new TypeError(message);
+}
+
+export function checkOptions(
+  options: unknown, known: readonly string[], complain: (message: string) => void = refuse,
+): void {
+  // These come from `condition && { … }`.
+  if (options === false || options === 0 || options === '') return;
+  if (isDatabase(options)) refuse('expected options, not a database; a transaction belongs in using()');
+  if (typeof options !== 'object' || options === null || isPromise(options) || isDate(options) || isMap(options)) {
+    complain(`the options must be an object, not ${kindOf(options)}`);
+    return;
+  }
+  for (const name of Object.keys(options)) {
+    if (!known.includes(name)) complain(`unknown option "${name}"; the options are ${known.join(', ')}`);
+  }
+}
+
+/** Copies an object literal, since the caller may reuse it while a codec is at work. */
+export function checked<Options extends object>(options: Options, known: string[]): Options {
+  checkOptions(options, known);
+  return Object.getPrototypeOf(options) === Object.prototype ? { ...options } : options;
+}
+
+/** Other libraries take the transaction last, by itself or in an object. Here the call would commit without it. */
+export function checkSurplus(surplus: unknown): void {
+  if (surplus === undefined) return;
+  const candidates = [surplus, ...Object.values(Object(surplus) as Record<string, unknown>)];
+  if (candidates.some(isDatabase)) refuse('too many arguments; a transaction belongs in using()');
+  warnOnce('an argument after the options is ignored');
+}
+
+export function checkFunction(value: unknown, name: string): void {
+  if (typeof value !== 'function') refuse(`${name} is not a function`);
+  if (isGeneratorFunction(value)) refuse(`${name} is a generator, whose body would never run`);
+}
+
+/** A name, key or id. All plain objects would become the same text, and so count as duplicates. */
+export function textOf(value: unknown): string {
+  if (typeof value === 'string') return value;
+  const text = String(value);
+  if (typeof value === 'function' || Number.isNaN(value) || text.includes('[object ')) {
+    refuse(`expected a string or a number, not ${Number.isNaN(value) ? 'NaN' : kindOf(value)}`);
+  }
+  return text;
+}

@@ -1,0 +1,29 @@
+import { milliseconds, type Duration } from './duration';
+
+/** Thrown by a handler or a codec's `decode`: the attempt has failed, and the next one follows after `delay`. */
+export class Retry extends Error {
+  override name = 'Retry';
+  /** In milliseconds; undefined for the queue's own delay. */
+  readonly delay: number | undefined;
+
+  constructor(delay?: Duration, reason: unknown = 'a retry was asked for') {
+    super(...errorArguments(reason));
+    this.delay = delay === undefined ? undefined : milliseconds(delay);
+  }
+}
+
+/** Thrown by a handler or a codec's `decode`: the message comes again after `delay`, without using an attempt. */
+export class Postpone extends Error {
+  override name = 'Postpone';
+  /** In milliseconds. */
+  readonly delay: number;
+
+  constructor(delay: Duration, reason: unknown = 'a postponement was asked for') {
+    super(...errorArguments(reason));
+    this.delay = milliseconds(delay);
+  }
+}
+
+function errorArguments(reason: unknown): [string, ErrorOptions?] {
+  return reason instanceof Error ? [reason.message, { cause: reason }] : [String(reason)];
+}

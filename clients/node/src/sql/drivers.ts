@@ -1,0 +1,166 @@
+/** An adapter for each library that is supported. They are known by their shapes, so none of them is a dependency. */
+import type { ClientBase } from 'pg';
+import { transactionEnded } from '../errors';
+
+/** Connects any other library. */
+export interface Adapter {
+  /** Runs a statement with the parameters `$1`, `$2` and so on, and returns its rows. All values are text. */
+  executeSql(
+    text: string, values: (string | null)[]): PromiseLike<readonly unknown[] | { rows: readonly unknown[] }>;
+  /** If true, it stands for one transaction, and a statement that would run outside of that is refused. */
+  readonly isTransaction?: boolean;
+}
+
+/** A pool, client or transaction of node-postgres, postgres.js, Drizzle, Knex, Kysely, Prisma, Sequelize or TypeORM. */
+export type Database =
+  | { query: (...parameters: never[]) => unknown }
+  | { raw: (...parameters: never[]) => unknown }
+  | { $queryRawUnsafe: (...parameters: never[]) => unknown }
+  | { unsafe: (...parameters: never[]) => unknown }
+  | { executeQuery: (...parameters: never[]) => unknown; isTransaction: boolean }
+  | { execute: (...parameters: never[]) => unknown; _: object }
+  | { afterCommit: (...parameters: never[]) => unknown }
+  | Adapter;
+
+/** @internal */
+export interface Driver extends Adapter {
+  /**
+   * A `pool` commits each statement by itself. A `session` is one connection, on which transactions come and go;
+   * its `isTransaction` is undefined if the library does not know.
+   */
+  kind?: 'pool' | 'session';
+  /** Has the last statement committed by itself? */
+  hasCommitted?: () => boolean;
+}
+
+type Rows = Promise<unknown[] | { rows: unknown[] }>;
+type Run = (text: string, values: unknown[]) => Rows;
+
+function has(candidate: unknown, method: string): boolean {
+  return typeof (candidate as Record<string, unknown> | null | undefined)?.[method] === 'function';
+}
+
+/** Wrappers lack the SQLSTATE, or quote the parameters. */
+const unwrap = (property: string) => (error: unknown) => {
+  throw (Object(error) as Record<string, unknown>)[property] ?? error;
+};
+
+// The application's type parsers must not see our results. With the option `binary`, text arrives as a Buffer.
+const types = { getTypeParser: () => String };
+
+function pg(client: Pick<ClientBase, 'query'> & { getTransactionStatus?(): string | null }): Driver {
+  const isClient = 'connectionParameters' in client;
+  return {
+    executeSql: (text, values) => client.query({ text, values, types }),
+    kind: 'idleCount' in client ? 'pool' : isClient ? 'session' : undefined,
+    hasCommitted: () => client.getTransactionStatus?.() === 'I',
+  };
+}
+
+function prisma(client: { $queryRawUnsafe(text: string, ...values: unknown[]): Rows }): Driver {
+  return {
+    executeSql: (text, values) => client.$queryRawUnsafe(text, ...values),
+    kind: has(client, '$connect') ? 'pool' : undefined,
+  };
+}
+
+function knex(client: { raw: Run; isTransaction?: boolean; isCompleted?(): boolean }): Driver {
+  return {
+    executeSql(text, values) {
+      if (client.isCompleted?.()) throw transactionEnded();
+      return client.raw(text.replace(/\$\d+/g, '?'), values);
+    },
+    kind: has(client, 'transaction') && !client.isTransaction ? 'pool' : undefined,
+  };
+}
+
+function postgresJs(sql: { unsafe: Run }): Driver {
+  const executeSql: Run = (text, values) => sql.unsafe(text, values);
+  if (has(sql, 'savepoint')) return { executeSql, isTransaction: true };
+  return { executeSql, kind: has(sql, 'release') ? 'session' : 'pool' };
+}
+
+function drizzle(db: { execute(query: object): Rows; session?: { client?: unknown } }): Driver {
+  const executeSql: Run = (sql, params) => (
+    db.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) }).catch(unwrap('cause')));
+  return has(db, 'rollback') ? { executeSql, isTransaction: true } : { ...driverOf(db.session?.client), executeSql };
+}
+
+function kysely(db: { isTransaction: boolean; withoutPlugins(): { executeQuery(query: object): Rows } }): Driver {
+  // This is what CompiledQuery.raw builds. A plugin might parse or rename the results.
+  const executeSql: Run = (sql, parameters) => db.withoutPlugins().executeQuery({
+    sql, parameters, query: { kind: 'RawNode', sqlFragments: [sql], parameters: [] }, queryId: { queryId: 'pg-queen' },
+  });
+  return db.isTransaction ? { executeSql, isTransaction: true } : { executeSql, kind: 'pool' };
+}
+
+/** A DataSource, EntityManager, Repository or QueryRunner. */
+interface TypeOrm {
+  query: Run;
+  manager?: TypeOrm;
+  queryRunner?: { isReleased: boolean; isTransactionActive: boolean };
+}
+
+function typeOrm(owner: TypeOrm): Driver {
+  const manager = owner.manager ?? owner;
+  const runner = manager.queryRunner;
+  const executeSql: Run = (text, values) => {
+    if (runner?.isReleased) throw transactionEnded();
+    return manager.query(text, values).catch(unwrap('driverError'));
+  };
+  return { executeSql, kind: runner ? 'session' : 'pool', isTransaction: runner?.isTransactionActive };
+}
+
+interface Sequelize {
+  query(text: string, options: object): Rows;
+  constructor: { _cls?: { get(name: string): SequelizeTransaction | null | undefined } };
+}
+
+interface SequelizeTransaction {
+  sequelize: Sequelize;
+  parent?: SequelizeTransaction;
+  finished?: string;
+}
+
+function sequelize(instance: Sequelize, transaction = instance.constructor._cls?.get('transaction')): Driver {
+  return {
+    executeSql(text, bind) {
+      // Sequelize itself lets a savepoint outlive its transaction.
+      for (let level = transaction; level; level = level.parent) if (level.finished) throw transactionEnded();
+      // Whatever the instance's defaults: a replica cannot write, and a repeated statement might add its job twice.
+      return instance.query(text, {
+        bind, transaction, type: 'SELECT', plain: false, useMaster: true, supportsSearchPath: false, retry: { max: 1 },
+      }).catch(unwrap('original'));
+    },
+    kind: transaction ? undefined : 'pool',
+  };
+}
+
+function custom(adapter: Adapter): Driver {
+  return { executeSql: (text, values) => adapter.executeSql(text, values), isTransaction: adapter.isTransaction };
+}
+
+/** @internal It holds for one call, since the transaction may come from the caller's asynchronous context. */
+export function driverOf(candidate: unknown): Driver | undefined {
+  const parts = Object(candidate) as Partial<Record<'dialect' | 'manager' | 'sequelize', unknown>>;
+  const database = candidate as never;
+  if (has(candidate, '$queryRawUnsafe')) return prisma(database);
+  if (has(candidate, 'executeSql')) return custom(database);
+  if (has(candidate, 'raw')) return knex(database);
+  if (has(candidate, 'unsafe') && has(candidate, 'file')) return postgresJs(database);
+  if (has(candidate, 'execute') && has(parts.dialect, 'sqlToQuery')) return drizzle(database);
+  if (has(candidate, 'executeQuery') && has(candidate, 'withoutPlugins')) return kysely(database);
+  if (has(candidate, 'afterCommit') && parts.sequelize) return sequelize(parts.sequelize as Sequelize, database);
+  if (!has(candidate, 'query')) return undefined;
+  if (has(candidate, 'getQueryInterface')) return sequelize(database);
+  return has(parts.manager ?? candidate, 'getTreeRepository') ? typeOrm(database) : pg(database);
+}
+
+/** @internal */
+export function isDatabase(candidate: unknown): candidate is Database {
+  return driverOf(candidate) !== undefined;
+}
+
+/** @internal */
+export const SUPPORTED =
+  'pg, postgres.js, Drizzle, Knex, Kysely, Prisma, Sequelize or TypeORM, or an adapter with executeSql(text, values)';

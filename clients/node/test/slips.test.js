@@ -1,0 +1,105 @@
+const assert = require('node:assert/strict');
+const { test } = require('node:test');
+const { setImmediate: nextTurn } = require('node:timers/promises');
+const { Pool } = require('pg');
+const { Cluster, Queen, Worker } = require('pg-queen');
+const { runJobs, withRollback } = require('pg-queen/testing');
+const { column, createWorker, inTransaction, logQueue, pool, queen, warningsOf, workQueue } = require('./support');
+
+test('an unknown object is never taken for a configuration', () => {
+  class Transaction { options = {}; }
+  const unknown = [
+    new Transaction(), new (class {})(), () => {}, Promise.resolve(pool), [], 5432, null, { pool }, { options: {} },
+    { url: 'postgres://app:hunter2@localhost/app' }, { database: 'app', execute() {} }, { max: 1, client: pool },
+  ];
+  const openers = [(db) => new Queen(db), (db) => new Cluster(db), (connection) => new Worker({ connection })];
+  for (const given of unknown) {
+    for (const open of [...openers, (db) => queen.using(db)]) {
+      assert.throws(() => open(given), { name: 'TypeError', message: /^(?!.*hunter2).*executeSql/ });
+    }
+  }
+});
+
+test('a configuration may be an instance, and have settings for others, which get a warning', (t) => {
+  const warnings = warningsOf(t);
+  class Config { database = 'app'; }
+  for (const config of [{}, pool.options, new Config(), { ssl: {} }, new URL('postgres:///app')]) new Queen(config);
+  assert.deepEqual(warnings, []);
+  new Queen({ database: 'app', pasword: 'hunter2' });
+  assert.deepEqual(warnings, ['the connection has settings that node-postgres ignores: "pasword"']);
+});
+
+test('a pool with the option binary works, and so does a wrapper of one', async (t) => {
+  const [queue, binary] = [await workQueue(), new Pool({ binary: true })];
+  t.after(() => binary.end());
+  for (const database of [binary, { query: async (statement) => (await binary.query(statement)).rows }]) {
+    const own = new Queen(database);
+    const [, id] = await own.enqueueMany(queue, [1, '👑']);
+    assert.deepEqual([(await own.getJob(queue, id)).message, await own.cancelJob(queue, id)], ['👑', 'cancelled']);
+  }
+});
+
+test('a number works as a key or partition in every call', async (t) => {
+  const [queue, log] = [await workQueue(), await logQueue()];
+  const options = { key: 7, dedupKey: 2n ** 64n, maxAttempts: '3' };
+  assert.deepEqual(await queen.enqueueMany(queue, [1], () => options), [await queen.enqueue(queue, 1, options)]);
+  await queen.declareCron(queue, 'client', '@yearly', 1, { key: 7, maxAttempts: '3' });
+  await createWorker(t).consume(log, () => {}).cron(queue, 'worker', '@yearly', 1, { key: 7 })
+    .cron(log, 'worker', '@yearly', 1, { kind: 'log', partition: 7 }).start();
+  assert.deepEqual(await column('SELECT key FROM queen.list_jobs($1)', queue), ['7', '7', '7']);
+});
+
+test('a slip that would do harm is refused at the call', async () => {
+  const queue = await workQueue();
+  const slips = [
+    () => queen.enqueue(queue, 1, 5000),
+    () => queen.enqueue(queue, 1, new Date()),
+    () => queen.enqueue(queue, 1, () => ({ delay: '1 h' })),
+    () => queen.enqueue(queue, 1, {}, pool),
+    () => queen.enqueue(queue, 1, {}, { transaction: pool }),
+    () => queen.enqueue(queue, 1, { dedupKey: { user: 1 } }),
+    () => queen.enqueue(queue, 1, { key: Promise.resolve('ada') }),
+    () => queen.enqueueMany(queue, [1], async () => ({ delay: '1 h' })),
+    () => queen.cancelJob(queue, { id: 'of a job' }),
+    () => queen.cancelJob(queue, 'id', true),
+    () => new Worker().work([queue, 'other'], () => {}),
+    () => new Worker().work(queue, function* handler() {}),
+    () => new Worker().work(queue, () => {}, 5),
+    () => new Worker().work(queue, () => {}, { parse: { parse() {} } }),
+    () => new Worker().work(queue, () => {}, { queueOptions: new Map([['keep_finished', 60]]) }),
+    () => new Worker().use(undefined),
+  ];
+  for (const slip of slips) await assert.rejects(async () => slip(), TypeError, String(slip));
+  assert.deepEqual(await column('SELECT message FROM queen.list_jobs($1)', queue), []);
+});
+
+test('a slip that may be harmless gets one warning', async (t) => {
+  const [queue, warnings] = [await workQueue(), warningsOf(t)];
+  const run = (worker, options) => withRollback(pool, (tx) => runJobs(tx, worker, options));
+  await inTransaction((tx) => queen.using(tx).enqueue(queue, 1, false));
+  const slips = [
+    [/using.. was given no open/, async () => (await inTransaction((tx) => queen.using(tx))).enqueue(queue, 1)],
+    [/without a dedupKey/, () => queen.enqueue(queue, 1, { onDuplicate: 'replace' })],
+    [/no method warn/, () => new Worker({ logger: console.log })],
+    [/onConnect/, () => new Worker({ connection: { onConnect() {} } })],
+    [/stop.. takes no options/, () => new Worker().stop({ timeout: 1 })],
+    [/unknown option "schedule"/, () => run(new Worker(), { schedule: true })],
+    [/has not called next/, () => run(new Worker().use(() => {}).work(queue, () => {}))],
+    [/fail.. has no effect/, () => run(new Worker().work(queue, (job) => { setImmediate(() => job.fail()); }))],
+    [/complete.. was given no/, () => createWorker(t).work(queue, (job) => job.complete(pool)).run({ burst: true })],
+  ];
+  for (const [expected, slip] of slips) {
+    await slip();
+    await slip();
+    assert.equal(warnings.length, 1, String(slip));
+    assert.match(warnings.pop(), expected);
+  }
+});
+
+test('a middleware that does not await next() does not complete a job that fails', async (t) => {
+  const queue = await workQueue();
+  const id = await queen.enqueue(queue, 1, { maxAttempts: 1 });
+  await createWorker(t).use((_, next) => { next(); })
+    .work(queue, () => nextTurn().then(() => assert.fail('too late'))).run({ burst: true });
+  assert.match((await queen.getJob(queue, id)).lastError, /too late/);
+});
