@@ -74,8 +74,13 @@ test('a slip that would do harm is refused at the call', async () => {
 });
 
 test('a slip that may be harmless gets one warning', async (t) => {
-  const [queue, warnings] = [await workQueue(), warningsOf(t)];
-  const run = (worker, options) => withRollback(pool, (tx) => runJobs(tx, worker, options));
+  const [queue, keyed, warnings] = [await workQueue(), await workQueue(), warningsOf(t)];
+  const runKeyed = (handler) =>
+    queen.enqueue(keyed, 1, { dedupKey: 'k' }).then(() => createWorker(t).work(keyed, handler).run({ burst: true }));
+  const run = (worker, options) => withRollback(pool, async (tx) => {
+    await queen.using(tx).enqueue(queue, 1);
+    await runJobs(tx, worker, options);
+  });
   await inTransaction((tx) => queen.using(tx).enqueue(queue, 1, false));
   const slips = [
     [/using.. was given no open/, async () => (await inTransaction((tx) => queen.using(tx))).enqueue(queue, 1)],
@@ -86,7 +91,8 @@ test('a slip that may be harmless gets one warning', async (t) => {
     [/unknown option "schedule"/, () => run(new Worker(), { schedule: true })],
     [/has not called next/, () => run(new Worker().use(() => {}).work(queue, () => {}))],
     [/fail.. has no effect/, () => run(new Worker().work(queue, (job) => { setImmediate(() => job.fail()); }))],
-    [/complete.. was given no/, () => createWorker(t).work(queue, (job) => job.complete(pool)).run({ burst: true })],
+    [/complete.. was given no/, () => runKeyed((job) => job.complete(pool))],
+    [/under its own dedupKey/, () => runKeyed((job) => queen.enqueue(job.queue, 2, { dedupKey: 'k' }))],
   ];
   for (const [expected, slip] of slips) {
     await slip();

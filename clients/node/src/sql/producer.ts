@@ -2,6 +2,7 @@ import { kindOf, textOf, warnOnce } from '../checks';
 import { interval } from '../duration';
 import { toJson, type Encoded } from '../encoding';
 import { QueenError } from '../errors';
+import { noteDuplicates } from '../running';
 import { withTrace } from '../tracing';
 import type {
   CancelResult, CronOptions, EnqueueOptions, JobInfo, MessageHeaders, PushManyOptions, PushOptions, QueueKind,
@@ -127,19 +128,19 @@ export class ProducerCalls extends Calls {
       ...terms(options),
       max_attempts: cast(options.maxAttempts, 'integer'),
     });
-    return this.send({
+    return noteDuplicates(this.send({
       queue, kind: 'work', partitions: partitionsOf([options]),
       statement: (schema, name) => joined(sql`${schema}.enqueue_array(${name}${rest})`),
-    });
+    }));
   }
 
   async enqueueEach(queue: string, messages: Encoded[], options: EnqueueOptions[]): Promise<string[]> {
     const jobs = `[${options.map((own, i) => jobJson(messages[i] as Encoded, own)).join(',')}]`;
-    return this.send({
+    return noteDuplicates(this.send({
       queue, kind: 'work', partitions: partitionsOf(options),
       statement: (schema, name) => sql`
         SELECT message_id::text AS value FROM ${schema}.enqueue_many(${name}, ${jobs}::jsonb)`,
-    });
+    }));
   }
 
   async push(queue: string, message: Encoded, options: PushOptions): Promise<string> {

@@ -1,8 +1,10 @@
 import { AsyncResource } from 'node:async_hooks';
 import { isPromise } from 'node:util/types';
+import { warnOnce } from '../checks';
 import { isEnvelope, seal, unseal } from '../codec';
 import { SECOND } from '../duration';
 import { Interruption, messageOf } from '../errors';
+import { runningJobs, type Running } from '../running';
 import { inSpan } from '../tracing';
 import type { Codec } from '../types';
 import { Abort } from './abort';
@@ -184,17 +186,26 @@ export class JobRun extends Run<JobHold> {
     });
     if (jobs.size === 0) return;
 
+    const running: Running = { since: performance.now() };
+    for (const { taken } of this.holds) runningJobs.set(taken.id, running);
     const ending = await this.call([...jobs.values()]);
+    for (const { taken } of this.holds) runningJobs.delete(taken.id);
     const common = verdictOf(ending);
     for (const [hold, job] of jobs) {
       const { reason } = hold.abort;
       hold.verdict = reason ? verdictOf(ending, reason) : job.verdict ?? common;
       if (hold.verdict === common && 'error' in ending) hold.thrown = ending;
       if (hold.verdict !== COMPLETE) continue;
+      if (running.duplicates?.has(job.id) && !hold.maybeCompleted) this.warnOfDuplicate();
       if (this.source.batchSize === undefined && 'value' in ending) this.keepResult(hold, job, ending.value);
       if (job.result !== undefined) hold.verdict = { outcome: 'complete', result: job.result };
     }
     if (this.source.codec) await this.sealResults(this.source.codec);
+  }
+
+  private warnOfDuplicate(): void {
+    warnOnce(`a job of queue "${this.source.queue}" was dropped as a duplicate of one that was running; `
+      + 'if a handler enqueues its successor under its own dedupKey, give that deliverAt: new Date(), or a delay');
   }
 
   private async sealResults(codec: Codec): Promise<void> {
