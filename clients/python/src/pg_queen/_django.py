@@ -26,7 +26,7 @@ def connection_for(alias: str, *, only_looks: bool = False) -> Any:
     from django.db import connections
 
     own = connections[alias]
-    others = [conn for conn in connections.all() if conn is not own and _is_in_transaction(conn)]
+    others = [conn for conn in _open_transactions() if conn is not own]
     if not others or own.vendor != "postgresql" or _is_in_test_case(own):
         return own
     home = examine(own, run)
@@ -46,14 +46,21 @@ def connection_for(alias: str, *, only_looks: bool = False) -> Any:
 
 
 def commits_at_once(conn: Any) -> bool:
-    from django.db import connections
-
-    return not any(map(_is_in_transaction, connections.all() if is_proxy(conn) else [conn]))
+    return not (_open_transactions() if is_proxy(conn) else _is_in_transaction(conn))
 
 
 def is_proxy(conn: Any) -> bool:
     """Whoever passes django.db.connection means the current transaction, while connections[alias] is a choice."""
     return type(conn).__name__.endswith("ConnectionProxy")
+
+
+def _open_transactions() -> list[Any]:
+    from django import VERSION
+    from django.db import connections
+
+    # An alias that this process never uses may lack its driver.
+    used = connections.all(initialized_only=True) if VERSION >= (4, 1) else connections.all()
+    return list(filter(_is_in_transaction, used))
 
 
 def _is_in_transaction(conn: Any) -> bool:

@@ -40,6 +40,14 @@ async def interruptible(awaitable: Awaitable[T]) -> T:
         task.cancel = None
 
 
+def timeout_error() -> str | None:
+    """Returns what will be recorded if this thread's handler was stopped at its time limit."""
+    task = _task_of_thread.get()
+    if task is None or not task.is_interrupted or task.interrupted_at < task.deadline:
+        return None
+    return task.cut_short(task.leases[0]).text
+
+
 def stack_of(task: Task) -> str:
     """Shows where a plain handler is stuck."""
     frame = sys._current_frames().get(task.thread)

@@ -17,7 +17,7 @@ from django.utils import timezone
 
 import pg_queen
 from pg_queen._worker.logbook import mark_reported
-from pg_queen._worker.runner import interruptible
+from pg_queen._worker.runner import interruptible, timeout_error
 from pg_queen.errors import describe
 
 from ._backend import QueenBackend
@@ -95,6 +95,9 @@ class TaskRunner:
             if is_chosen and not error.__cause__:
                 error.args = (text,)  # a reason alone would be recorded without the class and the stack
             raise
+        finally:
+            if job.is_last_attempt and (timeout := timeout_error()):
+                self._finish(result, TaskResultStatus.FAILED, errors=[*result.errors, task_error(timeout)])
         if not job.cancelled.is_set():
             self._finish(result, TaskResultStatus.SUCCESSFUL, value=decode_result(stored))
         return stored

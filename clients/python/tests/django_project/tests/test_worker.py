@@ -107,6 +107,12 @@ class RunningWorkerTests(TransactionTestCase):
     def test_a_task_can_complete_in_its_own_transaction(self):
         self.assertEqual(wait_for(tasks.note_exactly_once.enqueue("a")).return_value, "a")
 
+    def test_task_finished_is_sent_when_the_last_attempt_times_out(self):
+        sql("""SELECT queen.configure('mail', '{"time_limit": 1}')""")
+        self.addCleanup(sql, """SELECT queen.configure('mail', '{"time_limit": null}')""")
+        result = tasks.wait_for_cancellation.using(queue_name="mail", max_attempts=1).enqueue()
+        wait_until(lambda: f"{result.id} path=shop.tasks.wait_for_cancellation state=FAILED" in self.worker.log())
+
     def test_an_expired_task_has_failed(self):
         sql("SELECT queen.pause('mail')")
         self.addCleanup(sql, "SELECT queen.resume('mail')")
