@@ -196,7 +196,8 @@ CREATE TABLE queen.dead_letters (
 	enqueued_at     timestamptz NOT NULL,
 	dead_at         timestamptz NOT NULL,
 	timer_key       text        COLLATE "C", -- of a timer that could not be pushed: queue_id is 0 where there was no queue
-	priority        smallint                -- of a work queue, or of a timer that goes to one; see messages
+	priority        smallint,               -- of a work queue, or of a timer that goes to one; see messages
+	dedup_hash      uuid
 );
 COMMENT ON TABLE queen.dead_letters IS
 'The dead letters of all tenants: messages that failed too often or that queen.nack or queen.skip set aside, expired jobs, and timers that could not be delivered. attempts counts the deliveries, "error" is the last reported error, and enqueued_at is when the message was pushed. JSON is stored in "message" and bytes in "payload". For work queues, "priority" is 3 (high), 2 (medium) or 1 (low). Rows may be deleted.';
@@ -223,6 +224,7 @@ CREATE TABLE queen.log_timers (
 	updated_at      timestamptz NOT NULL,
 	priority        smallint,               -- it goes to a work queue ...
 	ttl             bigint,                 -- ... and lives that long there, microseconds; null: as the queue says
+	dedup_hash      uuid,
 	PRIMARY KEY (tenant, queue, timer_key)
 );
 -- Due timers, oldest first: overall, and by queue, so that a queue with many does not delay the others. The id makes each entry unique, so a scan
@@ -298,6 +300,7 @@ CREATE TABLE queen.messages (
 	ttl_chosen      boolean,                -- expires_at is not the default; null if it was enqueued before version 1.2
 	expires_by_id   boolean,                -- true: the default ttl after the time in its id; false: never; null: see messages_expires_at_idx
 	delivery_tag    uuid,                   -- src/message/delivery_tag.h
+	dedup_hash      uuid,                   -- of its dedup_key, as in job_keys; it follows the job to log_timers and dead_letters
 	CONSTRAINT messages_priority_check CHECK (priority BETWEEN 1 AND 3),
 	CONSTRAINT messages_shard_check CHECK (shard BETWEEN 0 AND 31),
 	CONSTRAINT messages_content_check CHECK (num_nonnulls(message, payload, message_text) = 1 AND jsonb_typeof(headers) = 'object'),

@@ -14,6 +14,7 @@ CREATE TRIGGER loaded BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON queen.log
 CREATE TRIGGER loaded BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON queen.log_groups FOR EACH STATEMENT EXECUTE FUNCTION queen.loaded();
 CREATE TRIGGER loaded BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON queen.log_cursors FOR EACH STATEMENT EXECUTE FUNCTION queen.loaded();
 CREATE TRIGGER loaded BEFORE INSERT ON queen.log_txns FOR EACH STATEMENT EXECUTE FUNCTION queen.loaded();
+CREATE TRIGGER loaded BEFORE INSERT ON queen.job_keys FOR EACH STATEMENT EXECUTE FUNCTION queen.loaded();
 CREATE TRIGGER loaded BEFORE INSERT ON queen.log_timers FOR EACH STATEMENT EXECUTE FUNCTION queen.loaded();
 CREATE TRIGGER loaded BEFORE INSERT OR UPDATE ON queen.messages FOR EACH STATEMENT EXECUTE FUNCTION queen.loaded();
 -- sets expires_by_id to null, so that the new expiry is found
@@ -47,6 +48,7 @@ ALTER TABLE queen.log_groups ENABLE ALWAYS TRIGGER loaded;
 ALTER TABLE queen.log_cursors ENABLE ALWAYS TRIGGER loaded;
 ALTER TABLE queen.messages ENABLE ALWAYS TRIGGER loaded;
 ALTER TABLE queen.log_txns ENABLE ALWAYS TRIGGER loaded;
+ALTER TABLE queen.job_keys ENABLE ALWAYS TRIGGER loaded;
 ALTER TABLE queen.log_timers ENABLE ALWAYS TRIGGER loaded;
 
 -- Another server's queues have ids and names of their own: a row of theirs that met one of this server's would stop the subscription, with all other

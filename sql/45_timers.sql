@@ -100,7 +100,8 @@ COMMENT ON FUNCTION queen.declare_cron(text, text, text, jsonb, text, text, text
 "options" is a JSON object. Options and "key" are for a work queue, which the call creates if it is missing; with a log queue they raise 42809.
 
 - "priority", "ttl" and max_attempts: as in queen.enqueue_many.
-- skip_while: with "waiting", the rule adds no job while its last one waits for a worker, for a retry, or because it was postponed. With "unfinished", it also adds none while that one is running. A job that is dead, cancelled, expired or purged holds nothing back. Skipped times are not made up for; queen.list_cron_rules counts them.';
+- skip_while: with "waiting", the rule adds no job while its last one waits for a worker, for a retry, or because it was postponed. With "unfinished", it also adds none while that one is running. A job that is dead, cancelled, expired or purged holds nothing back. Skipped times are not made up for; queen.list_cron_rules counts them.
+- dedup_key: as for queen.enqueue, with on_duplicate "drop". A dropped job counts as skipped. If an open transaction holds the key for long, the job is added all the same.';
 
 CREATE FUNCTION queen.unschedule_cron(queue text, timer_key text)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_unschedule_cron';
@@ -122,7 +123,7 @@ CREATE FUNCTION queen.list_cron_rules(queue text, after_key text DEFAULT NULL, m
 	OUT last_skipped_at timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_crons';
 COMMENT ON FUNCTION queen.list_cron_rules(text, text, integer) IS
-'Like queen.list_crons, with further columns. "payload" and "options" are as for queen.declare_cron, with "ttl" in seconds. last_message_id is the id of the last delivered message. "skipped" counts the times at which skip_while kept the rule from adding a job, and last_skipped_at is the latest of them.';
+'Like queen.list_crons, with further columns. "payload" and "options" are as for queen.declare_cron, with "ttl" in seconds. last_message_id is the id of the last delivered message. "skipped" counts the times at which skip_while or dedup_key kept the rule from adding a job, and last_skipped_at is the latest of them.';
 
 CREATE FUNCTION queen.fire_timers(max_rows integer DEFAULT 1000)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_fire_timers';

@@ -200,9 +200,10 @@ BEGIN
 	PERFORM queen_node.seek_latest(group_ids, partition_ids);
 	PERFORM queen_node.unpack_timers(parcel);
 	-- the source keeps these for the jobs that stay there, so an older version may be here from an earlier move
-	INSERT INTO queen.job_keys AS k
-	SELECT queen_node.new_id(log_ids, r.log_id), r.key_hash, r.message_id, r.enqueued_at FROM queen_node.unpack(parcel, NULL::queen.job_keys) r
-	ON CONFLICT (log_id, key_hash) DO UPDATE SET message_id = excluded.message_id, enqueued_at = excluded.enqueued_at WHERE k.enqueued_at < excluded.enqueued_at;
+	DELETE FROM queen.job_keys k USING queen_node.unpack(parcel, NULL::queen.job_keys) r
+	WHERE k.log_id = queen_node.new_id(log_ids, r.log_id) AND k.key_hash = r.key_hash AND k.enqueued_at < r.enqueued_at;
+	PERFORM queen_node.adopt(r, '{log_id}', ARRAY[l]) FROM queen_node.unpack(parcel, NULL::queen.job_keys) r, queen_node.new_id(log_ids, r.log_id) l
+	WHERE NOT EXISTS (SELECT FROM queen.job_keys k WHERE k.log_id = l AND k.key_hash = r.key_hash);
 	PERFORM queen_node.receive_tokens(parcel);
 
 	-- its trigger makes the server forget what it knows of partitions, so that consumers find the new ones

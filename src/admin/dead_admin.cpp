@@ -12,6 +12,7 @@
 #include "server/calls/result_rows.h"
 #include "server/rights/guards.h"
 #include "workqueue/end/cleaner.h"
+#include "workqueue/end/ending.h"
 
 namespace queen
 {
@@ -36,15 +37,16 @@ enum PageArgument : int
 constexpr char position_kind = 'd';
 
 /* Find the queue, and start a scan whose snapshot is the active one. */
-void
+QueueRow
 scan_open(DeadScan *scan, DeadChoice *choice, LOCKMODE mode)
 {
-	QueueRow queue;
+	QueueRow queue = {};
 
 	(void) dead_queue_find(choice->tenant, choice->queue, &queue);
 	choice->queue_id = queue.queue_id;
 	dead_scan_open(scan, choice, mode);
 	PushActiveSnapshot(scan->snapshot);
+	return queue;
 }
 
 void
@@ -200,14 +202,16 @@ delete_letters(DeadSelection *selection, int64 most)
 {
 	DeadScan scan;
 	int64 count = 0;
+	const QueueRow queue = scan_open(&scan, &selection->choice, RowExclusiveLock);
 
-	scan_open(&scan, &selection->choice, RowExclusiveLock);
 	while (count < most && dead_scan_next(&scan))
 	{
 		ItemPointerData tid = scan.slot->tts_tid;
 
-		if (dead_is_selected(selection, scan.slot) && delete_row_unless_changed(scan.table, &tid, scan.snapshot))
-			count++;
+		if (!dead_is_selected(selection, scan.slot) || !delete_row_unless_changed(scan.table, &tid, scan.snapshot))
+			continue;
+		job_end_dead(&queue, scan.slot, JobEnd::deleted);
+		count++;
 	}
 	scan_close(&scan);
 	CommandCounterIncrement();

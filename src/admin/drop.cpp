@@ -27,6 +27,8 @@
 #include "server/transactions/timed_wait.h"
 #include "timer_store/timer_rules.h"
 #include "upkeep/dropped.h"
+#include "workqueue/end/cleaner.h"
+#include "workqueue/end/ending.h"
 
 namespace queen
 {
@@ -204,6 +206,15 @@ delete_delayed_jobs(Name name)
 			 errdetail("Another open transaction has cancelled or changed it."), errhint("Retry the transaction.")));
 }
 
+/* A job may have been buried while it was being cancelled. Its letter outlasts a purge, but its note does not. */
+void
+end_cancelled_jobs(const QueueRow *queue)
+{
+	if (queue->kind == QueueKind::work && !tables_are_before_1_2())
+		for (const core::Uuid &id : job_notes_cancelled(queue->log_id))
+			(void) noted_job_end(queue, id, JobNote::cancelled);
+}
+
 } // namespace
 
 QUEEN_FUNCTION(queen_drop_queue)
@@ -229,6 +240,7 @@ queen_drop_queue(PG_FUNCTION_ARGS)
 	if (found)
 	{
 		wait_for_writers(&queue);
+		jobs_end_all(&queue, JobEnd::dropped);
 		group_delete_all(queue.queue_id);
 		overrides_delete_all(&queue);
 		dropped_file_log(&queue, true);
@@ -261,6 +273,8 @@ queen_purge_queue(PG_FUNCTION_ARGS)
 		wait_for_writers(&queue);
 		if (queue.kind == QueueKind::work)
 			delete_delayed_jobs(name);
+		end_cancelled_jobs(&queue);
+		jobs_end_all(&queue, JobEnd::purged);
 		continue_offsets(&queue);
 		group_renew_all(queue.queue_id);
 		dropped_file_log(&queue, false);

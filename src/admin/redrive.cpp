@@ -17,9 +17,8 @@
 #include "server/settings.h"
 #include "timer_store/timer_rows.h"
 #include "workqueue/end/cleaner.h"
-#include "workqueue/end/history.h"
-#include "workqueue/put/put.h"
-#include "workqueue/rows/job_notes.h"
+#include "workqueue/end/ending.h"
+#include "workqueue/put/moves.h"
 
 namespace queen
 {
@@ -233,7 +232,7 @@ take_letters(Redrive *redrive, const QueueRow *queue)
 			!delete_row_unless_changed(scan->table, &letter.tid, scan->snapshot))
 			continue;
 		if (cancelled)
-			history_add_letter(queue, scan->slot, "cancelled");
+			job_end_dead(queue, scan->slot, JobEnd::cancelled);
 		else
 			letters.append(letter);
 	}
@@ -277,8 +276,15 @@ push_again(Redrive *redrive, PutTarget *work, const Letter *letters, int count)
 
 		message.postponed_by = redrive->delay;
 		if (redrive->keep_ids)
-			job_notes_clear(work->queue.log_id, id);
-		put_message(work, &message);
+		{
+			message.dedup_hash = dead_dedup_hash(slot);
+			job_move_from_dead(work, message);
+		}
+		else
+		{
+			job_end_dead(&work->queue, slot, JobEnd::redriven);
+			put_message(work, &message);
+		}
 	}
 	else
 		push_buffer_add(push_target(scan->choice->queue, name_from_cstring(letters[0].partition)), &id, raw, headers,

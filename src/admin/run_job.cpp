@@ -15,8 +15,7 @@
 #include "server/settings.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/end/history.h"
-#include "workqueue/put/put.h"
-#include "workqueue/rows/job_notes.h"
+#include "workqueue/put/moves.h"
 #include "workqueue/rows/message_content.h"
 
 namespace queen
@@ -69,6 +68,7 @@ corrected(const Run *run, const Job *job)
 	Jsonb *headers = job->headers != 0 ? DatumGetJsonbP(job->headers) : nullptr;
 
 	message.id = job->id;
+	message.dedup_hash = job->dedup_hash;
 	if (correction->priority == 0)
 		message.priority = job->priority;
 	if (correction->content == 0)
@@ -97,7 +97,7 @@ insert_message(Run *run, const Job *job, int64 ttl)
 
 	message.ttl = ttl;
 	message.postponed_by = run->delay;
-	put_message(&run->target, &message);
+	(job->place == JobPlace::dead ? job_move_from_dead : job_move_from_timer)(&run->target, message);
 	message_table_flush(&run->target.messages);
 }
 
@@ -115,6 +115,7 @@ run_occurrence(Run *run, const Job *job)
 
 	if (!job_lock_occurrence(&run->reader, job, &occurrence, &row))
 		return Steered::moved;
+	work_dedup_reclaim(&run->target, job->dedup_hash, job->id);
 	insert_message(run, job, row.nulls[timer_col_ttl] ? 0 : DatumGetInt64(row.values[timer_col_ttl]));
 	occurrence_pass(&run->reader.timers, &row, &occurrence, true);
 	return success(run);
@@ -169,7 +170,6 @@ run_letter(Run *run, const Job *job)
 		return Steered::finished;
 	if (!job_lock_letter(&run->reader, job))
 		return Steered::moved;
-	job_notes_clear(run->target.queue.log_id, job->id);
 	insert_message(run, job, 0);
 	job_delete_letter(&run->reader, job);
 	return success(run);
@@ -227,7 +227,6 @@ postpone(const Run *run, MessageRow *row)
 						errhint("Pass a shorter delay.")));
 }
 
-/* The row is updated rather than replaced, since a new row would not be checked for notes. */
 Steered
 run_message(Run *run, const Job *job)
 {
@@ -249,6 +248,8 @@ run_message(Run *run, const Job *job)
 		return Steered::ready;
 	if (!message_lock(&reader->messages, &job->row, reader->snapshot, reader->queue.queue_id, false))
 		return row_is_locked(job->slot) ? Steered::running : Steered::moved;
+	if (!is_ready)
+		work_dedup_reclaim(&run->target, job->dedup_hash, job->id);
 	correct_row(&row, corrected(run, job));
 	if (!is_ready || run->delay > 0)
 		make_ready(run, job, &row);

@@ -10,6 +10,7 @@
 #include "timer_store/timer_rules.h"
 #include "timer_store/timer_wakeup.h"
 #include "upkeep/history_expiry.h"
+#include "workqueue/end/ending.h"
 #include "workqueue/end/history.h"
 #include "workqueue/rows/message_content.h"
 
@@ -82,6 +83,7 @@ delete_timer(Erasure *erasure, EraseStep *step, TimerTable *timers, const TimerN
 	/* it may have been scheduled again, with another message */
 	if (filter_match_row(&erasure->filter, &timer_parts, timer.values, timer.nulls))
 	{
+		job_end_delayed(&timer, JobEnd::erased);
 		timer_delete(timers, &timer);
 		note_erased(erasure, &timer_parts, timer.values, timer.nulls);
 	}
@@ -101,6 +103,9 @@ delete_message(Erasure *erasure, EraseStep *step, MessageTable *messages, const 
 		message_delete(messages, &row, queue_id);
 	}
 	step->changes++;
+	/* those of a purged log have ended already */
+	if (QueueRow queue; queue_find_by_log(row.log_id, &queue))
+		job_end(messages, &queue, &row, JobEnd::erased, row.attempts);
 
 	const PartColumns message_parts = message_part_columns();
 
@@ -159,6 +164,8 @@ delete_letter(Erasure *erasure, EraseStep *step, const DeadScan *scan)
 
 	if (removal != Removal::deleted)
 		return removal == Removal::kept;
+	if (QueueRow queue; queue_find_by_id(scan->choice->queue_id, &queue))
+		job_end_dead(&queue, scan->slot, JobEnd::erased);
 	note_erased(erasure, &dead_parts, scan->slot->tts_values, scan->slot->tts_isnull);
 	if (!scan->slot->tts_isnull[dead_col_partition_id])
 		erasure->letter_partitions.append(slot_int8(scan->slot, dead_col_partition_id));

@@ -30,7 +30,7 @@ cancel_occurrence(JobReader *reader, const Job *job)
 	keyed_row_put(&row, job->message != 0 ? timer_col_message : timer_col_payload,
 				  job->message != 0 ? job->message : job->payload);
 	keyed_row_put(&row, timer_col_headers, job->headers);
-	history_add_delayed(&reader->queue, &row, job_state_name(JobState::cancelled));
+	job_end_delayed(&row, JobEnd::cancelled);
 	occurrence_pass(&reader->timers, &row, &occurrence, false);
 	return Steered::cancelled;
 }
@@ -54,7 +54,7 @@ cancel_letter(JobReader *reader, const Job *job)
 {
 	if (!job_lock_letter(reader, job))
 		return Steered::moved;
-	history_add_letter(&reader->queue, job->slot, job_state_name(JobState::cancelled));
+	job_end_dead(&reader->queue, job->slot, JobEnd::cancelled);
 	job_delete_letter(reader, job);
 	return Steered::cancelled;
 }
@@ -103,7 +103,7 @@ cancel_message(JobReader *reader, const Job *job, bool force)
 	/* a consumer that has buried the job did so without seeing the note */
 	if (job_has_arrived(reader, job->id, JobPlace::dead))
 		return Steered::moved;
-	/* it may even have been run again since, in a new row that nobody would check for notes */
+	/* it may even have been run again since */
 	return is_current(reader, job) ? Steered::cancelling : Steered::moved;
 }
 

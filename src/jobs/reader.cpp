@@ -93,13 +93,14 @@ read_timer(const JobReader *reader, Job *job)
 		return false;
 	job->id = uuid_from_datum(slot->tts_values[timer_col_message_id]);
 	if (!is_occurrence(job->timer.key))
-		timer_message_read(slot->tts_values, slot->tts_isnull, &message);
+		timer_message_read(slot, &message);
 	else if (!read_rule(reader, job, &message))
 		return false;
 	/* such a timer would create a log queue */
 	if (!reader->has_queue && message.priority == 0)
 		return false;
 	job->state = JobState::scheduled;
+	job->dedup_hash = message.dedup_hash;
 	job->priority = message.priority != 0 ? message.priority : priority_medium;
 	(message.raw ? job->payload : job->message) = message.content;
 	job->headers = PointerGetDatum(message.headers);
@@ -154,7 +155,7 @@ JobState
 state_of_idle(const JobReader *reader, Job *job)
 {
 	const MessageRow *row = &job->row;
-	const JobClaim claim = job_note_claim(reader->messages.table, job->slot);
+	const JobClaim claim = job_note_claim(&reader->messages, job->slot);
 	TimestampTz not_before;
 
 	job->run_at = row->in_flight ? row->visible_at : job->enqueued_at;
@@ -192,6 +193,7 @@ read_message(const JobReader *reader, Job *job)
 	if (!reader->has_queue || row->log_id != reader->queue.log_id)
 		return false;
 	job->id = uuid_from_datum(row->values[message_col_id]);
+	job->dedup_hash = uuid_or_nil(row->values, row->nulls, message_col_dedup_hash);
 	job->priority = row->priority;
 	job->message = datum_or_0(slot, message_col_message);
 	job->message_text = row->nulls[message_col_message_text] ? 0 : row->values[message_col_message_text];
@@ -229,6 +231,7 @@ read_letter(const JobReader *reader, Job *job)
 		return false;
 	job->state = JobState::dead;
 	job->id = uuid_from_datum(slot->tts_values[dead_col_message_id]);
+	job->dedup_hash = dead_dedup_hash(slot);
 	job->dead_id = slot_int8(slot, dead_col_dead_id);
 	job->priority = has_priority ? DatumGetInt16(slot->tts_values[dead_col_priority]) : priority_medium;
 	job->message = datum_or_0(slot, dead_col_message);

@@ -47,6 +47,7 @@ struct Job
 	JobState state;
 	TupleTableSlot *slot; /* its row in that table; valid until the scan moves */
 	core::Uuid id;
+	core::Uuid dedup_hash; /* nil: none, or the job has finished */
 	int16 priority;
 	Datum message;		/* these are 0 if null, and may be toasted */
 	Datum message_text; /* in the place message, JSON may be here instead: see message_jsonb */

@@ -16,6 +16,7 @@
 #include "server/rights/rights.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/end/history.h"
+#include "workqueue/put/dedup.h"
 #include "workqueue/rows/keys.h"
 #include "workqueue/rows/message_content.h"
 
@@ -234,7 +235,7 @@ ids_argument(FunctionCallInfo fcinfo)
 Ids
 ids_of_dedup_key(const JobReader *reader, Name dedup_key)
 {
-	const core::Uuid hash = core::key_hash({(const uint8 *) dedup_key.data, (Size) dedup_key.size});
+	const core::Uuid hash = dedup_hash_of(dedup_key);
 	IndexScan scan;
 	Ids ids = {};
 

@@ -51,7 +51,7 @@ wait_of_timer(const JobReader *reader, const Job *job, const Session *holder)
 JobWait
 wait_of_running(const JobReader *reader, const Job *job, const Session *holder)
 {
-	const JobClaim claim = job_note_claim(reader->messages.table, job->slot);
+	const JobClaim claim = job_note_claim(&reader->messages, job->slot);
 
 	if (claim == JobClaim::cancelled)
 		return {"cancelling", "It has been cancelled, and will not be delivered again.", job->visible_until};

@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "message/dead_letters.h"
+#include "server/calls/uuids.h"
 
 #include "server/clock_steps.h"
 
@@ -21,8 +22,18 @@ dead_letter_insert(Datum *values, bool *nulls)
 	nulls[dead_col_dead_id] = false;
 	values[dead_col_dead_at] = TimestampTzGetDatum(GetCurrentTimestamp());
 	nulls[dead_col_dead_at] = false;
-	insert_row(table, dead_cols, values, nulls);
+	insert_row(table, known_column_count(Table::dead_letters), values, nulls);
 	table_close(table, NoLock);
+}
+
+core::Uuid
+dead_dedup_hash(TupleTableSlot *slot)
+{
+	Datum values[dead_cols];
+	bool nulls[dead_cols];
+
+	read_known_columns(Table::dead_letters, slot, dead_cols, values, nulls);
+	return uuid_or_nil(values, nulls, dead_col_dedup_hash);
 }
 
 static bool
@@ -227,7 +238,7 @@ dead_letters_next_queue(int64 from, int64 *queue_id)
 }
 
 bool
-dead_letters_expire_step(int64 queue_id, TimestampTz before)
+dead_letters_expire_step(const QueueRow *queue, TimestampTz before, DeadLetterExpired expired)
 {
 	constexpr int most = 1000;
 	IndexScan scan;
@@ -235,7 +246,7 @@ dead_letters_expire_step(int64 queue_id, TimestampTz before)
 	int kept = 0;
 
 	open_by_queue(&scan, RowExclusiveLock);
-	index_scan_start(&scan, {queue_id});
+	index_scan_start(&scan, {queue->queue_id});
 	PushActiveSnapshot(scan.snapshot);
 	/* ids ascend with time, except among concurrent transactions; the next pass gets those */
 	while (count < most && index_scan_next(&scan))
@@ -247,8 +258,10 @@ dead_letters_expire_step(int64 queue_id, TimestampTz before)
 			continue;
 		if (slot_int8(scan.slot, dead_col_dead_at) >= before)
 			break;
-		if (delete_row_unless_kept(scan.table, &tid, scan.snapshot, &kept))
-			count++;
+		if (!delete_row_unless_kept(scan.table, &tid, scan.snapshot, &kept))
+			continue;
+		expired(queue, scan.slot);
+		count++;
 	}
 	PopActiveSnapshot();
 	index_scan_close(&scan);
@@ -258,20 +271,19 @@ dead_letters_expire_step(int64 queue_id, TimestampTz before)
 
 /* Is the letter past the dead_retention of the queue with its name, or the default if there is none? */
 static bool
-is_expired(QueueTable *queues, TupleTableSlot *slot, TimestampTz now)
+is_expired(QueueTable *queues, TupleTableSlot *slot, TimestampTz now, QueueRow *queue)
 {
 	const text *name = DatumGetTextPP(slot_datum(slot, dead_col_queue));
 	const pg_uuid_t *tenant = DatumGetUUIDP(slot_datum(slot, dead_col_tenant));
 	const TimestampTz dead_at = slot_int8(slot, dead_col_dead_at);
-	QueueRow queue;
 
-	if (!queue_find(queues, tenant, {VARDATA_ANY(name), (int) VARSIZE_ANY_EXHDR(name)}, &queue))
-		queue.options = {};
-	return queue.options.dead_retention != option_off && dead_at < now - queue.options.dead_retention;
+	if (!queue_find(queues, tenant, {VARDATA_ANY(name), (int) VARSIZE_ANY_EXHDR(name)}, queue))
+		*queue = {};
+	return queue->options.dead_retention != option_off && dead_at < now - queue->options.dead_retention;
 }
 
 bool
-dead_letters_expire_of_no_queue(int64 *after, TimestampTz now)
+dead_letters_expire_of_no_queue(int64 *after, TimestampTz now, DeadLetterExpired expired)
 {
 	constexpr int most = 1000;
 	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen dead letter", ALLOCSET_DEFAULT_SIZES);
@@ -288,10 +300,12 @@ dead_letters_expire_of_no_queue(int64 *after, TimestampTz now)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(per_row);
 		ItemPointerData tid = scan.slot->tts_tid;
+		QueueRow queue;
 
 		*after = slot_int8(scan.slot, dead_col_dead_id);
-		if (is_expired(&queues, scan.slot, now))
-			(void) delete_row_unless_kept(scan.table, &tid, scan.snapshot, &kept);
+		if (is_expired(&queues, scan.slot, now, &queue) &&
+			delete_row_unless_kept(scan.table, &tid, scan.snapshot, &kept) && queue.queue_id != dead_of_no_queue)
+			expired(&queue, scan.slot);
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_row);
 	}

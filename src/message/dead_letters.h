@@ -4,6 +4,7 @@
 #ifndef QUEEN_MESSAGE_DEAD_LETTERS_H
 #define QUEEN_MESSAGE_DEAD_LETTERS_H
 
+#include "core/types.h"
 #include "queue/queues.h"
 #include "server/calls/errors.h"
 #include "server/pg.h"
@@ -37,8 +38,12 @@ enum DeadColumn : int
 	dead_col_dead_at,
 	dead_col_timer_key,
 	dead_col_priority,
+	dead_col_dedup_hash, /* since version 1.3 */
 	dead_cols,
 };
+
+/* Nil if it has none. */
+core::Uuid dead_dedup_hash(TupleTableSlot *slot);
 
 /* The queue_id of a timer's letter whose queue did not exist. It belongs to any queue with its tenant and name. */
 inline constexpr int64 dead_of_no_queue = 0;
@@ -109,14 +114,17 @@ bool dead_letters_any(const DeadChoice *choice, QueueKind *kind);
 /* The first queue from an id on that has dead letters; false when none has. */
 bool dead_letters_next_queue(int64 from, int64 *queue_id);
 
+/* Called for each letter that the next two functions have deleted from an existing queue. */
+using DeadLetterExpired = void (*)(const QueueRow *queue, TupleTableSlot *letter);
+
 /* Delete a queue's dead letters that died before a time, up to 1,000. False when none is left. Never waits. */
-bool dead_letters_expire_step(int64 queue_id, TimestampTz before);
+bool dead_letters_expire_step(const QueueRow *queue, TimestampTz before, DeadLetterExpired expired);
 
 /*
  * The same for dead_of_no_queue, by the options of the queue that now has the name. Examines up to 1,000 letters and
  * advances *after. Returns false at the end.
  */
-bool dead_letters_expire_of_no_queue(int64 *after, TimestampTz now);
+bool dead_letters_expire_of_no_queue(int64 *after, TimestampTz now, DeadLetterExpired expired);
 
 } // namespace queen
 

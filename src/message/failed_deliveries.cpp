@@ -24,6 +24,18 @@ using Key = CacheKey;
 /* 8,192 entries in some 550 kB */
 using Failures = SharedCache<FailedHead, 1024, 8>;
 
+/*
+ * The server frees a transaction's rows before it calls us to count. So each delivery has an entry here until it is
+ * counted, which tells the next holder of the row that the count is not final.
+ */
+struct OpenDelivery
+{
+	TransactionId xid;
+	int pid;
+};
+
+using OpenDeliveries = SharedCache<OpenDelivery, 2048, 4>;
+
 constinit std::atomic<uint64> *lost = nullptr; /* failures that found no entry */
 
 /* A delivery of this transaction. */
@@ -87,6 +99,23 @@ is_new_message(const DeliveryNote *note)
 	return is_of_message(&note->key) && !note->reserved && !note->spare;
 }
 
+/* The row is free, so the entry's transaction has ended. A commit changes the count only if there is one. */
+bool
+is_being_counted(const OpenDelivery &open, int32 count)
+{
+	return open.pid != 0 && open.pid != MyProcPid && (count > 0 || !TransactionIdDidCommit(open.xid));
+}
+
+void
+close_delivery(const DeliveryNote *note)
+{
+	if (!note->spare)
+		OpenDeliveries::find(note->key, [](OpenDeliveries::Entry &entry) {
+			if (entry.value.pid == MyProcPid)
+				entry = {};
+		});
+}
+
 /* Count a failure. Notes are rolled back newest first, so the entry ends up with the head of the oldest. */
 void
 roll_back(const DeliveryNote *note)
@@ -140,6 +169,7 @@ ended(bool committed)
 			settle(note);
 		else
 			roll_back(note);
+		close_delivery(note);
 	}
 	burials = 0;
 	new_messages = 0;
@@ -157,6 +187,7 @@ sub_aborted(SubTransactionId self)
 		burials -= is_burial(note);
 		new_messages -= is_new_message(note);
 		roll_back(note);
+		close_delivery(note);
 	}
 	excused = false;
 }
@@ -183,6 +214,7 @@ failed_delivery_init()
 
 	shared_memory_join(&part);
 	Failures::init("queen aborted deliveries");
+	OpenDeliveries::init("queen open deliveries");
 }
 
 int32
@@ -200,6 +232,21 @@ failed_delivery_count(const Key *key, int64 head, bool own, FailedHead *found)
 		found->not_before = 0;
 	last = own && found->aborted > 0 ? last_note(key) : nullptr;
 	return last != nullptr && last->head == head ? Max(found->aborted - last->counted, 0) : found->aborted;
+}
+
+bool
+failed_delivery_is_settled(const Key *key, int64 head, bool own, int32 count)
+{
+	OpenDelivery open = {};
+	FailedHead failed;
+
+	/* the entry was made before the row's last lock was released, and is removed after the count has changed */
+	if (OpenDeliveries::peek(*key) != nullptr)
+		OpenDeliveries::find(*key, [&](const OpenDeliveries::Entry &entry) { open = entry.value; });
+	pg_read_barrier();
+	if (is_being_counted(open, count))
+		return false;
+	return count == (Failures::peek(*key) != nullptr ? failed_delivery_count(key, head, own, &failed) : 0);
 }
 
 int64
@@ -232,6 +279,7 @@ failed_delivery_buried(Oid install_id, int64 partition_id, int64 group_id)
 static void
 note_delivery(const Key &key, int64 head, int64 delivered_to, int32 written, int64 delay)
 {
+	const OpenDelivery open = {GetCurrentTransactionId(), MyProcPid};
 	DeliveryNote note = {key, GetCurrentSubTransactionId(), head, delivered_to, delay, written, written, false, false};
 
 	if (!Failures::exists())
@@ -250,6 +298,11 @@ note_delivery(const Key &key, int64 head, int64 delivered_to, int32 written, int
 	/* a rollback takes its notes from the end */
 	Assert(notes.count == 0 || notes.items[notes.count - 1].sub <= note.sub);
 	notes.items[notes.count++] = note;
+	/* a large batch must not evict the entries of long transactions */
+	if (!note.spare)
+		(void) OpenDeliveries::insert(
+			key, [](const OpenDelivery &) { return 1; }, notes.count == 1,
+			[&](OpenDeliveries::Entry &entry, uint64) { entry.value = open; });
 }
 
 void
@@ -274,6 +327,14 @@ failed_delivery_message(Oid install_id, int64 log_id, int64 order, bool own, Tim
 
 	*not_before = failed.not_before;
 	return aborted;
+}
+
+bool
+failed_delivery_message_is_settled(Oid install_id, int64 log_id, int64 order, bool own, int32 count)
+{
+	const Key key = key_of_message(install_id, log_id, order);
+
+	return failed_delivery_is_settled(&key, 0, own, count);
 }
 
 void

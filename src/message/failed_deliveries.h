@@ -38,6 +38,14 @@ void failed_delivery_init();
  */
 int32 failed_delivery_count(const CacheKey *cursor, int64 head, bool own, FailedHead *found);
 
+/*
+ * Is that count still right, and is no other session about to change it? Only once the row is locked is the answer final.
+ * If it is no, leave the message and look again after failed_delivery_settling.
+ */
+bool failed_delivery_is_settled(const CacheKey *cursor, int64 head, bool own, int32 count);
+
+inline constexpr int64 failed_delivery_settling = 10'000; /* microseconds */
+
 /* The head whose failures are counted for a cursor, or -1. */
 int64 failed_delivery_head(const CacheKey *cursor);
 
@@ -59,10 +67,11 @@ void failed_delivery_note(Oid install_id, int64 partition_id, int64 group_id, in
 						  int32 written, int64 delay);
 
 /*
- * The counterparts of _count, _note and _buried for a work queue's message, which has no batch. If it has failures,
+ * The counterparts of _count, _is_settled, _note and _buried for a work queue's message, which has no batch. If it has failures,
  * *not_before is the end of the retry delay. delivered is false for a burial, which stops only its own log.
  */
 int32 failed_delivery_message(Oid install_id, int64 log_id, int64 order, bool own, TimestampTz *not_before);
+bool failed_delivery_message_is_settled(Oid install_id, int64 log_id, int64 order, bool own, int32 count);
 void failed_delivery_message_note(Oid install_id, int64 log_id, int64 order, bool delivered, int32 written,
 								  int64 delay);
 bool failed_delivery_message_buried(Oid install_id, int64 log_id);

@@ -46,7 +46,7 @@ delayed_add(DelayedWriter *delayed, Name queue, const TimerMessage *message)
 		MemoryContext caller = MemoryContextSwitchTo(delayed->context);
 
 		timer_table_open(&delayed->timers, RowExclusiveLock);
-		table_writer_open(&delayed->writer, delayed->timers.table, timer_cols, false);
+		table_writer_open(&delayed->writer, delayed->timers.table, delayed->timers.columns, false);
 		delayed->open = true;
 		MemoryContextSwitchTo(caller);
 	}

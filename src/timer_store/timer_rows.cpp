@@ -64,6 +64,7 @@ timer_row_fill(const TimerName *name, const TimerMessage *message, TimerRow *row
 		put(timer_col_priority, Int16GetDatum(message->priority));
 	if (message->ttl != 0)
 		put(timer_col_ttl, Int64GetDatum(message->ttl));
+	uuid_store_unless_nil(message->dedup_hash, row->values, row->nulls, timer_col_dedup_hash);
 	put(timer_col_attempts, Int32GetDatum(0));
 	put(timer_col_created_at, TimestampTzGetDatum(now));
 	put(timer_col_updated_at, TimestampTzGetDatum(now));
@@ -81,13 +82,14 @@ timer_message_read(const Datum *values, const bool *nulls, TimerMessage *message
 	message->headers = nulls[timer_col_headers] ? nullptr : DatumGetJsonbP(values[timer_col_headers]);
 	message->priority = nulls[timer_col_priority] ? (int16) 0 : DatumGetInt16(values[timer_col_priority]);
 	message->ttl = nulls[timer_col_ttl] ? 0 : DatumGetInt64(values[timer_col_ttl]);
+	message->dedup_hash = uuid_or_nil(values, nulls, timer_col_dedup_hash);
 }
 
 void
 timer_table_open(TimerTable *timers, LOCKMODE mode)
 {
-	timers->columns = timer_cols;
 	timers->table = open_table(Table::log_timers, mode);
+	timers->columns = known_column_count(Table::log_timers);
 	timers->by_key = open_index(timers->table, {timer_col_tenant + 1, timer_col_queue + 1, timer_col_key + 1}, mode);
 	timers->by_time = open_index(timers->table, {timer_col_visible_at + 1, timer_col_message_id + 1}, mode, false);
 	timers->by_queue = open_index(

@@ -32,6 +32,7 @@ enum TimerColumn : int
 	timer_col_updated_at,
 	timer_col_priority,
 	timer_col_ttl,
+	timer_col_dedup_hash, /* since version 1.3 */
 	timer_cols,
 };
 
@@ -72,10 +73,11 @@ struct TimerMessage
 	Name partition;
 	TimestampTz deliver_at;
 	bool raw;
-	Datum content;	/* jsonb, raw: bytea */
-	Jsonb *headers; /* may be null */
-	int16 priority; /* for a work queue; 0: the existing queue of either kind, or a new log queue */
-	int64 ttl;		/* in a work queue; 0: the queue's default */
+	Datum content;		   /* jsonb, raw: bytea */
+	Jsonb *headers;		   /* may be null */
+	int16 priority;		   /* for a work queue; 0: the existing queue of either kind, or a new log queue */
+	int64 ttl;			   /* in a work queue; 0: the queue's default */
+	core::Uuid dedup_hash; /* of a job; nil: none */
 };
 
 /* A new row: no attempts, created now. */
@@ -83,6 +85,15 @@ void timer_row_fill(const TimerName *name, const TimerMessage *message, TimerRow
 
 /* The reverse, except for the partition. Not for an occurrence. XX001 if there is no content. */
 void timer_message_read(const Datum *values, const bool *nulls, TimerMessage *message);
+
+inline void
+timer_message_read(TupleTableSlot *slot, TimerMessage *message)
+{
+	TimerRow row;
+
+	read_known_columns(Table::log_timers, slot, timer_cols, row.values, row.nulls);
+	timer_message_read(row.values, row.nulls, message);
+}
 
 void timer_table_open(TimerTable *timers, LOCKMODE mode);
 void timer_table_close(TimerTable *timers);

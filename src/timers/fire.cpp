@@ -26,7 +26,7 @@
 #include "timers/occurrences.h"
 #include "wakeup/gates.h"
 #include "workqueue/end/ending.h"
-#include "workqueue/put/put.h"
+#include "workqueue/put/moves.h"
 
 namespace queen
 {
@@ -67,6 +67,7 @@ struct Delivery
 	const DueTimer *queue_of; /* a timer of the current queue, or null */
 	QueueKind kind;			  /* of that queue */
 	PutTarget target;		  /* open if it is a work queue */
+	bool has_unflushed_key;	  /* a job in it has a dedup_key */
 };
 
 /* Run an action in a subtransaction. Returns null, or the error for which it was rolled back. */
@@ -107,6 +108,7 @@ leave_queue(Delivery *delivery)
 	if (delivery->queue_of != nullptr && delivery->kind == QueueKind::work)
 		put_close(&delivery->target);
 	delivery->queue_of = nullptr;
+	delivery->has_unflushed_key = false;
 }
 
 /* Switch to a timer's queue, which may have been dropped since create_queues saw it. */
@@ -133,14 +135,12 @@ push_timer(Delivery *delivery, const DueTimer *timer, const TimerMessage *messag
 		enter_queue(delivery, timer);
 	if (delivery->kind == QueueKind::work)
 	{
-		const WorkMessage work = {message->id,	message->priority, message->ttl,
-								  message->raw, message->content,  message->headers};
-
 		if (!is_default_partition(timer->partition))
 			ereport(ERROR,
 					(errcode(ERRCODE_WRONG_OBJECT_TYPE), errmsg("queue \"%s\" is a work queue", timer->queue.data),
 					 errdetail("The timer has a partition, so it was meant for a log queue.")));
-		put_message(&delivery->target, &work);
+		job_move_from_timer(&delivery->target, job_of_timer(message));
+		delivery->has_unflushed_key |= message->dedup_hash != core::Uuid{};
 		return toast_raw_datum_size(message->content);
 	}
 	if (message->priority != 0)
@@ -191,6 +191,10 @@ deliver(Firing *firing, TimerSpan part)
 		}
 		else if (is_occurrence(timer.key))
 		{
+			/* the rule's job may be a duplicate of one that has just been fired */
+			if (delivery.has_unflushed_key)
+				leave_queue(&delivery);
+
 			const OccurrenceEnd end = occurrence_take(&firing->timers, &timer, firing->snapshot, &message, &next);
 
 			if (end == OccurrenceEnd::held)
@@ -208,8 +212,7 @@ deliver(Firing *firing, TimerSpan part)
 				 delete_row_unless_locked(firing->timers.table, &timer.tid, firing->snapshot))
 		{
 			note_taken(&timer);
-			slot_getallattrs(slot);
-			timer_message_read(slot->tts_values, slot->tts_isnull, &message);
+			timer_message_read(slot, &message);
 			(void) push_timer(&delivery, &timer, &message);
 			taken[fired++] = timer;
 		}

@@ -14,7 +14,7 @@
 #include "timers/rule_options.h"
 #include "timers/timers.h"
 #include "workqueue/end/ending.h"
-#include "workqueue/put/put.h"
+#include "workqueue/put/moves.h"
 
 namespace queen
 {
@@ -54,7 +54,7 @@ is_overdue(const DueTimer *timer, TimestampTz now)
 	return true;
 }
 
-/* Is the rule's last job in a state in which skip_while allows no other? One that is due to end is in none. */
+/* Is the rule's last job in a state in which skip_while allows no other? One that will not run again is in none. */
 bool
 last_job_remains(const RuleRow *rule, const DueTimer *timer, Snapshot snapshot, TimestampTz now)
 {
@@ -79,8 +79,8 @@ last_job_remains(const RuleRow *rule, const DueTimer *timer, Snapshot snapshot, 
 		if (message_is_leased(&row, now) || row_is_locked(scan.slot))
 			remains = skip_while == SkipWhile::unfinished;
 		else
-			remains =
-				job_due_end(&queue, &row, job_note_claim(messages.table, scan.slot), row.attempts, now) == JobEnd::none;
+			remains = job_due_end(&queue, &row, job_note_claim(&messages, scan.slot), row.attempts,
+								  Max(now, row.visible_at)) == JobEnd::none;
 	}
 	index_scan_close(&scan);
 	message_table_close(&messages);
@@ -175,6 +175,7 @@ occurrence_message(const Occurrence *occurrence, const core::Uuid &id, TimerMess
 	message->content = rule_content(rule);
 	message->priority = options.priority;
 	message->ttl = options.ttl;
+	message->dedup_hash = options.dedup_hash;
 	message->headers = occurrence_headers(rule, occurrence->at, occurrence->next);
 }
 
@@ -189,6 +190,7 @@ occurrence_fill(const RuleRow *rule, TimestampTz at, TimerRow *row)
 
 	message.priority = options.priority;
 	message.ttl = options.ttl;
+	message.dedup_hash = options.dedup_hash;
 	timer_row_fill(&name, &message, row);
 }
 
@@ -245,11 +247,13 @@ occurrence_take(TimerTable *timers, const DueTimer *timer, Snapshot snapshot, Ti
 		raise_unreadable();
 	if (state == RuleState::gone)
 		return delete_row_unless_locked(timers->table, &tid, snapshot) ? OccurrenceEnd::drop : OccurrenceEnd::held;
+	occurrence_message(&occurrence, uuid_from_datum(UUIDPGetDatum(&timer->mark.id)), message);
 	if (lock_row(timers->table, &tid, snapshot, false) != TM_Ok)
 		end = OccurrenceEnd::held;
 	else if (is_overdue(timer, now) || is_missed(&occurrence, now))
 		end = OccurrenceEnd::drop;
-	else if (last_job_remains(rule, timer, snapshot, now))
+	else if (last_job_remains(rule, timer, snapshot, now) ||
+			 !work_dedup_admits_occurrence(&timer->tenant, timer->queue, job_of_timer(message)))
 	{
 		end = OccurrenceEnd::skip;
 		keyed_row_put(rule, rule_col_skipped, Int64GetDatum(rule_skipped(rule) + 1));
@@ -258,7 +262,6 @@ occurrence_take(TimerTable *timers, const DueTimer *timer, Snapshot snapshot, Ti
 	else
 	{
 		end = OccurrenceEnd::push;
-		occurrence_message(&occurrence, uuid_from_datum(UUIDPGetDatum(&timer->mark.id)), message);
 		keyed_row_put(rule, rule_col_last_id, UUIDPGetDatum(&timer->mark.id));
 	}
 	if (end != OccurrenceEnd::held)

@@ -59,7 +59,7 @@ enum class OccurrenceEnd
 {
 	held, /* another transaction has locked it; nothing was done */
 	drop,
-	skip, /* the rule's last job stands for it */
+	skip, /* the rule's last job, or one with its dedup_key, stands for it */
 	push, /* the caller must push the message */
 };
 

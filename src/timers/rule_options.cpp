@@ -7,7 +7,7 @@
 
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
-#include "workqueue/put/put.h"
+#include "workqueue/put/dedup.h"
 
 namespace queen
 {
@@ -21,11 +21,15 @@ enum Option : int
 	opt_ttl,
 	opt_max_attempts,
 	opt_skip_while,
+	opt_dedup_key,
 	option_count,
 };
 
-constexpr JsonField fields[option_count] = {
-	{"priority", TEXTOID}, {"ttl", INTERVALOID}, {"max_attempts", INT4OID}, {"skip_while", TEXTOID}};
+constexpr JsonField fields[option_count] = {{"priority", TEXTOID},
+											{"ttl", INTERVALOID},
+											{"max_attempts", INT4OID},
+											{"skip_while", TEXTOID},
+											{"dedup_key", TEXTOID}};
 
 const char *
 skip_while_argument(FunctionCallInfo fcinfo, int argno)
@@ -90,6 +94,8 @@ rule_options_argument(FunctionCallInfo fcinfo, int argno)
 		store(opt_max_attempts, psprintf("%d", max_attempts_argument(given, opt_max_attempts)));
 	if (has(opt_skip_while))
 		store(opt_skip_while, json_string(skip_while_argument(given, opt_skip_while)));
+	if (has(opt_dedup_key))
+		store(opt_dedup_key, json_string(name_to_cstring(name_argument(given, opt_dedup_key, "dedup_key"))));
 	return stored;
 }
 
@@ -113,6 +119,9 @@ rule_options_of(const RuleRow *rule)
 		options.skip_while = SkipWhile::waiting;
 	if (has_word(stored, opt_skip_while, "unfinished"))
 		options.skip_while = SkipWhile::unfinished;
+	if (const JsonbValue *key = jsonb_member(stored, fields[opt_dedup_key].name);
+		key != nullptr && key->type == jbvString)
+		options.dedup_hash = dedup_hash_of({key->val.string.val, key->val.string.len});
 	return options;
 }
 

@@ -24,6 +24,7 @@ struct RuleOptions
 	int64 ttl;
 	int32 max_attempts;
 	SkipWhile skip_while;
+	core::Uuid dedup_hash;
 };
 
 /* The argument as it is stored; null if it sets nothing. Raises an error of class 22. */

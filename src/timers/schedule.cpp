@@ -12,6 +12,7 @@
 #include "server/rights/guards.h"
 #include "server/settings.h"
 #include "timer_store/delayed.h"
+#include "timer_store/timer_rules.h"
 #include "timers/timers.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/put/put.h"
@@ -94,7 +95,7 @@ schedule(const TimerName *name, TimerMessage *message, Mode mode, const QueueRow
 	else if (lock == TimerLock::locked)
 	{
 		verdict = TimerVerdict::rescheduled;
-		job_end_delayed(&old, JobEnd::replaced, queue);
+		job_end_delayed(&old, JobEnd::superseded, queue);
 		row.tid = old.tid;
 		row.values[timer_col_created_at] = old.values[timer_col_created_at];
 		timer_update(&timers, &row);
@@ -140,6 +141,55 @@ cancel(TimerTable *timers, TimerRow *row, const QueueRow *queue = nullptr)
 {
 	job_end_delayed(row, JobEnd::cancelled, queue);
 	timer_delete(timers, row);
+}
+
+bool
+parse_uuid(Name text, core::Uuid *id)
+{
+	if (text.size != 36)
+		return false;
+	for (int i = 0; i < text.size; i++)
+		if (i == 8 || i == 13 || i == 18 || i == 23 ? text.data[i] != '-' : !isxdigit((unsigned char) text.data[i]))
+			return false;
+	*id = uuid_from_datum(DirectFunctionCall1(uuid_in, CStringGetDatum(name_to_cstring(text))));
+	return true;
+}
+
+bool
+names_job(const TimerTable *timers, const TimerName *name)
+{
+	MessageTable messages;
+	core::Uuid id;
+	QueueRow queue;
+	TimerRow timer;
+	bool found = false;
+
+	if (!parse_uuid(name->key, &id) || tables_are_before_1_2() || !queue_find(name->tenant, name->queue, &queue) ||
+		queue.kind != QueueKind::work)
+		return false;
+	if (timer_find_message(timers, name->tenant, name->queue, id, &timer))
+		return true;
+	message_table_open(&messages, AccessShareLock);
+	(void) find_row(messages.table, messages.by_id, {&id},
+					[&](TupleTableSlot *slot) { found = slot_int8(slot, message_col_log_id) == queue.log_id; });
+	message_table_close(&messages);
+	return found;
+}
+
+/* The answer "absent" suggests that nothing will be delivered. */
+void
+warn_unless_gone(const TimerTable *timers, const TimerName *name)
+{
+	const char *key = name_to_cstring(name->key);
+
+	if (names_job(timers, name))
+		ereport(WARNING, (errmsg("job was not cancelled, because no timer has its id as key"),
+						  errdetail("Job %s is still in queue \"%s\".", key, name_to_cstring(name->queue)),
+						  errhint("Cancel it with queen.cancel_job().")));
+	else if (index_count_rows(timers->table, timers->by_key, {name->tenant, name->queue, occurrence_name(name).key}) >
+			 0)
+		ereport(WARNING, (errmsg("cron rule \"%s\" was not cancelled", key),
+						  errhint("Cancel it with queen.unschedule_cron().")));
 }
 
 } // namespace
@@ -206,6 +256,8 @@ queen_cancel(PG_FUNCTION_ARGS)
 	lock = timer_lock(&timers, &name, &row);
 	if (lock == TimerLock::locked)
 		cancel(&timers, &row);
+	else if (lock == TimerLock::absent)
+		warn_unless_gone(&timers, &name);
 	timer_table_close(&timers);
 	return timer_cancel_verdict(lock);
 }

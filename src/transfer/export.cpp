@@ -408,14 +408,14 @@ line_of_scan(const Export *out, TupleTableSlot *slot, Line *line)
 			*line = note_line(slot);
 			return true;
 		case Part::timers:
-			*line = line_of_row(LineType::timer, slot, timer_cols);
+			*line = line_of_row(LineType::timer, slot, timer_col_dedup_hash);
 			return true;
 		case Part::crons:
 			*line = cron_line(out, slot);
 			return true;
 		case Part::early_letters:
 		case Part::letters:
-			*line = line_of_row(LineType::dead_letter, slot, dead_cols);
+			*line = line_of_row(LineType::dead_letter, slot, dead_col_dedup_hash);
 			return dead_is_of(slot, out->queue.queue_id, &out->queue.tenant, name_from_cstring(out->queue.name));
 		default:
 			*line = job_line(out, slot);

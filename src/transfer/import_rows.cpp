@@ -475,7 +475,7 @@ import_dead_letter(Import *in, Line *line)
 	line->set(dead_col_tenant, UUIDPGetDatum(&in->queue.tenant));
 	line->set(dead_col_queue_id, Int64GetDatum(in->queue.queue_id));
 	line->set(dead_col_queue, CStringGetTextDatum(in->queue.name));
-	if (!import_row(Table::dead_letters, dead_cols, line))
+	if (!import_row(Table::dead_letters, known_column_count(Table::dead_letters), line))
 		ereport(ERROR, (errcode(ERRCODE_DATA_CORRUPTED), errmsg("the next dead_id is already in use"),
 						errhint("Run queen.verify(repair => true).")));
 }

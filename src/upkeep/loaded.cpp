@@ -59,7 +59,7 @@ QUEEN_FUNCTION(queen_loaded)
 
 /*
  * queen.loaded(): fires before a statement that changes queues, log_partitions, log_starts, log_segments, messages,
- * log_txns, log_timers, key_limits, log_groups or log_cursors. The last two affect neither tails nor names. Also fires before a
+ * log_txns, job_keys, log_timers, key_limits, log_groups or log_cursors. The last two affect neither tails nor names. Also fires before a
  * message's expiry is changed.
  */
 Datum
@@ -86,6 +86,9 @@ queen_loaded(PG_FUNCTION_ARGS)
 	/* an update script is not the start of a restore */
 	if (TRIGGER_FIRED_BY_INSERT(trigger->tg_event) && !creating_extension)
 		loading_begin();
+	/* they arrive before their queues and jobs, without which the cleanup would delete them */
+	if (is_on("job_keys"))
+		return (Datum) 0;
 	if (is_on("log_timers"))
 	{
 		/* any of them may be due, however long ago */

@@ -14,6 +14,7 @@
 #include "upkeep/dropped.h"
 #include "upkeep/retention.h"
 #include "upkeep/retired_groups.h"
+#include "workqueue/end/ending.h"
 #include "workqueue/put/dedup.h"
 
 namespace queen
@@ -89,11 +90,14 @@ segments_step(MaintainPass *pass)
 bool
 dead_letters_step(MaintainPass *pass)
 {
+	const DeadLetterExpired expired = [](const QueueRow *of, TupleTableSlot *letter) {
+		job_end_dead(of, letter, JobEnd::deleted);
+	};
 	QueueRow queue;
 
 	if (pass->id == dead_of_no_queue)
 	{
-		if (dead_letters_expire_of_no_queue(&pass->partition_id, pass->began))
+		if (dead_letters_expire_of_no_queue(&pass->partition_id, pass->began, expired))
 			return true;
 		pass->id++;
 	}
@@ -106,7 +110,7 @@ dead_letters_step(MaintainPass *pass)
 		pass->first_unfinished = 0;
 	}
 	if (queue_find_by_id(pass->id, &queue) && queue.options.dead_retention != option_off &&
-		dead_letters_expire_step(pass->id, pass->began - queue.options.dead_retention))
+		dead_letters_expire_step(&queue, pass->began - queue.options.dead_retention, expired))
 	{
 		if (pass->first_unfinished == 0)
 			pass->first_unfinished = pass->id;

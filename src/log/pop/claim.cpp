@@ -187,6 +187,18 @@ find_head(Claim *claim)
 	return result;
 }
 
+/* Give up if the end of the head's last delivery is still being counted. */
+ClaimStep
+look_at_failures(Claim *claim)
+{
+	const CacheKey key = {RelationGetRelid(claim->tables->segments.table), claim->candidate->partition_id,
+						  claim->request->group->group_id};
+
+	if (claim->head < 0 || failed_delivery_is_settled(&key, claim->head, claim->candidate->own, claim->aborted))
+		return ClaimStep::take;
+	return not_before(claim, Verdict::deferred, GetCurrentTimestamp() + failed_delivery_settling);
+}
+
 /* Can the head, which is in the reader's current segment, be taken now? */
 ClaimStep
 look_at_head(Claim *claim)
@@ -570,6 +582,16 @@ claim_head(Claim *claim, int64 budget, const PopSink *sink)
 				   Refusal::none;
 		candidate->refused = !admitted;
 		look = admitted ? lock_cursor(claim) : give_up(claim, Verdict::none);
+	}
+	if (look == ClaimStep::take)
+	{
+		look = look_at_failures(claim);
+		/* its creation has begun */
+		if (look != ClaimStep::take && claim->is_new)
+		{
+			claim->cursor = {.committed = claim->cursor.committed};
+			store_cursor(claim);
+		}
 	}
 	if (look == ClaimStep::take)
 	{

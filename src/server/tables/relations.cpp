@@ -5,6 +5,8 @@
  */
 #include "server/tables/relations.h"
 
+#include <array>
+
 #include "server/catalog_version.h"
 #include "server/tables/sequences.h"
 
@@ -52,15 +54,26 @@ constexpr const char *const names[name_count] = {
 /* the columns of version 1.2, in the order of enum class Table; more may follow, see check_columns */
 constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 5, 9, 4, 3, 15, 19, 17, 20, 20, 4, 7, 4, 7, 16, 11, 7};
 
-/* version 1.3 has added one more to each of these */
+/* version 1.3 has added columns to these, from the named one on */
 constexpr struct
 {
 	Table table;
 	const char *name;
+	int count = 1;
 } columns_of_1_3[] = {{Table::log_segments, "pushed_at"},
 					  {Table::log_groups, "library_defaults"},
 					  {Table::log_cursors, "delivery_tag"},
-					  {Table::messages, "delivery_tag"}};
+					  {Table::messages, "delivery_tag", 2},
+					  {Table::log_timers, "dedup_hash"},
+					  {Table::dead_letters, "dedup_hash"}};
+
+constexpr std::array<int, table_count> count_of_1_3 = [] {
+	std::array<int, table_count> counts = {};
+
+	for (const auto &columns : columns_of_1_3)
+		counts[(Size) columns.table] = columns.count;
+	return counts;
+}();
 
 constexpr int rule_columns_of_1_2 = 6;
 constexpr int message_columns_of_1_2 = 3;
@@ -157,7 +170,7 @@ int
 columns_of(int table)
 {
 	if (number_of_1_3[table] == known_columns[table] + 1)
-		return number_of_1_3[table];
+		return known_columns[table] + count_of_1_3[(Size) table];
 	if (version_1_0 && table == (int) Table::log_dropped)
 		return known_columns[table] - 2;
 	if (table == (int) Table::log_timer_rules && last_rule_column != known_columns[table])
@@ -338,7 +351,7 @@ late_columns(Relation rel)
 	for (const auto &column : columns_of_1_3)
 		if (const int table = (int) column.table;
 			is_table(rel, column.table) && number_of_1_3[table] > columns_of(table))
-			return {number_of_1_3[table] - 1, 1, known_columns[table]};
+			return {number_of_1_3[table] - 1, column.count, known_columns[table]};
 	if (!is_table(rel, Table::log_timer_rules) || last_rule_column <= known_columns[(int) Table::log_timer_rules])
 		return {};
 	return {last_rule_column - rule_columns_of_1_2, rule_columns_of_1_2, columns_of((int) Table::log_timer_rules)};
@@ -356,10 +369,10 @@ read_known_columns(Table table, TupleTableSlot *slot, int count, Datum *values, 
 	memcpy(nulls, slot->tts_isnull, (Size) columns);
 	memset(values + columns, 0, sizeof(Datum) * (Size) (count - columns));
 	memset(nulls + columns, true, (Size) (count - columns));
-	if (late >= columns)
+	for (int i = 0; late >= columns && i < count_of_1_3[(Size) table]; i++)
 	{
-		values[count - 1] = slot->tts_values[late];
-		nulls[count - 1] = slot->tts_isnull[late];
+		values[known_columns[(int) table] + i] = slot->tts_values[late + i];
+		nulls[known_columns[(int) table] + i] = slot->tts_isnull[late + i];
 	}
 }
 

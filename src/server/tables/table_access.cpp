@@ -81,12 +81,28 @@ any_holder(TupleTableSlot *slot, Test test)
 	return found;
 }
 
+TransactionId
+row_locker(TupleTableSlot *slot)
+{
+	TransactionId last = InvalidTransactionId;
+	const auto is_running = [&](TransactionId xid, bool) {
+		last = xid;
+		return !TransactionIdIsCurrentTransactionId(xid) && TransactionIdIsInProgress(xid);
+	};
+
+	return any_holder(slot, is_running) ? last : InvalidTransactionId;
+}
+
 bool
 row_is_locked(TupleTableSlot *slot)
 {
-	return any_holder(slot, [](TransactionId xid, bool) {
-		return !TransactionIdIsCurrentTransactionId(xid) && TransactionIdIsInProgress(xid);
-	});
+	return TransactionIdIsValid(row_locker(slot));
+}
+
+bool
+row_is_locked_by_us(TupleTableSlot *slot)
+{
+	return any_holder(slot, [](TransactionId xid, bool) { return TransactionIdIsCurrentTransactionId(xid); });
 }
 
 bool

@@ -50,7 +50,12 @@ RowHolder row_holder(TupleTableSlot *slot);
 /* Has another running transaction locked, updated or deleted the row? */
 bool row_is_locked(TupleTableSlot *slot);
 
-/* The same, or has this transaction or a committed one updated or deleted it since? Cheaper than a write that fails. */
+/* That transaction, or an invalid id. */
+TransactionId row_locker(TupleTableSlot *slot);
+
+bool row_is_locked_by_us(TupleTableSlot *slot);
+
+/* Is it locked, or has this transaction or a committed one updated or deleted it since? Cheaper than a write that fails. */
 bool row_is_taken(TupleTableSlot *slot);
 
 /* Does a snapshot other than the one of its scan see the row in the slot? */

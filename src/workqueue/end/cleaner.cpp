@@ -15,7 +15,6 @@
 #include "server/transactions/subtransaction.h"
 #include "workqueue/counts/shard_rows.h"
 #include "workqueue/end/ending.h"
-#include "workqueue/end/history.h"
 #include "workqueue/rows/expiry_scan.h"
 
 namespace queen
@@ -60,7 +59,7 @@ deliveries_of(const MessageTable *messages, const MessageRow *row)
 bool
 end_expired(MessageTable *messages, const IndexScan *scan, const MessageRow *row, QueueRow *queue)
 {
-	const JobClaim claim = job_note_claim(messages->table, scan->slot);
+	const JobClaim claim = job_note_claim(messages, scan->slot);
 
 	if (claim == JobClaim::held || !message_delete_unless_locked(messages, row, scan->snapshot, 0))
 		return false;
@@ -76,7 +75,7 @@ end_expired(MessageTable *messages, const IndexScan *scan, const MessageRow *row
 
 /* Its queue may be paused or have no consumer, or it may have been put off for weeks before the note was committed. */
 bool
-end_cancelled_message(const QueueRow *queue, const core::Uuid &id, Snapshot snapshot)
+end_noted_message(const QueueRow *queue, const core::Uuid &id, Snapshot snapshot)
 {
 	MessageTable messages;
 	IndexScan scan;
@@ -88,11 +87,15 @@ end_cancelled_message(const QueueRow *queue, const core::Uuid &id, Snapshot snap
 	/* an imported note can name any id */
 	if (index_scan_first(&scan, {&id}) && slot_int8(scan.slot, message_col_log_id) == queue->log_id)
 	{
+		const JobClaim claim = job_note_claim(&messages, scan.slot);
+
 		message_row_read(scan.slot, &row);
-		gone = !message_is_leased(&row, GetCurrentTimestamp()) &&
+		gone = (claim == JobClaim::cancelled || claim == JobClaim::replaced) &&
+			   !message_is_leased(&row, GetCurrentTimestamp()) &&
 			   message_delete_unless_locked(&messages, &row, snapshot, queue->queue_id);
 		if (gone)
-			job_end(&messages, queue, &row, JobEnd::cancelled, deliveries_of(&messages, &row));
+			job_end(&messages, queue, &row, claim == JobClaim::cancelled ? JobEnd::cancelled : JobEnd::replaced,
+					deliveries_of(&messages, &row));
 	}
 	index_scan_close(&scan);
 	message_table_close(&messages);
@@ -113,7 +116,7 @@ end_cancelled_letter(const QueueRow *queue, const core::Uuid &id, Snapshot snaps
 		{
 			gone = delete_row_unless_locked(scan.table, &scan.slot->tts_tid, snapshot);
 			if (gone)
-				history_add_letter(queue, scan.slot, "cancelled");
+				job_end_dead(queue, scan.slot, JobEnd::cancelled);
 		}
 	index_scan_close(&scan);
 	return gone;
@@ -338,20 +341,32 @@ struct Burials
 	int looks = 0;
 };
 
-/* Returns false if the job has attempts left, or another transaction is using it. */
+constexpr int64 unattended_after = 10 * USECS_PER_SEC;
+
+/*
+ * Bury a job that has no attempt left. Of any other, store the rollbacks, which a restart or a dump would lose. Returns
+ * false if there is nothing to do, or another transaction is using it.
+ */
 bool
-bury_if_exhausted(MessageTable *messages, const QueueRow *queue, const IndexScan *scan, const MessageRow *row)
+settle_attempts(MessageTable *messages, const QueueRow *queue, const IndexScan *scan, const MessageRow *row)
 {
 	const TimestampTz now = GetCurrentTimestamp();
-	TimestampTz unused;
+	TimestampTz not_before;
 	const int32 aborted =
-		failed_delivery_message(messages->install_id, row->log_id, row->order, row_is_own(scan->slot), &unused);
+		failed_delivery_message(messages->install_id, row->log_id, row->order, row_is_own(scan->slot), &not_before);
 	const int32 deliveries = row->attempts + aborted;
+	const bool is_exhausted = job_is_exhausted(queue, row, deliveries);
+	/* the keeper comes by all the time, and would get in the way of the consumer that is about to take it */
+	const bool must_store = aborted > 0 && (!IsBackgroundWorker || std::abs(now - not_before) > unattended_after);
 
-	if (message_is_leased(row, now) || !job_is_exhausted(queue, row, deliveries) ||
-		job_note_claim(messages->table, scan->slot) != JobClaim::none)
+	if (message_is_leased(row, now) || !(is_exhausted || must_store) ||
+		(aborted > 0 && !failed_delivery_message_is_settled(messages->install_id, row->log_id, row->order,
+															row_is_own(scan->slot), aborted)) ||
+		job_note_claim(messages, scan->slot) != JobClaim::none)
 		return false;
 	return try_to_end(records_are_altered(), [&] {
+		if (!is_exhausted)
+			return job_store_rollbacks(messages, queue, row, aborted, Max(not_before - now, 0));
 		if (!message_delete_unless_locked(messages, row, scan->snapshot, queue->queue_id))
 			return false;
 		job_end(messages, queue, row, JobEnd::exhausted, deliveries);
@@ -399,7 +414,7 @@ bury_in_stretch(Burials *step, MessageTable *messages, const QueueRow *queue, Sn
 
 		MemoryContext caller = MemoryContextSwitchTo(per_row);
 
-		if (bury_if_exhausted(messages, queue, &scan, &row))
+		if (settle_attempts(messages, queue, &scan, &row))
 		{
 			step->budget.deleted++;
 			patience = front_patience;
@@ -493,7 +508,7 @@ messages_expire_step(bool first, TimestampTz *next)
 }
 
 bool
-cancelled_job_end(const QueueRow *queue, const core::Uuid &id)
+noted_job_end(const QueueRow *queue, const core::Uuid &id, JobNote note)
 {
 	/* one snapshot, which sees the job in exactly one place */
 	Snapshot snapshot = register_latest_snapshot();
@@ -501,7 +516,8 @@ cancelled_job_end(const QueueRow *queue, const core::Uuid &id)
 	PushActiveSnapshot(snapshot);
 
 	const bool gone = try_to_end(records_are_altered(), [&] {
-		return end_cancelled_message(queue, id, snapshot) && end_cancelled_letter(queue, id, snapshot);
+		return end_noted_message(queue, id, snapshot) &&
+			   (note != JobNote::cancelled || end_cancelled_letter(queue, id, snapshot));
 	});
 
 	PopActiveSnapshot();

@@ -7,6 +7,7 @@
 #include "core/low_mark.h"
 #include "queue/queues.h"
 #include "server/tables/step_budget.h"
+#include "workqueue/rows/job_notes.h"
 
 namespace queen
 {
@@ -34,8 +35,8 @@ bool exhausted_bury_step(BurialPosition *at, TimestampTz began);
 /* The same for all of one queue, with those that a lowered maximum has exhausted during their retry delay. */
 void exhausted_bury_all(const QueueRow *queue);
 
-/* End a job that was cancelled while a consumer had it, unless a dequeue has done so. Returns false if it remains. */
-bool cancelled_job_end(const QueueRow *queue, const core::Uuid &id);
+/* End a job that was cancelled or replaced while a consumer had it. Returns false if it remains. */
+bool noted_job_end(const QueueRow *queue, const core::Uuid &id, JobNote note);
 
 /* Delete messages of a dropped log, as far as the budget allows. Returns true if none are left. */
 bool messages_delete_log(int64 log_id, StepBudget *budget);

@@ -34,6 +34,7 @@ insert_letter(const QueueRow *queue, const MessageRow *row, JobEnd end, int32 at
 		{dead_col_message_id, message_col_id},			 {dead_col_payload, message_col_payload},
 		{dead_col_headers, message_col_headers},		 {dead_col_error, message_col_last_error},
 		{dead_col_enqueued_at, message_col_enqueued_at}, {dead_col_priority, message_col_priority},
+		{dead_col_dedup_hash, message_col_dedup_hash},
 	};
 	const Datum message = message_jsonb(row);
 	Datum values[dead_cols];
@@ -73,12 +74,33 @@ insert_letter(const QueueRow *queue, const MessageRow *row, JobEnd end, int32 at
 	message_json_free(row, message);
 }
 
-/* The state in the history of a job that has left no dead letter. */
+/* Also the state in the history of a job that has left no dead letter. */
 const char *
-state_of(JobEnd end)
+name_of(JobEnd end)
 {
-	Assert(end == JobEnd::replaced || end == JobEnd::cancelled || end == JobEnd::expired);
-	return end == JobEnd::replaced ? "replaced" : end == JobEnd::cancelled ? "cancelled" : "expired";
+	constexpr const char *names[] = {nullptr,	"completed", "replaced", "replaced", "cancelled", "exhausted", "failed",
+									 "expired", "deleted",	 "redriven", "erased",	 "purged",	  "dropped"};
+
+	Assert(end != JobEnd::none);
+	return names[(int) end];
+}
+
+bool
+is_replacement(JobEnd end)
+{
+	return end == JobEnd::replaced || end == JobEnd::superseded;
+}
+
+/* Every end of a single job passes here, whichever table held it. */
+void
+conclude(const QueueRow *queue, const core::Uuid &id, JobEnd end, bool may_hold_key)
+{
+	ereport(DEBUG1, (errmsg_internal("queen: job of queue \"%s\" has ended: %s", queue->name, name_of(end)),
+					 errdetail_internal("Its id is %s.", uuid_text(id))));
+	if (may_hold_key && end != JobEnd::completed && end != JobEnd::replaced)
+		job_note_add(queue->log_id, id, JobNote::lost);
+	if (!is_replacement(end))
+		job_ended_hook(queue, id);
 }
 
 } // namespace
@@ -136,7 +158,7 @@ job_due_end(const QueueRow *queue, const MessageRow *row, JobClaim claim, int32 
 	return row->expires_at <= now ? JobEnd::expired : JobEnd::none;
 }
 
-void
+bool
 job_store_rollbacks(MessageTable *messages, const QueueRow *queue, const MessageRow *before, int32 aborted,
 					int64 remaining_delay)
 {
@@ -149,9 +171,10 @@ job_store_rollbacks(MessageTable *messages, const QueueRow *queue, const Message
 	row.nulls[message_col_receipt] = true;
 	message_put_off(queue, &row, remaining_delay);
 	if (!message_update_unless_locked(messages, before, &row, queue->queue_id))
-		return;
+		return false;
 	failed_delivery_message_note(messages->install_id, row.log_id, row.order, false, aborted, 0);
 	history_add_unreported(queue, before, row.attempts);
+	return true;
 }
 
 bool
@@ -205,13 +228,15 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 	};
 
 	Assert(end != JobEnd::none && row->log_id == queue->log_id);
+	if (end == JobEnd::erased)
+		return conclude(queue, id, end, true);
 	if (end == JobEnd::completed)
 		count(Event::completed);
 	else
 		history_add_unreported(queue, row, deliveries);
 	if (end == JobEnd::expired)
 		count(Event::expired);
-	if (end == JobEnd::cancelled || end == JobEnd::replaced)
+	if (end == JobEnd::cancelled || is_replacement(end))
 		count(end == JobEnd::cancelled ? Event::cancelled : Event::replaced);
 	if (end == JobEnd::exhausted || end == JobEnd::failed || (end == JobEnd::expired && !job_may_vanish(queue, row)))
 	{
@@ -220,14 +245,11 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 	}
 	else if (end != JobEnd::completed)
 	{
-		history_add_message(queue, row, state_of(end), deliveries);
+		history_add_message(queue, row, name_of(end), deliveries);
 		if (end == JobEnd::expired)
 			count(Event::discarded);
 	}
-	if (end != JobEnd::completed && end != JobEnd::replaced)
-		job_note_add(row->log_id, id, JobNote::lost);
-	if (end != JobEnd::replaced)
-		job_ended_hook(queue, id);
+	conclude(queue, id, end, true);
 }
 
 void
@@ -249,17 +271,35 @@ job_end_delayed(const TimerRow *timer, JobEnd end, const QueueRow *queue)
 	}
 	if (queue->kind != QueueKind::work)
 		return;
-	if (end != JobEnd::failed)
-		history_add_delayed(queue, timer, state_of(end));
+	if (end != JobEnd::failed && end != JobEnd::erased)
+		history_add_delayed(queue, timer, name_of(end));
+
 	/* the key of a job that was enqueued with a delay is its id */
-	if (timer->nulls[timer_col_priority] ||
-		strcmp(TextDatumGetCString(timer->values[timer_col_key]), uuid_text(id)) != 0)
-		return;
-	if (end == JobEnd::cancelled)
+	const bool was_enqueued = !timer->nulls[timer_col_priority] &&
+							  strcmp(TextDatumGetCString(timer->values[timer_col_key]), uuid_text(id)) == 0;
+
+	if (was_enqueued && end == JobEnd::cancelled)
 		for (Event event : {Event::cancelled, Event::cancelled_early})
 			event_note_work(own_install_id(), queue->queue_id, DatumGetInt16(timer->values[timer_col_priority]), event,
 							1);
-	job_note_add(queue->log_id, id, JobNote::lost);
+	conclude(queue, id, end, was_enqueued);
+}
+
+void
+job_end_dead(const QueueRow *queue, TupleTableSlot *letter, JobEnd end)
+{
+	if (queue->queue_id == dead_of_no_queue || queue->kind != QueueKind::work)
+		return;
+	if (end == JobEnd::cancelled)
+		history_add_letter(queue, letter, name_of(end));
+	conclude(queue, uuid_from_datum(slot_datum(letter, dead_col_message_id)), end, false);
+}
+
+void
+jobs_end_all(const QueueRow *queue, JobEnd end)
+{
+	if (queue->kind == QueueKind::work)
+		ereport(DEBUG1, (errmsg_internal("queen: all jobs of queue \"%s\" have ended: %s", queue->name, name_of(end))));
 }
 
 } // namespace queen

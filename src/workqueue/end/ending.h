@@ -16,11 +16,17 @@ enum class JobEnd
 {
 	none, /* it goes on */
 	completed,
-	replaced,
+	replaced,	/* by a duplicate, which has its dedup_key now */
+	superseded, /* by a job that is sent or scheduled in its place; users see it as replaced */
 	cancelled,
 	exhausted, /* this and the next one leave a dead letter */
 	failed,
 	expired,
+	deleted,  /* of a dead letter; this and the following ones leave no history */
+	redriven, /* it goes on under another id */
+	erased,
+	purged,
+	dropped,
 };
 
 /* The header with which a job overrides its queue's max_delivery_attempts. */
@@ -58,8 +64,8 @@ job_must_store_rollbacks(const QueueRow *queue, int64 remaining_delay)
 	return queue->options.retry_delay == retry_exponential && remaining_delay > USECS_PER_MINUTE;
 }
 
-/* Do that, as if the worker had called queen.retry, unless another transaction has locked or changed the row. */
-void job_store_rollbacks(MessageTable *messages, const QueueRow *queue, const MessageRow *before, int32 aborted,
+/* Do that, as if the worker had called queen.retry. Returns false if another transaction has locked or changed the row. */
+bool job_store_rollbacks(MessageTable *messages, const QueueRow *queue, const MessageRow *before, int32 aborted,
 						 int64 remaining_delay);
 
 /* Has everybody who wants the job done agreed that it is deleted when it expires? Otherwise it becomes a dead letter. */
@@ -89,6 +95,12 @@ extern JobEndedHook job_ended_hook;
  * history. Pass JobEnd::failed if the caller writes a dead letter. The queue is looked up unless it is given.
  */
 void job_end_delayed(const TimerRow *timer, JobEnd end, const QueueRow *queue = nullptr);
+
+/* The same for a dead letter that the caller has just deleted, and does not run again under its id. */
+void job_end_dead(const QueueRow *queue, TupleTableSlot *letter, JobEnd end);
+
+/* A purge or drop ends a queue's jobs without visiting them. The row has the old log_id. */
+void jobs_end_all(const QueueRow *queue, JobEnd end);
 
 } // namespace queen
 

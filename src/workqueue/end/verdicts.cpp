@@ -74,7 +74,7 @@ JobEnd
 end_of(const QueueRow *queue, const MessageRow *row, JobClaim claim, DeliveryEnd verdict)
 {
 	if (verdict == DeliveryEnd::replace && claim == JobClaim::none)
-		return JobEnd::replaced;
+		return JobEnd::superseded;
 
 	/* an open producer may be replacing it, so leave the decision to a dequeue */
 	const JobEnd end =
@@ -221,7 +221,7 @@ ReportAnswer
 delivery_give_back(ReceiptReader *reader, const JobVerdict *verdict)
 {
 	const QueueRow *queue = &reader->queue;
-	const JobClaim claim = job_note_claim(reader->messages.table, reader->scan.slot);
+	const JobClaim claim = job_note_claim(&reader->messages, reader->scan.slot);
 	MessageRow row = reader->row;
 	DeliveryEnd said = verdict->end;
 
@@ -268,11 +268,7 @@ delivery_give_back(ReceiptReader *reader, const JobVerdict *verdict)
 	job_end(&reader->messages, queue, &row, end, row.attempts);
 	if (claim == JobClaim::cancelled || claim == JobClaim::replaced)
 		return {ReportStatus::cancelled};
-	if (end != JobEnd::replaced)
-		return {ReportStatus::dead};
-	/* its successor must not be dropped as its duplicate */
-	job_note_add(row.log_id, uuid_from_datum(row.values[message_col_id]), JobNote::lost);
-	return {ReportStatus::done};
+	return {end == JobEnd::superseded ? ReportStatus::done : ReportStatus::dead};
 }
 
 bool
@@ -280,7 +276,7 @@ delivery_end_if_cancelled(ReceiptReader *reader)
 {
 	MessageRow row = reader->row;
 
-	if (job_note_claim(reader->messages.table, reader->scan.slot) != JobClaim::cancelled)
+	if (job_note_claim(&reader->messages, reader->scan.slot) != JobClaim::cancelled)
 		return false;
 	row.nulls[message_col_receipt] = true;
 	message_delete(&reader->messages, &reader->row, reader->queue.queue_id);

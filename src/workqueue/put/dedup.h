@@ -19,11 +19,22 @@ enum class DuplicateJob
 /* The argument on_duplicate. 22004, 22023. */
 DuplicateJob duplicate_job_argument(FunctionCallInfo fcinfo, int argno);
 
+core::Uuid dedup_hash_of(Name dedup_key);
+
 /*
  * Give a dedup_key to a message that the caller then adds. For a duplicate that is dropped, returns false and sets
  * message->id to the earlier message's. Waits up to queen.flush_timeout for another producer of the key (QN002).
  */
 bool work_dedup_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMessage *message);
+
+/*
+ * The same for a cron rule's job, which has its hash. An open producer must not stop the timers, so after a moment the
+ * job is admitted without the key.
+ */
+bool work_dedup_admits_occurrence(const pg_uuid_t *tenant, Name queue, WorkMessage message);
+
+/* Give a key, unless it is nil or taken, back to a job that returns. A target waits for producers for a second in all. */
+void work_dedup_reclaim(PutTarget *target, const core::Uuid &hash, const core::Uuid &id);
 
 /* Has a job's dedup_key passed to another job that is yet to run? Locks the key, and the caller must bound that wait. */
 bool work_dedup_has_passed(const QueueRow *queue, Name dedup_key, const core::Uuid &from);
@@ -31,7 +42,7 @@ bool work_dedup_has_passed(const QueueRow *queue, Name dedup_key, const core::Uu
 /* This transaction has ended a job: enqueue the duplicate that it dropped for it, if there is one. */
 void work_dedup_continue(const QueueRow *queue, const core::Uuid &ended);
 
-/* Delete keys that no longer reject anything, as sweep_step does, and end jobs that were cancelled. */
+/* Delete keys that no longer reject anything, as sweep_step does, and end jobs that were cancelled or replaced. */
 bool work_dedup_expire_step(BlockNumber *next);
 
 } // namespace queen

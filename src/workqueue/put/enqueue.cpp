@@ -184,8 +184,8 @@ void
 add_timer(DelayedWriter *delayed, Name queue, const WorkMessage *message)
 {
 	const Datum content = message->is_text ? JsonbPGetDatum(json_datum_to_jsonb(message->content)) : message->content;
-	const TimerMessage later = {message->id, default_partition, message->deliver_at, message->raw,
-								content,	 message->headers,	message->priority,	 message->ttl};
+	const TimerMessage later = {message->id,	  default_partition, message->deliver_at, message->raw,		  content,
+								message->headers, message->priority, message->ttl,		  message->dedup_hash};
 
 	delayed_add(delayed, queue, &later);
 }

@@ -11,10 +11,12 @@
 #include "queue/event_counts.h"
 #include "queue/node.h"
 #include "server/calls/call_site.h"
+#include "server/calls/uuids.h"
 #include "server/memory/kept_array.h"
 #include "server/settings.h"
 #include "workqueue/counts/shard_choice.h"
 #include "workqueue/end/ending.h"
+#include "workqueue/put/survivor.h"
 #include "workqueue/rows/keys.h"
 #include "workqueue/rows/message_content.h"
 
@@ -94,7 +96,7 @@ lock_queue(const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *queue)
 
 /* a rollback to a savepoint releases the locks, so it drops their notes */
 const TransactionParticipant put_participant = {
-	nullptr, nullptr, ended, nullptr, kept_array_sub_committed<notes>, kept_array_sub_aborted<notes>};
+	successors_warn, nullptr, ended, nullptr, kept_array_sub_committed<notes>, kept_array_sub_aborted<notes>};
 
 void
 put_open(PutTarget *target, const pg_uuid_t *tenant, Name queue, bool may_create)
@@ -167,6 +169,7 @@ put_message(PutTarget *target, const WorkMessage *message)
 		message_set_content(&row, message_col_message, JsonbPGetDatum(json_datum_to_jsonb(message->content)));
 	row.values[message_col_headers] = PointerGetDatum(message->headers);
 	row.nulls[message_col_headers] = message->headers == nullptr;
+	uuid_store_unless_nil(message->dedup_hash, row.values, row.nulls, message_col_dedup_hash);
 	message_insert(&target->messages, &row, target->queue.queue_id);
 	event_note_work(target->messages.install_id, target->queue.queue_id, row.priority, Event::added, 1);
 	event_note_work(target->messages.install_id, target->queue.queue_id, row.priority, Event::bytes,

@@ -31,6 +31,7 @@ struct WorkMessage
 	bool duplicate;			/* set by work_dedup_claim: it was dropped, or it replaces another */
 	int64 postponed_by;		/* it enters the queue now, but is hidden for so long */
 	bool is_text;
+	core::Uuid dedup_hash; /* nil: none */
 };
 
 /* A queue that messages are put into. */
@@ -42,6 +43,7 @@ struct PutTarget
 	int64 next_order;
 	int64 orders; /* reserved and not yet used */
 	TimestampTz now;
+	int napped_ms; /* for keys that others hold: key_holder.h */
 };
 
 /*

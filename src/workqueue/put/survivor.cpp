@@ -6,12 +6,10 @@
 #include "workqueue/put/survivor.h"
 
 #include "server/calls/uuids.h"
-#include "workqueue/rows/job_notes.h"
+#include "workqueue/put/moves.h"
+#include "workqueue/rows/receipts.h"
 
 namespace queen
-{
-
-namespace
 {
 
 Expiry
@@ -19,6 +17,9 @@ expiry_of_duplicate(const PutTarget *target, const WorkMessage *duplicate)
 {
 	return expiry_of_new(&target->queue, duplicate->ttl, Max(target->now, duplicate->deliver_at));
 }
+
+namespace
+{
 
 /* It may be deleted unseen only if both producers have agreed to that. */
 Expiry
@@ -52,10 +53,9 @@ survivor_merge_delayed(PutTarget *target, TimerTable *timers, TimerRow *timer, c
 	}
 	if (start == target->now)
 	{
-		const WorkMessage message = {before.id, priority, ttl, before.raw, before.content, before.headers};
-
-		/* insert first, because the content may point into the timer's TOAST table */
-		put_message(target, &message);
+		before.priority = priority;
+		before.ttl = ttl;
+		job_move_from_timer(target, job_of_timer(&before));
 		message_table_flush(&target->messages);
 		timer_delete(timers, timer);
 	}
@@ -77,8 +77,8 @@ survivor_merge_waiting(PutTarget *target, const MessageRow *survivor, const Work
 	const Expiry wanted = expiry_of_duplicate(target, duplicate);
 	MessageRow row = *survivor;
 
-	/* two default expiries are not worth a write for each duplicate, since the end would be a dead letter */
-	if (before.chosen || wanted.chosen)
+	/* two default expiries are not worth a write for each duplicate */
+	if (before.chosen || wanted.chosen || wanted.at - before.at > USECS_PER_DAY)
 		message_set_expiry(&row, merge_expiries(before, wanted));
 	if (before.chosen != wanted.chosen && known_column_count(Table::messages) <= message_col_ttl_chosen)
 		job_note_add(row.log_id, uuid_from_datum(row.values[message_col_id]), JobNote::wanted);
@@ -117,8 +117,9 @@ struct Remembered
 {
 	core::Uuid running;
 	TransactionId xid; /* of the subtransaction, so that a rollback to a savepoint cancels it */
-	Successor successor;
-	Remembered *previous; /* what such a rollback leaves */
+	WorkMessage successor;
+	const char *own_queue; /* its name, if this session has taken the running job */
+	Remembered *previous;  /* what such a rollback leaves */
 };
 
 /* In TopTransactionContext. */
@@ -141,9 +142,9 @@ create_table()
 
 /* A successor without content stands for none. */
 void
-remember(const core::Uuid &running, const Successor &successor)
+remember(const core::Uuid &running, const WorkMessage &successor, const char *own_queue = nullptr)
 {
-	Remembered next = {running, GetCurrentTransactionId(), successor, nullptr};
+	Remembered next = {running, GetCurrentTransactionId(), successor, own_queue, nullptr};
 
 	if (remembered == nullptr)
 		create_table();
@@ -155,30 +156,42 @@ remember(const core::Uuid &running, const Successor &successor)
 	*(Remembered *) hash_search(remembered, &running, HASH_ENTER, nullptr) = next;
 }
 
+/* What rollbacks to savepoints have left of an entry; null if that is no successor. */
+const Remembered *
+current_of(const Remembered *entry)
+{
+	while (entry != nullptr && !TransactionIdIsCurrentTransactionId(entry->xid))
+		entry = entry->previous;
+	return entry != nullptr && entry->successor.content != 0 ? entry : nullptr;
+}
+
 } // namespace
 
 void
-successor_remember(const core::Uuid &running, const Successor *successor)
+successor_remember(const QueueRow *queue, const MessageRow *running, const WorkMessage *successor)
 {
-	const Successor *first = successor_of(running);
-	Successor next = first != nullptr ? *first : *successor;
-	WorkMessage *message = &next.message;
+	const core::Uuid id = uuid_from_datum(running->values[message_col_id]);
+	const WorkMessage *first = successor_of(id);
+	WorkMessage next = first != nullptr ? *first : *successor;
+	/* the handlers of a library's worker send on other connections */
+	const bool is_own = running->tag.worker == 0 && !running->nulls[message_col_receipt] &&
+						receipt_is_of(DatumGetUUIDP(running->values[message_col_receipt]), MyProcPid);
 
 	/* further duplicates are duplicates of the first */
-	if (first != nullptr && successor->message.priority <= message->priority)
+	if (first != nullptr && successor->priority <= next.priority)
 		return;
-	message->priority = successor->message.priority;
-	message->order = 0;
+	next.priority = successor->priority;
+	next.order = 0;
 	if (first == nullptr)
 	{
 		const MemoryContext caller = MemoryContextSwitchTo(TopTransactionContext);
 
-		message->content = datumCopy(message->content, false, -1);
-		if (message->headers != nullptr)
-			message->headers = (Jsonb *) DatumGetPointer(datumCopy(PointerGetDatum(message->headers), false, -1));
+		next.content = datumCopy(next.content, false, -1);
+		if (next.headers != nullptr)
+			next.headers = (Jsonb *) DatumGetPointer(datumCopy(PointerGetDatum(next.headers), false, -1));
 		MemoryContextSwitchTo(caller);
 	}
-	remember(running, next);
+	remember(id, next, is_own ? MemoryContextStrdup(TopTransactionContext, queue->name) : nullptr);
 }
 
 void
@@ -188,16 +201,37 @@ successor_forget(const core::Uuid &running)
 		remember(running, {});
 }
 
-const Successor *
+const WorkMessage *
 successor_of(const core::Uuid &running)
 {
-	const Remembered *entry = nullptr;
+	if (remembered == nullptr)
+		return nullptr;
 
-	if (remembered != nullptr)
-		entry = (const Remembered *) hash_search(remembered, &running, HASH_FIND, nullptr);
-	while (entry != nullptr && !TransactionIdIsCurrentTransactionId(entry->xid))
-		entry = entry->previous;
-	return entry != nullptr && entry->successor.message.content != 0 ? &entry->successor : nullptr;
+	const Remembered *entry = current_of((const Remembered *) hash_search(remembered, &running, HASH_FIND, nullptr));
+
+	return entry != nullptr ? &entry->successor : nullptr;
+}
+
+/* Only once, because in a pool of connections the sender may well be somebody else. */
+void
+successors_warn()
+{
+	static constinit bool warned = false;
+	const char *queue = nullptr;
+	HASH_SEQ_STATUS all;
+
+	if (remembered == nullptr || warned)
+		return;
+	hash_seq_init(&all, remembered);
+	while (const void *found = hash_seq_search(&all))
+		if (const Remembered *entry = current_of((const Remembered *) found); entry != nullptr && queue == nullptr)
+			queue = entry->own_queue;
+	warned = queue != nullptr;
+	if (warned)
+		ereport(WARNING,
+				(errmsg("a job of queue \"%s\" was dropped as a duplicate of one that this session is running", queue),
+				 errdetail("This session will not warn again."),
+				 errhint("To enqueue a job's next run under its dedup_key, pass deliver_at => now().")));
 }
 
 } // namespace queen

@@ -12,6 +12,8 @@
 namespace queen
 {
 
+Expiry expiry_of_duplicate(const PutTarget *target, const WorkMessage *duplicate);
+
 /* The survivor is a locked timer. It becomes a message at once if it is then due. */
 void survivor_merge_delayed(PutTarget *target, TimerTable *timers, TimerRow *timer, const WorkMessage *duplicate);
 
@@ -25,17 +27,14 @@ void survivor_merge_running(PutTarget *target, const MessageRow *survivor, const
  * A job may enqueue its own next run before it is acknowledged. So a transaction remembers a duplicate that it dropped
  * for a running job, and enqueues it if it ends that job.
  */
-struct Successor
-{
-	core::Uuid key_hash;
-	WorkMessage message;
-};
-
-void successor_remember(const core::Uuid &running, const Successor *successor);
+void successor_remember(const QueueRow *queue, const MessageRow *running, const WorkMessage *successor);
 void successor_forget(const core::Uuid &running);
 
 /* Null if there is none. */
-const Successor *successor_of(const core::Uuid &running);
+const WorkMessage *successor_of(const core::Uuid &running);
+
+/* Before the commit: warn if a job of this session has sent a next run that will not be enqueued. */
+void successors_warn();
 
 } // namespace queen
 

@@ -6,8 +6,7 @@
 #include "workqueue/rows/job_notes.h"
 
 #include "server/calls/uuids.h"
-#include "server/memory/local_cache.h"
-#include "workqueue/rows/message_rows.h"
+#include "workqueue/rows/expiry_scan.h"
 
 namespace queen
 {
@@ -49,37 +48,40 @@ may_have_keys(IndexScan *scan, int64 log_id)
 	return index_scan_next_entry(scan, ForwardScanDirection);
 }
 
-/* A delivery that was undone leaves no attempt, but a trace in the row's header, until VACUUM freezes it. */
-bool
-is_untouched(TupleTableSlot *message)
+/* The key of a note begins with the time in its job's id, where the hash of a dedup_key hardly ever falls. */
+void
+scan_start_between(IndexScan *scan, int64 log_id, TimestampTz from, TimestampTz until, core::Uuid (&bounds)[2])
 {
-	const RowHolder holder = row_holder(message);
-
-	return !TransactionIdIsValid(holder.xmax) && (holder.infomask & HEAP_UPDATED) == 0 &&
-		   (holder.infomask & HEAP_XMIN_FROZEN) != HEAP_XMIN_FROZEN &&
-		   DatumGetInt16(slot_datum(message, message_col_attempts)) == 0;
+	bounds[0] = first_id_due_at(from);
+	bounds[1] = first_id_due_at(until);
+	index_scan_start(scan, {log_id, {key_from, &bounds[0]}, {key_below, &bounds[1]}});
 }
 
-/*
- * A restore or pg_repack erases those traces, too. Both give the table a new file, or the session a new log, so it is
- * enough to ask once whether the log has keys at all.
- */
+/* One search answers for all of a call's ready jobs that were enqueued within a day, and committed before it. */
 bool
-may_have_lost_traces(Relation messages, int64 log_id)
+may_have_notes(const MessageTable *messages, TupleTableSlot *message)
 {
-	static constinit LocalCache<bool, 256> has_keys = {};
-	const Oid file = messages->rd_rel->relfilenode;
+	NoteRange *range = &messages->notes;
+	const int64 log_id = slot_int8(message, message_col_log_id);
+	const TimestampTz at = id_due_time(uuid_from_datum(slot_datum(message, message_col_id)));
+	core::Uuid bounds[2];
+	IndexScan scan;
 
-	if (has_keys.find(log_id, file) == nullptr)
-	{
-		IndexScan scan;
+	/* only a job that somebody has can get a note during the call */
+	if (!slot_attisnull(message, message_col_visible_at + 1) || TransactionIdIsValid(row_holder(message).xmax))
+		return true;
+	if (range->log_id == log_id && at >= range->from && at < range->from + USECS_PER_DAY)
+		return !range->is_empty || XidInMVCCSnapshot(row_inserter(message), range->before);
+	scan_open(&scan);
+	scan_start_between(&scan, log_id, at, at + USECS_PER_DAY, bounds);
 
-		scan_open(&scan);
-		/* the right side comes first, so an error leaves no entry */
-		has_keys.enter(log_id, file) = may_have_keys(&scan, log_id);
-		index_scan_close(&scan);
-	}
-	return has_keys.enter(log_id, file);
+	const NoteRange found = {log_id, at, !index_scan_next_entry(&scan, ForwardScanDirection),
+							 RegisterSnapshotOnOwner(scan.snapshot, messages->owner)};
+
+	UnregisterSnapshotFromOwner(range->before, messages->owner);
+	*range = found;
+	index_scan_close(&scan);
+	return !range->is_empty;
 }
 
 /* Returns false if another transaction, which may be open, has inserted it. */
@@ -157,7 +159,7 @@ job_note_cancel(int64 log_id, const core::Uuid &id)
 }
 
 bool
-job_note_await_cancel(int64 log_id, const core::Uuid &id)
+job_note_find_cancel(int64 log_id, const core::Uuid &id, TransactionId *open)
 {
 	const core::Uuid key = key_of_note(id, JobNote::cancelled);
 
@@ -170,14 +172,41 @@ job_note_await_cancel(int64 log_id, const core::Uuid &id)
 		scan_open(&scan, &dirty);
 
 		const bool found = index_scan_first(&scan, {log_id, &key});
-		const bool open = found && TransactionIdIsValid(dirty.xmin);
+		/* it may be withdrawn in a moment, although its transaction goes on */
+		const bool is_speculative = found && TransactionIdIsValid(dirty.xmin) && dirty.speculativeToken != 0;
 
-		if (open)
+		*open = found ? dirty.xmin : InvalidTransactionId;
+		if (is_speculative)
 			wait_for_row_owner(&scan);
 		index_scan_close(&scan);
-		if (!open)
+		if (!is_speculative)
 			return found;
 	}
+}
+
+bool
+job_note_await_cancel(int64 log_id, const core::Uuid &id)
+{
+	for (TransactionId open;; XactLockTableWait(open, nullptr, nullptr, XLTW_None))
+		if (const bool found = job_note_find_cancel(log_id, id, &open); !TransactionIdIsValid(open))
+			return found;
+}
+
+LocalArray<core::Uuid>
+job_notes_cancelled(int64 log_id)
+{
+	LocalArray<core::Uuid> ids = {};
+	core::Uuid bounds[2];
+	IndexScan scan;
+
+	scan_open(&scan);
+	/* a wrong clock may have made the id */
+	scan_start_between(&scan, log_id, DT_NOBEGIN, GetCurrentTimestamp() + 20 * 365 * USECS_PER_DAY, bounds);
+	while (index_scan_next(&scan))
+		if (job_note_is_row(scan.slot, JobNote::cancelled))
+			ids.append(uuid_from_datum(slot_datum(scan.slot, job_key_col_message_id)));
+	index_scan_close(&scan);
+	return ids;
 }
 
 void
@@ -210,11 +239,11 @@ job_note_hold(int64 log_id, const core::Uuid &id)
 }
 
 JobClaim
-job_note_claim(Relation messages, TupleTableSlot *message)
+job_note_claim(const MessageTable *messages, TupleTableSlot *message)
 {
 	const int64 log_id = slot_int8(message, message_col_log_id);
 
-	if (tables_are_of_1_0() || (is_untouched(message) && !may_have_lost_traces(messages, log_id)))
+	if (tables_are_of_1_0() || !may_have_notes(messages, message))
 		return JobClaim::none;
 
 	const core::Uuid id = uuid_from_datum(slot_datum(message, message_col_id));

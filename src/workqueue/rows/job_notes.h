@@ -8,7 +8,8 @@
 #define QUEEN_WORKQUEUE_ROWS_JOB_NOTES_H
 
 #include "core/types.h"
-#include "server/tables/table_access.h"
+#include "server/memory/containers.h"
+#include "workqueue/rows/message_rows.h"
 
 namespace queen
 {
@@ -52,6 +53,12 @@ void job_note_cancel(int64 log_id, const core::Uuid &id);
 /* Has the job been cancelled? Waits for an open transaction that cancels it. */
 bool job_note_await_cancel(int64 log_id, const core::Uuid &id);
 
+/* The same without that wait. *open is the transaction, or invalid. */
+bool job_note_find_cancel(int64 log_id, const core::Uuid &id, TransactionId *open);
+
+/* The ids of all jobs with that note. */
+LocalArray<core::Uuid> job_notes_cancelled(int64 log_id);
+
 /* A job that has ended starts anew: delete what would end it again, or free its dedup_key. It must not be cancelled. */
 void job_notes_clear(int64 log_id, const core::Uuid &id);
 
@@ -67,8 +74,8 @@ enum class JobClaim
 	cancelled,
 };
 
-/* The slot has a row of queen.messages. Costs nothing for a first delivery in a queue without dedup keys. */
-JobClaim job_note_claim(Relation messages, TupleTableSlot *message);
+/* The slot has a row of queen.messages. The first deliveries of a call mostly share one lookup. */
+JobClaim job_note_claim(const MessageTable *messages, TupleTableSlot *message);
 
 } // namespace queen
 

@@ -173,6 +173,7 @@ message_table_open(MessageTable *messages, LOCKMODE mode)
 	messages->batch = {};
 	messages->mover = nullptr;
 	messages->context = CurrentMemoryContext;
+	messages->notes = {};
 }
 
 void
@@ -194,6 +195,7 @@ message_table_close(MessageTable *messages)
 		CommandCounterIncrement();
 		rollup_settle();
 	}
+	UnregisterSnapshotFromOwner(messages->notes.before, messages->owner);
 	for (Relation index : {messages->keyed, messages->by_id})
 		if (index != nullptr)
 			index_close(index, mode_of(messages));

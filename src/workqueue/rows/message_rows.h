@@ -41,7 +41,8 @@ enum MessageColumn : int
 	message_col_message_text, /* this and the following ones since version 1.2; see message_content.h */
 	message_col_ttl_chosen,
 	message_col_expires_by_id,
-	message_col_delivery_tag, /* since version 1.3 */
+	message_col_delivery_tag, /* this and the next one since version 1.3 */
+	message_col_dedup_hash,
 	message_cols,
 };
 
@@ -50,6 +51,15 @@ inline constexpr int64 orders_of_draw = 65536;
 
 /* Added to the order of a message with a key, so that scans for the others can stop before these. */
 inline constexpr int64 keyed_orders = INT64CONST(1) << 62;
+
+/* What a call has found out about the notes on a range of jobs: see job_notes.h. */
+struct NoteRange
+{
+	int64 log_id;
+	TimestampTz from; /* of id_due_time */
+	bool is_empty;
+	Snapshot before; /* null until the first search, which it precedes */
+};
 
 /* The table, its indexes, and what changes rows. */
 struct MessageTable
@@ -65,6 +75,7 @@ struct MessageTable
 	RowBatch batch;		   /* of new rows */
 	RowMover *mover;	   /* null until message_moves_begin */
 	MemoryContext context; /* where it was opened */
+	mutable NoteRange notes;
 };
 
 /* A row. Its datums point into the slot that it was read from. */

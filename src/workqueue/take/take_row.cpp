@@ -87,6 +87,35 @@ write_delivery(Take *take, TupleTableSlot *slot, const MessageRow *before, Messa
 	return true;
 }
 
+/* Is the count of its rollbacks final? */
+bool
+is_settled(Take *take, const MessageRow *row, bool own, int32 aborted)
+{
+	if (failed_delivery_message_is_settled(take->messages.install_id, row->log_id, row->order, own, aborted))
+		return true;
+	look_again_at(take, take->now + failed_delivery_settling);
+	return false;
+}
+
+/* Another delivery has begun and rolled back since the count was read. Restore the row, and release it soon. */
+RowOutcome
+undo_delivery(Take *take, MessageRow before)
+{
+	MessageRow written;
+
+	admission_end(&take->admission, 0, 0);
+	message_table_flush(&take->messages);
+	(void) find_row(take->messages.table, take->messages.by_id, {DatumGetUUIDP(before.values[message_col_id])},
+					[&](TupleTableSlot *slot) {
+						message_row_read(slot, &written);
+						before.tid = written.tid;
+						before.values[message_col_shard] = written.values[message_col_shard];
+						(void) message_update_unless_locked(&take->messages, &written, &before, take->queue->queue_id);
+					});
+	take->taken.must_commit = take->taken.alone = true;
+	return RowOutcome::gone;
+}
+
 /* The row of a job whose lease has ended, without that delivery if its worker had promised not to start it. */
 MessageRow
 without_unstarted(MessageRow row)
@@ -128,7 +157,8 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 		return RowOutcome::gone;
 	message_row_read(slot, &before);
 
-	const JobClaim claim = job_note_claim(take->messages.table, slot);
+	const bool own = row_is_own(slot);
+	const JobClaim claim = job_note_claim(&take->messages, slot);
 
 	if (claim == JobClaim::held)
 	{
@@ -136,8 +166,9 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 		look_again_at(take, take->now + held_retry);
 		return RowOutcome::later;
 	}
-	aborted =
-		failed_delivery_message(take->messages.install_id, before.log_id, before.order, row_is_own(slot), &not_before);
+	aborted = failed_delivery_message(take->messages.install_id, before.log_id, before.order, own, &not_before);
+	if (!is_settled(take, &before, own, aborted))
+		return RowOutcome::later;
 	row = without_unstarted(before);
 	deliveries = row.attempts + aborted;
 
@@ -152,7 +183,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 		take->taken.must_commit = true;
 		if (take->look_only)
 			return RowOutcome::left;
-		job_store_rollbacks(&take->messages, take->queue, &before, aborted, not_before - take->now);
+		(void) job_store_rollbacks(&take->messages, take->queue, &before, aborted, not_before - take->now);
 		return RowOutcome::gone;
 	}
 	if (aborted > 0 && not_before > take->now)
@@ -200,6 +231,8 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 		row.values[message_col_shard] = Int16GetDatum(take->shard);
 	row.nulls[message_col_receipt] = row.nulls[message_col_delivered_at] = false;
 	written = write_delivery(take, slot, &before, &row);
+	if (written && !is_settled(take, &before, own, aborted))
+		return undo_delivery(take, before);
 	admission_end(&take->admission, written, written ? row.visible_at : 0);
 	if (!written)
 		return RowOutcome::gone;
