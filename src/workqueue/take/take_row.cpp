@@ -97,7 +97,7 @@ is_settled(Take *take, const MessageRow *row, bool own, int32 aborted)
 	return false;
 }
 
-/* Another delivery has begun and rolled back since the count was read. Restore the row, and release it soon. */
+/* Another delivery has rolled back, and was not counted when we looked. Restore the row, and release it soon. */
 RowOutcome
 undo_delivery(Take *take, MessageRow before)
 {
@@ -167,7 +167,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 		return RowOutcome::later;
 	}
 	aborted = failed_delivery_message(take->messages.install_id, before.log_id, before.order, own, &not_before);
-	if (!is_settled(take, &before, own, aborted))
+	if (aborted > 0 && !is_settled(take, &before, own, aborted))
 		return RowOutcome::later;
 	row = without_unstarted(before);
 	deliveries = row.attempts + aborted;

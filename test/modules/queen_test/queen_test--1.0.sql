@@ -12,6 +12,10 @@ CREATE FUNCTION queen_test_fail_at_commit() RETURNS void LANGUAGE C VOLATILE AS 
 COMMENT ON FUNCTION queen_test_fail_at_commit() IS
 'Raise an error from this library''s PRE_COMMIT callback, after what it runs there.';
 
+CREATE FUNCTION queen_test_pause_at_end() RETURNS void LANGUAGE C VOLATILE AS 'MODULE_PATHNAME';
+COMMENT ON FUNCTION queen_test_pause_at_end() IS
+'When this transaction has ended, and before queen learns of that, the session stands still while the data directory has a file "paused".';
+
 CREATE FUNCTION queen_test_lock_partition(partition_id bigint) RETURNS void LANGUAGE C VOLATILE STRICT AS '$libdir/queen', 'queen_lock_partition';
 COMMENT ON FUNCTION queen_test_lock_partition(bigint) IS
 'Lock a partition against appends until this transaction ends, as retention does.';

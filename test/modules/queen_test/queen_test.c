@@ -6,6 +6,8 @@
  */
 #include "postgres.h"
 
+#include <unistd.h>
+
 #include "access/transam.h"
 #include "access/xact.h"
 #include "catalog/pg_database.h"
@@ -18,6 +20,7 @@
 #include "utils/guc.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
+#include "utils/wait_event.h"
 
 PG_MODULE_MAGIC;
 
@@ -26,6 +29,7 @@ PGDLLEXPORT void _PG_init(void);
 PG_FUNCTION_INFO_V1(queen_test_close_gate);
 PG_FUNCTION_INFO_V1(queen_test_run_at_commit);
 PG_FUNCTION_INFO_V1(queen_test_fail_at_commit);
+PG_FUNCTION_INFO_V1(queen_test_pause_at_end);
 PG_FUNCTION_INFO_V1(queen_test_lock_seeks);
 PG_FUNCTION_INFO_V1(queen_test_use_xids);
 
@@ -38,6 +42,20 @@ typedef struct LateQuery
 static LateQuery *first_query = NULL;
 static LateQuery *last_query = NULL;
 static bool fail = false;
+static bool pauses = false;
+
+/* No lock can be waited for once a transaction has ended. */
+static void
+pause_while_asked(void)
+{
+	if (!pauses)
+		return;
+	pauses = false;
+	pgstat_report_wait_start(PG_WAIT_EXTENSION);
+	while (access("paused", F_OK) == 0)
+		pg_usleep(10000);
+	pgstat_report_wait_end();
+}
 
 static void
 run_all(void)
@@ -67,6 +85,7 @@ at_transaction_event(XactEvent event, void *arg)
 		case XACT_EVENT_PREPARE:
 			first_query = last_query = NULL; /* in TopTransactionContext */
 			fail = false;
+			pause_while_asked();
 			break;
 		default:
 			break;
@@ -116,6 +135,13 @@ Datum
 queen_test_fail_at_commit(PG_FUNCTION_ARGS)
 {
 	fail = true;
+	PG_RETURN_VOID();
+}
+
+Datum
+queen_test_pause_at_end(PG_FUNCTION_ARGS)
+{
+	pauses = true;
 	PG_RETURN_VOID();
 }
 
