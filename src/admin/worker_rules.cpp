@@ -7,6 +7,7 @@
 
 #include "admin/worker_declaration.h"
 #include "queue/node.h"
+#include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/sql_call.h"
 #include "server/rights/rights.h"
@@ -179,6 +180,24 @@ prune(const RuleSet *set, Name queue)
 		});
 }
 
+/* A codec may encode the same message differently each time. */
+uint64
+release_of(NullableDatum rules)
+{
+	uint64 hash = 1;
+
+	for (Jsonb *rule : json_array_read(json_field_jsonb(rules), "rules"))
+	{
+		JsonbValue *given = jsonb_member(rule, "message");
+		Jsonb *message = given != nullptr ? JsonbValueToJsonb(given) : nullptr;
+
+		if (message != nullptr && JB_ROOT_IS_OBJECT(message) && jsonb_member(message, "queen_codec") != nullptr)
+			rule = jsonb_without(rule, "message");
+		hash = hash_of({JsonbPGetDatum(rule), false}, hash);
+	}
+	return hash;
+}
+
 } // namespace
 
 void
@@ -203,7 +222,7 @@ declaration_set_rules(Declaration *declaration, Jsonb *cron)
 	for (const Name queue : declaration->work_queues)
 		profile->cron_queues.add(queue);
 	profile->cron_owner = hash_of(headers, hash_of(prefix, 0));
-	profile->cron_release = hash_of(rules, 0);
+	profile->cron_release = release_of(rules);
 	find_newer(&set);
 	for (const Rule &rule : set.rules)
 	{

@@ -13,6 +13,7 @@
 #include "log/segments/partition_lock.h"
 #include "log/segments/segment_rows.h"
 #include "message/redriven.h"
+#include "server/tables/rewrites.h"
 
 namespace queen
 {
@@ -203,14 +204,15 @@ next_partition(ErasePass *pass, int64 log_id)
 	SegmentTable segments;
 	TimestampTz created_at;
 	bool found;
+	Snapshot snapshot = register_snapshot_for({Table::log_partitions});
 
 	partition_table_open(&partitions, AccessShareLock);
 	if (only != nullptr)
 		found =
 			partition_find(&partitions, log_id, name_from_cstring(only), &row) && row.partition_id > pass->partition_id;
 	else
-		found =
-			partition_page(&partitions, log_id, pass->partition_id + 1, PG_INT64_MAX, GetActiveSnapshot(), &row, 1) > 0;
+		found = partition_page(&partitions, log_id, pass->partition_id + 1, PG_INT64_MAX, snapshot, &row, 1) > 0;
+	UnregisterSnapshot(snapshot);
 	partition_table_close(&partitions);
 	if (!found)
 		return false;

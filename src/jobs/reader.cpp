@@ -8,6 +8,7 @@
 #include "core/uuid7.h"
 #include "message/dead_letters.h"
 #include "message/failed_deliveries.h"
+#include "server/tables/rewrites.h"
 #include "server/calls/uuids.h"
 #include "server/settings.h"
 #include "timers/occurrences.h"
@@ -337,6 +338,9 @@ job_reader_open(JobReader *reader, Name queue, LOCKMODE mode, const char *hint_f
 	reader->timers_by_id =
 		tables_are_before_1_2() ? nullptr : open_index(reader->timers.table, {timer_col_message_id + 1}, mode, false);
 	message_table_open(&reader->messages, mode);
+	lock_tables({Table::log_timer_rules});
+	if (!tables_are_before_1_2())
+		lock_tables({Table::finished_jobs, Table::job_attempts});
 	take_snapshot(reader);
 }
 

@@ -3,6 +3,7 @@
  *
  * Raises. No locks but the table's. Runs in backends, also on a standby.
  */
+#include "server/tables/rewrites.h"
 #include "server/calls/call_site.h"
 #include "server/calls/result_rows.h"
 #include "server/settings.h"
@@ -33,7 +34,7 @@ template <typename Read>
 void
 read_timers(Read read)
 {
-	Snapshot snapshot = register_latest_snapshot();
+	Snapshot snapshot = register_snapshot_for({Table::log_timers});
 	TimerTable timers;
 
 	timer_table_open(&timers, AccessShareLock);

@@ -27,7 +27,8 @@ BEGIN
 				id := queen.enqueue(q, '"old"', dedup_key => 'k', delay => CASE step WHEN 'delay' THEN interval '1 h' END);
 				INSERT INTO first_jobs VALUES (q, id);
 			WHEN 'drop', 'replace' THEN
-				said := CASE queen.enqueue(q, '"new"', dedup_key => 'k', on_duplicate => step) WHEN id THEN 'dropped' ELSE 'added' END;
+				SELECT CASE WHEN duplicate THEN 'dropped' ELSE 'added' END INTO said
+				FROM queen.enqueue_many(q, format('[{"message": "new", "dedup_key": "k", "on_duplicate": "%s"}]', step)::jsonb);
 			WHEN 'take' THEN PERFORM queen.dequeue(q, 1, '1 h');
 			WHEN 'complete', 'reject', 'fail', 'requeue' THEN EXECUTE format('SELECT queen.%s(message_id, receipt) FROM queen.dequeue(%L)', step, q);
 			WHEN 'postpone' THEN PERFORM queen.postpone(message_id, receipt, '1 h') FROM queen.dequeue(q);
@@ -85,7 +86,7 @@ CALL observe('cleanup', 'look', 'run drop', 'hours drain');
 -- the same in a copy, from which this session has taken a job before
 SELECT count(queen.declare_queue(queue, 'work', (lines[1]::jsonb) -> 'options')), count(queen.enqueue(queue, '0')) FROM exports;
 SELECT count(act(queue, 'complete')) FROM exports;
-SELECT count(queen.import_queue(queue, array_to_string(lines, E'\n'))) FROM exports;
+SELECT count(queen.import_queue(queue, array_to_string(lines, E'\n'), append => true)) FROM exports;
 CALL observe('import', 'look', 'run drop', 'hours drain');
 SELECT state, event, result, array_position('{duplicate, cancellation, expiry, cleanup, import}', event) FROM cells JOIN states USING (n)
 ORDER BY n \crosstabview 1 2 3 4

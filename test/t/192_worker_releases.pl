@@ -12,7 +12,10 @@ use Test::More;
 
 my $node = with_clock(sub { workers_node('worker_releases') });
 
-sub release { return { sources => [ { queue => 'jobs' } ], cron => { prefix => 'app:', rules => [ map { { queue => 'jobs', name => "app:$_", cron => '@yearly' } } @_ ] } }; }
+# as with a codec that encrypts, each worker has other messages
+my $nonce = 0;
+sub release { return { sources => [ { queue => 'jobs' } ], cron => { prefix => 'app:', rules => [ map { { queue => 'jobs', name => "app:$_", cron => '@yearly',
+	message => { queen_codec => 'aes', json => 'n' . $nonce++ } } } @_ ] } }; }
 sub rules { return sql(q{SELECT string_agg(substr(timer_key, 5), ' ' ORDER BY timer_key) FROM queen.list_cron_rules('jobs')}); }
 
 stop_clock('wall');
@@ -24,7 +27,7 @@ is(rules(), 'both new', 'a new release replaces the rules');
 declare($old, $old_release, { repeat => \1 });
 is(rules(), 'both new', 'the old one does not undo that');
 report($old, [], { state => 'stopped' });
-$old = new_worker($old_release);
+$old = new_worker(release(qw(both old)));
 is(rules(), 'both new', 'nor if it is restarted');
 
 with_clock(sub { $node->restart });
