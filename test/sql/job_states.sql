@@ -110,10 +110,10 @@ SELECT act('js aged', 'days days days drop days drain');
 
 -- Cron rules: a dedup_key is shared with producers, and a job that will expire first holds nothing back.
 SELECT act('js cron', 'add');
-SELECT verdict FROM unnest('{a, b}'::text[]) r, queen.declare_cron('js cron', r, '@every 1 hour', to_jsonb(r), options => '{"dedup_key": "k"}');
+SELECT verdict FROM unnest('{a, b}'::text[]) r, queen.declare_cron('js cron', r, '@every 1h', to_jsonb(r), options => '{"dedup_key": "k"}');
 SELECT act('js cron', 'hours fire complete drain'), length(act('js cron', 'hours fire drop drain'));
 SELECT sum(skipped) FROM queen.list_cron_rules('js cron');
-SELECT verdict FROM queen.declare_cron('js skip', 'r', '@every 1 hour', '"next"', options => '{"skip_while": "waiting", "ttl": "1 day"}');
+SELECT verdict FROM queen.declare_cron('js skip', 'r', '@every 1h', '"next"', options => '{"skip_while": "waiting", "ttl": "1 day"}');
 SELECT act('js skip', 'hours fire doom hours fire drain');
 
 -- Slips that would go unnoticed.
