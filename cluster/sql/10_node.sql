@@ -58,10 +58,10 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 	FROM queen_node.membership m
 $$;
 
--- Another server acts on what this transaction has returned, so a crash must not undo it.
+-- Another server acts on what this transaction has returned, so neither a crash nor a failover may undo it.
 CREATE FUNCTION queen_node.commit_durably()
 RETURNS text LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
-	SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'
+	SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') <> 'remote_apply'
 $$;
 
 -- A removed node has missed changes of queues, groups and rights.
@@ -156,6 +156,17 @@ $$;
 -- One check of queen.wait_any, which cannot be called from a function.
 CREATE FUNCTION queen_node.which_have_work(queues text[], consumer_groups text[], OUT ready_queues text[], OUT ready_groups text[])
 LANGUAGE C AS '$libdir/queen', 'queen_node_which_have_work';
+
+-- Nulls if there may be work. Otherwise none appears for so long, unless one of these slots of the board's digest changes.
+CREATE FUNCTION queen_node.watch(queues text[], consumer_groups text[], partition text, OUT milliseconds integer, OUT slots integer[])
+LANGUAGE C AS '$libdir/queen', 'queen_node_watch';
+
+CREATE FUNCTION queen_node.hint_counters(OUT sent bigint, OUT coalesced bigint, OUT dropped bigint) LANGUAGE C AS '$libdir/queen', 'queen_node_count_hints';
+CREATE FUNCTION queen_node.count_hints(OUT sent bigint, OUT coalesced bigint, OUT dropped bigint)
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+	SELECT queen_node.check_right('queen.stat_collector');
+	SELECT * FROM queen_node.hint_counters()
+$$;
 
 CREATE FUNCTION queen_node.set_application(name text) RETURNS text RETURN set_config('application_name', name, false);
 

@@ -26,6 +26,10 @@ BEGIN
 	WITH added AS (
 		INSERT INTO queen_node.forwarded SELECT t, queen.bucket(queue, p) FROM unnest(tokens, partitions) u (t, p) ON CONFLICT DO NOTHING RETURNING token)
 	SELECT array_agg(token) INTO claimed FROM added;
+	-- The first attempt may be visible without having reached the standby. Only a commit that has written something waits for that.
+	IF claimed IS NULL THEN
+		PERFORM FROM queen_node.forwarded WHERE token = tokens[1] FOR KEY SHARE;
+	END IF;
 	RETURN claimed;
 END
 $$;

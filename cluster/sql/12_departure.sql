@@ -241,11 +241,12 @@ BEGIN
 		INSERT INTO queen.log_dropped (dropped_id, partition_id, dropped_at) SELECT nextval('queen.dropped_ids'), partition_id, now() FROM gone;
 		DELETE FROM queen.dead_letters r WHERE queen.bucket(r.queue, coalesce(r.partition, 'Default')) = ANY (ended.buckets) AND r.partition IS NOT NULL;
 		DELETE FROM queen_node.buckets WHERE bucket = ANY (ended.buckets);
-		UPDATE queen_node.membership SET epoch = epoch + 1;
 	ELSE
 		PERFORM queen_node.unpack_timers(ended.timers);
 		UPDATE queen_node.buckets SET state = 'open' WHERE bucket = ANY (ended.buckets);
 	END IF;
+	-- a new version of the row tells the proxies' waiters, also of buckets that are open again
+	UPDATE queen_node.membership SET epoch = epoch + (arrived IS TRUE)::integer;
 	DELETE FROM queen_node.departing_partitions;
 	PERFORM queen_node.commit_durably();
 END

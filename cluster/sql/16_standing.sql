@@ -91,3 +91,15 @@ BEGIN
 END
 $$;
 
+CREATE FUNCTION queen_node.read_board(known_total bigint, OUT era bigint, OUT total bigint, OUT digest text)
+LANGUAGE C STRICT AS '$libdir/queen', 'queen_node_read_board';
+
+-- Goes with each ping. When mark changes, waiters look again, and the forwarder checks for failovers and abandoned moves.
+CREATE FUNCTION queen_node.read_news(known_total bigint, OUT mark text, OUT total bigint, OUT digest text)
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+BEGIN
+	SELECT b.era || concat(' ', (SELECT xmin FROM queen_node.membership), (SELECT date_trunc('second', now()) FROM queen_node.departure)), b.total, b.digest
+	INTO mark, total, digest FROM queen_node.read_board(known_total) b;
+END
+$$;
+

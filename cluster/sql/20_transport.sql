@@ -20,6 +20,12 @@ CREATE FUNCTION queen_proxy.send_version(node integer) RETURNS boolean LANGUAGE 
 	CLUSTER 'queen_cluster'; RUN ON node; SELECT pg_catalog.to_regproc('queen_node.serve') IS NOT NULL;
 $$;
 CREATE FUNCTION queen_proxy.is_updated(node integer) RETURNS boolean LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_is_updated';
+CREATE FUNCTION queen_proxy.connect(node integer, only_detour boolean) RETURNS void LANGUAGE C STRICT AS 'MODULE_PATHNAME', 'queen_cluster_connect';
+CREATE FUNCTION queen_proxy.failure_reason(node integer) RETURNS text LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_failure_reason';
+
+-- The detail of a warning about a node, or about the one that has failed last.
+CREATE FUNCTION queen_proxy.with_reason(detail text, state text, node integer DEFAULT NULL) RETURNS text
+RETURN concat_ws(E'\n', detail, CASE WHEN state LIKE '08%' THEN queen_proxy.failure_reason(node) END);
 
 CREATE FUNCTION queen_proxy.raise_failure(failure text[])
 RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
@@ -185,10 +191,10 @@ $install$;
 
 -- The calls of the outbox can be repeated, and their caller writes anyway.
 SELECT queen_proxy.install_function(('queen_node.' || name)::regproc, of_tenant, changes) FROM (VALUES
-	(true, false, '{has_work, which_have_work, read_group, push_once, accept_outbox}'::text[]),
+	(true, false, '{has_work, which_have_work, watch, read_group, push_once, accept_outbox}'::text[]),
 	(true, true, '{confirm_group, settle_kind}'),
 	(false, false, '{read_map, read_standing, read_arrivals, set_application, forget_tokens, summary, count_leftovers, read_departure, undecided_arrivals,
-		read_version}'),
+		read_version, count_hints}'),
 	(false, true, '{join_cluster, leave_cluster, change_peers, inherit_buckets, admit, note_epochs, advance_epoch, repair, delete_copies,
 		begin_departure, touch_departure, set_state, settle_segments, send_segments, count_leases, seal, send_state, end_departure,
 		withdraw_departure, touch_arrival, receive_segments, receive_state, settle_arrival}')

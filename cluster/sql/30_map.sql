@@ -83,7 +83,7 @@ BEGIN
 			PERFORM queen_proxy.remember('epoch', n, NULL);
 			BEGIN
 				IF skip_away AND queen_proxy.is_away(n) THEN
-					failure := ARRAY['08001', format('node %s is away', n)];
+					failure := ARRAY['08001', format('node %s is away', n), queen_proxy.failure_reason(n)];
 				ELSE
 					maps := maps || queen_proxy.standing_of(n);
 				END IF;
@@ -149,7 +149,8 @@ CREATE FUNCTION queen_proxy.leave_out(node integer, state text, message text)
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
 	IF queen_proxy.recall('skipped_in', node) IS DISTINCT FROM queen_proxy.statement_mark() THEN
-		RAISE WARNING USING ERRCODE = state, MESSAGE = message, DETAIL = format('The call goes on without node %s: its rows are missing, and nothing is changed there.', node),
+		RAISE WARNING USING ERRCODE = state, MESSAGE = message,
+			DETAIL = queen_proxy.with_reason(format('The call goes on without node %s: its rows are missing, and nothing is changed there.', node), state, node),
 			HINT = 'queen_cluster.list_nodes() shows the state of all nodes. Repeat a change when they are up.';
 	END IF;
 	PERFORM queen_proxy.remember('skipped_in', node, queen_proxy.statement_mark());
@@ -159,7 +160,8 @@ $$;
 -- For an answer of "absent", which needs all nodes. Returns false.
 CREATE FUNCTION queen_proxy.check_none_left_out()
 RETURNS boolean LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
-	SELECT queen_proxy.raise_failure(ARRAY['08001', format('could not connect to node %s', n), 'The other nodes do not have what the call looks for.'])
+	SELECT queen_proxy.raise_failure(ARRAY['08001', format('could not connect to node %s', n),
+		queen_proxy.with_reason('The other nodes do not have what the call looks for.', '08001', n)])
 	FROM unnest(queen_proxy.node_numbers()) n WHERE queen_proxy.recall('skipped_in', n) = queen_proxy.statement_mark();
 	SELECT false
 $$;
@@ -233,11 +235,9 @@ RETURNS TABLE (node integer, epoch bigint, buckets integer[], connection text, o
 	SELECT queen_proxy.refresh_map(false) WHERE queen_proxy.node_numbers(false) <> '{}';
 	SELECT n, queen_proxy.recall('epoch', n), coalesce(o.buckets, '{}'), c, (
 		-- or a client would take the port of its proxy
-		SELECT CASE WHEN bool_or(m[1] = 'service') THEN jsonb '{}' ELSE '{"port": "5432"}' END
-			|| jsonb_object_agg(m[1], regexp_replace(coalesce(m[2], m[3]), '\\(.)', '\1', 'g'))
-		FROM regexp_matches(c, '(\w+)\s*=\s*(?:''((?:[^''\\]|\\.)*)''|(?!'')((?:[^\s\\]|\\.)*))', 'g') m
-		WHERE m[1] !~ '^(ssl|gss|require|channel_binding|passfile)')
-	FROM unnest(queen_proxy.node_numbers(false)) n CROSS JOIN queen_proxy.connection_of(n) c
+		SELECT CASE WHEN bool_or(keyword = 'service') THEN jsonb '{}' ELSE '{"port": "5432"}' END || jsonb_object_agg(keyword, value)
+		FROM queen_proxy.each_keyword(c) WHERE keyword !~ '^(ssl|gss|require|channel_binding|passfile)')
+	FROM unnest(queen_proxy.node_numbers(false)) n CROSS JOIN queen_proxy.rotate_hosts(queen_proxy.connection_of(n), queen_proxy.host_in_use(n)) c
 	LEFT JOIN (SELECT queen_proxy.recall('owner', b) AS node, array_agg(b ORDER BY b) AS buckets FROM generate_series(0, 1023) b GROUP BY 1) o ON o.node = n
 	ORDER BY n
 $$;
@@ -250,7 +250,8 @@ BEGIN
 	IF queen_proxy.map_age_ms() > 1000 THEN
 		PERFORM queen_proxy.refresh_map(true);
 	END IF;
-	PERFORM queen_cluster.node_of(queue, partition);
+	-- PL/Proxy by itself would wait at a silent host
+	PERFORM queen_proxy.connect(queen_cluster.node_of(queue, partition), only_detour => true);
 	RETURN 'queen_cluster';
 END
 $$;

@@ -33,7 +33,7 @@ BEGIN
 	IF queen_proxy.map_age_ms() > (CASE WHEN partition IS NULL THEN 30000 ELSE 1000 END) THEN
 		failure := queen_proxy.refresh_map(true);
 		IF failure IS NOT NULL THEN
-			RAISE WARNING USING ERRCODE = failure[1], MESSAGE = failure[2], DETAIL = 'Some messages cannot be delivered.';
+			RAISE WARNING USING ERRCODE = failure[1], MESSAGE = failure[2], DETAIL = concat_ws(E'\n', 'Some messages cannot be delivered.', nullif(failure[3], ''));
 		END IF;
 	END IF;
 	IF partition IS NOT NULL THEN
@@ -78,7 +78,7 @@ BEGIN
 	IF failed >= cardinality(nodes) THEN
 		RETURN false;
 	END IF;
-	RAISE WARNING USING ERRCODE = state, MESSAGE = message, DETAIL = 'Its messages are delivered when it is back.';
+	RAISE WARNING USING ERRCODE = state, MESSAGE = message, DETAIL = queen_proxy.with_reason('Its messages are delivered when it is back.', state);
 	RETURN true;
 END
 $$;

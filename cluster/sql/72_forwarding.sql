@@ -23,6 +23,31 @@ BEGIN
 END
 $$;
 
+CREATE FUNCTION queen_proxy.flush_wal() RETURNS pg_lsn LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_flush_wal';
+
+-- A commit is visible before it is safe if synchronous_commit is low, or if its wait was cancelled. This makes those safe that precede
+-- this transaction's last write. Returns false if the synchronous standbys do not confirm that in time.
+CREATE FUNCTION queen_proxy.make_durable()
+RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	written pg_lsn := queen_proxy.flush_wal();
+	began timestamptz := clock_timestamp();
+	names text := current_setting('synchronous_standby_names');
+	needed integer := coalesce(substring(lower(names) FROM '^\s*(?:(?:any|first)\s+)?(\d+)\s*\(')::integer, 1);
+BEGIN
+	IF names = '' OR current_setting('max_wal_senders') = '0' THEN
+		RETURN true;
+	END IF;
+	WHILE (SELECT count(*) FROM pg_stat_get_wal_senders() WHERE sync_state IN ('sync', 'quorum') AND flush_lsn >= written) < needed LOOP
+		IF clock_timestamp() > began + interval '3 s' THEN
+			RETURN false;
+		END IF;
+		PERFORM pg_sleep_for((clock_timestamp() - began) / 4);
+	END LOOP;
+	RETURN true;
+END
+$$;
+
 -- Pushes messages of one partition and role to a node of version 1.1. The SET clauses restore role and tenant.
 CREATE FUNCTION queen_proxy.forward_batch(role name, tenant uuid, queue text, partition text, tokens uuid[], messages jsonb[], headers jsonb[])
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET role = 'none' SET queen.tenant = '' SET queen.traceparent = '' AS $$
@@ -188,10 +213,11 @@ CREATE FUNCTION queen_proxy.mark_stranded()
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	failure text[] := queen_proxy.refresh_map(false);
+	error text := concat_ws(': ', failure[2], nullif(failure[3], ''));
 BEGIN
-	UPDATE queen_cluster.outbox SET last_error = failure[2] WHERE failure IS NOT NULL AND id = ANY (ARRAY(
+	UPDATE queen_cluster.outbox SET last_error = error WHERE failure IS NOT NULL AND id = ANY (ARRAY(
 		SELECT id FROM queen_cluster.outbox
-		WHERE id = ANY (ARRAY(SELECT id FROM queen_proxy.waiting_buckets() WHERE queen_proxy.recall('owner', bucket) IS NULL)) AND last_error IS DISTINCT FROM failure[2]
+		WHERE id = ANY (ARRAY(SELECT id FROM queen_proxy.waiting_buckets() WHERE queen_proxy.recall('owner', bucket) IS NULL)) AND last_error IS DISTINCT FROM error
 		FOR UPDATE SKIP LOCKED));
 END
 $$;
@@ -262,6 +288,10 @@ BEGIN
 			FROM queen_proxy.spent_tokens WHERE spent_at < before ORDER BY spent_at LIMIT 200),
 		gone AS (DELETE FROM queen_proxy.spent_tokens WHERE ctid = ANY (ARRAY(SELECT ctid FROM old WHERE tokens_before < 20000)) RETURNING tokens)
 		SELECT array_agg(token) INTO spent FROM gone, unnest(tokens) token;
+		-- or a failover could bring their rows back
+		IF NOT queen_proxy.make_durable() THEN
+			RAISE EXCEPTION 'a synchronous standby is behind' USING ERRCODE = 'object_not_in_prerequisite_state';
+		END IF;
 		-- not the call that waits for moves, which would stop the outbox
 		PERFORM FROM unnest(queen_proxy.node_numbers()) n, queen_proxy.forget_tokens(n, spent, queen_proxy.recall('epoch', n));
 	END IF;
@@ -277,6 +307,7 @@ RETURNS bigint LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable
 DECLARE
 	spent uuid[] := '{}';
 	stopped bigint[] := '{}';
+	unconfirmed text := 'the synchronous standby of the proxy has not confirmed the commit';
 	chosen record;
 	batch record;
 	outcome record;
@@ -291,6 +322,11 @@ BEGIN
 		RETURN 0;
 	END;
 	chosen := queen_proxy.choose_rows(max_rows);
+	-- locking the rows was a write
+	IF chosen.ids <> '{}' AND NOT queen_proxy.make_durable() THEN
+		UPDATE queen_cluster.outbox SET last_error = unconfirmed WHERE id = ANY (chosen.ids) AND last_error IS DISTINCT FROM unconfirmed;
+		RETURN 0;
+	END IF;
 	FOR batch IN
 		-- a run is consecutive rows of one role in a partition
 		WITH changes AS (

@@ -32,6 +32,27 @@ $$;
 COMMENT ON FUNCTION queen_cluster.list_moves() IS
 'Returns the moves of buckets that have not ended, from the nodes that can be reached. step is copying, draining (no deliveries) or frozen (no pushes either).';
 
+CREATE FUNCTION queen_proxy.hints_received(node integer) RETURNS bigint LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_hints_received';
+
+CREATE FUNCTION queen_proxy.list_hints()
+RETURNS TABLE (node integer, sent bigint, received bigint, coalesced bigint, dropped bigint) LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	FOREACH node IN ARRAY queen_proxy.node_numbers(false) LOOP
+		SELECT queen_proxy.hints_received(node), NULL, NULL, NULL INTO received, sent, coalesced, dropped;
+		BEGIN
+			SELECT c.sent, c.coalesced, c.dropped INTO sent, coalesced, dropped FROM queen_proxy.count_hints(list_hints.node) c;
+		EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state OR undefined_function THEN
+			RAISE WARNING USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, DETAIL = queen_proxy.with_reason('Its counts are missing.', SQLSTATE);
+		END;
+		RETURN NEXT;
+	END LOOP;
+END
+$$;
+
+CREATE VIEW queen_cluster.pg_stat_queen_hints AS SELECT * FROM queen_proxy.list_hints();
+COMMENT ON VIEW queen_cluster.pg_stat_queen_hints IS
+'The hints with which each node announces new messages: sent, coalesced and dropped since the node started, and received since this proxy did.';
+
 -- 90_rights.sql drops this generator.
 CREATE FUNCTION queen_proxy.install_view_call(name text, view text, names text[], types regtype[])
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $install$
@@ -46,7 +67,7 @@ BEGIN
 				BEGIN
 					RETURN QUERY SELECT * FROM queen_proxy.%1$s(n);
 				EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state THEN
-					RAISE WARNING USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, DETAIL = 'Its rows are missing.';
+					RAISE WARNING USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, DETAIL = queen_proxy.with_reason('Its rows are missing.', SQLSTATE);
 				END;
 			END LOOP;
 		END

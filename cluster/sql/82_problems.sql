@@ -6,6 +6,8 @@ RETURNS SETOF text LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, p
 	WHERE NOT pg_is_in_recovery() AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'queen_cluster ' || w AND datname = current_database())
 $$;
 
+CREATE FUNCTION queen_proxy.listener_refusal(node integer) RETURNS text LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_listener_refusal';
+
 CREATE FUNCTION queen_proxy.node_problems(OUT code text, OUT message text, OUT detail text, OUT hint text)
 RETURNS SETOF record LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
@@ -44,6 +46,10 @@ BEGIN
 				ELSE 'The outbox waits for queen_cluster.forward_outbox().' END,
 			'Preload queen_cluster, name this database in queen_cluster.databases, and check max_worker_processes.'
 		FROM queen_proxy.missing_workers() w
+		UNION ALL
+		SELECT 'warning', 'listener_refused', NULL, NULL, NULL, format('node %s refuses the listener of this proxy', n), reason,
+			'The background workers connect as the owner of the extension. Check its user mapping for server queen_cluster, and pg_hba.conf on the node.'
+		FROM unnest(queen_proxy.node_numbers()) n, queen_proxy.listener_refusal(n) reason WHERE reason IS NOT NULL AND queen_proxy.recall('epoch', n) IS NOT NULL
 		UNION ALL
 		SELECT CASE WHEN o.oldest_at < now() - interval '5 min' THEN 'critical' ELSE 'warning' END, CASE WHEN o.failed > 0 THEN 'outbox_failing' ELSE 'outbox_slow' END,
 			o.tenant, o.queue, o.oldest_at, format('messages of role "%s" for queue "%s" wait in the outbox: %s', o.role, o.queue, o.messages), o.last_error,

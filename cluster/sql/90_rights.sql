@@ -89,10 +89,10 @@ BEGIN
 				WHEN 'queen_node' THEN p.proname ~ '^call_' OR p.proname = ANY (
 					'{enter, has_work, read_map, read_group, subscribe, note_latest, confirm_group, confirmed_group, take_tokens, push_once, summary, own_dead_ids,
 					which_have_work, set_application, read_position, own_position, follower_position, serve, settle_kind, check_identity, read_standing,
-					serve_value, claim_tokens, accept_outbox, erase, delete_copies}')
+					serve_value, claim_tokens, accept_outbox, erase, delete_copies, watch, count_hints}')
 				ELSE p.proname !~ '^(grant|revoke)_' AND p.proname <> ALL (
 					'{add_node, remove_node, repair_node, give_up_nodes, rebalance, forward_outbox, forward_batch, send_batch,
-					listener_connections, change_rights_everywhere, settle_rights}') END
+					listener_connections, change_rights_everywhere, settle_rights, flush_wal, options_of}') END
 			FROM pg_proc p JOIN schemas s ON s.oid = p.pronamespace)
 		-- a sequence of a column can change its owner only with its table
 		SELECT * FROM objects WHERE oid <> ALL (known) ORDER BY kind = 'SEQUENCE', oid
@@ -109,6 +109,10 @@ BEGIN
 			PERFORM pg_extension_config_dump(made.oid, '');
 		END IF;
 	END LOOP;
+	-- only a superuser can own one
+	IF (SELECT rolsuper FROM pg_roles WHERE oid = owned_by) THEN
+		EXECUTE format('ALTER EVENT TRIGGER queen_cluster_first_mapping OWNER TO %s', owned_by);
+	END IF;
 	-- for admins: the nodes check the right
 	GRANT SELECT ON queen_cluster.pg_stat_queen_queues, queen_cluster.pg_stat_queen_groups, queen_cluster.pg_stat_queen_blocked,
 		queen_cluster.pg_stat_queen_limits, queen_cluster.pg_stat_queen_consumers, queen_cluster.pg_stat_queen_app_workers TO PUBLIC;

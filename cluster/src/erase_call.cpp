@@ -3,8 +3,6 @@
  *
  * Raises. Waits for the node for as long as it answers the listener. Runs in backends.
  */
-#include <libpq-fe.h>
-
 #include "node_link.h"
 #include "node_list.h"
 #include "version_check.h"
@@ -18,56 +16,12 @@ namespace
 constexpr int erase_arguments = 8;
 
 void
-wait_for_socket(PGconn *connection, int events)
+wait_for_input(PGconn *connection)
 {
-	(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_EXIT_ON_PM_DEATH | events, PQsocket(connection), 0,
+	(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_EXIT_ON_PM_DEATH | WL_SOCKET_READABLE, PQsocket(connection), 0,
 							 PG_WAIT_EXTENSION);
 	ResetLatch(MyLatch);
 	CHECK_FOR_INTERRUPTS();
-}
-
-/* With the connection and the user mapping that PL/Proxy uses for the current role. */
-PGconn *
-start_connection(int node)
-{
-	const ForeignServer *server = GetForeignServerByName("queen_cluster", false);
-	const List *mapping = GetUserMapping(GetUserId(), server->serverid)->options;
-	const Size size = sizeof(char *) * (Size) (list_length(mapping) + 4);
-	const char **keywords = (const char **) palloc0(size);
-	const char **values = (const char **) palloc0(size);
-	const char *partition = psprintf("p%d", node);
-	int count = 0;
-	const auto add = [&](const char *keyword, const char *value) {
-		keywords[count] = keyword;
-		values[count++] = value;
-	};
-
-	if (!DatumGetBool(DirectFunctionCall2(has_server_privilege_id, ObjectIdGetDatum(server->serverid),
-										  CStringGetTextDatum("USAGE"))))
-		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_FOREIGN_SERVER, server->servername);
-	for (int i = 0; i < list_length(server->options); i++)
-		if (auto *option = (DefElem *) list_nth(server->options, i); strcmp(option->defname, partition) == 0)
-			add("dbname", defGetString(option));
-	if (count == 0)
-		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg("foreign server queen_cluster lacks node %d", node)));
-	add("client_encoding", GetDatabaseEncodingName());
-	add("user", GetUserNameFromId(GetUserId(), false));
-	for (int i = 0; i < list_length(mapping); i++)
-		add(((DefElem *) list_nth(mapping, i))->defname, defGetString((DefElem *) list_nth(mapping, i)));
-	return PQconnectStartParams(keywords, values, 1);
-}
-
-void
-finish_connecting(PGconn *connection, int node)
-{
-	for (auto status = PGRES_POLLING_WRITING; status != PGRES_POLLING_OK; status = PQconnectPoll(connection))
-	{
-		if (PQstatus(connection) == CONNECTION_BAD)
-			ereport(ERROR, (errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
-							errmsg("could not connect to node %d", node),
-							errdetail_internal("%s", pchomp(PQerrorMessage(connection)))));
-		wait_for_socket(connection, status == PGRES_POLLING_READING ? WL_SOCKET_READABLE : WL_SOCKET_WRITEABLE);
-	}
 }
 
 /* Returns the first value of the result, or null. */
@@ -82,7 +36,7 @@ execute(PGconn *connection, int node, const char *statement, std::span<const cha
 	{
 		if (PQisBusy(connection) != 0)
 		{
-			wait_for_socket(connection, WL_SOCKET_READABLE);
+			wait_for_input(connection);
 			is_alive = PQconsumeInput(connection) != 0;
 			continue;
 		}
@@ -143,18 +97,19 @@ queen_cluster_erase_on(PG_FUNCTION_ARGS)
 	guard_change("erase");
 	for (int i = 0; i < (int) lengthof(texts); i++)
 		texts[i] = PG_ARGISNULL(i + 1) ? nullptr : text_to_cstring(PG_GETARG_TEXT_PP(i + 1));
-	if (ErrorData *refusal = node_refusal(node))
+	if (ErrorData *refusal = node_prepare(node, false))
 		raise_error(refusal);
 
-	PGconn *connection = start_connection(node);
 	const Watched outcome = try_watched(node, 0, [&] {
-		finish_connecting(connection, node);
+		Connector *connector = route_connect(node);
+		PGconn *connection = connector->connection;
+
 		(void) PQsetNoticeReceiver(connection, queen_cluster_pass_notice, nullptr);
 		erased = pg_strtoint64(
 			execute(connection, node, "CALL queen_node.erase($1, $2, $3, $4, $5, $6, $7, $8, $9, NULL)", texts));
+		connector_free(connector);
 	});
 
-	PQfinish(connection);
 	if (outcome.error != nullptr)
 		raise_error(outcome.is_expired ? node_expiry(node) : outcome.error);
 	PG_RETURN_INT64(erased);

@@ -59,6 +59,14 @@ hints_send(int channel, int node)
 		hints_send(any_channel, node);
 }
 
+void
+hints_wake_all()
+{
+	for (int i = 0; channels != nullptr && i < channel_count; i++)
+		if (i != outbox_channel)
+			ConditionVariableBroadcast(&channels[i].sleepers);
+}
+
 uint32
 hints_count(int channel)
 {
@@ -66,6 +74,12 @@ hints_count(int channel)
 }
 
 int
+hints_sender(int channel)
+{
+	return channels != nullptr ? (int) pg_atomic_read_u32(&channels[channel].node) : -1;
+}
+
+bool
 hints_sleep(int channel, uint32 count, long timeout_ms)
 {
 	static constinit uint32 event = 0;
@@ -75,9 +89,7 @@ hints_sleep(int channel, uint32 count, long timeout_ms)
 	if (hints_count(channel) == count)
 		client_sleep(timeout_ms, named_wait_event("QueenClusterWait", &event));
 	ConditionVariableCancelSleep();
-	if (channels == nullptr || hints_count(channel) == count)
-		return -1;
-	return (int) pg_atomic_read_u32(&channels[channel].node);
+	return hints_count(channel) != count;
 }
 
 } // namespace queen::cluster

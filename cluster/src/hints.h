@@ -26,11 +26,17 @@ void hints_attach();
 /* A node may have work for those who sleep on a channel; -1 only makes them look. Never raises. */
 void hints_send(int channel, int node);
 
+/* Wake all consumers without a hint, so that they check their watches. Never raises. */
+void hints_wake_all();
+
 /* Read this before looking for work, and pass it to hints_sleep. Never raises. */
 uint32 hints_count(int channel);
 
-/* Sleep until the count changes or the time is over. Returns the node of the last hint, or -1 if there was none. */
-int hints_sleep(int channel, uint32 count, long timeout_ms);
+/* The node of a channel's last hint. Never raises. */
+int hints_sender(int channel);
+
+/* Sleep until the count changes or the time is over, or less. Returns whether it has changed. */
+bool hints_sleep(int channel, uint32 count, long timeout_ms);
 
 } // namespace queen::cluster
 

@@ -1,13 +1,12 @@
 /*
  * listener.cpp: the background worker that listens to all nodes, on one connection each, for all consumers of a proxy.
  *
- * It also pings them, and tells all sessions of a node that does not answer. It counts its own ticks, not the time, so
- * that a stall of the proxy is not blamed on the nodes. It never waits for a single node.
+ * It also pings them, and tells all sessions where a node answers, or why it does not. It counts its own ticks, not the
+ * time, so that a stall of the proxy is not blamed on the nodes. It never waits for a single node.
  *
  * Raises. Locks: the list of nodes, while it reads it.
  */
-#include <libpq-fe.h>
-
+#include "connector.h"
 #include "hints.h"
 #include "node_list.h"
 #include "server/clock.h"
@@ -21,75 +20,201 @@ namespace queen::cluster
 namespace
 {
 
-constexpr int tick_ms = 500;
-constexpr int connect_timeout_ms = 10000;
 constexpr char channel_prefix[] = "queen_";
+constexpr int ticks_between_reviews = 20;
+
+/* A server that is starting refuses logins too, but not for long. */
+constexpr int lasting_refusals = 5;
 
 struct Link
 {
-	char *conninfo; /* null: there is no such node */
+	MemoryContext memory; /* null: there is no such node */
+	char *conninfo;
+	Hosts hosts;
 	PGconn *connection;
-	TimestampTz started_at;
-	uint32 awaited; /* events of the socket */
-	bool connecting;
-	bool reported; /* the log knows that the node is away */
+	Connector *connector; /* of the next connection */
+	Lookup review;		  /* of the name of the host in use */
+	uint32 awaited;		  /* events of the connection's socket */
 	bool is_listening;
+	bool has_moved; /* a new connection would lead elsewhere */
 	int unanswered_ticks;
+	int pending_ticks; /* of the last query */
+	int refusals;	   /* of the login, in a row */
+	int refused_by;
+	uint32 failure; /* a hash of the reason that was logged, or 0 */
 	NodeNews news;
 	uint32 cluster;			 /* a hash, since a connection may lead into another one */
 	int64 epochs[max_nodes]; /* of all nodes, as this one has reported them last */
+	bool has_board;			 /* it has queen_node.read_news */
+	uint32 mark;			 /* a hash of that function's column */
+	int64 board_total;
 };
 
 constinit Link links[max_nodes] = {};
+constinit bool catalog_changed = true;
+
+int
+number_of(const Link *link)
+{
+	return (int) (link - links);
+}
+
+uint32
+hash_of(const char *string)
+{
+	return hash_bytes((const unsigned char *) string, (int) strlen(string)) | 1;
+}
+
+/* Not before the sessions know that the node is silent, which ends their calls. */
+bool
+is_hanging(const Link *link)
+{
+	return link->connection != nullptr && link->news.is_silent &&
+		   link->pending_ticks * ping_interval_ms >= setting_node_timeout;
+}
 
 void
 disconnect(Link *link)
 {
 	PQfinish(link->connection);
+	lookup_cancel(&link->review);
 	link->connection = nullptr;
-	link->is_listening = link->news.is_updated = false;
+	link->is_listening = link->news.is_updated = link->has_board = link->has_moved = false;
+	link->mark = 0;
 }
 
 void
-fail(int node, const char *reason = nullptr)
+stop_connecting(Link *link)
 {
-	Link *link = &links[node];
+	if (link->connector != nullptr)
+		connector_free(link->connector);
+	link->connector = nullptr;
+}
 
-	if (!link->reported)
-		ereport(LOG, (errcode(ERRCODE_CONNECTION_FAILURE), errmsg("could not listen to node %d", node),
-					  errdetail_internal("%s", pchomp(reason != nullptr ? reason : PQerrorMessage(link->connection)))));
-	link->reported = true;
+void
+report(Link *link, const char *reason)
+{
+	if (link->failure == hash_of(reason))
+		return;
+	link->failure = hash_of(reason);
+	news_publish_failure(number_of(link), reason);
+	ereport(LOG, (errcode(ERRCODE_CONNECTION_FAILURE), errmsg("could not listen to node %d", number_of(link)),
+				  errdetail_internal("%s", reason)));
+}
+
+void
+fail(Link *link)
+{
+	report(link, printable_message(PQerrorMessage(link->connection)));
+	link->news.obstacle[0] = '\0';
 	disconnect(link);
 }
 
-/* Follow a change of a node's connection string, and connect if there is no connection. */
 void
-refresh_link(int node, const char *conninfo)
+clear_failure(Link *link)
 {
-	Link *link = &links[node];
+	if (link->failure != 0)
+		news_publish_failure(number_of(link), "");
+	link->failure = 0;
+	link->refusals = 0;
+}
 
-	if (link->conninfo != nullptr && (conninfo == nullptr || strcmp(conninfo, link->conninfo) != 0))
+void
+note_answer(Link *link)
+{
+	link->unanswered_ticks = 0;
+	link->news.obstacle[0] = '\0';
+}
+
+bool
+flush(Link *link)
+{
+	const int unsent = PQflush(link->connection);
+
+	link->awaited = WL_SOCKET_READABLE | (unsent > 0 ? WL_SOCKET_WRITEABLE : 0);
+	return unsent >= 0;
+}
+
+bool
+send_query(Link *link, const char *query)
+{
+	link->pending_ticks = 0;
+	return PQsendQuery(link->connection, query) != 0 && flush(link);
+}
+
+void
+take_connection(Link *link)
+{
+	StringInfoData query;
+
+	if (is_hanging(link))
+		link->news.hung_until = monotonic_now();
+	disconnect(link);
+	link->connection = link->connector->connection;
+	link->connector->connection = nullptr;
+	link->news.route = link->connector->route;
+	initStringInfo(&query);
+	for (unsigned long long i = 0; i < core::hint_channels; i++)
+		appendStringInfo(&query, "LISTEN %s%016llx;", channel_prefix, core::first_hint_channel + i);
+	if (PQsetnonblocking(link->connection, 1) != 0 || !send_query(link, query.data))
+		fail(link);
+}
+
+void
+continue_connecting(Link *link, bool is_ready)
+{
+	connector_step(link->connector, is_ready);
+	if (connector_is_busy(link->connector))
+		return;
+	link->refused_by = link->connector->refused_by;
+	if (link->connector->progress == Progress::succeeded)
+		take_connection(link);
+	else
+	{
+		report(link, connector_report(link->connector));
+		link->refusals = link->refused_by >= 0 && link->connection == nullptr ? link->refusals + 1 : 0;
+		link->has_moved = false;
+		/* a server that refuses this login may admit other roles */
+		if (link->refusals > 0)
+			note_answer(link);
+	}
+	stop_connecting(link);
+}
+
+/* Follow a change of a node's connection string. */
+void
+refresh_link(Link *link, const char *conninfo)
+{
+	if (link->memory != nullptr && (conninfo == nullptr || strcmp(conninfo, link->conninfo) != 0))
 	{
 		disconnect(link);
-		pfree(link->conninfo);
+		clear_failure(link);
+		MemoryContextDelete(link->memory);
 		*link = {};
 	}
-	if (conninfo == nullptr)
+	if (conninfo == nullptr || link->memory != nullptr)
 		return;
-	if (link->conninfo == nullptr)
-		link->conninfo = MemoryContextStrdup(TopMemoryContext, conninfo);
-	if (link->connection == nullptr)
-	{
-		link->connection = PQconnectStart(conninfo);
-		link->started_at = GetCurrentTimestamp();
-		link->awaited = WL_SOCKET_WRITEABLE;
-		link->connecting = true;
-		if (PQstatus(link->connection) == CONNECTION_BAD)
-			fail(node);
-	}
-	else if (link->connecting &&
-			 TimestampDifferenceExceeds(link->started_at, GetCurrentTimestamp(), connect_timeout_ms))
-		fail(node, "The connection attempt timed out.");
+	link->memory = AllocSetContextCreate(TopMemoryContext, "queen_cluster link", ALLOCSET_SMALL_SIZES);
+
+	MemoryContext caller = MemoryContextSwitchTo(link->memory);
+
+	link->conninfo = pstrdup(conninfo);
+	link->hosts = hosts_of(conninfo);
+	MemoryContextSwitchTo(caller);
+}
+
+/* Reading the connections costs more than all pings. */
+bool
+may_have_new_links()
+{
+	/* a new transaction receives the invalidations */
+	StartTransactionCommand();
+	CommitTransactionCommand();
+
+	const bool has_changed = catalog_changed || ConfigReloadPending;
+
+	catalog_changed = false;
+	return has_changed;
 }
 
 void
@@ -111,118 +236,158 @@ refresh_links()
 	}
 	for (int node = 0; node < max_nodes; node++)
 	{
-		refresh_link(node, conninfos[node]);
+		refresh_link(&links[node], conninfos[node]);
 		links[node].news.connection = conninfos[node] != nullptr ? hashes[node] : 0;
 	}
 	worker_commit();
 }
 
-bool
-flush(Link *link)
+/* After a switchover the old server may go on answering, while it is read-only or its name leads to the new one. */
+void
+review_route(Link *link, bool is_due)
 {
-	const int unsent = PQflush(link->connection);
+	const Host *host = &link->hosts.items[link->news.route.host];
 
-	link->awaited = WL_SOCKET_READABLE | (unsent > 0 ? WL_SOCKET_WRITEABLE : 0);
-	return unsent >= 0;
+	if (link->review.child != 0 && lookup_poll(&link->review))
+	{
+		link->has_moved = link->review.found.count > 0;
+		for (int i = 0; i < link->review.found.count; i++)
+			link->has_moved &= strcmp(link->review.found.items[i], link->news.route.address) != 0;
+	}
+	if (!is_due || (link->hosts.count == 1 && !host->needs_lookup))
+		return;
+	if (const char *value = PQparameterStatus(link->connection, "default_transaction_read_only");
+		value != nullptr && strcmp(value, "on") == 0)
+		link->has_moved = true;
+	else if (host->needs_lookup && link->review.child == 0)
+		lookup_start(&link->review, host->name);
+}
+
+/* A connection in doubt is kept until there is a better one. */
+void
+keep_connected(Link *link, uint64 ticks)
+{
+	if (link->is_listening)
+		review_route(link, ticks % ticks_between_reviews == 0);
+	if (link->connection != nullptr && !is_hanging(link) && !link->has_moved)
+		stop_connecting(link);
+	else if (link->connector == nullptr && ticks % 2 == 0)
+		link->connector = connector_start(link->memory, link->conninfo, link->hosts, Purpose::listen);
+	if (link->connector != nullptr)
+		continue_connecting(link, false);
+}
+
+/* Each query also asks whether the node has the functions for the next better one. */
+bool
+send_ping(Link *link)
+{
+	if (link->has_board)
+		return send_query(link, psprintf("SELECT ping.*, n.* FROM queen_node.read_news('%lld') n, queen_node.ping()",
+										 link->mark != 0 ? (long long) link->board_total : -1));
+	if (link->news.is_updated)
+		return send_query(link,
+						  "SELECT *, pg_catalog.has_function_privilege(pg_catalog.to_regproc('queen_node.read_news'), "
+						  "'EXECUTE') FROM queen_node.ping()");
+	return send_query(link, "SELECT pg_catalog.to_regproc('queen_node.ping') IS NOT NULL");
 }
 
 void
-note_answer(Link *link)
+read_news(Link *link, const char *mark, const char *total, const char *hex)
 {
-	link->unanswered_ticks = 0;
-	link->news.obstacle[0] = '\0';
+	BoardDigest digest;
+
+	link->mark = mark[0] != '\0' ? hash_of(mark) : 0;
+	link->board_total = strtoll(total, nullptr, 10);
+	if (strlen(hex) == 2 * sizeof(digest))
+	{
+		(void) hex_decode(hex, 2 * sizeof(digest), (char *) &digest);
+		news_publish_board(number_of(link), &digest);
+	}
 }
 
-/* The columns are those of queen_node.ping, or say whether the node has that function. */
 void
 read_ping(Link *link, const PGresult *result)
 {
-	if (PQnfields(result) < 3)
+	const auto column = [result](int number) { return PQgetvalue(result, 0, number); };
+
+	if (!link->news.is_updated)
 	{
-		link->news.is_updated = PQgetvalue(result, 0, 0)[0] == 't';
-		note_answer(link);
+		link->news.is_updated = column(0)[0] == 't';
+		if (!link->news.is_updated)
+		{
+			clear_failure(link);
+			note_answer(link);
+		}
 		return;
 	}
+	clear_failure(link);
 	if (PQgetisnull(result, 0, 0) != 0)
 		note_answer(link);
 	else
-		strlcpy(link->news.obstacle, PQgetvalue(result, 0, 0), sizeof(link->news.obstacle));
-	link->cluster = hash_bytes((const unsigned char *) PQgetvalue(result, 0, 2), PQgetlength(result, 0, 2));
+		strlcpy(link->news.obstacle, column(0), sizeof(link->news.obstacle));
+	link->cluster = hash_of(column(2));
 	memset(link->epochs, 0, sizeof(link->epochs));
-	for (char *rest = PQgetvalue(result, 0, 1); *rest == ' ';)
+	for (char *rest = column(1); *rest == ' ';)
 	{
 		const uint8 peer = (uint8) strtoul(rest + 1, &rest, 10);
 
 		link->epochs[peer] = strtoll(rest, &rest, 10);
 	}
+	if (link->has_board)
+		read_news(link, column(3), column(4), column(5));
+	else
+		link->has_board = column(3)[0] == 't';
 }
 
-bool
-send_ping(Link *link)
+/* Decide whether a node is away. */
+void
+assess(Link *link)
 {
-	const char *query = link->news.is_updated ? "SELECT * FROM queen_node.ping()"
-											  : "SELECT pg_catalog.to_regproc('queen_node.ping') IS NOT NULL";
+	const int node = number_of(link);
+	const bool is_silent = link->unanswered_ticks * ping_interval_ms >= setting_node_timeout;
+	/* on the way to the host that has answered last time */
+	const bool is_excused =
+		link->refusals > 0 && link->connector != nullptr && link->connector->route.host < link->refused_by;
+	NodeNews *news = &link->news;
 
-	return PQsendQuery(link->connection, query) != 0 && flush(link);
+	if (is_silent && !news->is_silent)
+	{
+		if (link->connector != nullptr && link->failure == 0)
+			report(link, connector_report(link->connector));
+		ereport(LOG, (errcode(ERRCODE_CONNECTION_FAILURE), errmsg("node %d is away", node),
+					  errdetail_internal("%s", silence_detail(node, news))));
+	}
+	else if (!is_silent && news->is_silent)
+		ereport(LOG, (errmsg("node %d is back", node)));
+	link->unanswered_ticks += is_silent || is_excused ? 0 : 1;
+	link->pending_ticks += is_hanging(link) || link->connection == nullptr ? 0 : 1;
+	news->is_silent = is_silent;
+	news->is_watched = link->is_listening;
+	news->is_refused = link->refusals >= lasting_refusals;
+	news->least_epoch = 0;
+	for (const Link &peer : links)
+		news->least_epoch = Max(news->least_epoch, peer.cluster == link->cluster ? peer.epochs[node] : 0);
 }
 
 /* Tell the sessions how a node is, and ping it again. */
 void
-tick(int node)
+tick(Link *link, uint64 ticks)
 {
-	Link *link = &links[node];
-	NodeNews *news = &link->news;
-
-	if (link->conninfo != nullptr)
-	{
-		const bool is_silent = link->unanswered_ticks * tick_ms >= setting_node_timeout;
-
-		if (is_silent && !news->is_silent)
-			ereport(LOG, (errcode(ERRCODE_CONNECTION_FAILURE), errmsg("node %d is away", node),
-						  errdetail_internal("%s", silence_detail(news))));
-		else if (!is_silent && news->is_silent)
-			ereport(LOG, (errmsg("node %d is back", node)));
-		link->unanswered_ticks += is_silent ? 0 : 1;
-		news->is_silent = is_silent;
-		news->is_watched = link->is_listening;
-		news->least_epoch = 0;
-		for (const Link &peer : links)
-			news->least_epoch = Max(news->least_epoch, peer.cluster == link->cluster ? peer.epochs[node] : 0);
-	}
-	news_publish(node, news);
+	if (link->memory != nullptr)
+		assess(link);
+	link->news.mark = link->mark;
+	news_publish(number_of(link), &link->news);
 	if (link->is_listening && PQtransactionStatus(link->connection) == PQTRANS_IDLE && !send_ping(link))
-		fail(node);
-}
-
-/* The next step of connecting; false if it fails. */
-bool
-continue_connecting(Link *link)
-{
-	const bool was_asked = PQstatus(link->connection) == CONNECTION_AWAITING_RESPONSE;
-	const PostgresPollingStatusType status = PQconnectPoll(link->connection);
-	StringInfoData query;
-	bool sent;
-
-	/* a server that refuses this login may admit other roles */
-	if (status == PGRES_POLLING_FAILED && was_asked && strstr(PQerrorMessage(link->connection), ":  ") != nullptr)
-		note_answer(link);
-	link->awaited = status == PGRES_POLLING_READING ? WL_SOCKET_READABLE : WL_SOCKET_WRITEABLE;
-	if (status != PGRES_POLLING_OK)
-		return status != PGRES_POLLING_FAILED;
-	link->connecting = false;
-	initStringInfo(&query);
-	for (unsigned long long i = 0; i < core::hint_channels; i++)
-		appendStringInfo(&query, "LISTEN %s%016llx;", channel_prefix, core::first_hint_channel + i);
-	sent = PQsetnonblocking(link->connection, 1) == 0 && PQsendQuery(link->connection, query.data) != 0;
-	pfree(query.data);
-	return sent && flush(link);
+		fail(link);
+	if (link->memory != nullptr)
+		keep_connected(link, ticks);
 }
 
 /* Pass on what a node has sent; false if the connection is of no more use. */
 bool
-receive(int node)
+receive(Link *link)
 {
-	Link *link = &links[node];
+	const int node = number_of(link);
 
 	if (PQconsumeInput(link->connection) == 0 || !flush(link))
 		return false;
@@ -232,46 +397,54 @@ receive(int node)
 
 		if (status == PGRES_TUPLES_OK && PQntuples(result) == 1)
 			read_ping(link, result);
-		else
-			note_answer(link);
 		PQclear(result);
 		if (status != PGRES_COMMAND_OK && status != PGRES_TUPLES_OK)
+		{
+			link->refusals++;
+			note_answer(link);
 			return false;
-	}
-	if (!link->is_listening && PQtransactionStatus(link->connection) == PQTRANS_IDLE)
-	{
-		/* any hint may have been missed until now */
-		link->reported = false;
-		link->is_listening = true;
-		news_note_change(node, all_channels);
-		for (int channel = 0; channel < core::hint_channels; channel++)
-			hints_send(channel, -1);
+		}
 	}
 	while (PGnotify *hint = PQnotifies(link->connection))
 	{
 		const char *number = hint->relname + strnlen(hint->relname, sizeof(channel_prefix) - 1);
 		const int channel = (int) (strtoull(number, nullptr, 16) % core::hint_channels);
 
-		news_note_change(node, channel);
+		news_note_hint(node, channel);
 		hints_send(channel, node);
 		PQfreemem(hint);
 	}
-	return true;
+	if (link->is_listening || PQtransactionStatus(link->connection) != PQTRANS_IDLE)
+		return true;
+	/* any hint may have been missed until now */
+	link->is_listening = true;
+	link->news.connected_at = monotonic_now();
+	news_note_change(node, all_channels);
+	for (int channel = 0; channel < core::hint_channels; channel++)
+		hints_send(channel, -1);
+	/* a node whose ping hangs must not seem to be back with each new connection */
+	if (!link->news.is_silent)
+		note_answer(link);
+	return send_ping(link);
 }
 
 /* Wait for the nodes once, and serve those that are ready. */
 void
 serve_links(long timeout_ms)
 {
-	WaitEventSet *set = create_wait_event_set(max_nodes + 2);
+	WaitEventSet *set = create_wait_event_set(2 * max_nodes + 2);
 	WaitEvent events[max_nodes];
 	int count;
 
 	AddWaitEventToSet(set, WL_LATCH_SET, PGINVALID_SOCKET, MyLatch, nullptr);
 	AddWaitEventToSet(set, WL_EXIT_ON_PM_DEATH, PGINVALID_SOCKET, nullptr, nullptr);
 	for (Link &link : links)
+	{
 		if (link.connection != nullptr)
 			AddWaitEventToSet(set, link.awaited, PQsocket(link.connection), nullptr, &link);
+		if (link.connector != nullptr)
+			AddWaitEventToSet(set, link.connector->awaited, connector_socket(link.connector), nullptr, &link);
+	}
 	count = WaitEventSetWait(set, timeout_ms, events, lengthof(events), PG_WAIT_EXTENSION);
 	FreeWaitEventSet(set);
 	ResetLatch(MyLatch);
@@ -280,30 +453,55 @@ serve_links(long timeout_ms)
 	{
 		Link *link = (Link *) events[i].user_data;
 
-		if (link != nullptr && !(link->connecting ? continue_connecting(link) : receive((int) (link - links))))
-			fail((int) (link - links));
+		if (link == nullptr)
+			continue;
+		if (link->connector != nullptr && events[i].fd == connector_socket(link->connector))
+			continue_connecting(link, true);
+		else if (link->connection != nullptr && !receive(link))
+			fail(link);
 	}
 }
 
 } // namespace
+
+extern "C"
+{
+static void
+queen_cluster_listener_table_invalidated(Datum arg, Oid relid)
+{
+	catalog_changed = true;
+}
+
+static void
+queen_cluster_listener_mapping_invalidated(Datum arg, SysCacheIdentifier cache, uint32 hash)
+{
+	catalog_changed = true;
+}
+}
 
 extern "C" PGDLLEXPORT void queen_cluster_listener_main(Datum arg);
 
 void
 queen_cluster_listener_main(Datum arg)
 {
+	MemoryContext per_tick = AllocSetContextCreate(TopMemoryContext, "queen_cluster tick", ALLOCSET_DEFAULT_SIZES);
+
 	worker_start();
+	CacheRegisterRelcacheCallback(queen_cluster_listener_table_invalidated, (Datum) 0);
+	CacheRegisterSyscacheCallback(USERMAPPINGOID, queen_cluster_listener_mapping_invalidated, (Datum) 0);
 	news_claim(DatumGetInt32(arg));
 	for (uint64 ticks = 0;; ticks++)
 	{
-		if (ticks % 2 == 0)
+		if (ticks % 2 == 0 && (may_have_new_links() || ticks % ticks_between_reviews == 0))
 			refresh_links();
-		for (int node = 0; node < max_nodes; node++)
-			tick(node);
+		MemoryContextSwitchTo(per_tick);
+		MemoryContextReset(per_tick);
+		for (Link &link : links)
+			tick(&link, ticks);
 
-		const int64 next = monotonic_now() / 1000 + tick_ms;
+		const int64 next = monotonic_now() / 1000 + ping_interval_ms;
 
-		for (int64 left = tick_ms; left > 0; left = next - monotonic_now() / 1000)
+		for (int64 left = ping_interval_ms; left > 0; left = next - monotonic_now() / 1000)
 			serve_links(left);
 	}
 }

@@ -4,6 +4,7 @@
  */
 #include "hints.h"
 #include "node_list.h"
+#include "route.h"
 #include "settings.h"
 #include "shared_news.h"
 #include "version_check.h"
@@ -45,6 +46,7 @@ _PG_init(void)
 
 	queen::cluster::version_check_init();
 	queen::cluster::node_list_init();
+	queen::cluster::route_init();
 	queen::cluster::settings_init();
 	if (!process_shared_preload_libraries_in_progress)
 		return;

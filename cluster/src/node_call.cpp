@@ -288,6 +288,10 @@ node_call(const NodeCall &call, CallResult *result)
 
 	ErrorData *error = is_packed ? call_routine(call, entry, result) : call_by_name(call, entry, result);
 
+	/* the server may have become a standby, or have been replaced */
+	if (error != nullptr && (error->sqlerrcode == ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE ||
+							 error->sqlerrcode == ERRCODE_READ_ONLY_SQL_TRANSACTION))
+		(void) route_forget(call.node);
 	if (error != nullptr)
 		return error;
 	for (const QuietStamp &stamp : stamps)

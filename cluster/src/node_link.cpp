@@ -26,6 +26,15 @@ constexpr int64 has_failed_mark = -2;
 /* A node that works answers these at once. Only a listener can tell whether another call is slow or hangs. */
 constexpr const char *quick_calls[] = {"version", "read_map", "read_standing", "read_departure", "note_epochs"};
 
+struct Failure
+{
+	char *reason;
+	int64 logged_at;
+};
+
+constinit Failure failures[max_nodes] = {};
+constinit int last_failed = 0;
+
 /* This is also the first call after a failure, so it hides the notice with which PL/Proxy drops the old connection. */
 bool
 ask_version(int node)
@@ -48,10 +57,19 @@ ask_version(int node)
 void
 hang_up(int node)
 {
-	const Watched outcome = try_watched(node, 1, [&] { (void) ask_version(node); });
+	const Watched outcome = try_routed(node, 1, [&] { (void) ask_version(node); });
 
 	if (outcome.error != nullptr && !outcome.is_expired && outcome.error->sqlerrcode == ERRCODE_QUERY_CANCELED)
 		ReThrowError(outcome.error);
+}
+
+/* Null if the node has never failed this session. */
+const char *
+failure_reason(int node)
+{
+	const NodeNews news = news_of(node);
+
+	return news.is_silent ? pstrdup(silence_detail(node, &news)) : failures[node].reason;
 }
 
 } // namespace
@@ -93,15 +111,60 @@ node_failure(const char *name, Watched outcome, int node, TimestampTz began)
 	remember(Topic::of_1_1_until, node, has_failed_mark);
 
 	ErrorData *better = try_in_subtransaction([&] {
-		(void) proxy_function_call("raise_if_away",
-								   {given(Int32GetDatum(node)),
-									given(CStringGetTextDatum(unpack_sql_state(error->sqlerrcode))),
-									given(CStringGetTextDatum(error->message)), given(TimestampTzGetDatum(began))});
+		(void) proxy_function_call("raise_if_away", {given(Int32GetDatum(node)),
+													 given(CStringGetTextDatum(unpack_sql_state(error->sqlerrcode))),
+													 given(CStringGetTextDatum(printable_message(error->message))),
+													 given(TimestampTzGetDatum(began))});
 	});
 
 	if (better != nullptr && better->sqlerrcode == ERRCODE_QUERY_CANCELED)
 		ReThrowError(better);
+	if (better != nullptr && better->detail != nullptr)
+		better->detail = without_skipped_hosts(better->detail);
 	return better != nullptr ? better : error;
+}
+
+ErrorData *
+node_prepare(int node, bool must_search)
+{
+	if (ErrorData *refusal = node_refusal(node))
+		return refusal;
+
+	const int64 began = milliseconds_now();
+	ErrorData *error = route_find(node, must_search);
+
+	if (error == nullptr || error->sqlerrcode != ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION)
+		return error;
+
+	/* the longer it took to find out, the longer the node is left alone */
+	const int64 took = milliseconds_now() - began;
+	const bool is_silent = took >= recheck_ms && news_of(node).connection == 0;
+
+	remember(is_silent ? Topic::silent_until : Topic::away_until, node, began + recheck_ms + 4 * took);
+	return error;
+}
+
+ErrorData *
+node_note_failure(int node, ErrorData *error)
+{
+	constexpr int64 log_interval_ms = 60000;
+	Failure *failure = &failures[node];
+	char *old = failure->reason;
+
+	if (ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_CONNECTION_EXCEPTION || error->detail == nullptr)
+		return error;
+	last_failed = node;
+	failure->reason = MemoryContextStrdup(TopMemoryContext, error->detail);
+	/* many callers catch the error and go on with other nodes */
+	if (!news_of(node).is_silent && milliseconds_now() >= failure->logged_at + log_interval_ms)
+	{
+		failure->logged_at = milliseconds_now();
+		ereport(LOG, (errcode(error->sqlerrcode), errmsg_internal("%s", error->message),
+					  errdetail_internal("%s", error->detail), errhidestmt(true), errhidecontext(true)));
+	}
+	if (old != nullptr)
+		pfree(old);
+	return error;
 }
 
 ErrorData *
@@ -147,7 +210,7 @@ node_refusal(int node)
 	if (!news.is_silent && (until == 0 || until <= milliseconds_now()))
 		return nullptr;
 	return make_error(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION,
-					  psprintf("could not connect to node %d", node), silence_detail(&news),
+					  psprintf("could not connect to node %d", node), failure_reason(node),
 					  "queen_cluster.list_nodes() shows the state of all nodes.");
 }
 
@@ -157,7 +220,7 @@ node_expiry(int node)
 	const NodeNews news = news_of(node);
 
 	return make_error(ERRCODE_CONNECTION_FAILURE, psprintf("lost the connection to node %d", node),
-					  news.is_silent ? silence_detail(&news) : "It has not answered in time.",
+					  news.is_silent ? silence_detail(node, &news) : "It has not answered in time.",
 					  "The call may or may not have committed there.");
 }
 
@@ -203,6 +266,8 @@ QUEEN_FUNCTION(queen_cluster_check_writable)
 QUEEN_FUNCTION(queen_cluster_is_away)
 QUEEN_FUNCTION(queen_cluster_is_updated)
 QUEEN_FUNCTION(queen_cluster_least_epoch)
+QUEEN_FUNCTION(queen_cluster_failure_reason)
+QUEEN_FUNCTION(queen_cluster_connect)
 
 /* queen_proxy.check_writable(routine) returns void; strict */
 Datum
@@ -239,6 +304,35 @@ queen_cluster_least_epoch(PG_FUNCTION_ARGS)
 {
 	check_version();
 	PG_RETURN_INT64(news_of(node_argument(fcinfo)).least_epoch);
+}
+
+/* queen_proxy.failure_reason(node) returns text: why its connection has failed last; null means the node that has failed last */
+Datum
+queen_cluster_failure_reason(PG_FUNCTION_ARGS)
+{
+	check_version();
+
+	const char *reason = failure_reason(PG_ARGISNULL(0) ? last_failed : node_argument(fcinfo));
+
+	if (reason == nullptr)
+		PG_RETURN_NULL();
+	PG_RETURN_TEXT_P(cstring_to_text(reason));
+}
+
+/* queen_proxy.connect(node, only_detour) returns void; strict. Makes sure that PL/Proxy has a connection. */
+Datum
+queen_cluster_connect(PG_FUNCTION_ARGS)
+{
+	check_version();
+
+	const int node = node_argument(fcinfo);
+	ErrorData *error = node_prepare(node, false);
+
+	if (error == nullptr && (!PG_GETARG_BOOL(1) || route_is_detour(node)))
+		error = node_try_send("version", node, true, [&] { (void) ask_version(node); });
+	if (error != nullptr)
+		raise_error(node_note_failure(node, error));
+	PG_RETURN_VOID();
 }
 
 } // namespace queen::cluster

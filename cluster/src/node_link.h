@@ -4,6 +4,7 @@
 #ifndef QUEEN_CLUSTER_NODE_LINK_H
 #define QUEEN_CLUSTER_NODE_LINK_H
 
+#include "route.h"
 #include "session_memory.h"
 #include "watchdog.h"
 
@@ -35,18 +36,38 @@ int64 node_time_limit(const char *name, int node);
 /* Turn what PL/Proxy has raised into what the manual promises. Raises a cancel again. */
 ErrorData *node_failure(const char *name, Watched outcome, int node, TimestampTz began);
 
+/* Returns null if a call can be tried. must_search: the route that the listener or this session knows has failed. */
+ErrorData *node_prepare(int node, bool must_search);
+
+/* Keep the reason of a failed connection for warnings, and log it unless the listener does. Returns the error. */
+ErrorData *node_note_failure(int node, ErrorData *error);
+
+/* try_watched, with PL/Proxy on the node's route. */
+template <typename Send>
+Watched
+try_routed(int node, int64 limit_ms, Send send)
+{
+	const Watched outcome = try_watched(node, limit_ms, [&] {
+		route_begin(node);
+		send();
+	});
+
+	route_end();
+	return outcome;
+}
+
 /* Run send, which calls PL/Proxy. A connection from before a node's restart fails once, hence the repetition. */
 template <typename Send>
 ErrorData *
 node_try_send(const char *name, int node, bool may_repeat, Send send)
 {
-	for (;; may_repeat = false)
+	for (bool must_search = false;;)
 	{
-		if (ErrorData *refusal = node_refusal(node))
-			return refusal;
+		if (ErrorData *refusal = node_prepare(node, must_search))
+			return node_note_failure(node, refusal);
 
 		const TimestampTz began = GetCurrentTimestamp();
-		const Watched outcome = try_watched(node, node_time_limit(name, node), send);
+		const Watched outcome = try_routed(node, node_time_limit(name, node), send);
 
 		if (outcome.error == nullptr)
 		{
@@ -56,8 +77,13 @@ node_try_send(const char *name, int node, bool may_repeat, Send send)
 
 		ErrorData *error = node_failure(name, outcome, node, began);
 
-		if (!may_repeat || outcome.is_expired || error->sqlerrcode != ERRCODE_CONNECTION_FAILURE)
-			return error;
+		if (route_forget(node) && !must_search &&
+			error->sqlerrcode == ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION)
+			must_search = true;
+		else if (may_repeat && !outcome.is_expired && error->sqlerrcode == ERRCODE_CONNECTION_FAILURE)
+			may_repeat = false;
+		else
+			return node_note_failure(node, error);
 	}
 }
 

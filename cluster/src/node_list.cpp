@@ -14,6 +14,7 @@ namespace
 {
 
 constinit NodeList nodes = {};
+constinit MemoryContext strings_memory = nullptr;
 constinit Oid node_table = InvalidOid;
 constinit uint64 invalidations = 1;
 constinit uint64 read_at = 0; /* the value of invalidations for which nodes is valid */
@@ -34,6 +35,9 @@ read_nodes()
 {
 	NodeList fresh = {.query_timeout_ms = read_query_timeout()};
 
+	if (strings_memory == nullptr)
+		strings_memory = AllocSetContextCreate(TopMemoryContext, "queen_cluster nodes", ALLOCSET_SMALL_SIZES);
+	MemoryContextReset(strings_memory);
 	node_table = get_relname_relid("nodes", get_namespace_oid("queen_proxy", false));
 
 	Relation table = table_open(node_table, AccessShareLock);
@@ -44,8 +48,11 @@ read_nodes()
 	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
 	{
 		slot_getallattrs(slot);
-		fresh.connections[DatumGetUInt8(slot->tts_values[0])] =
-			connection_hash(TextDatumGetCString(slot->tts_values[1]));
+
+		const uint8 node = DatumGetUInt8(slot->tts_values[0]);
+
+		fresh.strings[node] = MemoryContextStrdup(strings_memory, TextDatumGetCString(slot->tts_values[1]));
+		fresh.connections[node] = connection_hash(fresh.strings[node]);
 	}
 	table_endscan(scan);
 	ExecDropSingleTupleTableSlot(slot);
@@ -105,6 +112,18 @@ uint32
 connection_hash(const char *connection)
 {
 	return hash_bytes((const unsigned char *) connection, (int) strlen(connection)) | 1;
+}
+
+QUEEN_FUNCTION(queen_cluster_refuse_connection)
+
+/* queen_proxy.refuse_connection(message, hint) returns void; strict. The statement may hold a password, so it is not logged. */
+Datum
+queen_cluster_refuse_connection(PG_FUNCTION_ARGS)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg_internal("%s", text_to_cstring(PG_GETARG_TEXT_PP(0))),
+			 errhint("%s", text_to_cstring(PG_GETARG_TEXT_PP(1))), errhidestmt(true), errhidecontext(true)));
+	pg_unreachable();
 }
 
 } // namespace queen::cluster

@@ -99,6 +99,13 @@ quiet_are_noted(std::span<const QuietStamp> stamps)
 }
 
 void
+quiet_forget(int node, NullableDatum queues, NullableDatum groups)
+{
+	for (const QuietStamp &stamp : stamps_of_list(node, queues, groups))
+		quiet_note({stamp.place, ~stamp.value});
+}
+
+void
 quiet_note_token(Datum token, int channel)
 {
 	token_channels.enter(token_hash(DatumGetUUIDP(token))) = channel;

@@ -20,6 +20,9 @@ std::span<QuietStamp> quiet_stamps_of(const Routine *routine, int node, Argument
 /* False if there are none. */
 bool quiet_are_noted(std::span<const QuietStamp> stamps);
 
+/* The node may have work for some of these queues and groups, which are arrays. */
+void quiet_forget(int node, NullableDatum queues, NullableDatum groups);
+
 /* Remember the queue of a lease or receipt, whose answer may free further messages of it. */
 void quiet_note_token(Datum token, int channel);
 

@@ -9,6 +9,8 @@
 namespace queen::cluster
 {
 
+inline constexpr int ping_interval_ms = 500;
+
 extern int setting_node_timeout; /* milliseconds */
 
 /* Called once by _PG_init. */

@@ -5,9 +5,11 @@
  */
 #include "shared_news.h"
 
+#include "hints.h"
 #include "node_list.h"
 #include "server/clock.h"
 #include "settings.h"
+#include "version_check.h"
 
 namespace queen::cluster
 {
@@ -19,6 +21,10 @@ struct SharedNode
 {
 	slock_t mutex;
 	NodeNews news;
+	char failure[1024]; /* of the listener's connection, or empty */
+	BoardDigest digest; /* read without the lock: a torn copy only looks like news */
+	pg_atomic_uint32 version;
+	pg_atomic_uint64 hints;
 	pg_atomic_uint32 silent_connection; /* repeats the news for signal handlers, which cannot lock */
 	pg_atomic_uint32 changes[all_channels + 1];
 };
@@ -29,6 +35,7 @@ constexpr uint32 stamp_places = 32768;
 struct SharedProxy
 {
 	pg_atomic_uint32 database;
+	pg_atomic_uint32 version;
 	SharedNode nodes[max_nodes];
 	pg_atomic_uint32 owners[core::bucket_count];
 	pg_atomic_uint64 stamps[stamp_places];
@@ -49,10 +56,14 @@ void
 init_proxy(SharedProxy *proxy)
 {
 	pg_atomic_init_u32(&proxy->database, InvalidOid);
+	pg_atomic_init_u32(&proxy->version, 0);
 	for (SharedNode &node : proxy->nodes)
 	{
 		SpinLockInit(&node.mutex);
 		node.news = {};
+		node.failure[0] = '\0';
+		pg_atomic_init_u32(&node.version, 0);
+		pg_atomic_init_u64(&node.hints, 0);
 		pg_atomic_init_u32(&node.silent_connection, 0);
 		for (pg_atomic_uint32 &count : node.changes)
 			pg_atomic_init_u32(&count, 0);
@@ -73,7 +84,10 @@ queen_cluster_withdraw_news(int code, Datum place)
 	const NodeNews none = {};
 
 	for (int node = 0; node < max_nodes; node++)
+	{
 		news_publish(node, &none);
+		news_publish_failure(node, "");
+	}
 	pg_atomic_write_u32(&proxies[DatumGetUInt32(place)].database, InvalidOid);
 }
 }
@@ -112,11 +126,44 @@ news_publish(int node, const NodeNews *news)
 		return;
 
 	SharedNode *shared = &proxy->nodes[node];
+	const NodeNews *old = &shared->news; /* only the listener writes it */
+	const bool is_change = old->connection != news->connection || old->is_silent != news->is_silent ||
+						   old->mark != news->mark || old->connected_at != news->connected_at;
 
 	SpinLockAcquire(&shared->mutex);
 	shared->news = *news;
 	SpinLockRelease(&shared->mutex);
 	pg_atomic_write_u32(&shared->silent_connection, news->is_silent ? news->connection : 0);
+	if (!is_change)
+		return;
+	(void) pg_atomic_fetch_add_u32(&shared->version, 1);
+	(void) pg_atomic_fetch_add_u32(&proxy->version, 1);
+	hints_wake_all();
+}
+
+void
+news_publish_failure(int node, const char *reason)
+{
+	SharedNode *shared = &own_proxy()->nodes[node];
+	const int size = pg_mbcliplen(reason, (int) strlen(reason), sizeof(shared->failure) - 1);
+
+	SpinLockAcquire(&shared->mutex);
+	strlcpy(shared->failure, reason, (size_t) size + 1);
+	SpinLockRelease(&shared->mutex);
+}
+
+void
+news_publish_board(int node, const BoardDigest *digest)
+{
+	own_proxy()->nodes[node].digest = *digest;
+	hints_wake_all();
+}
+
+void
+news_note_hint(int node, int channel)
+{
+	(void) pg_atomic_fetch_add_u64(&own_proxy()->nodes[node].hints, 1);
+	news_note_change(node, channel);
 }
 
 NodeNews
@@ -135,10 +182,62 @@ news_of(int node)
 }
 
 const char *
-silence_detail(const NodeNews *news)
+silence_detail(int node, const NodeNews *news)
 {
-	return news->obstacle[0] != '\0' ? news->obstacle
-									 : "It is down, or has not answered within queen_cluster.node_timeout.";
+	char failure[sizeof(SharedNode::failure)] = "";
+
+	if (news->obstacle[0] != '\0')
+		return news->obstacle;
+	if (SharedProxy *proxy = own_proxy())
+	{
+		SpinLockAcquire(&proxy->nodes[node].mutex);
+		strlcpy(failure, proxy->nodes[node].failure, sizeof(failure));
+		SpinLockRelease(&proxy->nodes[node].mutex);
+	}
+	return failure[0] != '\0' ? pstrdup(failure) : "It has not answered within queen_cluster.node_timeout.";
+}
+
+uint64
+news_read_board(int node, std::span<const int> channels, BoardDigest *digest)
+{
+	SharedProxy *proxy = own_proxy();
+
+	if (proxy == nullptr)
+	{
+		*digest = {};
+		return 0;
+	}
+
+	SharedNode *shared = &proxy->nodes[node];
+	uint64 changes = (uint64) pg_atomic_read_u32(&shared->version) + pg_atomic_read_u32(&shared->changes[all_channels]);
+
+	for (const int channel : channels)
+		changes += pg_atomic_read_u32(&shared->changes[channel]);
+	*digest = shared->digest;
+	return changes;
+}
+
+uint32
+news_nodes_version()
+{
+	SharedProxy *proxy = own_proxy();
+
+	return proxy != nullptr ? pg_atomic_read_u32(&proxy->version) : 0;
+}
+
+bool
+news_has_all_marks()
+{
+	SharedProxy *proxy = own_proxy();
+	bool has_all = proxy != nullptr;
+
+	for (int node = 0; has_all && node < max_nodes; node++)
+	{
+		SpinLockAcquire(&proxy->nodes[node].mutex);
+		has_all = proxy->nodes[node].news.connection == 0 || proxy->nodes[node].news.mark != 0;
+		SpinLockRelease(&proxy->nodes[node].mutex);
+	}
+	return has_all;
 }
 
 bool
@@ -205,6 +304,35 @@ quiet_is_noted(QuietStamp stamp)
 	SharedProxy *proxy = own_proxy();
 
 	return proxy != nullptr && stamp.value != 0 && pg_atomic_read_u64(&proxy->stamps[stamp.place]) == stamp.value;
+}
+
+QUEEN_FUNCTION(queen_cluster_hints_received)
+QUEEN_FUNCTION(queen_cluster_listener_refusal)
+
+/* queen_proxy.hints_received(node) returns bigint: null without a listener */
+Datum
+queen_cluster_hints_received(PG_FUNCTION_ARGS)
+{
+	SharedProxy *proxy = own_proxy();
+
+	check_version();
+	if (proxy == nullptr)
+		PG_RETURN_NULL();
+	PG_RETURN_INT64((int64) pg_atomic_read_u64(&proxy->nodes[node_argument(fcinfo)].hints));
+}
+
+/* queen_proxy.listener_refusal(node) returns text: why the node keeps refusing the listener, or null */
+Datum
+queen_cluster_listener_refusal(PG_FUNCTION_ARGS)
+{
+	check_version();
+
+	const int node = node_argument(fcinfo);
+	const NodeNews news = news_of(node);
+
+	if (!news.is_refused)
+		PG_RETURN_NULL();
+	PG_RETURN_TEXT_P(cstring_to_text(silence_detail(node, &news)));
 }
 
 } // namespace queen::cluster

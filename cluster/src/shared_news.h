@@ -6,8 +6,9 @@
 #ifndef QUEEN_CLUSTER_SHARED_NEWS_H
 #define QUEEN_CLUSTER_SHARED_NEWS_H
 
+#include "consumer/node_watch.h"
 #include "core/bucket.h"
-#include "server/pg.h"
+#include "hosts.h"
 
 namespace queen::cluster
 {
@@ -18,7 +19,12 @@ struct NodeNews
 	bool is_watched;   /* the listener is connected */
 	bool is_silent;	   /* it has not answered for queen_cluster.node_timeout */
 	bool is_updated;   /* it has version 1.2 or later */
+	bool is_refused;   /* it answers, but keeps refusing the listener */
+	uint32 mark;	   /* changes with its buckets and the era of its board; 0 if that is not read */
 	int64 least_epoch;
+	int64 connected_at; /* when the listener last began to listen, by the monotonic clock */
+	int64 hung_until;	/* when it last replaced a connection that hung */
+	Route route;
 	char obstacle[120]; /* why it can serve no calls although it answers, or empty */
 };
 
@@ -31,12 +37,24 @@ void news_attach(int proxies);
 /* For the listener, with its database's place in queen_cluster.databases. Its news ends when it exits. */
 void news_claim(int place);
 void news_publish(int node, const NodeNews *news);
+void news_publish_failure(int node, const char *reason);
+void news_publish_board(int node, const BoardDigest *digest);
+void news_note_hint(int node, int channel);
 
 /* Raises. */
 NodeNews news_of(int node);
 
-/* A sentence about a silent node. Never raises. */
-const char *silence_detail(const NodeNews *news);
+/* Why a node is silent, or refuses the listener. Raises for memory. */
+const char *silence_detail(int node, const NodeNews *news);
+
+/* Copy a node's digest. Returns a number that changes with its state, its mark, and these channels. Never raises. */
+uint64 news_read_board(int node, std::span<const int> channels, BoardDigest *digest);
+
+/* Changes with the state or the mark of any node, and when nodes come or go. Never raises. */
+uint32 news_nodes_version();
+
+/* Does the listener read the marks of all nodes? Never raises. */
+bool news_has_all_marks();
 
 /* Safe in a signal handler. */
 bool news_is_silent(int node, uint32 connection);

@@ -5,9 +5,11 @@
  */
 #include "hints.h"
 #include "server/calls/errors.h"
+#include "server/clock.h"
 #include "server/processes/client.h"
 #include "settings.h"
 #include "version_check.h"
+#include "watch.h"
 
 namespace queen::cluster
 {
@@ -79,19 +81,106 @@ begin_wait(FunctionCallInfo fcinfo, bool commit)
 	return deadline;
 }
 
-/* Call sleep with the milliseconds until the next look. */
-template <typename Sleep>
-void
-rest(long left, bool commit, Sleep sleep)
+uint32
+hints_of(const WatchList &list)
 {
-	if (commit)
+	uint32 sum = 0;
+
+	for (const int channel : list.channels)
+		sum += hints_count(channel);
+	return sum;
+}
+
+/*
+ * Sleep until a hint comes, the watch ends or, without one, the next poll is due. Returns the node of the hint, or -1.
+ * With several channels, every hint wakes the session, but those of other channels cost no call of a node.
+ */
+int
+sleep_for_news(const WatchList &list, uint32 seen, long ms, bool is_watched)
+{
+	/* bounds the calls for a queue that changes all the time, but has nothing for this consumer */
+	constexpr long shortest_watch_ms = 250;
+	const int channel = list.channels.size() == 1 ? list.channels[0] : any_channel;
+	const int64 began = monotonic_now();
+
+	for (;;)
 	{
-		SPI_commit();
-		transaction_clock_stop();
+		const uint32 count = hints_count(channel);
+		const long slept = (long) ((monotonic_now() - began) / 1000);
+
+		pg_read_barrier();
+		if (hints_of(list) != seen)
+			return hints_sender(channel);
+
+		const long watched = is_watched ? watch_time_left(list) : 0;
+		const long left =
+			Min(ms - slept, is_watched ? Max(watched, shortest_watch_ms - slept) : poll_interval_ms() - slept);
+
+		if (left <= 0)
+			return -1;
+		/* news may have come since the watch was checked, so the next check is no later than a poll would be */
+		(void) hints_sleep(channel, count, Min(left, poll_interval_ms()));
 	}
-	sleep(Min(left, poll_interval_ms()));
-	if (commit)
-		transaction_clock_start();
+}
+
+/* A procedure has no snapshot after its commit, and a wait may last a day. */
+bool
+renew_watch(const WatchList &list)
+{
+	MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "queen_cluster watch", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(scratch);
+
+	PushActiveSnapshot(GetTransactionSnapshot());
+
+	const bool is_idle = watch_renew(list);
+
+	PopActiveSnapshot();
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(scratch);
+	return is_idle;
+}
+
+/* Call look, with the node that has sent a hint or -1, until it returns true. A consumer that is rarely idle needs no watch. */
+template <typename Look>
+bool
+wait_until(TimestampTz deadline, bool commit, const WatchList &list, Look look)
+{
+	const auto left = [deadline] { return TimestampDifferenceMilliseconds(GetCurrentTimestamp(), deadline); };
+	uint32 seen = hints_of(list);
+	int hinted = -1;
+
+	watch_select(list);
+	/* a short wait would end before the next ping could bring news */
+	for (bool is_watched = left() > ping_interval_ms && watch_time_left(list) > 0;;)
+	{
+		if (!is_watched && look(hinted))
+			return true;
+		if (left() == 0)
+			return false;
+		if (commit)
+		{
+			SPI_commit();
+			transaction_clock_stop();
+		}
+
+		const uint32 before = seen;
+		const long ms = left();
+
+		hinted = sleep_for_news(list, before, ms, is_watched);
+		if (commit)
+			transaction_clock_start();
+		seen = hints_of(list);
+		is_watched = seen == before && (is_watched || ms > ping_interval_ms) && renew_watch(list);
+	}
+}
+
+NullableDatum
+array_of(NullableDatum name)
+{
+	int size = 1;
+
+	return given(PointerGetDatum(
+		construct_md_array(&name.value, &name.isnull, 1, &size, &size, TEXTOID, -1, false, TYPALIGN_INT)));
 }
 
 /* The call's arguments are queue, consumer_group, timeout and partition. */
@@ -106,58 +195,16 @@ wait_for_work(FunctionCallInfo fcinfo, bool commit)
 						   {null_flag(fcinfo, 0), null_flag(fcinfo, 1), null_flag(fcinfo, 3), ' '}};
 	const TimestampTz deadline = begin_wait(fcinfo, commit);
 	const int channel = DatumGetInt32(ask(&channel_plan, "SELECT queen_proxy.hint_channel($1)", &arguments));
-	bool ready;
+	const WatchList list = {array_of(fcinfo->args[0]), array_of(fcinfo->args[1]), fcinfo->args[3], {&channel, 1}};
+	const bool ready = wait_until(deadline, commit, list, [&](int hinted) {
+		arguments.values[3] = Int32GetDatum(hinted);
+		return DatumGetBool(ask(&look_plan, "SELECT queen_proxy.any_has_work($1, $2, $3, $4)", &arguments));
+	});
 
-	for (;;)
-	{
-		const uint32 count = hints_count(channel);
-		long left;
-
-		ready = DatumGetBool(ask(&look_plan, "SELECT queen_proxy.any_has_work($1, $2, $3, $4)", &arguments));
-		left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), deadline);
-		if (ready || left == 0)
-			break;
-		rest(left, commit, [&](long ms) { arguments.values[3] = Int32GetDatum(hints_sleep(channel, count, ms)); });
-	}
 	SPI_finish();
 	client_check();
 	return ready;
 }
-
-/* The channels of a list of queues. */
-struct Channels
-{
-	int numbers[core::hint_channels];
-	int count;
-
-	uint32
-	hints() const
-	{
-		uint32 sum = 0;
-
-		for (int i = 0; i < count; i++)
-			sum += hints_count(numbers[i]);
-		return sum;
-	}
-
-	/* Every hint wakes the session, but those of other channels cost no call of a node. */
-	void
-	sleep(uint32 seen, long ms) const
-	{
-		const TimestampTz end = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ms);
-
-		while (ms > 0)
-		{
-			const uint32 of_any = hints_count(any_channel);
-
-			pg_read_barrier();
-			if (hints() != seen)
-				break;
-			(void) hints_sleep(any_channel, of_any, ms);
-			ms = Min(ms, TimestampDifferenceMilliseconds(GetCurrentTimestamp(), end));
-		}
-	}
-};
 
 /* The call's arguments are queues, consumer_groups and timeout. Sets the arrays ready_queues and ready_groups. */
 bool
@@ -169,29 +216,30 @@ wait_for_any(FunctionCallInfo fcinfo, bool commit, Datum *results)
 						   {TEXTARRAYOID, TEXTARRAYOID},
 						   {PG_GETARG_DATUM(0), PG_GETARG_DATUM(1)},
 						   {null_flag(fcinfo, 0), null_flag(fcinfo, 1)}};
+
+	results[0] = results[1] = PointerGetDatum(construct_empty_array(TEXTOID));
+
 	const TimestampTz deadline = begin_wait(fcinfo, commit);
-	Channels channels = {};
-	bool ready;
+	int channels[core::hint_channels];
+	size_t count = 0;
 
 	run(&channel_plan, "SELECT DISTINCT queen_proxy.hint_channel(q) FROM pg_catalog.unnest($1) q", &arguments);
-	for (; (uint64) channels.count < Min(SPI_processed, lengthof(channels.numbers)); channels.count++)
-		channels.numbers[channels.count] = DatumGetInt32(cell((uint64) channels.count, 1));
+	for (; count < Min(SPI_processed, lengthof(channels)); count++)
+		channels[count] = DatumGetInt32(cell(count, 1));
 	SPI_freetuptable(SPI_tuptable);
-	for (;;)
-	{
-		const uint32 seen = channels.hints();
-		long left;
 
+	const WatchList list = {fcinfo->args[0], fcinfo->args[1], null_datum, {channels, count}};
+	const bool ready = wait_until(deadline, commit, list, [&](int) {
 		run(&look_plan, "SELECT * FROM queen_proxy.list_ready($1, $2)", &arguments);
-		ready = ARR_NDIM(DatumGetArrayTypeP(cell(0, 1))) > 0;
-		left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), deadline);
-		if (ready || left == 0)
-			break;
+
+		const bool has_any = ARR_NDIM(DatumGetArrayTypeP(cell(0, 1))) > 0;
+
+		for (int i = 0; has_any && i < 2; i++)
+			results[i] = SPI_datumTransfer(cell(0, i + 1), false, -1);
 		SPI_freetuptable(SPI_tuptable);
-		rest(left, commit, [&](long ms) { channels.sleep(seen, ms); });
-	}
-	for (int i = 0; i < 2; i++)
-		results[i] = SPI_datumTransfer(cell(0, i + 1), false, -1);
+		return has_any;
+	});
+
 	SPI_finish();
 	client_check();
 	return ready;

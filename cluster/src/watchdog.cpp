@@ -49,7 +49,7 @@ cut_full_sockets()
 {
 	if (*my_wait_event_info == WAIT_EVENT_CLIENT_WRITE)
 		return;
-	for (int file = STDERR_FILENO + 1; file < max_files_per_process + 4 * max_nodes; file++)
+	for (int file = STDERR_FILENO + 1; file < descriptor_limit(); file++)
 		if (is_full_socket(file))
 			(void) shutdown(file, SHUT_RDWR);
 }

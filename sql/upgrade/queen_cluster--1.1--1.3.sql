@@ -29,7 +29,8 @@ CREATE INDEX forwarded_added_idx ON queen_node.forwarded (added_in);
 -- routines as installed
 
 UPDATE queen_node.membership SET timeline = queen_node.timeline();
-SELECT queen_proxy.update_server() FROM pg_foreign_server WHERE srvname = 'queen_cluster';
+CREATE EVENT TRIGGER queen_cluster_first_mapping ON ddl_command_start WHEN TAG IN ('CREATE USER MAPPING') EXECUTE FUNCTION queen_proxy.prepare_user_mapping();
+SELECT queen_proxy.update_connections() FROM pg_foreign_server WHERE srvname = 'queen_cluster';
 GRANT SELECT (holds_up) ON queen_cluster.outbox TO pg_monitor;
 
 ALTER TABLE queen_cluster.outbox ALTER message SET STATISTICS 0, ALTER headers SET STATISTICS 0, ALTER last_error SET STATISTICS 0, ALTER job SET STATISTICS 0;

@@ -11,5 +11,8 @@ WHERE schema = ANY ('{queen_cluster, queen_proxy, queen_node}'::regnamespace[]::
 
 -- routines as installed
 
+CREATE EVENT TRIGGER queen_cluster_first_mapping ON ddl_command_start WHEN TAG IN ('CREATE USER MAPPING') EXECUTE FUNCTION queen_proxy.prepare_user_mapping();
+SELECT queen_proxy.update_connections() FROM pg_foreign_server WHERE srvname = 'queen_cluster';
+
 -- This stays last.
 SELECT queen_proxy.settle_rights(current_setting('queen_update.members')::oid[]);

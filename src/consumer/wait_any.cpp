@@ -3,6 +3,8 @@
  *
  * Raises. Commits after its looks, and sleeps without a snapshot, a transaction id or a lock. Runs in backends.
  */
+#include "consumer/wait_any.h"
+
 #include "consumer/list_wait.h"
 #include "consumer/queue_list.h"
 #include "queue/node.h"
@@ -41,6 +43,25 @@ wait_for_list(FunctionCallInfo fcinfo, FunctionCallInfo call, int64 timeout)
 
 } // namespace
 
+FunctionCallInfo
+wait_any_for_proxy(FunctionCallInfo fcinfo)
+{
+	auto *call = (FunctionCallInfo) palloc0(SizeForFunctionCallInfo(2));
+	auto *info = (FmgrInfo *) palloc0(sizeof(FmgrInfo));
+
+	info->fn_oid = DatumGetObjectId(DirectFunctionCall1(regprocin, CStringGetDatum("queen.wait_any")));
+	if (!DatumGetBool(DirectFunctionCall2(has_function_privilege_id, ObjectIdGetDatum(info->fn_oid),
+										  CStringGetTextDatum("EXECUTE"))))
+		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_PROCEDURE, "wait_any");
+	guard_take("queen.wait_any()");
+	InitFunctionCallInfoData(*call, info, 2, InvalidOid, nullptr, nullptr);
+	call->args[0] = fcinfo->args[0];
+	call->args[1] = fcinfo->args[1];
+	if (!PG_ARGISNULL(0))
+		(void) node_hint_is_wanted(PG_GETARG_DATUM(0), true, true);
+	return call;
+}
+
 QUEEN_FUNCTION(queen_wait_any)
 QUEEN_FUNCTION(queen_node_which_have_work)
 
@@ -59,20 +80,7 @@ queen_wait_any(PG_FUNCTION_ARGS)
 Datum
 queen_node_which_have_work(PG_FUNCTION_ARGS)
 {
-	auto *call = (FunctionCallInfo) palloc0(SizeForFunctionCallInfo(2));
-	FmgrInfo info = {};
-
-	info.fn_oid = DatumGetObjectId(DirectFunctionCall1(regprocin, CStringGetDatum("queen.wait_any")));
-	if (!DatumGetBool(DirectFunctionCall2(has_function_privilege_id, ObjectIdGetDatum(info.fn_oid),
-										  CStringGetTextDatum("EXECUTE"))))
-		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_PROCEDURE, "wait_any");
-	guard_take("queen.wait_any()");
-	InitFunctionCallInfoData(*call, &info, 2, InvalidOid, nullptr, nullptr);
-	call->args[0] = fcinfo->args[0];
-	call->args[1] = fcinfo->args[1];
-	if (!PG_ARGISNULL(0))
-		(void) node_hint_is_wanted(PG_GETARG_DATUM(0), true, true);
-	return wait_for_list(fcinfo, call, 0);
+	return wait_for_list(fcinfo, wait_any_for_proxy(fcinfo), 0);
 }
 
 } // namespace queen

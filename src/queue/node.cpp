@@ -8,6 +8,7 @@
 #include "queue/node.h"
 
 #include "core/bucket.h"
+#include "server/calls/result_rows.h"
 #include "server/calls/uuids.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
@@ -346,6 +347,7 @@ const TransactionParticipant node_participant = {nullptr, nullptr, end_transacti
 QUEEN_FUNCTION(queen_bucket)
 QUEEN_FUNCTION(queen_node_hint_channel)
 QUEEN_FUNCTION(queen_node_hint_is_wanted)
+QUEEN_FUNCTION(queen_node_count_hints)
 QUEEN_FUNCTION(queen_node_tenant)
 QUEEN_FUNCTION(queen_node_check_scope)
 QUEEN_FUNCTION(queen_node_check_identity)
@@ -373,6 +375,15 @@ Datum
 queen_node_hint_is_wanted(PG_FUNCTION_ARGS)
 {
 	PG_RETURN_BOOL(PG_ARGISNULL(0) || node_hint_is_wanted(PG_GETARG_DATUM(0), PG_GETARG_BOOL(1), PG_GETARG_BOOL(2)));
+}
+
+/* queen_node.hint_counters(OUT sent, OUT coalesced, OUT dropped) */
+Datum
+queen_node_count_hints(PG_FUNCTION_ARGS)
+{
+	const HintCounts counts = notify_hint_counts();
+
+	return make_row(fcinfo, {count_cell(counts.sent), count_cell(counts.coalesced), count_cell(counts.dropped)});
 }
 
 /* queen_proxy.tenant(required) returns uuid; strict */

@@ -60,6 +60,9 @@ struct DatabaseSlot
 	std::atomic<uint32> channels_flagged;
 	std::atomic<uint32> channels_overrun;
 	std::atomic<bool> hinted[core::hint_channels]; /* on a node: no proxy has asked for a hint since the last one */
+	std::atomic<uint64> hints_sent;
+	std::atomic<uint64> hints_coalesced;
+	std::atomic<uint64> hints_dropped;
 };
 
 /* A channel that is to be notified. */

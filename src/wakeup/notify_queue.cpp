@@ -19,8 +19,15 @@ constinit GatesMemory &memory = gates_memory;
 /* The number of slots in which a channel may be stored. */
 constexpr uint32 probes = 32;
 
-/* Add a channel, under the lock. Returns false if it does not fit. */
-bool
+enum class Flagged
+{
+	now,
+	already,
+	lost,
+};
+
+/* Add a channel, under the lock. */
+Flagged
 put(uint64 channel)
 {
 	FlaggedChannel *unused = nullptr;
@@ -31,13 +38,34 @@ put(uint64 channel)
 		FlaggedChannel *flagged = &memory.head->channels[(channel + i) % notify_room];
 
 		if (flagged->database == MyDatabaseId && flagged->channel == channel)
-			return true;
+			return Flagged::already;
 		if (unused == nullptr && flagged->database == InvalidOid)
 			unused = flagged;
 	}
 	if (unused != nullptr)
 		*unused = {channel, MyDatabaseId};
-	return unused != nullptr;
+	return unused != nullptr ? Flagged::now : Flagged::lost;
+}
+
+Flagged
+flag(DatabaseSlot *slot, uint64 channel)
+{
+	const int32 pulse = slot->pulse.load(std::memory_order_relaxed);
+
+	/* no pulse would take it, and one that starts later does not notify for earlier work */
+	if (pulse == 0)
+		return Flagged::lost;
+	LWLockAcquire(&memory.head->channels_lock.lock, LW_EXCLUSIVE);
+
+	const Flagged outcome = put(channel);
+
+	if (outcome == Flagged::lost)
+		slot->channels_overrun.store(1, std::memory_order_relaxed);
+	LWLockRelease(&memory.head->channels_lock.lock);
+	/* only the first flag since notify_take wakes the pulse */
+	if (slot->channels_flagged.exchange(1) == 0)
+		wake_process(pulse - 1);
+	return outcome;
 }
 
 } // namespace
@@ -45,28 +73,44 @@ put(uint64 channel)
 void
 notify_flag(uint64 channel)
 {
-	DatabaseSlot *slot = database_slot_find();
-	const int32 pulse = slot == nullptr ? 0 : slot->pulse.load(std::memory_order_relaxed);
-
-	/* no pulse would take it, and one that starts later does not notify for earlier work */
-	if (pulse == 0)
-		return;
-	LWLockAcquire(&memory.head->channels_lock.lock, LW_EXCLUSIVE);
-	if (!put(channel))
-		slot->channels_overrun.store(1, std::memory_order_relaxed);
-	LWLockRelease(&memory.head->channels_lock.lock);
-	/* only the first flag since notify_take wakes the pulse */
-	if (slot->channels_flagged.exchange(1) == 0)
-		wake_process(pulse - 1);
+	if (DatabaseSlot *slot = database_slot_find())
+		(void) flag(slot, channel);
 }
 
 void
 notify_hint(int channel)
 {
+	/* a database that has never had a pulse needs a slot to count its losses in */
+	if (gates_exist() && database_slot_find() == nullptr)
+		database_slot_leave(database_slot_enter(false), false);
+
 	DatabaseSlot *slot = database_slot_find();
 
-	if (slot != nullptr && !slot->hinted[channel].exchange(true))
-		notify_flag(core::first_hint_channel + (uint64) channel);
+	if (slot == nullptr)
+		return;
+	switch (slot->hinted[channel].exchange(true) ? Flagged::already
+												 : flag(slot, core::first_hint_channel + (uint64) channel))
+	{
+		case Flagged::now:
+			slot->hints_sent++;
+			break;
+		case Flagged::already:
+			slot->hints_coalesced++;
+			break;
+		case Flagged::lost:
+			slot->hints_dropped++;
+			/* the proxies still wait for one */
+			slot->hinted[channel].store(false);
+			break;
+	}
+}
+
+HintCounts
+notify_hint_counts()
+{
+	const DatabaseSlot *slot = database_slot_find();
+
+	return slot != nullptr ? HintCounts{slot->hints_sent, slot->hints_coalesced, slot->hints_dropped} : HintCounts{};
 }
 
 bool

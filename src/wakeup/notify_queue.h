@@ -18,6 +18,15 @@ void notify_flag(uint64 channel);
 /* notify_flag for a node's channel of hints, unless no proxy has asked for one since the last. */
 void notify_hint(int channel);
 
+/* What has become of this database's calls of notify_hint since the server started. */
+struct HintCounts
+{
+	uint64 sent;
+	uint64 coalesced;
+	uint64 dropped; /* for want of a pulse, or of room */
+};
+HintCounts notify_hint_counts();
+
 /* Has a proxy asked for the next hint? With asks, it does so now, and must look for work afterwards. */
 bool notify_hint_is_wanted(int channel, bool asks);
 

@@ -53,6 +53,7 @@ database_slot_find_or_create()
 	if (unused != 0)
 	{
 		slot_at(unused)->sleeps_until.store(hot::never, std::memory_order_relaxed);
+		slot_at(unused)->hints_sent = slot_at(unused)->hints_coalesced = slot_at(unused)->hints_dropped = 0;
 		slot_at(unused)->database.store(MyDatabaseId, std::memory_order_relaxed);
 	}
 	return unused;

@@ -102,23 +102,16 @@ def leases_and_transactions(proxy: Server, p: Session, nodes: list[Server]) -> N
 
 def passwords(proxy: Server, node: Server) -> None:
     p, n, password = proxy.session(), node.session(), "it's a \\ secret"
-
-    def authenticate(method: str) -> None:
-        with open(node.data + "/pg_hba.conf", "w") as file:
-            file.write(f"local all all {method}\n")
-        n.rows("SELECT pg_reload_conf()")
-        until(method, lambda: node.site.run("psql", "-wXc", "", node.dsn, check=False) == (method == "trust"))
-
     states = "SELECT state FROM queen_cluster.list_nodes()"
     listener = "SELECT pid FROM pg_stat_activity WHERE query LIKE '%node.ping()'"
     n.rows("ALTER ROLE postgres PASSWORD %s", password)
-    authenticate("scram-sha-256")
+    node.authenticate(n, "scram-sha-256")
     old = set(n.column(listener))
     check("a node that wants a password", proxy.session().column(states), ["up", "away"])
     p.rows("CREATE USER MAPPING FOR postgres SERVER queen_cluster OPTIONS (password %s)", password)
     check("gets it from a user mapping", proxy.session().column(states), ["up", "up"])
     until("the listener uses it too", lambda: set(n.column(listener)) - old)
-    authenticate("trust")
+    node.authenticate(n, "trust")
 
 
 def restore(site: Site, server: Server) -> None:

@@ -232,6 +232,9 @@ listen_port = 6432\nauth_type = any\npool_mode = transaction\n""")
             check("the map unquotes values, and omits the proxy's TLS and passwords",
                   p.value("SELECT options FROM bucket_map() WHERE node = 2"),
                   {"host": site.directory, "port": "6432", "dbname": "app", "options": ""})
+            p.rows("SELECT add_node(2, %s)", dsn + " options='-c work_mem=8MB'")
+            check("options that it refuses are left out with a warning",
+                  any("refuses the options" in notice for notice in p.connection.notices))
         finally:
             process.kill()
 

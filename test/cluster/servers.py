@@ -163,6 +163,13 @@ class Server:
         self.session().rows("SELECT pg_reload_conf()")
         until("reload", lambda: self.session().value(f"SHOW {name}") == value)
 
+    def authenticate(self, session: Session, method: str) -> None:
+        """Changes pg_hba.conf, through a session that is already open."""
+        with open(self.data + "/pg_hba.conf", "w") as file:
+            file.write(f"local all,replication all {method}\n")
+        session.rows("SELECT pg_reload_conf()")
+        until(method, lambda: self.site.run("psql", "-wXc", "", self.dsn, check=False) == (method == "trust"))
+
     def log(self) -> str:
         with open(self.data + ".log", errors="replace") as file:
             return file.read()

@@ -43,7 +43,8 @@ def test(site: Site) -> None:
     for server in site.servers:
         server.session().rows("CREATE ROLE shop LOGIN")
     for proxy in proxies:
-        join(proxy.session(), nodes)
+        join(proxy.session(), nodes[:2])
+        proxy.proxy().rows("SELECT add_node(2, %s)", nodes[2].dsn + " options='-c work_mem=8MB'")
         proxy.proxy().rows("SELECT grant_producer('shop')")
         proxy.session().rows("CREATE TABLE sent AS SELECT 0 n; GRANT ALL ON sent TO shop")
     p = proxies[0].proxy()
@@ -92,6 +93,7 @@ def test(site: Site) -> None:
     check("a role may call the nodes directly",
           nodes[1].session("shop").value("SELECT queen_cluster.routed('q', 1, NULL)"), "q")
     site.run("pg_dump", "-s", proxies[1].dsn)
+    check("a connection's options have been added to queen's", "committed -c work_mem=8MB" in site.output)
     check("a dump has the right to put jobs into the outbox",
           "GRANT INSERT(job) ON TABLE queen_cluster.outbox TO shop" in site.output)
     check("verify", p.rows("SELECT * FROM verify()"), [])

@@ -1,0 +1,8 @@
+# Several servers: see test/cluster/durability.py, which prints TAP.
+# tier: long
+use strict;
+use warnings;
+
+use FindBin;
+
+exec '/usr/bin/python3', '-B', "$FindBin::RealBin/../cluster/durability.py" or die "could not run python3: $!";
