@@ -50,7 +50,7 @@ class Project:
         self.install_python()
         for program in CLIENTS.glob("ruby/exe/*") if suite == "ruby" else ():
             self.install_command(program.name, RUBY, program)
-        if suite == "node":
+        if suite in ("node", "codecs"):
             self.install_node()
 
     @property
