@@ -20,6 +20,13 @@ bool must_yield(Take *take, const MessageRow *row, bool alone);
  */
 bool keeps_rolling_back(const Take *take, const MessageRow *row, int32 aborted, TimestampTz *since);
 
+/* Has the call begun a batch, which a job that needs a call of its own cannot join? */
+inline bool
+has_begun_batch(const Take *take)
+{
+	return has_delivered(take) || (take->yielded == Yielded::now && take->max_messages > 1);
+}
+
 /* Call after each delivery, with the row as it was before. */
 void fairness_note_delivery(const Take *take, const MessageRow *row);
 
@@ -39,13 +46,12 @@ take_or_yield(Take *take, int64 most, TakeIt take_it, TakeNew take_new)
 
 	if (outcome != RowOutcome::yields)
 		return outcome;
+	take->yielded = Yielded::now;
 	take_new(Min(most, before + take->yield.jobs), take->yield.enqueued_by);
-	if (is_done(take) || take->taken.count == most)
-		return outcome;
 	take->yielded = take->taken.count > before ? Yielded::yes : Yielded::in_vain;
-	outcome = take_it();
+	if (!is_done(take) && take->taken.count < most)
+		outcome = take_it();
 	take->yielded = Yielded::no;
-	Assert(outcome != RowOutcome::yields);
 	return outcome;
 }
 

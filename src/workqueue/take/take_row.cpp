@@ -211,7 +211,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 			return limits_refuse(take, before.key_hash) ? RowOutcome::refused : pass_by(take, &before, not_before);
 		alone = true;
 	}
-	if (alone && has_delivered(take))
+	if (alone && has_begun_batch(take))
 		return pass_by(take, &before);
 	if (must_yield(take, &before, alone))
 		return RowOutcome::yields;

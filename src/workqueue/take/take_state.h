@@ -20,6 +20,7 @@ struct Yield
 enum class Yielded
 {
 	no,
+	now, /* the new jobs are being taken */
 	yes,
 	in_vain, /* no new job was delivered */
 };
@@ -44,7 +45,7 @@ struct Take
 	PassedBy passed = passed_none;
 	const PassedBy *chosen; /* while the call tries a message that was skipped */
 	Yield yield;			/* after RowOutcome::yields */
-	Yielded yielded;		/* of the row that is being taken */
+	Yielded yielded;		/* of the redelivery that is being taken */
 	Admission admission;
 	bool at_limit; /* of the whole queue */
 	MemoryContext per_row;
