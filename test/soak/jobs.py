@@ -6,10 +6,10 @@ only bound a call: it took effect between began and at."""
 
 import bisect
 import collections
-import itertools
 import math
 from dataclasses import dataclass, field
 
+from job_order import Order
 from model import MICROSECOND, Violation
 from queues import PRIORITIES, WorkQueue
 
@@ -35,8 +35,10 @@ JOB_INVARIANTS = {
     "in flight": "no more jobs are in flight than a limit allows, in a queue or for a key",
     "rate": "no more jobs are delivered than a rate allows, in a queue or for a key",
     "job order": "higher priorities go first, then the jobs of a key in their order; keys take turns",
+    "job starves": "within a priority and key, neither new jobs nor those that come back get more than ten ahead",
 }
 ENDS = {"acknowledge": "completed", "cancel": "cancelled", "redrive": "absent"}  # the state after each kind of end
+KEY_PATIENCE = 1  # seconds for which a revived job waits for the producer that has locked its dedup_key
 CLOCK_DRIFT = 0.002  # seconds: rates go by the monotonic clock, and the history by the wall clock
 
 
@@ -111,14 +113,15 @@ class Job:
     put: Call
     queue: WorkQueue
     duplicates: list = field(default_factory=list)  # the puts that were dropped for it
-    successor: Call = None  # the next put that was added with its dedup_key
+    tenures: list = field(default_factory=list)  # of its dedup_key
     deliveries: list = field(default_factory=list)
     attempts: int = 0
     end: Call = None
     death: Place = None
     aged: bool = False  # its default ttl was made to end
     failed: Call = None  # the fail that it has not been revived from
-    revived: bool = False  # it may have been dead, and so have lost its dedup_key and taken it again
+    revivals: list = field(default_factory=list)  # the runs before which it may have been dead
+    deaths: list = field(default_factory=list)  # (the verdict that killed it, the run that revived it)
     run_at: float = math.inf  # when it was first told to run now
     runs: list = field(default_factory=list)
     cancellings: list = field(default_factory=list)  # the calls that cancelled it while somebody had it
@@ -138,6 +141,16 @@ class Job:
     @property
     def max_attempts(self) -> int:
         return self.put.most or self.queue.max_delivery_attempts
+
+    @property
+    def successors(self) -> list:
+        return [tenure.end for tenure in self.tenures if tenure.end is not None]
+
+    @property
+    def killed_by(self) -> Call | None:
+        """The verdict since which it is dead."""
+        last = self.deliveries[-1].end if self.deliveries else None
+        return last if self.failed or self.attempts >= self.max_attempts and last and last.kind == "reject" else None
 
     def ended_by(self, *kinds: str) -> list:
         return [d.end for d in self.deliveries if d.end and d.end.kind in kinds]
@@ -178,6 +191,17 @@ class Job:
         return delivered
 
 
+@dataclass(eq=False)
+class Tenure:
+    """A job has taken its dedup_key, when it was added or revived."""
+
+    job: Job
+    start: Call
+    is_certain: bool = True  # not if the history leaves open whether the key was free
+    rivals: list = field(default_factory=list)  # the revivals of other jobs with the key since
+    end: Call = None  # the call that gave the key to another job
+
+
 class History:
     def __init__(self, queues: dict, crashes: list, exact: bool):
         """crashes: (a time before, a time after); each makes the server forget the deliveries that rolled back.
@@ -186,7 +210,7 @@ class History:
         self.crashes = crashes
         self.exact = exact
         self.jobs = {}
-        self.holders = {}  # (queue, dedup_key) -> the job that was added last
+        self.tenures = collections.defaultdict(list)  # (queue, dedup_key) -> those of which one is the current one
         self.refusals = []
         self.key_limits = collections.defaultdict(list)  # (queue, key) -> the calls of configure_key
         self.figures = collections.Counter()
@@ -218,13 +242,14 @@ class History:
                 self.check_look(job, look, live, now)
             self.check_deliveries(job)
             self.check_duplicates(job)
-            self.check_successor(job)
+            for tenure in job.tenures:
+                self.check_tenure(tenure)
         for job, call in self.refusals:
             self.check_holds_key(job, call)
         for name, jobs in by_queue.items():
             self.check_limits(self.queues[name], jobs)
             if self.queues[name].solo:
-                self.check_order(jobs)
+                Order(self.figures, self.crashed_between).check(jobs)
 
     def job(self, message_id: str) -> Job:
         if message_id not in self.jobs:
@@ -237,14 +262,13 @@ class History:
     # ---- replaying calls: one method for each kind ----
 
     def put(self, call: Call):
-        holder = self.holders.get((call.queue, call.dedup_key))
-        if call.message_id in self.jobs:
-            if (job := self.jobs[call.message_id]).revived and job.put.dedup_key == call.dedup_key:
-                holder = self.holders[call.queue, call.dedup_key] = job
-            if holder is not self.jobs[call.message_id] or call.on_duplicate != "drop":
+        if holder := self.jobs.get(call.message_id):
+            tenure = next((t for t in self.tenures[call.queue, call.dedup_key] if t.job is holder), None)
+            if tenure is None or call.on_duplicate != "drop":
                 raise Violation("duplicate dropped",
                                 f"call {call.id} with dedup_key {call.dedup_key} and {call.on_duplicate} "
-                                f"returned {self.jobs[call.message_id]}")
+                                f"returned {holder}")
+            self.confirm(tenure)
             holder.duplicates.append(call)
             last = holder.deliveries[-1] if holder.deliveries else None
             if last and last.end:
@@ -254,9 +278,30 @@ class History:
         job = self.jobs[call.message_id] = Job(call, self.queues[call.queue])
         self.figures["enqueued"] += 1
         if call.dedup_key is not None:
-            self.holders[call.queue, call.dedup_key] = job
-            if holder is not None:
-                holder.successor = call
+            job.tenures.append(Tenure(job, call))
+            self.confirm(job.tenures[-1])
+
+    def confirm(self, tenure: Tenure):
+        """This one is the current one, so its start has ended all others."""
+        tenures = self.tenures[tenure.job.put.queue, tenure.job.put.dedup_key]
+        for other in tenures:
+            other.end = tenure.start if other is not tenure else None
+        tenure.is_certain = True
+        tenures[:] = [tenure]
+
+    def reclaim(self, job: Job, call: Call, was_dead: bool):
+        """A revived job takes its dedup_key back if that is free, and otherwise runs without it."""
+        tenures = self.tenures[call.queue, job.put.dedup_key]
+        others = [tenure for tenure in tenures if tenure.job is not job]
+        has_it = not others and tenures[0].is_certain
+        gets_it = was_dead and all(self.why_key_is_free(tenure.job, call) for tenure in others)
+        job.tenures.append(Tenure(job, call, is_certain=False))
+        tenures[:] = [*others, job.tenures[-1]]
+        for tenure in others:
+            tenure.rivals.append(call)
+        if (has_it or gets_it) and call.at - call.began < KEY_PATIENCE:
+            self.confirm(job.tenures[-1])
+            self.figures["dedup keys taken back"] += was_dead
 
     def refuse(self, job: Job, call: Call):
         """An enqueue has raised 23505, and named the job."""
@@ -332,8 +377,13 @@ class History:
         self.figures["jobs revived"] += was_dead
         if job.deliveries:
             job.deliveries[-1].until = min(job.deliveries[-1].until, call.began)
+        if job.killed_by:
+            job.deaths.append((job.killed_by, call))
+        if call.attempt == 0 and may_have_died:
+            job.revivals.append(call)
+            if job.put.dedup_key is not None:
+                self.reclaim(job, call, was_dead or job.attempts > 0 or call.via == "retry_dead")
         job.attempts, job.failed = min(job.attempts, call.attempt), None
-        job.revived |= call.attempt == 0 and may_have_died
         job.run_at = min(job.run_at, call.began)
         job.runs.append(call)
 
@@ -500,52 +550,58 @@ class History:
                     raise Violation("survivor", f"{job} started (call {take.id}) before call {put.id} had committed")
             if (job.end is not None and (job.end.kind, job.end.xid) == ("acknowledge", put.xid)
                     and job.queue.dedup_until == "done" and not job.cancellings):
-                if job.successor is None or (job.successor.xid, job.successor.content) != (put.xid, put.content):
+                if not any((other.xid, other.content) == (put.xid, put.content) for other in job.successors):
                     raise Violation("chain", f"{job} was completed, and its next run (call {put.id}) was dropped")
                 self.figures["jobs chained"] += 1
 
     def check_holds_key(self, job: Job, call: Call):
         """The call has found the job in its way. Had that given up its key before?"""
+        is_other = (job.put.queue, job.put.dedup_key) != (call.queue, call.dedup_key)
+        if reason := "has another key" if is_other else self.why_key_is_free(job, call):
+            raise Violation("duplicate dropped", f"call {call.id} gave way to {job}, which {reason}")
+
+    @staticmethod
+    def why_key_is_free(job: Job, call: Call) -> str | None:
+        """None if the job may have held its dedup_key during the call."""
         until = job.queue.dedup_until
-        last = job.deliveries[-1].end if job.deliveries else None
-        if (job.put.queue, job.put.dedup_key) != (call.queue, call.dedup_key):
-            reason = "has another key"
-        elif job.end is not None and call.sees(job.end) and (until, job.end.kind) != ("window", "acknowledge"):
-            reason = f"had ended by {job.end.kind}"
-        elif job.was_cancelled_for(call):
-            reason = "was cancelled"
-        elif (job.failed or job.attempts >= job.max_attempts and last and last.kind == "reject") and call.sees(last):
-            reason = "was dead"
-        elif until == "delivered" and job.was_delivered_for(call):
-            reason = "had been delivered"
-        elif until == "window" and call.began > job.put.at + job.queue.dedup_window + MICROSECOND:
-            reason = "was older than the window"
-        else:
-            return
-        raise Violation("duplicate dropped", f"call {call.id} gave way to {job}, which {reason}")
+        deaths = [job.killed_by, *(death for death, revival in job.deaths if call.at < revival.began)]
+        if job.end is not None and call.sees(job.end) and (until, job.end.kind) != ("window", "acknowledge"):
+            return f"had ended by {job.end.kind}"
+        if job.was_cancelled_for(call):
+            return "was cancelled"
+        if any(death and call.sees(death) for death in deaths):
+            return "was dead"
+        if until == "delivered" and job.was_delivered_for(call):
+            return "had been delivered"
+        if until == "window" and call.began > job.put.at + job.queue.dedup_window + MICROSECOND:
+            return "was older than the window"
+        return None
 
     @staticmethod
     def may_be_replaced(job: Job) -> bool:
-        put = job.successor
-        if job.revived and job.put.dedup_key is not None:
-            return True
-        if put is None or put.on_duplicate != "replace":
+        revival = job.deaths[-1][1].id if job.deaths else -1
+        put = next((put for put in job.successors if put.on_duplicate == "replace" and put.id > revival), None)
+        if put is None:
             return False
         if job.queue.dedup_until == "window":
             return put.began < job.put.at + job.queue.dedup_window + MICROSECOND
         return job.queue.dedup_until == "done" or not job.was_delivered_for(put)
 
-    def check_successor(self, job: Job):
-        """Another job was added with this one's key. If this one still held it, it must have been replaced."""
-        put = job.successor
-        if put is None or job.revived or any(cancelling.began < put.at for cancelling in job.cancellings):
+    def check_tenure(self, tenure: Tenure):
+        """Another job was added or revived with this one's key. If this one still held it, it must be replaced."""
+        job, put = tenure.job, tenure.end
+        if put is None or not tenure.is_certain or any(cancelling.began < put.at for cancelling in job.cancellings):
             return
-        later = [call for d in job.deliveries for call in (d.take, d.end) if call is not None and call.began > put.at]
-        # a job that has used up its attempts by rollbacks holds no key, but a crash gives them back
-        if later and self.crashed_between(put.began, later[0].at):
-            return
-        if any(job.was_lapsing_for(put, delivery) for delivery in job.deliveries):
-            return
+        # what follows its next revival does not show that it was alive
+        revival = min((run.id for run in job.revivals if run.id > tenure.start.id), default=math.inf)
+        later = [call for d in job.deliveries for call in (d.take, d.end)
+                 if call is not None and call.began > put.at and call.id < revival]
+        for rival in (put, *tenure.rivals):
+            # a job that has used up its attempts by rollbacks holds no key, but a crash gives them back
+            if later and self.crashed_between(rival.began, later[0].at):
+                return
+            if any(job.was_lapsing_for(rival, d) for d in job.deliveries if d.take.id > tenure.start.id):
+                return
         if job.queue.dedup_until == "delivered":
             held = job.was_waiting_for(put) and bool(later)
         elif job.queue.dedup_until == "window":
@@ -615,36 +671,3 @@ class History:
             if len(within) > limit:
                 raise Violation("rate", f"{name} had {len(within)} of {limit} in {interval} s: calls {within}")
             self.figures["rates reached"] += len(within) == limit
-
-    def check_order(self, jobs: list):
-        """One session enqueues and dequeues, so no other hides a job by a lock. Only first attempts are judged: retries
-        have an order of their own, and delayed jobs enter the queue at an unknown time."""
-        firsts = {job.put.message_id: job.deliveries[0].take for job in jobs
-                  if job.deliveries and job.deliveries[0].take.attempt == 1 and job.put.delay is None}
-        calls = [job.put for job in jobs if job.put.message_id in firsts]
-        calls += [delivery.take for job in jobs for delivery in job.deliveries]
-        waiting = {}
-        for _, statement in itertools.groupby(sorted(calls, key=lambda call: call.id), lambda c: (c.xid, c.began)):
-            turns, judged = collections.Counter(), collections.Counter()
-            for call in statement:
-                if call.kind == "put":
-                    waiting[call.message_id] = call
-                    continue
-                if put := waiting.pop(call.message_id, None):
-                    for other in waiting.values():
-                        # it may have been waiting for a retry, which a crash has forgotten
-                        if not self.crashed_between(call.began, firsts[other.message_id].at):
-                            self.check_not_passed(put, other, judged[put.priority, put.key],
-                                                  turns[other.priority, other.key])
-                    judged[call.priority, call.key] += 1
-                turns[call.priority, call.key] += 1
-
-    def check_not_passed(self, put: Call, other: Call, turns: int, other_turns: int):
-        """A call has taken the job of put while the other one waited, after so many turns of their keys."""
-        if other.priority != put.priority:
-            passed = PRIORITIES.index(other.priority) < PRIORITIES.index(put.priority)
-        else:
-            passed = other.id < put.id if other.key == put.key else turns > other_turns
-        if passed:
-            raise Violation("job order", f"{put.message_id} of {put.queue} came before {other.message_id}")
-        self.figures["jobs in order"] += 1

@@ -174,6 +174,20 @@ case("cancelled", "a cancelled job is revived", put(), take(), cancelling(), fai
 case(None, "a job is taken while it is being cancelled", put(), cancelling(), take(snapshot="1:2:1"))
 case("job ends twice", "a completed job is being cancelled", put(), take(), ack(), cancelling())
 case("duplicate dropped", "dropped for a job that is cancelling", keyed(), take(), cancelling(), keyed(), **DONE)
+DIED, REVIVE = (keyed(), take(), fail()), run(attempt=0)
+B_DONE = (keyed("b"), take("b"), ack("b"))
+case(None, "dropped for a revived job", *DIED, *B_DONE, REVIVE, keyed(), take(), **DONE)
+case("duplicate added", "added beside a revived job", *DIED, REVIVE, keyed("b"), take(), **DONE)
+case("duplicate added", "a revived job leaves a key that is free again", *DIED, *B_DONE, REVIVE, keyed("c"), take(),
+     **DONE)
+case(None, "a revived job runs without a key that is taken", *DIED, keyed("b"), REVIVE, keyed("b"), take("b"),
+     ack("b"), keyed("c"), take(), **DONE)
+case("duplicate added", "a revived job takes another's key", *DIED, keyed("b"), REVIVE, keyed(), take("b"), **DONE)
+case("duplicate added", "added beside a job that is revived later", keyed(), keyed("b"), take(), fail(), REVIVE, **DONE)
+case("duplicate dropped", "dropped for a dead job that is revived later", *DIED, keyed(), REVIVE, **DONE)
+case("job vanished", "a revived job is gone", *DIED, REVIVE, places=[], **DONE)
+case(None, "a revived job is replaced", *DIED, REVIVE, replacing(), places=ONLY_B, **DONE)
+case("replaced", "a revived job runs after its replacement", *DIED, REVIVE, replacing(), take(), **DONE)
 case("duplicate dropped", "dropped for a job that was given up", keyed(), take(), fail(), keyed(), places=dead(1),
      **DONE)
 case("job announced", "wait_any overlooks a job", put(), wait(done=False))
@@ -231,4 +245,19 @@ SAME_CALL = {"xid": 3, "began": 3}
 case(None, "keys take turns", *TURNS, take("c", key="y", **SAME_CALL), take("b", key="x", **SAME_CALL), solo=True)
 case("job order", "a key gets two turns", *TURNS, take("b", key="x", **SAME_CALL), take("c", key="y"), solo=True)
 
-finish("jobs.py")
+
+def solo_case(invariant: str | None, what: str, *calls):
+    case(invariant, what, *((kind, job, changed | {"xid": 0}) for kind, job, changed in calls), solo=True)
+
+
+AGAIN = (postpone(delay=0), take())
+CONTEST = (put(), put("b"), put("c"), take())
+solo_case(None, "a job gets ten ahead, and then takes turns", *CONTEST, *AGAIN * 10, take("b"), *AGAIN)
+solo_case("job starves", "a postponed job gets eleven ahead", *CONTEST, *AGAIN * 10, take("b"), *AGAIN * 2)
+solo_case("job starves", "a requeued job always keeps its place", *CONTEST, *(requeue(), take()) * 12)
+solo_case(None, "a job that is alone comes again and again", put(), take(), *AGAIN * 12)
+solo_case("job starves", "a postponed job passes another", *CONTEST, take("b"), postpone("b", delay=0), *AGAIN)
+solo_case("job starves", "a retry waits behind a backlog", put(), take(), reject(delay=0),
+          *(call(str(n)) for call in (put, take) for n in range(11)))
+
+finish("jobs.py", "job_order.py")

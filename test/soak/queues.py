@@ -61,6 +61,7 @@ TUNED = "tuned"
 class WorkQueue:
     weight: int = 0  # of what is enqueued and dequeued
     solo: bool = False  # one session has it to itself, so its order is known
+    stubborn: bool = False  # that session gives some jobs back again and again
     edited: bool = False  # priorities and expiry times are changed by SQL
     steered: bool = False  # its jobs are cancelled and run by their ids
     keys: float = 0.3  # the share of jobs that have a key,
@@ -110,6 +111,9 @@ WORK_QUEUES = {name: queue for name, queue in {
     # the limit of one key is changed all the time
     TUNED: WorkQueue(2, steered=True, keys=0.9, max_in_flight_per_key=2),
     "ordered": WorkQueue(solo=True, keys=0.7),
+    "stubborn": WorkQueue(solo=True, stubborn=True, visibility_timeout=3600, max_delivery_attempts=100),
+    "stubborn and narrow": WorkQueue(solo=True, stubborn=True, visibility_timeout=3600, max_delivery_attempts=100,
+                                     max_in_flight=2),
 }.items() if PRELOADED or not queue.limited}
 
 MESSAGE_TX = "coalesce(message ->> 't', split_part(convert_from(payload, 'UTF8'), ' ', 1))::bigint"

@@ -29,7 +29,8 @@ from pushers import KeyedPusher, Preparer, Pusher
 from queues import FOLLOWED, PRELOADED, QUEUES, WORK_QUEUES
 from timekeepers import FIRED, RULE, Timekeeper
 from watchers import COLLECTED, COLLECTED_NAMES, LOOK_NAMES, LOOKS, Collector, Owner, Watcher
-from workers import Ager, AnyWorker, Canceller, Enqueuer, Finisher, JobRedriver, Soloist, Steerer, Tuner, Worker
+from workers import (Ager, AnyWorker, Canceller, Enqueuer, Finisher, JobRedriver, Procrastinator, Soloist, Steerer,
+                     Tuner, Worker)
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 EVIDENCE = os.path.join(server.TOP, "build/soak")
@@ -66,6 +67,7 @@ JOB_CAST = (
     (Worker, 5),
     (AnyWorker, 1),
     (Soloist, 1),
+    (Procrastinator, 1),
     (Steerer, 2),
     (Tuner, 1),
     (Canceller, 1),
@@ -411,7 +413,8 @@ NEEDED = {
     "jobs dropped until window": 0.1, "jobs postponed": 0.2, "jobs failed": 0.05, "jobs revived": 0.05,
     "jobs cancelled while held": 0.03, "jobs in the history": 1, "by enqueue_many": 1, "by complete": 1,
     "by retry": 0.2, "by dequeue_any": 1, "by wait_any": 0.1, "by cancel_job": 0.2, "by run_job": 0.2,
-    "by retry_dead": 0.05, "by get_job": 1, "by list_jobs": 1}
+    "by retry_dead": 0.05, "by get_job": 1, "by list_jobs": 1, "leads of retries used up": 0.1,
+    "dedup keys taken back": 0.02}
 KILLS = 0.2  # of clients, likewise
 KEY_MEMORY = """
     SELECT count(blob), (SELECT count(*) FROM queen.status() WHERE item = 'dedup') FROM queen.log_txns"""

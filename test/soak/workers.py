@@ -150,8 +150,8 @@ class JobActor(Actor):
     def wait_any(self, queues: list, timeout: float) -> list:
         return self.rows(f"CALL queen.wait_any(%s, timeout => {SECONDS})", queues, timeout)[0][0]
 
-    def give_verdict(self, tx: int, function: str, queue: str, message_id: str, receipt: str):
-        delay = self.rng.choice((0, 0.05, 0.3))
+    def give_verdict(self, tx: int, function: str, queue: str, message_id: str, receipt: str, delays=(0, 0.05, 0.3)):
+        delay = self.rng.choice(delays)
         kind, argument, value, noted = {
             "complete": ("acknowledge", "to_jsonb(%s::text)", receipt, {"result": receipt}),
             "retry": ("reject", SECONDS, delay, {"delay": delay}),
@@ -305,6 +305,38 @@ class Soloist(JobActor):
                 self.end_batch(tx, "acknowledge", self.queue, deliveries)
 
 
+class Procrastinator(JobActor):
+    """Has queues to itself. It gives the first jobs of a backlog back at once, again and again."""
+
+    role = "procrastinator"
+    ROUNDS = 25
+
+    def connected(self):
+        self.alone()
+
+    def step(self):
+        self.transaction(self.work)
+        self.pause(0.5)
+
+    def work(self, tx: int):
+        queue = self.rng.choice([name for name, queue in WORK_QUEUES.items() if queue.stubborn])
+        keys = self.rng.choice(((None,), ("a",), (None, "a")))
+        verdicts = self.rng.sample(("postpone", "retry", "requeue"), self.rng.randint(1, 3))
+        shared = self.some_arguments(queue) | {"delay": None}
+        ids = [self.put(tx, queue, self.some_job(queue) | shared | {"key": self.rng.choice(keys)})[0][0]
+               for _ in range(18)]
+        stubborn, most = ids[:self.rng.randint(1, 5)], self.rng.randint(1, 3)
+        for _ in range(self.ROUNDS):
+            for message_id, receipt in self.take(tx, queue, most):
+                verdict = self.rng.choice(verdicts) if message_id in stubborn else "complete"
+                if verdict == "requeue":
+                    self.end(tx, verdict, queue, message_id, receipt)
+                else:
+                    self.give_verdict(tx, verdict, queue, message_id, receipt, delays=(0,))
+        while deliveries := self.take(tx, queue, len(ids)):
+            self.end_batch(tx, "acknowledge", queue, deliveries)
+
+
 class Canceller(JobActor):
     """Cancels delayed jobs, some of them just as they enter their queue."""
 
@@ -334,7 +366,16 @@ class Steerer(JobActor):
             act = self.rng.choices((self.cancel_job, self.run_job, self.retry_dead, self.get_job, self.list_jobs),
                                    (4, 4, 1, 2, 1))[0]
             self.transaction(lambda tx: self.linger(act(tx, queue, recent)), end=self.some_end())
+        if WORK_QUEUES[queue].dedup_until and self.rng.random() < 0.2:
+            self.kill_and_revive(queue)
         self.pause(0.02)
+
+    def kill_and_revive(self, queue: str):
+        """In between, a producer may take the job's dedup_key, or the cleanup remove it."""
+        for message_id, receipt in self.transaction(lambda tx: self.take(tx, queue, 1)):
+            self.transaction(lambda tx, m=message_id, r=receipt: self.give_verdict(tx, "fail", queue, m, r))
+            self.pause(0.2)
+            self.transaction(lambda tx, m=message_id: self.run_job(tx, queue, [m]))
 
     def linger(self, _):
         """Workers and producers must meet what is not committed yet."""
