@@ -36,16 +36,15 @@ write_segment(Import *in)
 	MemoryContext caller = MemoryContextSwitchTo(segment->context);
 	const int64 partition_id = in->state->partition.id;
 	const Oid install_id = RelationGetRelid(in->segments.table);
-	const bool nulls[segment_cols] = {};
-	Datum values[segment_cols];
+	SegmentRow row;
 
-	values[segment_col_partition_id] = Int64GetDatum(partition_id);
-	values[segment_col_base_offset] = Int64GetDatum(segment->base);
-	values[segment_col_end_offset] = Int64GetDatum(segment->base + segment->count - 1);
-	values[segment_col_created_at] = TimestampTzGetDatum(segment->created_at);
-	values[segment_col_blob] = segment_blob({segment->frames, segment->count}, queue->options.compression);
+	row.values[segment_col_partition_id] = Int64GetDatum(partition_id);
+	row.values[segment_col_base_offset] = Int64GetDatum(segment->base);
+	row.values[segment_col_end_offset] = Int64GetDatum(segment->base + segment->count - 1);
+	row.values[segment_col_created_at] = TimestampTzGetDatum(segment->created_at);
+	row.values[segment_col_blob] = segment_blob({segment->frames, segment->count}, queue->options.compression);
 	pushed_partitions_reserve();
-	table_writer_insert(&in->segments, values, nulls);
+	table_writer_insert(&in->segments, row.values, row.nulls);
 	/* the feed is in the order of time, so it gets the present; its readers learn that it does not tell all */
 	pushed_partitions_note(install_id, queue->queue_id, partition_id, segment->count, GetCurrentTimestamp(),
 						   queue->options.notify ? queue_channel(&queue->tenant, queue->name, (int) strlen(queue->name))
@@ -155,7 +154,8 @@ void
 import_log_open(Import *in)
 {
 	partition_table_open(&in->partitions, RowExclusiveLock);
-	table_writer_open(&in->segments, open_table(Table::log_segments, RowExclusiveLock), segment_cols, false);
+	table_writer_open(&in->segments, open_table(Table::log_segments, RowExclusiveLock),
+					  known_column_count(Table::log_segments), false);
 	era_open(&in->cursors, &cursor_table);
 	in->segment.context = AllocSetContextCreate(in->context, "queen import segment", ALLOCSET_DEFAULT_SIZES);
 	in->segment.frames = (core::Frame *) palloc(sizeof(core::Frame) * core::segment_max_frames);

@@ -12,6 +12,7 @@
 #include "core/uuid7.h"
 #include "message/arguments.h"
 #include "message/json_text.h"
+#include "message/printable.h"
 #include "queue/priorities.h"
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
@@ -335,7 +336,7 @@ check_complete(const Line *line, std::span<const Field> fields)
 	const Jsonb *headers = nullptr;
 	bool takes_content = false;
 	int contents = 0;
-	Size size = 0;
+	StoredValue content = {};
 
 	for (const Field &field : fields)
 	{
@@ -343,16 +344,21 @@ check_complete(const Line *line, std::span<const Field> fields)
 			raise_bad_line(psprintf("field \"%s\" is missing", field.name));
 		if (field.kind == FieldKind::object && strcmp(field.name, "headers") == 0)
 			headers = line->jsonb(field.column);
+		else if (field.kind == FieldKind::json || field.kind == FieldKind::object)
+			result_check_printable(PointerGetDatum(line->jsonb(field.column)));
+		else if (field.kind == FieldKind::text && line->has(field.column))
+			error_check_printable(line->values[field.column]);
 		if (field.kind != FieldKind::message && field.kind != FieldKind::payload)
 			continue;
 		takes_content = true;
 		contents += line->has(field.column);
 		if (line->has(field.column))
-			size = VARSIZE_ANY_EXHDR(DatumGetPointer(line->values[field.column]));
+			content = stored_value(line->values[field.column],
+								   value_form(field.kind == FieldKind::payload, line->message_is_text));
 	}
 	if (takes_content && contents != 1)
 		raise_bad_line("exactly one of the fields \"message\" and \"payload\" is needed");
-	message_check_size(size, headers);
+	message_check_printable(content, stored_value(headers));
 }
 
 } // namespace

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <string_view>
 
+#include "message/printable.h"
 #include "queue/priorities.h"
 #include "server/calls/json.h"
 #include "server/calls/uuids.h"
@@ -176,6 +177,20 @@ is_left_out(const Line *line, const Field &field)
 	return field.kind == FieldKind::boolean ? !line->is_true(field.column) : !line->has(field.column);
 }
 
+void
+check_printable(const Line *line, std::span<const Field> fields, const Field &field)
+{
+	const Datum value = line->values[field.column];
+	const bool is_jsonb = field.kind == FieldKind::json || field.kind == FieldKind::object ||
+						  (field.kind == FieldKind::message && !line->message_is_text);
+
+	if (!is_jsonb || toast_raw_datum_size(value) <= surely_printable)
+		return;
+	if (const auto id = std::ranges::find(fields, FieldKind::id, &Field::kind);
+		id != fields.end() && line->has(id->column))
+		stored_check_printable(stored_value(value, ValueForm::jsonb), uuid_from_datum(line->values[id->column]));
+}
+
 } // namespace
 
 Jsonb *
@@ -202,6 +217,7 @@ line_write(const Line *line)
 	for (const Field &field : of.fields)
 		if (!is_left_out(line, field))
 		{
+			check_printable(line, of.fields, field);
 			appendStringInfoCharMacro(&out, ',');
 			append_quoted(&out, field.name);
 			appendStringInfoCharMacro(&out, ':');

@@ -106,6 +106,12 @@ push_each($restored, @new);
 $restored->safe_psql('postgres', 'SELECT pg_current_xact_id(); SELECT pg_switch_wal();' x 2);
 is(follow($restored, $ahead), "@new", 'a follower gets the new messages of a restored data directory');
 is(follow($restored, $other_branch), "missed @new", 'a position from a later timeline is not trusted');
+
+my $before_step = position($restored);
+push_each($restored, 1, 2);
+$restored->safe_psql('postgres', q{
+	UPDATE queen.log_segments SET created_at = now() + '1 year', pushed_at = CASE base_offset WHEN 22 THEN created_at END WHERE base_offset > 20});
+is(follow($restored, $before_step), '1 2', 'a partition keeps its order after the clock was set back');
 $restored->stop;
 
 check_log($_) foreach $node, $standby, $restored;

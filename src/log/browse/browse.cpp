@@ -112,7 +112,8 @@ browse_segment(Browse *browse, const LogReader *segment, const PartitionRow *par
 	while (frames.next_offset <= last && segment_frames_next_any(&frames, &frame, &offset))
 		if (!frame.erased && filter_match_frame(&browse->filter, partition->name, &frame))
 		{
-			frame_datums(&frame, &selected.append({partition, offset, segment->created_at, {}})->parts,
+			frame_datums(&frame,
+						 &selected.append({partition, offset, segment->created_at, segment->pushed_at, {}})->parts,
 						 browse->keeps_text);
 			if (!backward && selected.count == room)
 				last = offset;

@@ -21,6 +21,7 @@ struct SelectedMessage
 {
 	const PartitionRow *partition;
 	int64 offset;
+	TimestampTz created_at; /* of its segment, which orders a listing */
 	TimestampTz enqueued_at;
 	FrameDatums parts;
 };

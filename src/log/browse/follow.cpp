@@ -8,7 +8,9 @@
 #include "log/browse/browse.h"
 #include "log/browse/moment.h"
 #include "log/segments/segment_rows.h"
+#include "message/printable.h"
 #include "server/calls/result_rows.h"
+#include "server/calls/uuids.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
 
@@ -187,15 +189,21 @@ void
 put_message(Browse *browse, const SelectedMessage *message)
 {
 	const FrameDatums *parts = &message->parts;
-	const bool nulls[] = {false, false, false, parts->message_null, parts->payload_null, parts->headers_null,
-						  false, true,	true};
+	const bool nulls[] = {false, false, false, parts->message_null, parts->payload_null, parts->headers_null, false,
+						  true,	 true,	false};
 	Datum json = parts->message;
 
+	if (!parts->headers_null)
+		stored_check_printable(stored_value(parts->headers, ValueForm::jsonb), uuid_from_datum(parts->message_id));
 	if (!parts->message_null && !parts->message_is_text)
+	{
+		stored_check_printable(stored_value(json, ValueForm::jsonb), uuid_from_datum(parts->message_id));
 		json = CStringGetTextDatum(DatumGetCString(DirectFunctionCall1(jsonb_out, json)));
+	}
 	((Following *) browse)
 		->sort.put({CStringGetTextDatum(message->partition->name), Int64GetDatum(message->offset), parts->message_id,
-					json, parts->payload, parts->headers, TimestampTzGetDatum(message->enqueued_at), 0, 0},
+					json, parts->payload, parts->headers, TimestampTzGetDatum(message->enqueued_at), 0, 0,
+					TimestampTzGetDatum(message->created_at)},
 				   nulls);
 }
 
@@ -421,15 +429,24 @@ kept_position(FunctionCallInfo fcinfo)
 	return kept_positions.enter(key);
 }
 
-/* Rows are found partition by partition, but read more easily in the order of their times. */
+/*
+ * Rows are found partition by partition, but read more easily in the order of their times. The key is an extra column with
+ * the segment's created_at, because enqueued_at can fall within a partition after the clock was set back.
+ */
 void
-sort_open(RowSort *sort, TupleDesc desc)
+sort_open(RowSort *sort, TupleDesc result)
 {
-	AttrNumber columns[] = {7, 1, 2};
+	const AttrNumber extra = (AttrNumber) (result->natts + 1);
+	TupleDesc desc = CreateTemplateTupleDesc(extra);
+	AttrNumber columns[] = {extra, 1, 2};
 	Oid operators[] = {Int8LessOperator, TextLessOperator, Int8LessOperator};
 	Oid collations[] = {InvalidOid, C_COLLATION_OID, InvalidOid};
 	bool nulls_first[] = {false, false, false};
 
+	for (AttrNumber column = 1; column < extra; column++)
+		TupleDescCopyEntry(desc, column, result, column);
+	TupleDescInitEntry(desc, extra, nullptr, INT8OID, -1, 0);
+	TupleDescFinalize(desc);
 	sort->state =
 		tuplesort_begin_heap(desc, 3, columns, operators, collations, nulls_first, work_mem, nullptr, TUPLESORT_NONE);
 	sort->input = MakeSingleTupleTableSlot(desc, &TTSOpsVirtual);
@@ -451,7 +468,10 @@ catch_up(Following *following)
 		is_current = pass(following);
 	}
 	tuplesort_performsort(following->sort.state);
-	following->sort.drain([&](TupleTableSlot *slot) { tuplestore_puttupleslot(set->setResult, slot); });
+	following->sort.drain([&](TupleTableSlot *slot) {
+		slot_getallattrs(slot);
+		tuplestore_putvalues(set->setResult, set->setDesc, slot->tts_values, slot->tts_isnull);
+	});
 	return is_current;
 }
 

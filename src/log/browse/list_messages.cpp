@@ -98,7 +98,7 @@ put_message(Browse *browse, const SelectedMessage *message)
 		{message->partition->name, message->offset, datum_cell(parts->message_id),
 		 datum_cell(parts->message, parts->message_null), datum_cell(parts->payload, parts->payload_null),
 		 datum_cell(parts->headers, parts->headers_null), message->enqueued_at,
-		 resume_after((Listing *) browse, {message->enqueued_at, message->partition->partition_id, message->offset})});
+		 resume_after((Listing *) browse, {message->created_at, message->partition->partition_id, message->offset})});
 }
 
 /* Find the message at an offset, or else the nearest in a direction. Its segment is left in the scan's slot. */

@@ -8,6 +8,7 @@
 #include <algorithm>
 
 #include "log/segments/segment_rows.h"
+#include "log/segments/segment_times.h"
 
 namespace queen
 {
@@ -171,8 +172,9 @@ moment_has_segment(const Moment *moment, const Moment *now, const SegmentTable *
 	uint16 infomask;
 
 	/* a server that has started from an earlier state uses ids again, and need not be on another timeline */
-	if (moment->server_start != now->server_start && created_at > moment->newest_push && created_at <= now->newest_push)
-		return false;
+	if (moment->server_start != now->server_start)
+		if (const TimestampTz at = segment_time(slot); at > moment->newest_push && at <= now->newest_push)
+			return false;
 	if (!TransactionIdIsNormal(xmin) || had_ended(moment, widen(xmin, now->xmax - 1)))
 		return true;
 	infomask = row_holder(slot).infomask;

@@ -19,15 +19,14 @@ enum SegmentColumn : int
 	segment_col_created_at,
 	segment_col_blob,
 	segment_col_pushed_at, /* since version 1.3; see segment_times.h */
-	segment_all_cols,
-	segment_cols = segment_col_pushed_at,
+	segment_cols,
 };
 
 /* A row. Write it with known_column_count() columns. */
 struct SegmentRow
 {
-	Datum values[segment_all_cols] = {};
-	bool nulls[segment_all_cols] = {};
+	Datum values[segment_cols] = {};
+	bool nulls[segment_cols] = {};
 
 	SegmentRow()
 	{
@@ -37,7 +36,7 @@ struct SegmentRow
 	/* The blob points into the slot. */
 	explicit SegmentRow(TupleTableSlot *slot)
 	{
-		read_known_columns(Table::log_segments, slot, segment_all_cols, values, nulls);
+		read_known_columns(Table::log_segments, slot, segment_cols, values, nulls);
 	}
 
 	void
