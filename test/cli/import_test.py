@@ -138,7 +138,7 @@ def damage(database):
                 (changed(work, 2, expires_at="infinity"), "line 2:", "out of range")):
             contains(copy.error("import", input=damaged), *expected)
         equal(copy.sql("SELECT * FROM queen.list_queues()"), [])
-        copy.queen("import", input=text.replace(b"\n", b"\r\n\n"))
+        copy.queen("import", input=b"\xef\xbb\xbf" + text.replace(b"\n", b"\r\n\n"))
 
 
 @test

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import shutil
 import signal
 import subprocess
 import tempfile
@@ -149,6 +150,31 @@ def restart(db):
     for tail in direct, behind:
         equal(sorted(tail.messages(), key=lambda n: n % 7), sorted(range(4001), key=lambda n: n % 7))
     contains("".join(direct.notes), "trying again", "connected again")
+
+
+@test
+def failover(db):
+    """waits for a standby that is behind, warns once it is promoted, and prints all that is pushed there"""
+    push(db, 0, 0)
+    server.stop()
+    subprocess.run(["cp", "-a", server.data, f"{server.data}.old"], check=True)
+    open(f"{server.data}.old/standby.signal", "w").close()
+    server.start()
+    for number in range(1, 9):
+        push(db, number, number)
+    with Tail(db, "log", "-n", "1") as tail:
+        tail.wait_for(lambda: tail.rows)
+        server.stop()
+        shutil.rmtree(server.data)
+        os.rename(f"{server.data}.old", server.data)
+        server.start()
+        tail.wait_for(lambda: "ahead of this server; trying again" in "".join(tail.notes))
+        server.pg_ctl("promote")
+        for number in range(9, 20):
+            push(db, number, number)
+        tail.wait_for(lambda: len(tail.rows) == 12)
+    equal(tail.messages(), list(range(8, 20)))
+    contains("".join(tail.notes), "may have missed messages")
 
 
 @test

@@ -29,11 +29,18 @@ is_outage(const Error &error)
 		   error.sqlstate.starts_with("57P") || error.sqlstate == "40001";
 }
 
+/* After a failover, or behind a load balancer, the next connection may lead to a standby that has yet to catch up. */
+bool
+is_lag(const Error &error)
+{
+	return error.sqlstate == "55000" && std::string_view(error.what()).ends_with("is ahead of this server");
+}
+
 [[noreturn]] void
 keep_following(const Arguments &arguments, std::unique_ptr<Connection> db, const Follower &follower,
 			   std::chrono::milliseconds interval)
 {
-	for (bool is_away = false;;)
+	for (bool is_away = false, lags = false;;)
 	{
 		std::chrono::milliseconds pause = 1s;
 
@@ -52,14 +59,16 @@ keep_following(const Arguments &arguments, std::unique_ptr<Connection> db, const
 		}
 		catch (const Error &error)
 		{
-			if (!is_outage(error))
+			if (!is_outage(error) && !is_lag(error))
 				throw;
-			if (!std::exchange(is_away, true))
+			if (!is_away || lags != is_lag(error))
 			{
 				const std::string message = error.what();
 
 				note("queen: " + message.substr(0, message.find('\n')) + "; trying again");
 			}
+			is_away = true;
+			lags = is_lag(error);
 			db.reset();
 		}
 		sleep_unless_stopped(pause);
@@ -109,7 +118,7 @@ const CommandEntry tail_entry({
 	"Prints the last messages, and then new ones until it is interrupted. It takes nothing and needs no consumer group. "
 	"If the server goes away, it connects again and goes on where it was.\n"
 	"Of a log queue it prints every message once, and those of a partition in their order. If retention or a purge "
-	"deletes some before they were read, it warns.\n"
+	"deletes some before they were read, or a failover loses commits, it warns.\n"
 	"Of a work queue it prints a job whenever it finds it in a new state. It misses states that last less than the "
 	"interval, and sees that a job was completed only if the queue has the option keep_finished.",
 	with_selection_options({{"last", 'n', "N", "begin with the last N (default 10)"},

@@ -8,6 +8,7 @@
 
 #include "base/signals.h"
 #include "base/text.h"
+#include "input/words.h"
 #include "output/terminal.h"
 #include "output/units.h"
 
@@ -198,6 +199,9 @@ load(Connection &connection, Stream &in, const ImportOptions &options)
 
 	if (!line)
 		throw Error(in.bytes.name + " is empty", "Nothing was imported.");
+	/* some editors add one */
+	if (line->text.starts_with(byte_order_mark))
+		line->text.remove_prefix(byte_order_mark.size());
 	check_text(in, *line);
 
 	const std::string queue = options.queue ? *options.queue : exported_name(connection, *line);
