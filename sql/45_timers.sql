@@ -36,7 +36,7 @@ COMMENT ON FUNCTION queen.cancel(text, text) IS
 
 - "cancelled": once this transaction commits, the message will never be delivered.
 - "too_late": the message is being delivered at this moment.
-- "absent": no timer has that key. It may have been delivered or cancelled, or may never have existed.';
+- "absent": no timer has that key. It may have been delivered or cancelled, or may never have existed. A WARNING tells you if the key is the id of a job that is still there, or names a cron rule.';
 
 CREATE FUNCTION queen.cancel_prefix(queue text, prefix text)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_cancel_prefix';

@@ -13,6 +13,7 @@ my @rules = (
 	'compat.h: the one place of PG_VERSION_NUM',
 	'one file registers transaction callbacks',
 	'banned words',
+	'ending.cpp: the one place that records the end of a job',
 );
 sub found { my ($rule, @where) = @_; push @{ $findings{ $rules[$rule] } }, join(': ', @where); }
 
@@ -103,6 +104,8 @@ foreach my $file (@ARGV)
 	{
 		$n++;
 		found(3, "$file:$n") if $line =~ /\bPG_VERSION_NUM\b/ && $file ne 'src/server/compat.h';
+		found(6, "$file:$n")
+			if $line =~ /\bhistory_add_(?:message|delayed|letter)\b|\bjob_note_add\b.*JobNote::lost/ && $file !~ m{^src/workqueue/end/(?:ending|history)\.};
 		$registers = 1 if $line =~ /\bRegister(?:(?:Sub)?Xact|ResourceRelease)Callback\s*\(/;
 		next if $line =~ /^\s*#\s*include/; # <new> is a header, too
 		foreach my $ban (@banned)

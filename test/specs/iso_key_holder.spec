@@ -39,7 +39,7 @@ permutation a_begin run put a_put a_commit jobs
 permutation run a_begin cancel put a_put a_commit jobs
 permutation run take a_begin cancel put a_put a_commit jobs
 # The producer was in line for the key before the cancellation; the key's holder uses it again.
-permutation run o_begin o_put put a_begin cancel a_put o_put o_commit(*, a_put) a_commit jobs
+permutation run o_begin o_put put a_begin cancel a_put o_put o_commit a_commit jobs
 # A revival does not wait for good for a producer, which may be waiting for another of its keys.
 permutation run take fail o_begin o_put retry_dead o_commit jobs
 # A job that was buried while it was being cancelled stays cancelled through a purge.

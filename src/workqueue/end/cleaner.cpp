@@ -1,5 +1,5 @@
 /*
- * cleaner.cpp: ending expired, exhausted and cancelled messages, and deleting those of dropped logs. See cleaner.h.
+ * cleaner.cpp: ending messages that no consumer will end, and deleting those of dropped logs. See cleaner.h.
  *
  * Raises. Locks: the deleted rows, without waiting. Runs in backends and workers.
  */

@@ -46,9 +46,12 @@ static bool pauses = false;
 
 /* No lock can be waited for once a transaction has ended. */
 static void
-pause_while_asked(void)
+pause_while_asked(XactEvent event, void *arg)
 {
-	if (!pauses)
+	/* queen has just moved its callback to the front */
+	if (pauses && event == XACT_EVENT_PRE_COMMIT)
+		RegisterXactCallback(pause_while_asked, NULL);
+	if (!pauses || event == XACT_EVENT_PRE_COMMIT)
 		return;
 	pauses = false;
 	pgstat_report_wait_start(PG_WAIT_EXTENSION);
@@ -85,7 +88,6 @@ at_transaction_event(XactEvent event, void *arg)
 		case XACT_EVENT_PREPARE:
 			first_query = last_query = NULL; /* in TopTransactionContext */
 			fail = false;
-			pause_while_asked();
 			break;
 		default:
 			break;
@@ -142,6 +144,7 @@ Datum
 queen_test_pause_at_end(PG_FUNCTION_ARGS)
 {
 	pauses = true;
+	RegisterXactCallback(pause_while_asked, NULL);
 	PG_RETURN_VOID();
 }
 
