@@ -117,7 +117,8 @@ class Worker:
         return self._loop
 
     def _warn_of_slips(self) -> None:
-        for handler in self._app._handlers[len(self._handlers) :] if self._serves_all else ():
+        served = len(self._handlers)
+        for handler in self._app._handlers[served:] if self._serves_all else ():
             log.warning("queue %r is not served, since its handler was added after the Worker was made", handler.queue)
         for handler in self._handlers:
             if (handler.concurrency or 0) > self._concurrency:
