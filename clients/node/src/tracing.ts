@@ -17,6 +17,8 @@ const api = load();
 /** Adds the active trace context, unless the headers name one. Baggage is left out: it may be private. */
 export function withTrace(headers: MessageHeaders | undefined): MessageHeaders | undefined {
   if (!api || headers?.traceparent !== undefined) return headers;
+  // A copy would hide an array or a Map from the check that refuses them.
+  if (Symbol.iterator in Object(headers)) return headers;
   const carrier: Record<string, string | undefined> = {};
   api.propagation.inject(api.context.active(), carrier);
   const { traceparent, tracestate } = carrier;

@@ -137,6 +137,23 @@ for (const [name, { module, open, ended = '25P01' }] of Object.entries(libraries
   });
 }
 
+test('node-postgres: a client works without a transaction, and using warns of a released one', async (t) => {
+  const { transaction } = libraries['node-postgres'].open(t);
+  const [queue, warnings, client] = [await workQueue(), warningsOf(t), await pool.connect()];
+  const own = new Queen(client, { codec: codecAfter(Promise.resolve()) });
+  await own.declareCron(queue, 'yearly', '@yearly', 1).finally(() => client.release());
+  assert.deepEqual([await messagesIn(queue), warnings], [[1], []]);
+  const stale = await transaction((tx) => queen.using(tx));
+  await transaction(() => stale.enqueue(queue, 2));
+  assert.match(warnings.join(), /was released/);
+});
+
+test("Drizzle: a late first call stays out of the connection's next transaction", needs('drizzle-orm'), async (t) => {
+  const { transaction } = await libraries['Drizzle on node-postgres'].open(t);
+  const stale = await transaction((tx) => queen.using(tx));
+  await transaction(() => assert.rejects(stale.enqueue(unique(), 1), { code: '25P01' }));
+});
+
 test('TypeORM: a query runner and a repository work while their transaction lasts', needs('typeorm'), async (t) => {
   const runner = (await libraries.TypeORM.open(t)).database.createQueryRunner();
   const queue = await workQueue();

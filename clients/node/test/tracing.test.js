@@ -16,6 +16,7 @@ test("a handler's span continues the trace of its producer", needs('@opentelemet
     await queen.push(log, 1);
     await queen.pushMany(log, [2]);
     await queen.enqueue(odd, 1, { headers: { traceparent: [5], tracestate: {} } });
+    await assert.rejects(queen.enqueue(odd, 1, { headers: new Map([['a', 1]]) }), TypeError);
     return span.spanContext();
   });
   const active = [];

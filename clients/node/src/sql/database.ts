@@ -75,6 +75,10 @@ export function bind(database: Database, caller?: string): Begin {
     const { kind, isTransaction } = driver;
     const execute = direct(driver, caller);
     if (kind === 'session' && isTransaction === false && needsTransaction) throw transactionEnded();
+    if (driver.checkout !== first.checkout) {
+      if (isTransaction) throw transactionEnded();
+      if (caller) warnOnce(`the client of ${caller} was released, so the call may be part of another transaction`);
+    }
     if (!isTransaction && !(isDeferred && kind === 'session')) return execute;
     const began = beginnings.get(database);
     if (began !== undefined && !isDeferred) return guarded(execute, began);

@@ -31,6 +31,8 @@ export interface Driver extends Adapter {
   kind?: 'pool' | 'session';
   /** Has the last statement committed by itself? */
   hasCommitted?: () => boolean;
+  /** Changes each time a pool hands out the connection. */
+  checkout?: unknown;
 }
 
 type Rows = Promise<unknown[] | { rows: unknown[] }>;
@@ -48,12 +50,14 @@ const unwrap = (property: string) => (error: unknown) => {
 // The application's type parsers must not see our results. With the option `binary`, text arrives as a Buffer.
 const types = { getTypeParser: () => String };
 
-function pg(client: Pick<ClientBase, 'query'> & { getTransactionStatus?(): string | null }): Driver {
+function pg(client: Pick<ClientBase, 'query'> & { getTransactionStatus?(): string | null; release?: unknown }): Driver {
   const isClient = 'connectionParameters' in client;
   return {
-    executeSql: (text, values) => client.query({ text, values, types }),
+    // pg-native sends a simple query only if there is no array at all.
+    executeSql: (text, values) => client.query({ text, types, ...(values.length > 0 || !isClient) && { values } }),
     kind: 'idleCount' in client ? 'pool' : isClient ? 'session' : undefined,
     hasCommitted: () => client.getTransactionStatus?.() === 'I',
+    checkout: isClient && client.release,
   };
 }
 
@@ -83,7 +87,9 @@ function postgresJs(sql: { unsafe: Run }): Driver {
 function drizzle(db: { execute(query: object): Rows; session?: { client?: unknown } }): Driver {
   const executeSql: Run = (sql, params) => (
     db.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) }).catch(unwrap('cause')));
-  return has(db, 'rollback') ? { executeSql, isTransaction: true } : { ...driverOf(db.session?.client), executeSql };
+  const inner = driverOf(db.session?.client);
+  if (has(db, 'rollback')) return { executeSql, isTransaction: true, checkout: inner?.checkout };
+  return { ...inner, executeSql };
 }
 
 function kysely(db: { isTransaction: boolean; withoutPlugins(): { executeQuery(query: object): Rows } }): Driver {
