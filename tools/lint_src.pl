@@ -77,8 +77,9 @@ foreach my $file (@ARGV)
 		$n++;
 		next unless $line =~ /^\s*#\s*include\s*([<"])([^>"]+)[>"]/;
 		my ($angle, $name) = ($1 eq '<', $2);
-		# the library queen_cluster has headers of its own, and is the only user of libpq
+		# the library queen_cluster has headers of its own, and is the only user of libpq and of the name service
 		next if $folder eq 'cluster' && ($name eq 'libpq-fe.h' || -f "cluster/src/$name");
+		next if $file eq 'cluster/src/lookup.cpp' && $name =~ m{^(netdb|sys/wait|unistd)\.h$};
 		if ($angle)
 		{
 			next if $name =~ $standard;

@@ -28,6 +28,7 @@ COMMENT ON TABLE queen_cluster.outbox IS 'Messages and jobs that have not been f
 CREATE FUNCTION queen_proxy.check_job(queue text, message jsonb, priority text, ttl interval, headers jsonb, delay interval, deliver_at timestamptz,
 	key text, dedup_key text, on_duplicate text)
 RETURNS void LANGUAGE C AS '$libdir/queen', 'queen_check_job';
+CREATE FUNCTION queen_proxy.check_message(message jsonb, headers jsonb) RETURNS void LANGUAGE C AS '$libdir/queen', 'queen_check_message';
 CREATE FUNCTION queen_proxy.wake_forwarder() RETURNS void LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_wake_forwarder';
 
 CREATE FUNCTION queen_proxy.with_trace(headers jsonb) RETURNS jsonb STABLE
@@ -48,6 +49,7 @@ BEGIN
 	ELSIF queen_proxy.node_numbers(false) = '{}' THEN
 		RAISE WARNING 'this proxy has no nodes' USING DETAIL = 'The message stays in the outbox until it has one.';
 	END IF;
+	PERFORM queen_proxy.check_message(message, headers);
 	INSERT INTO queen_cluster.outbox (queue, partition, message, headers) VALUES (queue, partition, message, queen_proxy.with_trace(headers));
 	PERFORM queen_proxy.wake_forwarder();
 END

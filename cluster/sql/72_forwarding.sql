@@ -213,11 +213,10 @@ CREATE FUNCTION queen_proxy.mark_stranded()
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	failure text[] := queen_proxy.refresh_map(false);
-	error text := concat_ws(': ', failure[2], nullif(failure[3], ''));
 BEGIN
-	UPDATE queen_cluster.outbox SET last_error = error WHERE failure IS NOT NULL AND id = ANY (ARRAY(
+	UPDATE queen_cluster.outbox SET last_error = failure[2] WHERE failure IS NOT NULL AND id = ANY (ARRAY(
 		SELECT id FROM queen_cluster.outbox
-		WHERE id = ANY (ARRAY(SELECT id FROM queen_proxy.waiting_buckets() WHERE queen_proxy.recall('owner', bucket) IS NULL)) AND last_error IS DISTINCT FROM error
+		WHERE id = ANY (ARRAY(SELECT id FROM queen_proxy.waiting_buckets() WHERE queen_proxy.recall('owner', bucket) IS NULL)) AND last_error IS DISTINCT FROM failure[2]
 		FOR UPDATE SKIP LOCKED));
 END
 $$;

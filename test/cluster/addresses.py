@@ -48,12 +48,10 @@ def test(site: Site) -> None:
         file.write("ssl_cert_file = '../other.crt'\nssl_key_file = '../other.pem'\n")
     node.start()
     until("the log has the new reason", lambda: "certificate" in proxy.log())
-    p.rows("SELECT push_outbox('q', '3')")
-    until("so has the outbox", lambda: p.rows("SELECT FROM outbox WHERE last_error ~ 'certificate'"))
     p.rows("SELECT FROM pg_stat_queen_queues")
-    said = [p.connection.notices[-1], p.error("SELECT push('q', '4')"), p.value("SELECT error FROM list_nodes()"),
+    said = [p.connection.notices[-1], p.error("SELECT push('q', '3')"), p.value("SELECT error FROM list_nodes()"),
             p.value("SELECT detail FROM list_problems() WHERE code = 'node_away'")]
-    check("and so have warnings, errors, list_nodes and list_problems", [s for s in said if "certificate" not in s], [])
+    check("warnings, errors and lists name an untrusted certificate", [s for s in said if "certificate" not in s], [])
 
 
 if become_router():

@@ -41,6 +41,8 @@ def jobs(proxy: Server, p: Session, nodes: list[Server]) -> None:
           [(1, "1 day")])
     counts = [node.session().value("SELECT sum(ready) FROM queen.count_messages('plain')") for node in nodes]
     check("plain jobs are spread", (sum(counts), min(counts) > 0), (100, True))
+    check("a message that no node would take is refused at the call",
+          p.sqlstate("SELECT push_outbox('q', jsonb_agg(1e131071)) FROM generate_series(1, 9000)"), "54000")
     check("a duplicate cannot be an error",
           p.sqlstate("SELECT enqueue_outbox('jobs', '1', dedup_key => 'k', on_duplicate => 'error')"), "0A000")
     for arguments in ("NULL", "'1', 'urgent'", "'1', ttl => '-1s'", "'1', headers => '1'", "'1', key => ''",
