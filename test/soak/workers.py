@@ -398,11 +398,13 @@ class Steerer(JobActor):
                     queue, message_id, queue, message_id, message_id=message_id, via="run_job")
 
     def retry_dead(self, tx: int, queue: str, _):
+        """The call also writes the rows of jobs whose deliveries have rolled back."""
         ((began, snapshot, answer),) = self.rows("""
             SELECT statement_timestamp(), pg_current_snapshot(),
                 queen.retry_dead(%s, before => 'infinity', max_rows => 3)""", queue)
         answer -= len(self.record(tx, "run", queue, "message_id, attempt", """
-            SELECT message_id, delivery_attempts FROM queen.messages WHERE xmin = pg_current_xact_id()::xid""",
+            SELECT message_id, delivery_attempts FROM queen.messages
+            WHERE xmin = pg_current_xact_id()::xid AND delivery_attempts = 0""",
                                   began=began, snapshot=snapshot, via="retry_dead"))
         if answer != 0:
             self.note("violation", "answers", f"retry_dead of {queue} answered {answer} more than it revived")
