@@ -15,6 +15,7 @@
 #include "log/segments/starts.h"
 #include "message/arguments.h"
 #include "message/dead_letters.h"
+#include "message/failed_deliveries.h"
 #include "server/calls/uuids.h"
 #include "server/rights/rights.h"
 #include "timer_store/timer_rules.h"
@@ -74,6 +75,7 @@ struct LogExport
 	PartitionPart part;
 	int64 partition_id;
 	char partition[max_name_bytes + 1];
+	int64 last_offset; /* that has been exported */
 	IndexScan starts;
 	IndexScan segments;
 	IndexScan cursors;
@@ -113,6 +115,16 @@ line_of_row(LineType type, TupleTableSlot *slot, int columns)
 	slot_getallattrs(slot);
 	std::copy_n(slot->tts_values, columns, line.values);
 	std::copy_n(slot->tts_isnull, columns, line.nulls);
+	return line;
+}
+
+/* The same for a table whose last columns may be missing, or follow those of users. */
+Line
+line_of_row(LineType type, Table table, TupleTableSlot *slot, int columns)
+{
+	Line line(type);
+
+	read_known_columns(table, slot, columns, line.values, line.nulls);
 	return line;
 }
 
@@ -200,6 +212,7 @@ next_message(Export *out, Line *line)
 		log->has_frames = true;
 		MemoryContextSwitchTo(caller);
 	}
+	log->last_offset = offset;
 	frame_datums(&frame, &parts, true);
 	*line = Line(frame.erased ? LineType::erased : LineType::message);
 	line->set(message_line_partition, CStringGetTextDatum(log->partition));
@@ -223,6 +236,18 @@ set_crashes(Line *line, int column, const DeliveryTag &tag, bool leased)
 		line->set(column, Int32GetDatum(tag.unreported));
 }
 
+/* Deliveries that were rolled back are counted in memory, which also knows of messages after the snapshot. */
+void
+add_rollbacks(const LogExport *log, int64 group_id, Cursor *cursor)
+{
+	Cursor counted = *cursor;
+
+	cursor_show_failures(log->partition_id, group_id, &counted);
+	counted.delivered_to = Min(counted.delivered_to, log->last_offset);
+	if (counted.attempt_offset <= log->last_offset)
+		*cursor = counted;
+}
+
 bool
 next_position(Export *out, Line *line)
 {
@@ -243,6 +268,8 @@ next_position(Export *out, Line *line)
 			continue;
 		if (cursor.leased && cursor.lease_until > out->now)
 			cursor_uncount_delivery(&cursor);
+		else
+			add_rollbacks(log, group->group_id, &cursor);
 		*line = Line(LineType::position);
 		line->set(position_line_partition, CStringGetTextDatum(log->partition));
 		line->set(position_line_group, CStringGetTextDatum(group->name));
@@ -276,6 +303,7 @@ begin_partition(LogExport *log, TupleTableSlot *slot)
 	index_scan_start(&log->segments, {log->partition_id, {key_from, start.offset}});
 	index_scan_start(&log->cursors, {log->partition_id});
 	index_scan_start(&log->keys, {log->partition_id});
+	log->last_offset = start.offset - 1;
 	log->part = PartitionPart::messages;
 	line.set(partition_line_name, CStringGetTextDatum(log->partition));
 	line.set(partition_line_first_offset, Int64GetDatum(start.offset));
@@ -321,10 +349,30 @@ next_of_partitions(Export *out, Line *line)
 	return true;
 }
 
+/* Deliveries that were rolled back may be counted only in memory. Show the job as job_store_rollbacks will leave it. */
+void
+add_rollbacks(const Export *out, TupleTableSlot *slot, const MessageRow *row, Line *line)
+{
+	TimestampTz not_before;
+	const int32 aborted =
+		failed_delivery_message(out->jobs.install_id, row->log_id, row->order, row_is_own(slot), &not_before);
+
+	if (aborted == 0 || message_is_leased(row, out->now))
+		return;
+
+	const int32 attempts = row->attempts - (row->tag.phase == DeliveryPhase::unstarted) + aborted;
+
+	line->set(message_col_state, CStringGetTextDatum(job_line_states[(int) JobLineState::retrying]));
+	line->set(message_col_attempts, Int16GetDatum((int16) Min(attempts, max_attempts_limit)));
+	line->set(message_col_delivered_at, TimestampTzGetDatum(Min(out->now, not_before)));
+	line->set(message_col_visible_at, TimestampTzGetDatum(not_before));
+	line->set(message_col_last_error, CStringGetTextDatum("the transaction that took the job was rolled back"));
+}
+
 Line
 job_line(const Export *out, TupleTableSlot *slot)
 {
-	Line line = line_of_row(LineType::job, slot, message_col_key_hash + 1);
+	Line line = line_of_row(LineType::job, Table::messages, slot, message_cols);
 	JobLineState state = JobLineState::ready;
 	MessageRow row;
 
@@ -345,6 +393,7 @@ job_line(const Export *out, TupleTableSlot *slot)
 	line.set(message_col_state, CStringGetTextDatum(job_line_states[(int) state]));
 	line.set(message_col_ttl_chosen, BoolGetDatum(expiry_of_row(&out->queue, &row).chosen));
 	line.nulls[message_col_visible_at] |= state == JobLineState::running;
+	add_rollbacks(out, slot, &row, &line);
 	return line;
 }
 
@@ -408,14 +457,14 @@ line_of_scan(const Export *out, TupleTableSlot *slot, Line *line)
 			*line = note_line(slot);
 			return true;
 		case Part::timers:
-			*line = line_of_row(LineType::timer, slot, timer_col_dedup_hash);
+			*line = line_of_row(LineType::timer, Table::log_timers, slot, timer_cols);
 			return true;
 		case Part::crons:
 			*line = cron_line(out, slot);
 			return true;
 		case Part::early_letters:
 		case Part::letters:
-			*line = line_of_row(LineType::dead_letter, slot, dead_col_dedup_hash);
+			*line = line_of_row(LineType::dead_letter, Table::dead_letters, slot, dead_cols);
 			return dead_is_of(slot, out->queue.queue_id, &out->queue.tenant, name_from_cstring(out->queue.name));
 		default:
 			*line = job_line(out, slot);

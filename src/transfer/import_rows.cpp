@@ -17,6 +17,8 @@
 #include "transfer/import.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/end/history.h"
+#include "workqueue/put/dedup.h"
+#include "workqueue/put/key_holder.h"
 #include "workqueue/rows/keys.h"
 #include "workqueue/rows/message_content.h"
 #include "workqueue/rows/receipts.h"
@@ -365,14 +367,29 @@ import_job(Import *in, Line *line)
 						(headers != nullptr ? VARSIZE_ANY_EXHDR(headers) : 0));
 }
 
-/* A key that the queue knows stays with its own job. */
+/* A key that the queue knows stays with its own job, if that still rejects duplicates. */
 void
 import_job_key(Import *in, Line *line)
 {
 	static_assert((int) dedup_line_partition == job_key_col_log_id && dedup_line_at + 1 == job_key_cols);
-	(void) take_id(in, line, dedup_line_message_id);
+	const core::Uuid id = take_id(in, line, dedup_line_message_id);
+	const core::Uuid hash = uuid_from_datum(line->values[dedup_line_hash]);
+	IndexScan keys;
+
 	line->set(job_key_col_log_id, Int64GetDatum(in->queue.log_id));
-	in->state->keys_left_out += !import_row(Table::job_keys, job_key_cols, line);
+	if (import_row(Table::job_keys, job_key_cols, line))
+		return;
+
+	MemoryContext caller = MemoryContextSwitchTo(in->context);
+
+	message_table_flush(&in->jobs.messages);
+	work_dedup_reclaim(&in->jobs, hash, id);
+	MemoryContextSwitchTo(caller);
+	CommandCounterIncrement();
+	index_scan_open(&keys, Table::job_keys, {job_key_col_log_id + 1, job_key_col_hash + 1}, RowExclusiveLock);
+	if (!index_scan_first(&keys, {in->queue.log_id, &hash}) || job_key_read(keys.slot).id != id)
+		in->state->keys_left_out++;
+	index_scan_close(&keys);
 }
 
 void

@@ -114,6 +114,25 @@ foreach my $kind (qw(log work))
 	is(sql("SELECT count(*) FROM queen.export_queue('all_$kind')"), $text =~ tr/\n//, "all lines of a $kind queue come back");
 }
 
+# what is not in a job's or cursor's row
+sub copy_of { return "SELECT max(queen.import_queue('$_[1]', line, append => true)::text) FROM queen.export_queue('$_[0]') line"; }
+
+sql(q{
+	SELECT queen.create_queue('undone ' || kind, kind, '{"retry_delay": 0}') FROM unnest('{log, work}'::text[]) kind;
+	SELECT queen.enqueue('undone work', '1'), queen.push_batch('undone log', '[1, 2]');
+	SELECT queen.pop('undone log', 'g', auto_ack => true);
+	BEGIN; SELECT queen.dequeue('undone work'), queen.pop('undone log', 'g'); ROLLBACK});
+sql(copy_of("undone $_", "redone $_")) foreach qw(log work);
+is(sql(q{SELECT attempt FROM queen.dequeue('redone work') UNION ALL SELECT attempt FROM queen.pop('redone log', 'g')}),
+	"2\n2", 'a delivery that was rolled back counts in the copy');
+
+sql(q{
+	SELECT queen.enqueue('keyed', '1', dedup_key => 'dead'), queen.enqueue('stale', '0', dedup_key => 'ready');
+	SELECT queen.fail(message_id, receipt) FROM unnest('{keyed, stale}'::text[]) q, queen.dequeue(q);
+	SELECT queen.enqueue('keyed', '2', dedup_key => 'ready'), queen.enqueue('keyed', '3', dedup_key => 'delayed', delay => '1 day')});
+sql(copy_of('keyed', 'stale') . q{; SELECT queen.enqueue('stale', '4', dedup_key => 'ready')});
+is(sql(content('stale') . q{ WHERE l::jsonb ? 'dedup_hash'}), '2 3 0 1', 'jobs keep their dedup keys in each state, and take them over from dead ones');
+
 # other sessions
 sql(q{SELECT queen.subscribe('c', 'g'); SELECT queen.pop('c', 'g')});
 my $importer = background($node);
