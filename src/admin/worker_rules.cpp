@@ -10,6 +10,7 @@
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/sql_call.h"
+#include "server/clock_steps.h"
 #include "server/rights/rights.h"
 #include "timer_store/timer_rules.h"
 
@@ -101,7 +102,8 @@ find_newer(RuleSet *set)
 			profile->released_at = Min(profile->released_at, other.profile.released_at);
 	for (const RosterEntry &other : others)
 		if (is_rival(other) && other.key != worker->key && other.is_alive(now) &&
-			other.profile.cron_release != profile->cron_release && other.profile.released_at > profile->released_at)
+			other.profile.cron_release != profile->cron_release && other.profile.released_at > profile->released_at &&
+			!is_from_future(other.last_call, now))
 			set->newer.append(&other.profile.cron_queues);
 }
 
@@ -110,8 +112,9 @@ is_left_to_others(const RuleSet *set, Name queue)
 {
 	Declaration *declaration = set->declaration;
 	const RosterEntry *worker = &declaration->worker;
-	const bool is_rejoining =
-		worker->profile.released_at < worker->first_call && GetCurrentTimestamp() < worker->first_call + roll_call;
+	const bool is_rejoining = worker->profile.released_at < worker->first_call &&
+							  GetCurrentTimestamp() < worker->first_call + roll_call &&
+							  !is_from_future(worker->first_call);
 	/* without a roster, nobody can tell whether it is still the newest */
 	const bool is_left =
 		(declaration->is_repeat && (is_rejoining || worker->first_call == 0)) ||

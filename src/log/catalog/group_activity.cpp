@@ -7,6 +7,7 @@
 
 #include <atomic>
 
+#include "server/clock_steps.h"
 #include "server/memory/shared_cache.h"
 #include "server/settings.h"
 
@@ -135,6 +136,8 @@ group_is_idle(const GroupRow *group, TimestampTz since)
 		return activity.until <= since;
 	/* a promoted standby knows nothing of what its primary had in memory */
 	lost = Activities::exists() ? Max(lost_at->load(), GetLatestXTime()) : (TimestampTz) DT_NOBEGIN;
+	if (const TimestampTz now = GetCurrentTimestamp(); is_from_future(lost, now))
+		lost = now - least_age(lost, now);
 	if (group->created_at < lost)
 	{
 		if (since < lost && GetCurrentTimestamp() < lost + grace)
