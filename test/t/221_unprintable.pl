@@ -40,6 +40,7 @@ schedule('log', 'k', HUGE, delay => '1 h')
 schedule_cron('log', 'k', '@daily', HUGE)
 run_job('jobs', message_id, message => HUGE) FROM queen.messages
 complete(message_id, receipt, HUGE) FROM queen.dequeue('jobs')
+import_queue('copy', replace(line, '"message":1', '"message":[' || repeat('1e131071,', 8300) || '1]'), new_ids => true) FROM queen.export_queue('jobs') line
 END
 
 like(error_of("SELECT queen.push('log', @{[ repeated('1e-16383', 50000) ]})"), $too_large, 'fractions count');
@@ -58,11 +59,13 @@ like(error_of("SELECT FROM queen.$_"), qr/54000: message $id is too large to be 
 	foreach "dequeue_many('jobs')", "export_queue('jobs')";
 is(sql('SELECT item, object FROM queen.verify()'), "message|message $id in messages", 'so does verify');
 
-sql("SELECT queen.push('log', '1'); SELECT queen.nack(lease, dead => true) FROM queen.pop('log');
+sql(q{SELECT queen.push('log', '1')});
+my $position = sql(q{SELECT resume_after FROM queen.follow('log', after => 'now')});
+sql("SELECT queen.nack(lease, dead => true) FROM queen.pop('log');
 	UPDATE queen.dead_letters SET message = $huge; SELECT queen.redrive('log')");
 my $log_id = sql(q{SELECT message_id FROM queen.peek('log') WHERE msg_offset = 1});
 like(error_of("SELECT FROM queen.$_"), qr/54000: message $log_id is too large to be printed/, "$_ names a stored message")
-	foreach "pop_many('log')";
+	foreach "pop_many('log')", "export_queue('log')", "follow('log', after => '$position')";
 like(sql(q{SELECT problem FROM queen.verify() WHERE item = 'segment'}), qr/$log_id/, 'so does verify');
 
 sql("CALL queen.erase('jobs', message_ids => '{$id}'); CALL queen.erase('log', message_ids => '{$log_id}')");
