@@ -79,6 +79,8 @@ sql(qq{SELECT queen.push(name, '2') FROM unnest('{delayed, short, dead}'::text[]
 keeper_achieves(q{SELECT max(at) < now() + '2 h' FROM (SELECT visible_at FROM queen.messages WHERE receipt IS NOT NULL UNION ALL
 		SELECT lease_until FROM queen.log_cursors UNION ALL SELECT start_at FROM queen.log_groups) t (at)},
 	'leases and starts are brought forward');
+keeper_achieves(q{SELECT pushed_at <= now() FROM queen.log_segments JOIN queen.log_partitions USING (partition_id)
+	JOIN queen.queues q USING (log_id) WHERE q.name = 'lone'}, 'a message that no other follows gets a time, too');
 is(sql(q{SELECT message FROM queen.pop('times', 'ahead', partition => 'new', auto_ack => true)}), 9, 'a group that started in the future skips no new message');
 is(kept('short'), '1 2', 'nothing is deleted early');
 is(join('', map { popped($_) } qw(delayed lone leased retried)) . sql(q{SELECT queen.dequeue('jobs')}), '', 'or delivered early');
