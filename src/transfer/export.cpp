@@ -385,6 +385,9 @@ job_line(const Export *out, TupleTableSlot *slot)
 		job_record_timeout(&row);
 	line.set(message_col_last_error, row.values[message_col_last_error], row.nulls[message_col_last_error]);
 	line.set(job_line_once, BoolGetDatum(row.tag.phase == DeliveryPhase::once));
+	line.set(job_line_uncounted, Int32GetDatum(row.returns.uncounted), row.returns.uncounted == 0);
+	line.set(job_line_requeued, BoolGetDatum(row.returns.requeued));
+	line.set(job_line_regained, BoolGetDatum(row.returns.regained));
 	row.tag.unreported -= state == JobLineState::running;
 	set_crashes(&line, job_line_crashes, row.tag, !row.nulls[message_col_receipt]);
 	line.message_is_text = !row.nulls[message_col_message_text];

@@ -33,7 +33,7 @@ constexpr int64 max_timer_failures = 4;
 constexpr int64 max_ahead = 1000000;
 
 static_assert(cron_line_next_id == rule_cols && max_line_columns > cron_line_next_id);
-static_assert(job_line_crashes >= message_cols && max_line_columns >= dead_cols);
+static_assert((int) job_line_crashes >= message_cols && max_line_columns >= dead_cols);
 
 constexpr Field queue_fields[] = {
 	{"format", queue_line_format, FieldKind::text, required},
@@ -112,6 +112,9 @@ constexpr Field job_fields[] = {
 	{"run_at", message_col_visible_at, far_time},
 	{"crashes", job_line_crashes, integer, optional, 0, max_attempts_limit},
 	{"once", job_line_once, boolean},
+	{"uncounted", job_line_uncounted, integer, optional, 0, max_attempts_limit},
+	{"requeued", job_line_requeued, boolean},
+	{"regained", job_line_regained, boolean},
 	{"last_error", message_col_last_error, FieldKind::text},
 	{"dedup_hash", message_col_dedup_hash, uuid},
 	{"headers", message_col_headers, object},

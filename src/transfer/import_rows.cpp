@@ -186,6 +186,8 @@ take_state(const Import *in, const Line *line, MessageRow *row)
 		raise_bad_line(psprintf("attempts, started_at, run_at or last_error do not fit state \"%s\"",
 								job_line_states[(int) state]));
 	row->tag.unreported = DatumGetInt32(line->values[job_line_crashes]);
+	row->returns = {DatumGetInt32(line->values[job_line_uncounted]), line->is_true(job_line_requeued),
+					line->is_true(job_line_regained)};
 	if (line->is_true(job_line_once))
 	{
 		if (!was_started)

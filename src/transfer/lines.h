@@ -122,10 +122,16 @@ inline constexpr int end_line_counts = 0;
 inline constexpr int cron_line_next_id = 20;
 
 /* After the columns of the job: the parts of its delivery tag that outlast the lease. */
-inline constexpr int job_line_crashes = 26;
-inline constexpr int job_line_once = 27;
+enum JobLine : int
+{
+	job_line_crashes = 24,
+	job_line_once,
+	job_line_uncounted,
+	job_line_requeued,
+	job_line_regained,
+};
 
-inline constexpr int max_line_columns = 28;
+inline constexpr int max_line_columns = job_line_regained + 1;
 
 struct Line
 {

@@ -83,6 +83,7 @@ is_complete_after_waiting(@$_) foreach (
 	[ "list_groups('log')", 'log_groups' ],
 	[ "list_key_limits('work')", 'key_limits' ],
 	[ "list_dead('work')", 'dead_letters' ],
+	[ "list_jobs('work', 'completed')", 'finished_jobs' ],
 	[ 'list_queues()', 'queues' ],
 	[ 'describe_queues()', 'queues' ]);
 
