@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import sys
 import threading
@@ -16,6 +17,7 @@ from kombu import Exchange, Queue
 from kombu.common import Broadcast
 
 NEWS = Exchange("news", "topic")
+THUMBNAILS = Queue("thumbnails", Exchange("media", "topic"), "photo", auto_delete=True)
 _connections = {}
 _customer = ContextVar("customer", default=None)
 
@@ -38,6 +40,32 @@ def note(token, value=None):
 
 def is_open(token):
     return bool(sql("SELECT 1 FROM gates WHERE token = %s", token))
+
+
+class Mirror:
+    """A codec. It lacks the key for a message with the token key-… until that gate is open."""
+
+    name = "mirror"
+
+    def encode(self, data):
+        return data[::-1]
+
+    def decode(self, data):
+        if data in (b"Retry", b"Postpone"):
+            raise getattr(sys.modules["pg_queen"], data.decode())(3600)
+        if (key := re.search(rb"key-\w+", data[::-1])) and not is_open(key[0].decode()):
+            raise LookupError("unknown key")
+        return data[::-1]
+
+
+codec = Mirror()
+
+
+class Declined(Exception):
+    """Cannot be unpickled."""
+
+    def __init__(self, card, reason):
+        super().__init__(reason)
 
 
 def make_app(url="queen://", **settings):
@@ -114,6 +142,14 @@ def make_app(url="queen://", **settings):
         note(token, self.request.delivery_info["redelivered"])
         if not self.request.retries:
             self.retry(exc=OSError("the bank is away"), **options)
+
+    @task("give_up", max_retries=1)
+    def give_up(self, card):
+        raise self.retry(countdown=0)
+
+    @task("charge", throws=(Declined,))
+    def charge(self, amount):
+        raise Declined("visa", f"{1 / amount} of it is left")
 
     @task("retry_unpicklable")
     def retry_unpicklable(self):
@@ -224,6 +260,7 @@ def routed_queues():
         Queue("all_news", NEWS, "world.#"),
         Queue("mail", Exchange("jobs"), "send"),
         Broadcast("everybody"),
+        THUMBNAILS,
     ]
 
 

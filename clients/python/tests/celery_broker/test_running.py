@@ -84,6 +84,21 @@ def test_a_failed_task_is_a_dead_letter_that_can_be_retried(app, worker, task):
     until(lambda: runs(token) and not job_of(worker.queue, result))
 
 
+def test_an_error_in_throws_fails_the_result_but_makes_no_dead_letter(app, worker):
+    errback = app.signature("record", [token := unique()], queue=worker.queue, immutable=True)
+    result = app.send_task("charge", [1], queue=worker.queue, link_error=errback)
+    until(lambda: result.failed() and runs(token))
+    assert not job_of(worker.queue, result)
+    dead_letter(worker.queue, app.send_task("charge", [0], queue=worker.queue))
+
+
+def test_a_task_that_sends_a_duplicate_of_itself_is_warned_of(app, solo):
+    open_gate(token := unique())
+    options = {"queue": solo.queue, "dedup_key": token}
+    app.send_task("send_and_hold", [token], options, **options).get(PATIENCE)
+    assert "under its own dedup_key" in solo.log()
+
+
 def test_celery_owns_retries_and_they_keep_the_keys_and_the_trace(app, prefork):
     token, queue = unique(), prefork.queue
     result = app.send_task("retry_twice", [token], queue=queue, key="ada", headers={"traceparent": TRACEPARENT})

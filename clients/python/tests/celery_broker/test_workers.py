@@ -8,7 +8,7 @@ from celery import chain, chord, group
 from celery.exceptions import TaskRevokedError
 from celery.utils import worker_direct
 from kombu import Connection
-from shop import NEWS, make_app, routed_queues, sql
+from shop import NEWS, THUMBNAILS, make_app, routed_queues, sql
 from workers import (
     PATIENCE,
     Process,
@@ -263,6 +263,25 @@ def test_exchanges_route_and_a_stopped_worker_leaves_nothing_behind(app):
     assert not sql("SELECT 1 FROM queen.list_queues() WHERE queue ~ '@|pidbox|celeryev|-' AND kind = 'work'")
 
 
+@pytest.mark.any_celery
+def test_workers_share_a_named_queue_with_auto_delete():
+    early, declared, routed, retried = (unique() for _ in range(4))
+    knowing, unknowing = (make_app(f"queen://?application_name={unique()}") for _ in range(2))
+    knowing.send_task("record", [early], queue=THUMBNAILS)
+    options = {"env": {"SHOP_ROUTED": "1"}, "concurrency": 1}
+    with Worker("thumbnails", "prefork", **options) as one, Worker("thumbnails", "prefork", **options) as other:
+        nodes = [one.ready().node, other.ready().node]
+        for _ in range(5):
+            knowing.send_task("record", [declared], queue=THUMBNAILS)
+            unknowing.send_task("record", [routed], exchange=THUMBNAILS.exchange, routing_key="photo", declare=[])
+        job = dead_letter("thumbnails", knowing.send_task("retry_twice", [retried], queue=THUMBNAILS))
+        until(lambda: len(runs(routed)) >= 5 and states("thumbnails") == ["dead"])
+        knowing.control.shutdown(destination=nodes)
+        assert one.wait() == other.wait() == 0
+        assert "queen ignores" not in one.log() + other.log()
+    assert [len(runs(token)) for token in (early, declared, routed, retried)] == [1, 5, 5, 3] and job["attempts"] == 3
+
+
 def test_chains_groups_chords_and_beat_with_short_lived_processes(queue, tmp_path):
     token = unique()
     settings = {
@@ -276,7 +295,7 @@ def test_chains_groups_chords_and_beat_with_short_lived_processes(queue, tmp_pat
     app = make_app(**settings)
     app.set_current()
     add, total = app.tasks["add"], app.tasks["total"]
-    with Worker(queue, pool="prefork", settings=settings), Process("Beat", settings, schedule=f"{tmp_path}/beat"):
+    with Worker(queue, "prefork", settings=settings) as worker, Process("Beat", settings, schedule=f"{tmp_path}/beat"):
         results = [
             chain(add.s(1, 2), add.s(3), add.s(4))(),
             group(add.s(n, n) for n in range(3))(),
@@ -293,6 +312,7 @@ def test_chains_groups_chords_and_beat_with_short_lived_processes(queue, tmp_pat
         sql("SELECT queen.run_job(%s, %s)", queue, job["message_id"])
         until(lambda: len(runs(gate)) == 4 and "dead" not in states(queue))
         assert broken.failed()
+        assert "queen ignores" not in worker.log()
 
 
 @pytest.mark.any_celery

@@ -1,8 +1,9 @@
 """A broker for Celery: broker_url = "queen://user:password@host/database"."""
 
 from ._database import ConnectionLost
-from ._publishing import Unroutable, using
+from ._publishing import Unroutable
 from ._tasks import idempotency_key, is_cancelled
+from ._transactions import using
 from ._transport import Transport
 
 __all__ = ["ConnectionLost", "Transport", "Unroutable", "idempotency_key", "is_cancelled", "using"]

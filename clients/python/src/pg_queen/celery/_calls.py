@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 
 from .._calls import Call
@@ -26,6 +26,12 @@ _LOG_OPTIONS: dict[str, object] = {
 }
 _EXCHANGE_OPTIONS = {"retention": "5 minutes", "completed_retention": 0}
 
+WAIT = "CALL queen.wait($1, $2, partition => $3, timeout => $4)"
+# Equal on two connections if they see the same queues, whatever poolers and host names are in between.
+_IDENTITY = (
+    "concat_ws(' ', extract(epoch FROM pg_postmaster_start_time()), current_database(),"
+    " nullif(current_setting('queen.tenant', true), ''))"
+)
 # Asks for no flush at the commit, as a broker does not for transient messages.
 _TRANSIENT = "set_config('synchronous_commit', 'off', true)"
 # A retry notes how many attempts its job has used. The envelope may be a string, with escaped quotes.
@@ -100,13 +106,17 @@ def _column(rows: Sequence[Sequence[Any]]) -> list[Any]:
 
 
 def identity() -> Call[list[Any]]:
-    """Equal on two connections if they see the same queues, whatever poolers and host names are in between."""
-    return Call(
-        "SELECT concat_ws(' ', extract(epoch FROM pg_postmaster_start_time()), current_database(),"
-        " nullif(current_setting('queen.tenant', true), ''))",
-        [],
-        _column,
-    )
+    return Call(f"SELECT {_IDENTITY}", [], _column)
+
+
+def with_identity(send: Call[Any], notice: Callable[[str, str], None]) -> Call[None]:
+    """Passes on the identity and name of the database that a send has gone to, without another round trip."""
+    sql = f"SELECT {_IDENTITY}, current_database()::text, count(sent) FROM ({send.sql}) sent"
+    return Call(sql, send.params, lambda rows: notice(rows[0][0], rows[0][1]))
+
+
+def has_written() -> Call[bool]:
+    return Call("SELECT pg_current_xact_id_if_assigned() IS NOT NULL", [], lambda rows: bool(rows[0][0]))
 
 
 def declare_log(log: str) -> Call[Any]:
@@ -169,7 +179,7 @@ def revoke(task_ids: Iterable[str]) -> Call[Any]:
 
 def find_revoked(jobs: Iterable[Job]) -> Call[list[str]]:
     """Returns the ids of the jobs that were revoked after they were sent. A task's id may be used again later."""
-    partition = _partition_of("coalesce(j.message->>'task_id', j.message_id::text)")
+    partition = _partition_of("coalesce(j.message->>'task_id', j.headers->>'celery_task_id', j.message_id::text)")
     return Call(
         f"SELECT j.message_id::text FROM queen.describe_queues('{REVOKED}') q, json_array_elements(%s::text::json) e,"
         " queen.list_jobs(e->>0, message_ids => ARRAY[(e->>1)::uuid]) j"
@@ -197,6 +207,16 @@ def pop(log: str, group: str, partition: str | None, count: int) -> Call[list[En
     )
 
 
+def pop_replies(log: str, addresses: Iterable[str], count: int) -> Call[list[tuple[str, Entry]]]:
+    return Call(
+        f"SELECT address, message::text, message_id::text, headers::text, encode(payload, 'base64'), {_TRANSIENT}"
+        " FROM unnest(%s::text::text[]) address,"
+        " queen.pop(%s::text, 'default', %s::text::int, address, auto_ack => true)",
+        [text_array(addresses), log, str(count)],
+        lambda rows: [(row[0], Entry(*row[1:5])) for row in rows],
+    )
+
+
 def read_bindings(exchange: str, offset: int | None) -> Call[list[tuple[int, Any]]]:
     return Call(
         f"SELECT m.msg_offset, m.message::text FROM queen.describe_queues('{BINDINGS}') q,"
@@ -210,10 +230,22 @@ def write_binding(exchange: str, binding: object) -> Call[Any]:
     return Call(f"SELECT queen.push('{BINDINGS}', %s::text::jsonb, %s::text)::text", [to_json(binding), exchange])
 
 
-def count_ready(queue: str) -> Call[list[int]]:
+def count_jobs(queue: str, states: str) -> Call[list[int]]:
     """Returns no row if there is no such queue."""
     return Call(
-        "SELECT c.count FROM queen.describe_queues(%s::text) q, queen.count_jobs(q.queue, 'ready') c", [queue], _column
+        "SELECT c.count FROM queen.describe_queues(%s::text) q, queen.count_jobs(q.queue, %s::text) c",
+        [queue, states],
+        _column,
+    )
+
+
+def has_workers(queue: str) -> Call[bool]:
+    """A worker whose list of queues is cut short may have this one."""
+    return Call(
+        "SELECT 1 FROM queen.pg_stat_queen_app_workers"
+        " WHERE state <> 'gone' AND (%s::text = ANY (queues) OR queue_count > cardinality(queues))",
+        [queue],
+        bool,
     )
 
 

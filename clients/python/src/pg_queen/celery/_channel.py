@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 import uuid
-from collections import deque
+import zlib
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -13,10 +13,11 @@ from typing import Any, NamedTuple, Protocol
 
 import kombu.message
 from kombu.exceptions import ChannelError, OperationalError
-from kombu.transport.base import StdChannel
+from kombu.transport.base import StdChannel, to_rabbitmq_queue_arguments
 
-from ..errors import NotAllowed, describe, storable
-from . import _calls, _format, _node, _publishing, _tasks
+from .._verdicts import Postpone, Retry
+from ..errors import DecodeError, NotAllowed, describe, storable
+from . import _calls, _ending, _format, _ignored, _node, _publishing, _tasks
 from ._calls import Entry
 from ._database import Database
 from ._format import NoPriority, Parts
@@ -24,10 +25,14 @@ from ._leases import Lease
 from ._log import logger
 from ._loop import Loop
 from ._protocol import take_one
-from ._routing import Binding, is_reply_address, router_for
+from ._replies import replies_for
+from ._routing import Binding, is_built_in, is_per_consumer, is_reply_address, is_worker_direct, router_for
+from ._settings import Settings
+from ._slots import call_later
 from ._sources import Feed, Intake, Target, screen
 
 Callback = Callable[["Message"], None]
+Arguments = dict[str, Any] | None
 
 
 class Transport(Protocol):
@@ -36,8 +41,7 @@ class Transport(Protocol):
     database: Database
     channels: list[Channel]
     feeds: dict[str, Feed]
-    lowest_first: bool
-    resets_retries: bool
+    settings: Settings
 
     @property
     def is_inherited(self) -> bool:
@@ -50,7 +54,7 @@ class Transport(Protocol):
     def add_feed(self, queue: str, feed: Feed) -> None:
         ...
 
-    def remove_feed(self, queue: str) -> None:
+    def remove_feed(self, queue: str, for_all: bool = False) -> None:
         ...
 
 
@@ -63,6 +67,7 @@ class Declared(NamedTuple):
 class Message(kombu.message.Message):
     def __init__(self, channel: Channel, parts: Parts, tag: str, redelivered: bool = False) -> None:
         self.lease: Lease | None = None
+        self.jobs_in = parts.jobs_in
         self.put_back: Callable[[], None] | None = None
         self.decode_error: BaseException | None = None
         # The job was delivered because its time has come, or somebody said so. Celery must not wait again.
@@ -108,43 +113,71 @@ class Channel(StdChannel):
         self.closed = False
         self.events: dict[str, set[Any]] = {"basic_return": set()}
         self._transport = transport
-        self.database = transport.database
+        self.database, self.settings = transport.database, transport.settings
         self._router = router_for(transport.database)
         self._intake = Intake()
         self._tags: dict[str, str] = {}
         self._unacked: dict[str, Message] = {}
         self._temporary: set[str] = set()
+        self._exclusive: set[str] = set()
 
     # ---- exchanges and queues ----
 
-    def exchange_declare(self, exchange: str = "", type: str = "direct", passive: bool = False, **_: Any) -> None:
+    def exchange_declare(
+        self, exchange: str = "", type: str = "direct", passive: bool = False, arguments: Arguments = None, **_: Any
+    ) -> None:
         if not passive:
             if type == "headers":
                 raise NotImplementedError("queen has direct, topic and fanout exchanges, but none of type headers")
+            if type and type not in ("direct", "topic", "fanout"):
+                self.database.warn_ignored([(f"the type {type!r} of exchange {exchange!r}", "it routes as direct")])
+            self.database.warn_ignored(_ignored.of_arguments(f"exchange {exchange!r}", arguments))
             self._router.declare(exchange, type or "direct")
         elif self._router.type_of(exchange) is None:
             raise ChannelError(f"NOT_FOUND - no exchange {exchange!r}", (40, 10), "Channel.exchange_declare", "404")
 
-    def exchange_delete(self, exchange: str, **_: Any) -> None:
-        self._router.unbind_all(exchange=exchange)
+    def exchange_delete(self, exchange: str, if_unused: bool = False, **_: Any) -> None:
+        if not (if_unused and self._router.is_bound(exchange)):
+            self._router.unbind_all(exchange=exchange)
+
+    def exchange_bind(self, *_: Any, **__: Any) -> None:
+        raise NotImplementedError("queen cannot bind an exchange to another: bind the queues to both")
+
+    exchange_unbind = exchange_bind
+
+    def prepare_queue_arguments(self, arguments: dict[str, Any], **options: Any) -> dict[str, Any]:
+        return to_rabbitmq_queue_arguments(arguments, **options)
 
     def queue_declare(
-        self, queue: str = "", passive: bool = False, auto_delete: bool = False, exclusive: bool = False, **_: Any
+        self,
+        queue: str = "",
+        passive: bool = False,
+        auto_delete: bool = False,
+        exclusive: bool = False,
+        arguments: Arguments = None,
+        **_: Any,
     ) -> Declared:
         """The first message or consumer creates the queue. Only a passive declaration counts its messages."""
         queue = queue or f"amq.gen-{uuid.uuid4()}"
         if passive:
-            counts = self.database.execute(_calls.count_ready(queue))
+            counts = self.database.execute(_calls.count_jobs(queue, "ready"))
             if not counts and queue not in self._router.queues and queue not in self._transport.feeds:
                 raise ChannelError(f"NOT_FOUND - no queue {queue!r}", (50, 10), "Channel.queue_declare", "404")
             return Declared(queue, sum(counts), 0)
+        if not is_built_in(queue):
+            self.database.warn_ignored(_ignored.of_arguments(f"queue {queue!r}", arguments))
+        if exclusive:
+            self._exclusive.add(queue)
         if auto_delete or exclusive:
             self._temporary.add(queue)
         else:
             self._router.queues.add(queue)
         return Declared(queue, 0, 0)
 
-    def queue_bind(self, queue: str, exchange: str = "", routing_key: str = "", **_: Any) -> None:
+    def queue_bind(
+        self, queue: str, exchange: str = "", routing_key: str = "", arguments: Arguments = None, **_: Any
+    ) -> None:
+        self.database.warn_ignored(_ignored.of_arguments(f"a binding of queue {queue!r}", arguments))
         routing_key, type = routing_key or "", self._router.type_of(exchange) or "direct"
         if type == "direct" and is_reply_address(routing_key) and queue.startswith(routing_key):
             return
@@ -155,40 +188,64 @@ class Channel(StdChannel):
         feed = self._transport.feeds.get(queue)
         if feed and feed.target.queue != log:
             raise NotImplementedError("a temporary queue can be bound to only one topic or fanout exchange")
-        if feed is None:
-            # A restarted worker must not get the commands that were meant for its predecessor.
-            feed = Feed(Target(log, f"{queue[:60]}.{uuid.uuid4().hex[:8]}"))
-            try:
-                self.database.declare_log(log)
-                self.database.execute(_calls.subscribe(log, feed.target.group))
-                # Commands go to their log anyway, because no ordinary queue is bound to their exchange.
-                if not exchange.endswith(".pidbox"):
-                    self._router.bind(exchange, "#", None)
-            except NotAllowed:
-                if not _node.in_worker():
-                    raise
-            self._transport.add_feed(queue, feed)
+        feed = feed or self._subscribe(queue, exchange, routing_key if type == "topic" else "")
         feed.bindings.add(Binding(type, routing_key, queue))
+        if feed.is_shared:
+            self._router.bind_shared(exchange, routing_key, queue)
+
+    def _subscribe(self, queue: str, exchange: str, pattern: str) -> Feed:
+        is_shared = queue not in self._exclusive and not is_per_consumer(queue)
+        # Consumers drop what their pattern does not match, so those with another one need another group. And a
+        # restarted worker must not get the commands that were meant for its predecessor.
+        suffix = f"{zlib.crc32(ascii((queue, pattern)).encode()):08x}" if is_shared else uuid.uuid4().hex[:8]
+        log, group = _calls.EXCHANGE_PREFIX + exchange, f"{queue[:60]}.{suffix}"
+        try:
+            # Commands go to their log anyway, because no ordinary queue is bound to their exchange.
+            if not exchange.endswith(".pidbox"):
+                self._router.bind(exchange, "#", None)
+            # A task's end declares a queue only to send to it, and must outlast an outage.
+            if not (is_shared and _ending.current(self.database.fingerprint)):
+                self.database.declare_log(log)
+                self.database.execute(_calls.subscribe(log, group))
+        except NotAllowed:
+            if not (is_shared or _node.in_worker()):  # senders declare shared queues, too
+                raise
+        self._transport.add_feed(queue, feed := Feed(Target(log, group), is_shared=is_shared))
+        return feed
 
     def queue_unbind(self, queue: str, exchange: str = "", routing_key: str = "", **_: Any) -> None:
+        if queue in self._router.shared_queues:
+            self._router.bind_shared(exchange, routing_key or "", queue, bound=False)
         if feed := self._transport.feeds.get(queue):
             feed.bindings = {binding for binding in feed.bindings if binding.routing_key != routing_key}
         else:
             self._router.bind(exchange, routing_key or "", queue, bound=False)
 
+    def _may_have_jobs(self, queue: str) -> bool:
+        feed = self._feed(queue)
+        return not feed or (feed.is_shared and bool(self.database.execute(_calls.count_jobs(queue, "ready"))))
+
     def queue_purge(self, queue: str, **_: Any) -> int:
-        if self._feed(queue):
-            return sum(1 for _ in iter(lambda: self.basic_get(queue, no_ack=True), None))
+        entries = iter(lambda: self.basic_get(queue, no_ack=True), None) if self._feed(queue) else ()
+        count = sum(queue not in message.jobs_in for message in entries)
         try:
-            return sum(self.database.execute(_calls.purge(queue), patiently=True))
+            if self._may_have_jobs(queue):
+                count += sum(self.database.execute(_calls.purge(queue), patiently=True))
         except NotAllowed as error:
             raise NotAllowed(f"purging queue {queue!r} needs the right of queen.grant_admin('ROLE')") from error
+        return count
 
-    def queue_delete(self, queue: str, if_empty: bool = False, **_: Any) -> None:
+    def queue_delete(self, queue: str, if_empty: bool = False, if_unused: bool = False, **_: Any) -> None:
+        execute = self.database.execute
+        if has_jobs := self._may_have_jobs(queue):
+            if if_empty and any(execute(_calls.count_jobs(queue, "scheduled, ready, running, retrying"))):
+                return
+            if if_unused and execute(_calls.has_workers(queue)):
+                return
+            execute(_calls.drop(queue), patiently=True)
         if self._feed(queue):
-            self._transport.remove_feed(queue)
-        elif not if_empty or self.database.execute(_calls.count_ready(queue)) in ([], [0]):
-            self.database.execute(_calls.drop(queue), patiently=True)
+            self._transport.remove_feed(queue, for_all=not (if_empty or if_unused))
+        if has_jobs or queue in self._router.shared_queues:
             self._router.unbind_all(queue=queue)
             self._router.queues.discard(queue)
 
@@ -196,7 +253,7 @@ class Channel(StdChannel):
         feed = self._transport.feeds.get(queue)
         address = queue.partition(".")[0]
         if feed is None and is_reply_address(address) and queue not in self._router.queues:
-            unread = self.database.replies.setdefault(address, deque())
+            unread = replies_for(self.database).unread(address)
             feed = Feed(Target(_calls.reply_log(queue), "default", address), unread=unread)
             self._transport.add_feed(queue, feed)
         return feed
@@ -217,43 +274,57 @@ class Channel(StdChannel):
         properties["priority"] = None if isinstance(priority, NoPriority) else priority
         return Parts(body, content_type, content_encoding, headers or {}, properties)
 
-    def basic_publish(self, message: Parts, exchange: str = "", routing_key: str = "", **_: Any) -> None:
+    def basic_publish(
+        self, message: Parts, exchange: str = "", routing_key: str = "", mandatory: bool = False, **options: Any
+    ) -> None:
         message.exchange, message.routing_key = exchange or "", routing_key or ""
         message.properties = dict(message.properties)
-        _publishing.publish(self.database, message, self._transport.lowest_first)
+        self.database.warn_ignored(_ignored.of_message(message, options))
+        if not _publishing.publish(self.database, self.settings, message) and mandatory:
+            error = _publishing.Unroutable(f"no queue is bound to {exchange!r} for the key {routing_key!r}")
+            if not self.events["basic_return"]:
+                raise error
+            for on_return in self.events["basic_return"]:
+                on_return(error, exchange, routing_key, Message(self, message, ""))
 
     # ---- receiving ----
 
     def basic_qos(self, prefetch_size: int = 0, prefetch_count: int = 0, apply_global: bool = False) -> None:
+        if prefetch_size:
+            self.database.warn_ignored([("prefetch_size", "use prefetch_count")])
         self._intake.prefetch = prefetch_count
         if self._intake.consumers:
             self._transport.loop.wake()
 
-    def basic_consume(self, queue: str, no_ack: bool, callback: Callback, consumer_tag: str, **_: Any) -> str:
-        loop = self._transport.loop
-        if feed := self._feed(queue):
-
-            def on_entry(entry: Entry) -> bool:
-                if message := self._from_entry(feed, entry, no_ack):
-                    callback(message)
-                return message is not None
-
-            feed.consumer, feed.is_ready = on_entry, True
-        else:
+    def basic_consume(
+        self, queue: str, no_ack: bool, callback: Callback, consumer_tag: str, arguments: Arguments = None, **_: Any
+    ) -> str:
+        self.database.warn_ignored(_ignored.of_arguments(f"a consumer of queue {queue!r}", arguments))
+        loop, feed = self._transport.loop, self._feed(queue)
+        takes_jobs = not feed or (feed.is_shared and _node.node_using(self._transport) is not None)
+        if feed:
+            feed.consumer = partial(self._on_entry, feed, no_ack, callback, queue if takes_jobs else None)
+            feed.is_ready = True
+        elif queue in self._temporary and not is_worker_direct(queue):
+            hint = f"without a topic or fanout exchange, {queue!r} is open to all and stays until queen.drop_queue"
+            self.database.warn_ignored([("auto_delete and exclusive", hint)])
+        if takes_jobs:
             self._intake.consumers[queue] = lambda lease: self._on_job(lease, no_ack, callback)
             self._intake.has_changed = True
             if self._intake not in loop.mailbox.intakes:
                 loop.serve(_node.node_using(self._transport))
                 loop.mailbox.intakes += (self._intake,)
             if _node.in_worker():
-                self.database.share_one_connection()
+                self.database.pool.share_one()
                 # A sender that is only a producer would create these without a retention.
                 self.database.declare_log(_calls.REVOKED)
                 self.database.declare_log(_calls.EXCHANGE_PREFIX + "celeryev")
         self._tags[consumer_tag] = queue
         if loop.mailbox.bell or loop.node:
             # Celery adds its queues one by one, and they are to be declared together.
-            loop.call_soon(loop.wake)
+            loop.call_soon(loop.attend)
+        elif loop.mailbox.is_draining:
+            loop.attend()
         return consumer_tag
 
     def basic_cancel(self, consumer_tag: str, **_: Any) -> None:
@@ -262,9 +333,9 @@ class Channel(StdChannel):
             return
         if feed := self._transport.feeds.get(queue):
             feed.consumer = None
-            return
         intake = self._intake
-        intake.consumers.pop(queue, None)
+        if not intake.consumers.pop(queue, None):
+            return
         intake.has_changed = True
         for lease in intake.unacked.copy():
             if lease.job.queue == queue and lease.on_settle is None:  # its consumer has not got it
@@ -294,14 +365,32 @@ class Channel(StdChannel):
                 if message := self._from_job(lease, no_ack):
                     return message
 
-    def _from_entry(self, feed: Feed, entry: Entry, no_ack: bool) -> Message | None:
+    def _on_entry(self, feed: Feed, no_ack: bool, callback: Callback, work_queue: str | None, entry: Entry) -> bool:
+        if message := self._from_entry(feed, entry, no_ack, work_queue):
+            callback(message)
+        return message is not None
+
+    def _offer_again(self, feed: Feed, entry: Entry) -> None:
+        feed.unread.append(entry)
+        self._transport.loop.mailbox.announce()
+
+    def _from_entry(self, feed: Feed, entry: Entry, no_ack: bool, work_queue: str | None = None) -> Message | None:
+        task_id = None
         try:
-            parts = _format.decode(entry)
-        except Exception:
+            parts = _format.decode_headers(entry)
+            if feed.is_for_replies:
+                task_id = parts.properties.get("correlation_id")
+            elif work_queue in parts.jobs_in or not any(it.matches(parts.routing_key) for it in feed.bindings):
+                return None
+            parts = _format.decode(entry, self.settings.codec)
+        except (Retry, Postpone) as verdict:
+            call_later(verdict.delay or 1, partial(self._offer_again, feed, entry))
+            return None
+        except Exception as error:
             logger.exception("Cannot read message %s of %r", entry.id, feed.target.queue)
-            return None
-        if feed.target.partition is None and not any(it.matches(parts.routing_key) for it in feed.bindings):
-            return None
+            if not (task_id and isinstance(error, DecodeError)):
+                return None
+            parts = _format.failed_result(task_id, error)  # or else its caller would wait forever
         message = Message(self, parts, entry.id)
         if not no_ack:
             message.put_back = lambda: feed.unread.appendleft(entry)
@@ -310,17 +399,24 @@ class Channel(StdChannel):
 
     def _from_job(self, lease: Lease, no_ack: bool) -> Message | None:
         try:
-            parts = _format.decode(lease.job)
+            parts = _format.decode(lease.job, self.settings.codec)
             message = Message(self, parts, lease.job.receipt, lease.job.is_redelivery)
+        except Retry as verdict:
+            logger.exception("Job %s of queue %r cannot be decoded yet", lease.job.id, lease.job.queue)
+            lease.settle("retry", describe(verdict), **({} if verdict.delay is None else {"delay": verdict.delay}))
+            return None
+        except Postpone as verdict:
+            lease.settle("postpone", storable(verdict.reason) or None, delay=verdict.delay)
+            return None
         except Exception as error:
-            logger.error("Job %s of queue %r cannot be read, and is dead: %r", lease.job.id, lease.job.queue, error)
-            lease.settle("fail", describe(error))
+            logger.exception("Job %s of queue %r cannot be read, and is dead", lease.job.id, lease.job.queue)
+            lease.settle("fail", str(error) if isinstance(error, DecodeError) else describe(error))
             return None
         message.lease = lease
         if parts.is_task:
             message.properties["queen_attempt"] = lease.job.attempt
             message.eta, message.headers["eta"] = message.headers.get("eta"), None
-            if self._transport.resets_retries and parts.headers.get("retries"):
+            if self.settings.resets_retries and parts.headers.get("retries"):
                 lease.headers_if_dead = _format.without_retries(lease.job)
             if lease.is_revoked:
                 _tasks.revoke(parts.headers["id"])

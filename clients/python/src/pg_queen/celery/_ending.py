@@ -15,8 +15,9 @@ from time import time
 from types import FrameType
 from typing import Any, Literal, NamedTuple
 
+from celery import signals
 from celery.exceptions import Ignore, Reject, Retry
-from celery.utils.serialization import get_pickleable_exception
+from celery.utils.serialization import UnpickleableExceptionWrapper, get_pickleable_exception
 
 from .._worker.protocol import Report
 from ._calls import to_json
@@ -34,6 +35,8 @@ class Ending:
     broker: str
     # The task itself is not running, so all that is sent belongs to its end.
     is_over: bool = False
+    # The task has raised one of the exceptions in its `throws`.
+    has_expected_error: bool = False
     sends: list[Element] = field(default_factory=list)
     # There is one for each queue that the retry is routed to.
     retries: list[Element] = field(default_factory=list)
@@ -68,7 +71,7 @@ class Ending:
 
 
 class Ended(NamedTuple):
-    """Stands in for the result of a task whose end has sent something."""
+    """Stands in for the result of a task whose end has sent something, or was an expected error."""
 
     result: Any
     ending: Ending
@@ -86,7 +89,10 @@ class Ended(NamedTuple):
 
 def exception_of(info: Any) -> BaseException:
     error = info.exception
-    return error.exc if type(error).__name__ == "ExceptionWithTraceback" else error
+    if type(error).__name__ != "ExceptionWithTraceback":
+        return error
+    # With billiard 4, Celery 5.2 empties the wrapper of an exception that cannot be pickled.
+    return getattr(error, "exc", UnpickleableExceptionWrapper(info.type.__module__, info.type.__name__, ()))
 
 
 _current: ContextVar[Ending | None] = ContextVar("pg_queen.celery.ending", default=None)
@@ -112,7 +118,16 @@ def run(broker: str, trace: Callable[..., Any], *args: Any, **kwargs: Any) -> An
     context, ending = copy_context(), Ending(broker)
     context.run(_current.set, ending)
     result = context.run(trace, *args, **kwargs)
-    return Ended(result, ending) if ending.sends or ending.retries or ending.pushes else result
+    has_news = ending.sends or ending.retries or ending.pushes or ending.has_expected_error
+    return Ended(result, ending) if has_news else result
+
+
+@signals.task_failure.connect
+def _note_expected_error(sender: Any, **_: Any) -> None:
+    """The signal and the main process may get only a stand-in for an exception that cannot be pickled."""
+    ending = _current.get()
+    if ending and not ending.is_over and not sender.request.is_eager:
+        ending.has_expected_error = isinstance(sys.exc_info()[1], sender.throws or ())
 
 
 def current(broker: str) -> tuple[Ending, Cause] | None:

@@ -1,6 +1,7 @@
 """Converts between kombu's messages and jobs that people can read.
 
 A task is the message {"task": …, "args": …, "kwargs": …, "task_id": …}. What else kombu needs is in the header "kombu".
+A codec encodes the whole message, into which the headers that show arguments then move.
 """
 
 from __future__ import annotations
@@ -8,16 +9,19 @@ from __future__ import annotations
 import json
 import re
 from base64 import b64decode, b64encode
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from kombu.utils import json as kombu_json
 
+from .._codec import Codec, seal, unseal
 from ..errors import EncodeError, storable
 from ._calls import Entry, Job, to_json
 
 _JSON = "application/json"
 _TRACE_HEADERS = ("traceparent", "tracestate")
+_REVEALING_HEADERS = ("argsrepr", "kwargsrepr", "shadow")
 _EMPTY_CANVAS = dict.fromkeys(("callbacks", "errbacks", "chain", "chord"))
 _TASK_DEFAULTS: dict[str, Any] = {
     **dict.fromkeys(("shadow", "eta", "expires", "group", "group_index", "parent_id")),
@@ -44,6 +48,8 @@ class Parts:
     properties: dict[str, Any]
     exchange: str = ""
     routing_key: str = ""
+    # The queues that get it as a job. Those that also listen to the exchange's log must skip it there.
+    jobs_in: Sequence[str] = ()
 
     @property
     def is_task(self) -> bool:
@@ -110,11 +116,29 @@ def _task_message(parts: Parts, body: Any, headers: dict[str, Any]) -> dict[str,
     return message
 
 
-def encode(parts: Parts, options: dict[str, Any]) -> str:
+def _seal(codec: Codec, job: dict[str, Any], envelope: dict[str, Any]) -> bool:
+    """Changes both, unless the codec leaves the message as it is."""
+    hidden = _REVEALING_HEADERS if envelope.get("is_task", True) else ()
+    if "payload" in job:
+        plain: tuple[str | None, bytes | None] = None, b64decode(job["payload"])
+    else:
+        shown = {name: str(value) for name in hidden if (value := envelope["headers"].get(name)) is not None}
+        plain = json.dumps({**job["message"], "shown": shown} if shown else job["message"]), None
+    if (sealed := seal(codec, *plain)) == plain:
+        return False
+    job["message"] = json.loads(sealed[0] or "")
+    job.pop("payload", None)
+    envelope.pop("key_order", None)  # the encoded text keeps it
+    for part in ("headers", "properties"):
+        envelope[part] = {name: value for name, value in envelope[part].items() if name not in hidden}
+    return True
+
+
+def encode(parts: Parts, options: dict[str, Any], codec: Codec | None) -> str:
     """Returns an element for queen.enqueue_many."""
     job = dict(options)
     headers = dict(parts.headers)
-    trace = {name: headers.pop(name) for name in _TRACE_HEADERS if isinstance(headers.get(name), str)}
+    outer = {name: headers.pop(name) for name in _TRACE_HEADERS if isinstance(headers.get(name), str)}
     body, orders = (readable := _as_jsonb(parts)) or (None, [])
     envelope: dict[str, Any] = {"exchange": parts.exchange, "routing_key": parts.routing_key}
     if parts.is_task:
@@ -130,11 +154,15 @@ def encode(parts: Parts, options: dict[str, Any]) -> str:
         envelope["is_task"] = False
     if orders:
         envelope["key_order"] = orders
+    if parts.jobs_in:
+        envelope["jobs_in"] = parts.jobs_in
+    envelope.update(headers=headers, properties=parts.properties)
+    if codec is not None and _seal(codec, job, envelope) and parts.is_task:
+        outer["celery_task_id"] = parts.headers["id"]  # revocations and searches go by it
     try:
-        envelope.update(headers=headers, properties=parts.properties)
         rest = kombu_json.dumps(envelope, ensure_ascii=False)
         # The envelope may need kombu's encoder, so its text is spliced in where the 0 and the closing braces are.
-        start = to_json(job)[:-1] + ', "headers": ' + to_json({**trace, "kombu": 0})[:-2]
+        start = to_json(job)[:-1] + ', "headers": ' + to_json({**outer, "kombu": 0})[:-2]
     except (TypeError, ValueError) as error:
         raise EncodeError(f"the headers and options of a message must be JSON: {error}") from error
     if _is_refused(start):
@@ -161,9 +189,15 @@ def _loads(text: str, key_order: list[list[str]] | None) -> Any:
     return json.loads(text, object_hook=lambda value: {key: value[key] for key in orders.get(frozenset(value), value)})
 
 
-def decode(row: Job | Entry) -> Parts:
-    """Also reads jobs that were added in SQL, which have no header "kombu"."""
+def decode_headers(row: Job | Entry) -> Parts:
+    """Returns all but the body, and needs no codec."""
+    return decode(row._replace(message=None, payload=None), None)
+
+
+def decode(row: Job | Entry, codec: Codec | None) -> Parts:
+    """Also reads jobs that were added in SQL, which have no header "kombu". Raises what `unseal` does."""
     stored = kombu_json.loads(row.headers or "{}")
+    stored.pop("celery_task_id", None)
     envelope = stored.pop("kombu", {})
     if isinstance(envelope, str):
         envelope = kombu_json.loads(envelope)
@@ -177,28 +211,37 @@ def decode(row: Job | Entry) -> Parts:
         {"idempotency_key": key, **envelope.get("properties", {})},
         envelope.get("exchange", ""),
         envelope.get("routing_key", queue),
+        envelope.get("jobs_in", ()),
     )
     if parts.properties.get("priority") is None:
         parts.properties["priority"] = NoPriority()
     if "queen_key" in stored:
         parts.properties["key"] = stored["queen_key"]
-    if row.message is None:
-        parts.body = b64decode(row.payload or "")
+    message = b64decode(row.payload or "") if row.message is None else _loads(row.message, envelope.get("key_order"))
+    message = unseal(codec, message)
+    if isinstance(message, bytes):
+        parts.body = message
         if "content" not in envelope:
             parts.content_type, parts.content_encoding = "application/data", "binary"
-        return parts
-    message = _loads(row.message, envelope.get("key_order"))
-    if envelope.get("is_task", True) and isinstance(message, dict) and isinstance(message.get("task"), str):
+    elif envelope.get("is_task", True) and isinstance(message, dict) and isinstance(message.get("task"), str):
         _read_task(message, parts, key)
     else:
         parts.body = json.dumps(message)
     return parts
 
 
+def failed_result(task_id: str, error: Exception) -> Parts:
+    """An rpc:// result whose get() raises the error."""
+    exception = {"exc_type": type(error).__name__, "exc_module": type(error).__module__, "exc_message": [str(error)]}
+    body = json.dumps({"task_id": task_id, "status": "FAILURE", "result": exception, "traceback": None, "children": []})
+    return Parts(body, _JSON, "utf-8", {}, {"correlation_id": task_id})
+
+
 def _read_task(message: dict[str, Any], parts: Parts, default_id: str) -> None:
     parts.headers = {
         **_TASK_DEFAULTS,
         **parts.headers,
+        **(shown if isinstance(shown := message.get("shown"), dict) else {}),
         "task": message["task"],
         "id": str(message.get("task_id", default_id)),
     }

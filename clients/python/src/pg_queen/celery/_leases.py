@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable
+from logging import ERROR
 from math import inf
 from time import monotonic, time
 from typing import Any
@@ -322,7 +323,8 @@ class Leases:
         for (lease, report), answer in zip(batch, answers, strict=True):
             status, job = answer["status"], lease.job
             if "error" in answer and status != "locked":
-                warn_later("The report on job %s in queue %r was refused: %s", job.id, job.queue, answer["error"])
+                text = "The report on job %s in queue %r was refused: %s"
+                warn_later(text, job.id, job.queue, answer["error"], level=ERROR)
             if status == "held":
                 self._extended(lease, "started" not in report, sent_at, answer["lease_ms"] / 1000)
             elif status == "locked":

@@ -12,13 +12,13 @@ from .._threads import start_thread
 
 logger = logging.getLogger("pg_queen.celery")
 
-_backlog: deque[tuple[str, tuple[object, ...]]] = deque(maxlen=1000)
+_backlog: deque[tuple[int, str, tuple[object, ...]]] = deque(maxlen=1000)
 _writing = threading.Lock()
 
 
-def warn_later(message: str, *args: object) -> None:
+def warn_later(message: str, *args: object, level: int = logging.WARNING) -> None:
     """Logs in another thread, because a full pipe or a slow handler must not hold up heartbeats."""
-    _backlog.append((message, args))
+    _backlog.append((level, message, args))
     if not _writing.locked():
         with suppress(RuntimeError):  # the interpreter is exiting, and will flush
             start_thread("log", flush)
@@ -28,8 +28,8 @@ def flush() -> None:
     while _backlog and _writing.acquire(blocking=False):
         try:
             if _backlog:
-                message, args = _backlog.popleft()
-                logger.warning(message, *args)
+                level, message, args = _backlog.popleft()
+                logger.log(level, message, *args)
         finally:
             _writing.release()
 

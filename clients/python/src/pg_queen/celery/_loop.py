@@ -23,13 +23,14 @@ from celery import signals
 from .._retries import backoff
 from .._threads import start_thread
 from .._worker.protocol import LONGEST_WAIT
-from ..errors import Error, NotAllowed, NotInstalled, Outdated, sqlstate, translate
+from ..errors import Error, NotAllowed, translate
 from . import _log, _node
 from ._calls import Job
-from ._database import Database
+from ._database import Database, is_permanent
 from ._leases import Lease, Leases
 from ._mailbox import Mailbox
 from ._protocol import AWAITING_UPDATE, Protocol, refusal
+from ._replies import replies_for
 from ._sources import Feed, Intake, Target, screen
 from ._waiter import Bell, Waiter
 
@@ -49,7 +50,7 @@ class Loop:
     def __init__(self, database: Database) -> None:
         self.pid = os.getpid()
         self.leases = Leases(self.wake, self.wake_soon)
-        self.mailbox = Mailbox(self.wake)
+        self.mailbox = Mailbox(self.attend)
         self.node: _node.Node | None = None
         self._database = database
         self._lifecycle = threading.RLock()
@@ -68,6 +69,11 @@ class Loop:
     def serve(self, node: _node.Node | None) -> None:
         if node:
             self.node, node.loop = node, self
+
+    def attend(self) -> None:
+        """A consumer wants messages."""
+        replies_for(self._database).serve(self.mailbox)
+        self.wake()
 
     def wake(self) -> None:
         if (bell := self._bell) and self.node:
@@ -149,7 +155,7 @@ class Loop:
     # ---- the thread ----
 
     def _is_wanted(self) -> bool:
-        return not self._is_closed and (self.node is not None or self.mailbox.is_attended)
+        return not self._is_closed and (self.node is not None or (self.mailbox.is_attended and bool(self._sources())))
 
     def _is_needed(self) -> bool:
         return self._is_wanted() or not self.leases.is_empty
@@ -205,15 +211,15 @@ class Loop:
             return self._bell is None
 
     def _sources(self) -> list[Intake | Feed]:
-        return [*self.mailbox.intakes, *self.mailbox.feeds]
+        return [*self.mailbox.intakes, *(feed for feed in self.mailbox.feeds if not feed.is_for_replies)]
 
     def _recover(self, error: Exception, failures: int) -> None:
         self.leases.unanswered()
         self._trouble = "the database cannot be used"  # anybody may ask, and the error names hosts and roles
         for source in self._sources():
             source.is_ready = True
-        if _is_permanent(error) and self._is_wanted() and not self.mailbox.calls:
-            self.call_soon(partial(_raise, error))
+        if is_permanent(error) and self._is_wanted() and not self.mailbox.calls:
+            self.mailbox.raise_soon(error)
         elif failures & (failures - 1) == 0:
             _log.warn_later("Cannot use the broker, trying again: %s", error)
         time.sleep(backoff(failures, 5.0 if self.leases.is_empty else 1.0))
@@ -243,7 +249,7 @@ class Loop:
                 self._fetch(feed)
         if not self.node:
             self._reported.set()
-        self._database.close_spare_connections()
+        self._database.pool.close_spares()
 
     def _stop_taking(self) -> None:
         """Other workers need not wait for the prefetched tasks until the running ones are done."""
@@ -275,7 +281,7 @@ class Loop:
         return [intake for intake in self.mailbox.intakes if intake.targets] if is_taking else []
 
     def _feeds(self) -> list[Feed]:
-        return [feed for feed in self.mailbox.feeds if feed.consumer] if self._is_wanted() else []
+        return [it for it in self.mailbox.feeds if it.consumer and not it.is_for_replies] if self._is_wanted() else []
 
     def _may_take(self, source: Intake | Feed) -> bool:
         if isinstance(source, Feed):
@@ -305,7 +311,7 @@ class Loop:
                 elif not self.node:
                     lease.may_start()  # only a Celery worker asks before it starts a job
         if (error := refusal(result, len(intake.targets))) and not intake.has_changed:
-            self.call_soon(partial(_raise, error))
+            self.mailbox.raise_soon(error)
 
     def _release(self, intake: Intake, lease: Lease) -> None:
         intake.unacked.discard(lease)
@@ -343,7 +349,7 @@ class Loop:
             empty = []
         if (empty or is_worker) and not waiter.is_waiting:
             targets = frozenset[Target]().union(*(source.targets for source in empty))
-            seconds = LONGEST_WAIT if is_worker else self._patience(targets, len(empty) == len(sources))
+            seconds = LONGEST_WAIT if is_worker else self._patience(len(empty) == len(sources))
             if seconds > _STOPGAP:
                 waiter.start(targets, seconds)
         if any(source.is_ready and self._may_take(source) for source in sources):
@@ -353,7 +359,7 @@ class Loop:
             return inf
         # While tasks keep coming, each report takes the next ones, which is cheaper than to wait for each.
         is_busy = self._has_taken and all(isinstance(source, Intake) for source in uncovered)
-        if not is_busy and not (is_worker and all(isinstance(it, Feed) and it.target.partition for it in uncovered)):
+        if not is_busy:
             waiter.end_soon()
         if now < self._next_stopgap:
             return self._next_stopgap
@@ -362,23 +368,14 @@ class Loop:
             source.is_ready = True
         return now
 
-    def _patience(self, targets: frozenset[Target], are_all: bool) -> float:
+    def _patience(self, are_all: bool) -> float:
         """The server logs each wait that is broken off, so a program that asks only once waits only for that long."""
-        has_partition = any(target.partition for target in targets)
-        if not are_all or (has_partition and len(targets) > 1):
+        if not are_all:
             # No wait covers them all, and a long one would be broken off at once.
             return _SHORT_WAIT
-        if self.mailbox.is_persistent or ((self.mailbox.bell or self.node) and not has_partition):
+        if self.mailbox.is_persistent or self.mailbox.bell or self.node:
             return LONGEST_WAIT
         return round(min((self.mailbox.drain_ends or 0) - monotonic() - 2 * _STOPGAP, LONGEST_WAIT), 3)
-
-
-def _raise(error: Exception) -> None:
-    raise error
-
-
-def _is_permanent(error: Exception) -> bool:
-    return isinstance(error, NotAllowed | NotInstalled | Outdated) or (sqlstate(error) or "")[:2] in ("22", "42")
 
 
 _running: set[Loop] = set()

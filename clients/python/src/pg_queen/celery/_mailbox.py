@@ -32,6 +32,21 @@ class Mailbox:
     def is_attended(self) -> bool:
         return self.bell is not None or monotonic() < self._attended_until
 
+    @property
+    def is_draining(self) -> bool:
+        return self._attended_until == inf
+
+    def awaited_replies(self) -> list[Feed]:
+        feeds = [feed for feed in self.feeds if feed.is_for_replies and feed.consumer]
+        return [feed for feed in feeds if (feed.room > 0 if self.bell else self.is_draining and not feed.unread)]
+
+    def raise_soon(self, error: Exception) -> None:
+        def fail() -> None:
+            raise error
+
+        self.calls.append(fail)
+        self.announce()
+
     def has_mail(self) -> bool:
         return bool(
             self.calls
@@ -42,7 +57,7 @@ class Mailbox:
     def announce(self) -> None:
         if bell := self.bell:
             bell.ring()
-        if not bell or self._attended_until == inf:
+        if not bell or self.is_draining:
             with self._changed:
                 self._changed.notify_all()
 

@@ -14,7 +14,7 @@ from ._calls import Job
 from ._database import Database
 from ._log import warn_later
 from ._node import Node
-from ._routing import is_worker_direct
+from ._routing import is_worker_direct, router_for
 
 # Celery's retries bring their own delays and attempts. These count for tasks whose process was lost.
 _DEFAULTS = {"work": {"max_delivery_attempts": 10, "retry_delay": "1 second"}}
@@ -34,7 +34,8 @@ class Protocol:
 
     def declare(self, node: Node | None, queues: Sequence[str]) -> None:
         who = identity("celery", node.controller.hostname, node.slots) if node else identity("kombu", None, 1)
-        sources = [{"queue": queue, "any_kind": is_worker_direct(queue)} for queue in queues]
+        shared = router_for(self._database).shared_queues
+        sources = [{"queue": queue, "any_kind": is_worker_direct(queue) or queue in shared} for queue in queues]
         try:
             with self._database.connection() as conn:
                 self.log_problems(self.session.declare(conn, {**who, "sources": sources, "defaults": _DEFAULTS}))

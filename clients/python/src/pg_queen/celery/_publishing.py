@@ -3,91 +3,54 @@
 from __future__ import annotations
 
 import json
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from contextvars import ContextVar
 from datetime import datetime, timezone
 from typing import Any
 
 from psycopg.errors import UndefinedObject
 
-from .. import _drivers
 from .._encoding import to_name
 from .._tracing import with_trace
 from ..errors import Error, NotAllowed, storable
 from . import _calls, _ending, _format, _node, _tasks
 from ._database import ConnectionLost, Database
 from ._format import Parts
+from ._ignored import JOB_OPTIONS
 from ._routing import is_reply_address, router_for
-
-_FROM_DJANGO = object()
-_connection: ContextVar[Any] = ContextVar("pg_queen.celery.connection", default=_FROM_DJANGO)
-# The connection of the test that is running tasks. Not even a retry may outlive its transaction.
-test_connection: ContextVar[Any] = ContextVar("pg_queen.celery.test_connection", default=None)
-_is_broker: dict[tuple[object, ...], bool] = {}
+from ._settings import Settings
+from ._transactions import UNCHOSEN, chosen_connection, django_transaction, send_in, test_connection
 
 
 class Unroutable(Error):
     """No queue is bound to the exchange and routing key of a task. It was not sent."""
 
 
-@contextmanager
-def using(conn: _drivers.Connection | None) -> Iterator[None]:
-    """Sends the tasks of this block in the transaction of a psycopg, SQLAlchemy or Django connection or session.
-
-    With None, they are sent at once, even inside Django's atomic().
-    """
-    token = _connection.set(conn)
-    try:
-        yield
-    finally:
-        _connection.reset(token)
-
-
-def _django_transaction(database: Database) -> Any:
-    """Returns the Django connection that is in a transaction on the broker's database."""
-    db = sys.modules.get("django.db")
-    if db is None or not sys.modules["django.conf"].settings.configured:
-        return None
-    for conn in db.connections.all():
-        if conn.vendor == "postgresql" and conn.in_atomic_block:
-            key = (database, conn.alias, *(conn.settings_dict[name] for name in ("HOST", "PORT", "NAME")))
-            if key not in _is_broker:
-                # Twice, because a restart between the two statements would make one server look like two.
-                identity = _calls.identity()
-                _is_broker[key] = any(_drivers.execute(conn, identity) == database.execute(identity) for _ in range(2))
-            if _is_broker[key]:
-                return conn
-            database.warn_once(
-                f"Tasks do not commit with the transactions of Django's database {conn.alias!r}",
-                f"the broker is not in {conn.settings_dict['NAME']!r}, so they are sent at once. Name that database in"
-                " broker_url or, in tests, send them inside pg_queen.celery.using(django.db.connection)",
-            )
-    return None
-
-
-def _send(database: Database, job: str, queues: list[str], log: str | None, transactional: bool) -> None:
-    chosen = _connection.get() if transactional else _FROM_DJANGO
+def _send(
+    database: Database,
+    settings: Settings,
+    job: str,
+    queues: list[str],
+    log: str | None,
+    transactional: bool,
+    is_task: bool,
+) -> None:
+    chosen = chosen_connection.get() if transactional else UNCHOSEN
     conn = test_connection.get()
-    if conn is None and transactional:
-        conn = _django_transaction(database) if chosen is _FROM_DJANGO else chosen
+    if conn is None and chosen is not UNCHOSEN:
+        conn = chosen
+    elif conn is None and transactional and settings.joins_atomic:
+        conn = django_transaction(database)
     ending, cause = _ending.current(database.fingerprint) or (None, None)
-    if ending and (cause == "retry" or (conn is None and chosen is _FROM_DJANGO)):
+    if ending and (cause == "retry" or (conn is None and chosen is UNCHOSEN)):
         fields = json.loads(job)
         (ending.retries if cause == "retry" else ending.sends).extend({**fields, "queue": it} for it in queues)
-    elif queues and conn is None:
-        database.execute(_calls.enqueue(queues, job), patiently=True)
     elif queues:
-        _drivers.execute(conn, _calls.enqueue(queues, job))
+        send_in(conn, database, _calls.enqueue(queues, job))
     if log:
         with _outlasting_outage(database, log, "Default", job):
             database.declare_log(log)
-            push = _calls.push(log, "Default", job, transient=False)
-            if conn is None:
-                database.execute(push, patiently=True)
-            else:
-                _drivers.execute(conn, push)
+            send_in(conn, database, _calls.push(log, "Default", job, transient=conn is None and not is_task))
 
 
 @contextmanager
@@ -104,6 +67,8 @@ def _outlasting_outage(database: Database, log: str, partition: str, job: str) -
 def _priority(number: object, lowest_first: bool) -> str:
     if number in ("high", "low"):
         return str(number)
+    if isinstance(number, str) and number.isdecimal():
+        number = int(number)
     if not isinstance(number, int | float) or 4 <= number <= 6:
         return "medium"
     return "high" if (number < 4) == lowest_first else "low"
@@ -112,7 +77,7 @@ def _priority(number: object, lowest_first: bool) -> str:
 def _options(parts: Parts, lowest_first: bool) -> dict[str, Any]:
     properties = parts.properties
     options: dict[str, Any] = {"priority": _priority(properties.get("priority"), lowest_first)}
-    for name in ("key", "dedup_key", "on_duplicate"):
+    for name in JOB_OPTIONS:
         if (value := properties.pop(name, None)) is not None:
             options[name] = to_name(value)
     if "dedup_key" in options:
@@ -135,34 +100,46 @@ def _is_old_task(parts: Parts) -> bool:
     return "correlation_id" in parts.properties and "reply_to" in parts.properties
 
 
-def publish(database: Database, parts: Parts, lowest_first: bool) -> None:
+def publish(database: Database, settings: Settings, parts: Parts) -> bool:
+    """Returns false if no queue is bound for a message that is not a task."""
     is_task = parts.is_task or _is_old_task(parts)
     is_transient = parts.properties.get("delivery_mode") == 1
+    is_event = is_transient and not is_task and "hostname" in parts.headers
+    is_notice = is_event or parts.exchange.endswith(".pidbox")
     # A retry is followed by an exception, which rolls the task's own transaction back. The retry must outlive that.
-    transactional = not (parts.is_task and _tasks.continue_current_task(parts))
+    transactional = not is_notice and not (parts.is_task and _tasks.continue_current_task(parts))
     if is_task:
         parts.headers = dict(with_trace(parts.headers) or {})
 
     exchange, routing_key = parts.exchange, parts.routing_key
     router = router_for(database)
     if not is_task and is_reply_address(routing_key) and router.type_of(exchange) in ("direct", None):
-        log, job = _calls.reply_log(exchange), _format.encode(parts, {})
+        log, job = _calls.reply_log(exchange), _format.encode(parts, {}, settings.codec)
         with _outlasting_outage(database, log, routing_key, job):
             _notify(database, log, routing_key, job, is_transient)
-        return
+        return True
     if exchange.endswith(".pidbox") and not parts.headers.get("compression"):
         _record_revocation(database, parts)
     queues, to_log = router.route(exchange, routing_key, is_task, is_transient) if exchange else ([routing_key], False)
     if not queues and not to_log:
         if is_task:
             raise Unroutable(f"no queue is bound to {exchange!r} for the key {routing_key!r}: add one to task_queues")
-        return
-    job = _format.encode(parts, _options(parts, lowest_first))
-    log = _calls.EXCHANGE_PREFIX + exchange
-    if queues or is_task:
-        _send(database, job, queues, log if to_log and is_task else None, transactional)
-    if to_log and not is_task:
+        return False
+    options, log = _options(parts, settings.lowest_first), _calls.EXCHANGE_PREFIX + exchange
+    if to_log:
+        parts.jobs_in = queues
+    if not queues:
+        hint = "temporary queues have no keys. Send the task to a queue by its name"
+        database.warn_ignored((f"{name} for exchange {exchange!r}", hint) for name in JOB_OPTIONS if name in options)
+    elif _tasks.duplicates_current_task(parts, options) and not _ending.current(database.fingerprint):
+        what = f"A running task has sent another to {queues[0]!r} under its own dedup_key, so that one is dropped"
+        database.warn_once(what, "if it is to run next, give it a countdown above zero")
+    job = _format.encode(parts, options, settings.codec)
+    if queues or not is_notice:
+        _send(database, settings, job, queues, log if to_log and not is_notice else None, transactional, is_task)
+    if to_log and is_notice:
         _notify(database, log, "Default", job, True)
+    return True
 
 
 def _record_revocation(database: Database, parts: Parts) -> None:

@@ -2,20 +2,26 @@
 
 An ordinary queue is a work queue. Temporary queues are none, so that nothing stays when their consumer dies: those that
 listen to an exchange are expiring consumer groups of its log, and those for replies are partitions of one log.
+
+A temporary queue with a fixed name is shared, and is both. Senders that have declared it put tasks into a work queue of
+that name. No binding of it is stored, so other senders reach only its group, and stop doing so when that expires.
 """
 
 from __future__ import annotations
 
 import re
 import time
+from contextlib import suppress
 from dataclasses import dataclass
 from time import monotonic
 from typing import Any, NamedTuple
 
 from celery import current_app
+from kombu.common import Broadcast
+from psycopg import DataError
 
 from ..errors import NotAllowed
-from . import _calls, _ending
+from . import _calls, _ending, _node
 from ._database import ConnectionLost, Database
 
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
@@ -31,6 +37,16 @@ def is_reply_address(routing_key: str) -> bool:
 def is_worker_direct(queue: str) -> bool:
     """Celery names these after a worker, so there is no end of them. They leave no trace until they get a task."""
     return queue.endswith(_DIRECT_SUFFIX)
+
+
+def is_built_in(queue: str) -> bool:
+    """Is it one of Celery's queues for commands, events or replies?"""
+    return queue.endswith(".pidbox") or queue.startswith("celeryev.") or is_reply_address(queue)
+
+
+def is_per_consumer(queue: str) -> bool:
+    """Every worker gets the tasks of a Broadcast, as with Redis, even if its queue has a name."""
+    return is_built_in(queue) or bool(_UUID.search(queue)) or isinstance(current_app.amqp.queues.get(queue), Broadcast)
 
 
 def _words_match(pattern: list[str], words: list[str]) -> bool:
@@ -58,6 +74,8 @@ class Binding(NamedTuple):
 class _Exchange:
     type: str | None = None
     local: frozenset[Binding] = frozenset()
+    # Of the shared temporary queues that this process has declared.
+    shared: frozenset[Binding] = frozenset()
     # The stored bindings and the offset to read on from are replaced together, so threads need no lock.
     log: tuple[frozenset[Binding], int | None] = (frozenset(), None)
     read_at: float = float("-inf")
@@ -76,6 +94,7 @@ class Router:
         self._database = database
         self._exchanges: dict[str, _Exchange] = {}
         self.queues: set[str] = set()
+        self.shared_queues: set[str] = set()
 
     def _exchange(self, name: str) -> _Exchange:
         return self._exchanges.get(name) or self._exchanges.setdefault(name, _Exchange())
@@ -135,9 +154,22 @@ class Router:
         keep = bound and binding not in exchange.stored
         exchange.local = exchange.local | {binding} if keep else exchange.local - {binding}
 
+    def bind_shared(self, name: str, routing_key: str, queue: str, bound: bool = True) -> None:
+        exchange = self._exchange(name)
+        binding = {Binding(exchange.type or "direct", routing_key, queue)}
+        exchange.shared = exchange.shared | binding if bound else exchange.shared - binding
+        self.shared_queues.add(queue)
+
+    def is_bound(self, name: str) -> bool:
+        known = self._refresh(name, 0)
+        return any(binding.queue for binding in known.local | known.stored | known.shared)
+
     def unbind_all(self, exchange: str | None = None, queue: str | None = None) -> None:
-        for name in [exchange] if exchange else list(self._exchanges):
-            known = self._refresh(name, 0)
+        for name in [exchange] if exchange else [it for it in list(self._exchanges) if it]:
+            known = self._exchange(name)
+            with suppress(DataError):  # nothing is stored under a name that the server refuses
+                self._refresh(name, 0)
+            known.shared = frozenset(it for it in known.shared if not exchange and it.queue != queue)
             for binding in known.local | known.stored:
                 if exchange or binding.queue == queue:
                     self.bind(name, binding.routing_key, binding.queue, bound=False)
@@ -150,7 +182,10 @@ class Router:
         is_event = is_transient and not is_task
         for max_age in (30,) if is_event else (1, 0):
             exchange = self._refresh(name, max_age)
-            bindings = exchange.local | exchange.stored | (_configured(name) if is_task else set())
+            bindings = exchange.local | exchange.stored | (_configured(name) | exchange.shared if is_task else set())
+            if not exchange.readable and not is_event and exchange.type in ("topic", "fanout"):
+                why = f"its role needs the consumer right on {_calls.BINDINGS!r}, or list the queues in task_queues"
+                self._database.warn_once(f"This process does not know what others have bound to {name!r}", why)
             if targets := {binding.queue for binding in bindings if binding.matches(routing_key)}:
                 return sorted(queue for queue in targets if queue), None in targets
         if exchange.type in ("direct", None) and routing_key == name:
@@ -172,11 +207,19 @@ def _configured(name: str) -> set[Binding]:
             if source.exchange is not None and source.exchange.name == name:
                 listens = queue.auto_delete and source.exchange.type != "direct"
                 found.add(Binding(source.exchange.type, source.routing_key or "", None if listens else queue.name))
+                if listens and _is_shared_by_worker(queue):
+                    found.add(Binding(source.exchange.type, source.routing_key or "", queue.name))
     return found
 
 
-_routers: dict[Database, Router] = {}
+def _is_shared_by_worker(queue: Any) -> bool:
+    """The processes of a worker's pool, which send the retries, do not see what it declares."""
+    is_consumed = _node.in_worker() and queue.name in current_app.amqp.queues.consume_from
+    return is_consumed and not (queue.exclusive or is_per_consumer(queue.name))
+
+
+_routers: dict[str, Router] = {}
 
 
 def router_for(database: Database) -> Router:
-    return _routers.get(database) or _routers.setdefault(database, Router(database))
+    return _routers.get(database.fingerprint) or _routers.setdefault(database.fingerprint, Router(database))

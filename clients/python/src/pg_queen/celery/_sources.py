@@ -36,6 +36,12 @@ class Feed:
     # Returns false for a message that none of the bindings asks for.
     consumer: Callable[[Entry], bool] | None = None
     is_ready: bool = True
+    # Other processes may be in the same group.
+    is_shared: bool = False
+
+    @property
+    def is_for_replies(self) -> bool:
+        return self.target.partition is not None
 
     @property
     def targets(self) -> frozenset[Target]:

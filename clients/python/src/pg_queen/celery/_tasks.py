@@ -67,6 +67,17 @@ def continue_current_task(parts: Parts) -> bool:
     return True
 
 
+def duplicates_current_task(parts: Parts, options: dict[str, Any]) -> bool:
+    """Will the server drop this job because its sender, which is still running, has the same dedup key?"""
+    if "dedup_key" not in options or "deliver_at" in options or options.get("on_duplicate", "drop") != "drop":
+        return False
+    task = get_current_worker_task()
+    if task is None or _properties_of(task.request).get("queen_dedup_key") != options["dedup_key"]:
+        return False
+    route = task.request.delivery_info
+    return (route["exchange"], route["routing_key"]) == (parts.exchange, parts.routing_key)
+
+
 @signals.before_task_publish.connect
 def _keep_priority_unset(properties: dict[str, Any], **_: Any) -> None:
     """kombu would make it 0, which is the lowest or the highest, and not the middle."""

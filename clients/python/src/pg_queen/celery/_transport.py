@@ -9,13 +9,15 @@ from time import monotonic
 from typing import Any
 
 import psycopg
+from celery import signals
 from kombu.transport import base
 
 from ..errors import Error
-from . import _calls, _ending, _url
+from . import _calls, _ending, _ignored, _url
 from ._channel import Channel
 from ._database import ConnectionLost, database_for
 from ._loop import Loop
+from ._settings import Settings
 from ._sources import Feed
 from ._waiter import Bell
 
@@ -35,14 +37,8 @@ class Transport(base.Transport):
         # Celery hides client.password, but shows client.hostname in logs and in "inspect stats".
         client.hostname, password = _url.split_password(client.hostname or "")
         client.password = password or client.password
-        priorities = client.transport_options.get("priorities", "amqp")
-        if priorities not in ("amqp", "redis"):
-            raise ValueError('the transport option "priorities" must be "amqp" (9 is highest) or "redis" (0 is)')
-        self.lowest_first = priorities == "redis"
-        self.resets_retries = client.transport_options.get("reset_retries", False)
-        if not isinstance(self.resets_retries, bool):
-            raise ValueError('the transport option "reset_retries" must be True or False')
-        self.database = database_for(*_url.conninfo_of(client))
+        settings = self.settings = Settings(client)
+        self.database = database_for(settings.conninfo, settings.keywords, settings.pool_size)
         self.channels: list[Channel] = []
         self.feeds: dict[str, Feed] = {}
         self._loop = Loop(self.database)
@@ -67,6 +63,7 @@ class Transport(base.Transport):
         return _url.url_of(self.client, include_password, mask)
 
     def establish_connection(self) -> Transport:
+        self.database.warn_ignored(self.settings.ignored)
         # What a task's end sends goes with its outcome, even while the database is away.
         self.database.attach(self, connect=not _ending.current(self.database.fingerprint))
         return self
@@ -94,10 +91,10 @@ class Transport(base.Transport):
         self.feeds[queue] = feed
         loop.mailbox.feeds = tuple(self.feeds.values())
 
-    def remove_feed(self, queue: str) -> None:
-        log, group, partition = self.feeds.pop(queue).target
+    def remove_feed(self, queue: str, for_all: bool = False) -> None:
+        log, group, partition = (feed := self.feeds.pop(queue)).target
         self.loop.mailbox.feeds = tuple(self.feeds.values())
-        if partition is None:
+        if partition is None and (for_all or not feed.is_shared):
             # Otherwise the group expires.
             with suppress(Error, psycopg.Error):
                 self.database.execute(_calls.unsubscribe(log, group))
@@ -119,10 +116,23 @@ class Transport(base.Transport):
 
         self._hub = loop
         loop.add_reader(bell.fileno(), on_readable)
-        self.loop.call_soon(self.loop.wake)
+        self.loop.call_soon(self.loop.attend)
 
     def unregister_from_event_loop(self, connection: Transport, loop: Any) -> None:
         bell, self._loop.mailbox.bell = self._loop.mailbox.bell, None
         if bell:
             loop.remove(bell.fileno())
             bell.close()
+
+
+@signals.worker_ready.connect
+@signals.beat_init.connect
+def _review_settings(sender: Any, **_: Any) -> None:
+    app = sender.app
+    if not isinstance(transport := app.connection_for_write().transport, Transport):
+        return
+    transport.database.warn_ignored(_ignored.of_app(app))
+    for task in app.tasks.values():
+        transport.database.warn_ignored(_ignored.of_task_class(task))
+    if transport.settings.codec and str(app.conf.result_backend).startswith(("db+", "database", "django-db")):
+        transport.database.warn_once("The codec does not encode results", "of the backends, only rpc:// uses queen")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from typing import Any
-from urllib.parse import quote, unquote
+from urllib.parse import parse_qsl, quote, unquote
 
 # A host's port is followed by a delimiter, and is not the start of a password.
 _IN_AUTHORITY = re.compile(r"^(\w+://[^:/?\[]*):(?!\d+[/,?])([^@]*(?:@[^@/?]*)*)@")
@@ -19,6 +19,11 @@ def split_password(url: str) -> tuple[str, str | None]:
     if found := _IN_QUERY.search(url):
         url, password = _IN_QUERY.sub("", url).rstrip("?&"), unquote(found[1])
     return url, password
+
+
+def parameter(url: str, name: str) -> str | None:
+    """Of several, the last one counts."""
+    return dict(parse_qsl(url.partition("?")[2])).get(name)
 
 
 def conninfo_of(client: Any) -> tuple[str, dict[str, Any]]:

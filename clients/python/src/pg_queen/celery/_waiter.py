@@ -51,7 +51,7 @@ class Bell:
 
 
 class Waiter:
-    """A worker uses worker_wait. Who only waits for replies or events is no worker, and needs no updated server."""
+    """A worker uses worker_wait. Who only waits for events is no worker, and needs no updated server."""
 
     def __init__(self, database: Database, protocol: Protocol) -> None:
         self._conn = database.new_connection()
@@ -70,21 +70,14 @@ class Waiter:
         return self.is_waiting and targets <= self._targets
 
     def start(self, targets: frozenset[Target], seconds: float) -> None:
-        """The server waits for many queues, or for one partition. The caller must look after the rest."""
         if not self._protocol.is_spoken:
             if not self._conn.is_open:
                 self._is_pooled = self._conn.run("SELECT pg_backend_pid()") != str(self._conn.backend_pid)
             # As in worker_wait, so that the pool's other clients get a turn.
             seconds = min(seconds, 1) if self._is_pooled else seconds
         self._is_worker, self._ends_at, self._give_up_at = self._protocol.is_spoken, monotonic() + seconds, inf
-        whole = frozenset(target for target in targets if target.partition is None)
-        if not whole and not self._is_worker:
-            self._targets = frozenset([one := min(targets)])
-            params = [one.queue, one.group, f"{seconds} s", one.partition]
-            self._conn.send("CALL queen.wait($1, $2, $3, $4)", params, seconds)
-            return
-        if whole != self._targets:
-            self._targets, self._sources = whole, Sources((it.queue, it.group or None) for it in sorted(whole))
+        if targets != self._targets:
+            self._targets, self._sources = targets, Sources((it.queue, it.group or None) for it in sorted(targets))
         if self._is_worker:
             self._protocol.session.start_wait(self._conn, self._sources, timeout=seconds)
         else:
@@ -122,7 +115,7 @@ class Waiter:
 
     def _poll(self) -> frozenset[Target]:
         if not self._is_worker:
-            return frozenset() if self._conn.poll() in (None, "", "f", "{}") else self._targets
+            return frozenset() if self._conn.poll() in (None, "", "{}") else self._targets
         result = self._protocol.session.poll(self._conn) or {}
         self._protocol.log_problems(result)
         # A group that has expired is created again by its next fetch.

@@ -7,6 +7,7 @@ task ends, and settled from the callbacks of the task's request.
 from __future__ import annotations
 
 import atexit
+import re
 import signal
 import threading
 from collections.abc import Callable
@@ -42,12 +43,14 @@ from ._slots import Slots, call_later
 GRACE = 5.0
 RETRIED = "celery.exceptions.Retry: the task has asked for a retry"
 _LONGEST_STACK = 16000
+# Celery's MaxRetriesExceededError ends with the task's arguments, which may take any number of lines.
+_ARGUMENTS = re.compile(r"(Can\\?'t retry [^\n]*?\]) args:.*", re.DOTALL)
 
 # By delivery tag.
 watches: WeakValueDictionary[str, Watch] = WeakValueDictionary()
 
 
-def error_of(info: Any) -> tuple[BaseException, str]:
+def error_of(info: Any, hide_arguments: bool = False) -> tuple[BaseException, str]:
     """The stack of another process exists only as text."""
     error = _ending.exception_of(info)
     shown: Any = error.exc if isinstance(error, Retry) and isinstance(error.exc, BaseException) else error
@@ -55,7 +58,10 @@ def error_of(info: Any) -> tuple[BaseException, str]:
         summary = f"{shown.exc_module}.{shown.exc_cls_name}: {', '.join(map(str, shown.exc_args))}"[:2000]
     else:
         summary = describe(shown).partition("\n")[0]
-    return error, storable(f"{summary}\n{str(info.traceback).rstrip()[-_LONGEST_STACK:]}")
+    stack = str(info.traceback).rstrip()
+    if hide_arguments:
+        summary, stack = (_ARGUMENTS.sub(r"\1", text) for text in (summary, stack))
+    return error, storable(f"{summary}\n{stack[-_LONGEST_STACK:]}")
 
 
 class Watch:
@@ -101,12 +107,14 @@ class Watch:
             return False
         except (TypeError, ValueError) as error:
             # Celery reads some headers only now, and one that is malformed would stop every worker in turn.
+            logger.exception("Task %s cannot be started, and is dead", request.humaninfo())
             lease.settle("fail", describe(error))
             return False
         except Exception as error:
             if request.time_start:  # the solo pool has run it
                 raise
             # For instance, the task is revoked, and the result backend is away.
+            logger.exception("Task %s cannot be started yet", request.humaninfo())
             lease.settle("postpone", describe(error), delay=1)
             return False
         if self._pool.is_prefork:
@@ -150,6 +158,7 @@ class Watch:
         except (Exception, WorkerShutdown, WorkerTerminate) as error:
             self._drop()
             self.lease.settle("fail", describe(error))
+            logger.exception("Task %s has failed, and is dead", self._request.humaninfo())
             raise
 
     # ---- the end ----
@@ -222,12 +231,14 @@ class Watch:
                 return self._original.on_failure(self._request, info, *args, **kwargs)
         finally:
             self._end()
-            error, text = error_of(info)
+            error, text = error_of(info, self._request.message.channel.settings.codec is not None)
             is_killed = isinstance(error, Terminated) or (isinstance(error, WorkerLostError) and _node.is_terminating())
             if isinstance(error, Retry | Ignore):
                 self._complete_or_retry(text)
             elif is_killed or self._is_interrupted:
                 self._settle_killed()
+            elif self._ending.has_expected_error:
+                lease.settle("complete", **self._ending.fields())
             elif not self._is_requeued:
                 lease.settle("fail", text, **self._ending.fields())
             elif isinstance(error, Reject):
@@ -371,6 +382,9 @@ def _on_received(sender: Any, request: Any, **_: Any) -> None:
         Watch(request, lease, controller._queen_slots)
         # Another strategy, such as that of celery-batches, may run the task without its request.
         lease.is_watched = request.task.Strategy == "celery.worker.strategy:default"
+    elif request.task.acks_late and isinstance(database := getattr(request.message.channel, "database", 0), Database):
+        hint = "a temporary queue delivers it at most once. Use a queue without auto_delete"
+        database.warn_ignored([(f"acks_late of task {request.name}", hint)])
 
 
 def _skip_unsent() -> None:

@@ -13,12 +13,14 @@ from celery.worker.request import Request
 from kombu.serialization import prepare_accept_content
 
 from .._app import App
-from .._deliveries import Fail, Job
+from .._deliveries import Job
 from .._drivers import Connection, execute
+from .._verdicts import Fail
 from ..errors import describe
 from ..testing import run_jobs
-from . import _calls, _ending, _format, _publishing
+from . import _calls, _ending, _format
 from ._leases import verdict_on
+from ._transactions import test_connection
 from ._watch import RETRIED, error_of
 
 __all__ = ["run_tasks"]
@@ -35,24 +37,25 @@ def run_tasks(
     """Runs the ready tasks of a Celery application in this thread, and those that they send. Returns how many.
 
     With scheduled, the tasks that wait for their time at the call run, too, such as retries. The first error of a task
-    is raised; without raise_errors the task becomes a dead letter.
+    is raised; without raise_errors the task becomes a dead letter, unless the error is in its `throws`.
     """
-    database = getattr(app.connection_for_write().transport, "database", None)
+    transport = app.connection_for_write().transport
+    database = getattr(transport, "database", None)
     has_retried = False
 
     def run(job: Job[Any]) -> None:
         nonlocal has_retried
         try:
-            has_retried |= _run_task(conn, app, job, database.fingerprint if database else "")
+            has_retried |= _run_task(conn, app, job, database.fingerprint if database else "", raise_errors)
         except Exception as error:
             if raise_errors:
                 raise
             raise Fail(describe(error)) from error
 
-    handlers = App()
+    handlers = App(codec=transport.settings.codec if database else None)
     for queue in [queues] if isinstance(queues, str) else app.amqp.queues if queues is None else queues:
         handlers.work(queue)(run)
-    token = _publishing.test_connection.set(conn)
+    token = test_connection.set(conn)
     try:
         count = run_jobs(conn, handlers, scheduled=scheduled, raise_errors=raise_errors)
         # A retry without a delay is ready, but run_jobs runs no job twice.
@@ -61,14 +64,14 @@ def run_tasks(
             count += run_jobs(conn, handlers, raise_errors=raise_errors)
         return count
     finally:
-        _publishing.test_connection.reset(token)
+        test_connection.reset(token)
 
 
-def _run_task(conn: Connection, app: Any, job: Job[Any], broker: str) -> bool:
+def _run_task(conn: Connection, app: Any, job: Job[Any], broker: str, raise_errors: bool) -> bool:
     """Returns whether it is retried. Uses a worker's tracer: Task.apply would run retries and chains at once."""
     text, headers, key = json.dumps(job.message), json.dumps(job.headers), str(job.idempotency_key)
     row = _calls.Job(text, str(job.id), str(job.receipt), job.queue, job.attempt, 0, key, headers, None)
-    parts = _format.decode(row)
+    parts = _format.decode(row, None)
     message = kombu.Message(
         parts.body,
         content_type=parts.content_type,
@@ -85,7 +88,8 @@ def _run_task(conn: Connection, app: Any, job: Job[Any], broker: str) -> bool:
     trace = build_tracer(request.name, request.task, app=app)
     result = _ending.run(broker, trace, request.id, args, kwargs, {**request.request_dict, **canvas})
     result, ending = result if isinstance(result, _ending.Ended) else (result, _ending.Ending(broker))
-    if result.info and result.info.state in (states.FAILURE, states.REJECTED):
+    has_failed = result.info and result.info.state in (states.FAILURE, states.REJECTED)
+    if has_failed and (raise_errors or not ending.has_expected_error):
         for retry in ending.retries:
             execute(conn, _calls.enqueue([retry.pop("queue")], _calls.to_json(retry)))
         raise result.info.retval

@@ -1,0 +1,102 @@
+"""Finds the application's transaction that a task is to commit with, and sends it there."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from functools import partial
+from typing import Any
+
+from psycopg.pq import TransactionStatus
+
+from .. import _django, _drivers
+from .._calls import Call
+from . import _calls
+from ._asyncio import AsyncSender, is_async
+from ._database import ConnectionLost, Database
+
+UNCHOSEN = object()
+chosen_connection: ContextVar[Any] = ContextVar("pg_queen.celery.connection", default=UNCHOSEN)
+# The connection of the test that is running tasks. Not even a retry may outlive its transaction.
+test_connection: ContextVar[Any] = ContextVar("pg_queen.celery.test_connection", default=None)
+_is_broker: dict[tuple[object, ...], bool] = {}
+_compared: set[tuple[Database, str]] = set()
+
+
+@contextmanager
+def using(conn: _drivers.Connection | None) -> Iterator[None]:
+    """Sends the tasks of this block in the transaction of a psycopg, SQLAlchemy or Django connection or session.
+
+    With None, they are sent at once, even inside Django's atomic(). With an asynchronous connection of psycopg or
+    asyncpg, send them with `await asyncio.to_thread(task.delay, …)`.
+    """
+    sender = AsyncSender(conn) if is_async(conn) else None
+    token = chosen_connection.set(sender or conn)
+    try:
+        yield
+    finally:
+        if sender:
+            sender.is_closed = True
+        chosen_connection.reset(token)
+
+
+def send_in(conn: Any, database: Database, call: Call[Any]) -> None:
+    if conn is None:
+        database.execute(call, patiently=True)
+        return
+    call = _calls.with_identity(call, partial(_warn_if_elsewhere, database))
+    if isinstance(conn, AsyncSender):
+        conn.send(call)
+    else:
+        _drivers.execute(conn, call)
+
+
+def _warn_if_elsewhere(database: Database, identity: str, name: str) -> None:
+    """Tests keep their tasks from the workers in this way, so it cannot be refused."""
+    if (database, identity) in _compared or name.startswith("test_") or name.endswith("_test"):
+        return
+    with suppress(ConnectionLost):
+        if database.execute(_calls.identity()) != [identity]:
+            database.warn_once(
+                f"The broker's workers do not get the tasks that using() sends to database {name!r}",
+                "broker_url names another server, database or tenant",
+            )
+        _compared.add((database, identity))
+
+
+def django_transaction(database: Database) -> Any:
+    """Returns the Django connection that is in a transaction on the broker's database."""
+    db = sys.modules.get("django.db")
+    if db is None or not sys.modules["django.conf"].settings.configured:
+        return None
+    active = [conn for conn in db.connections.all() if conn.in_atomic_block or _has_uncommitted_writes(conn)]
+    if joined := next((conn for conn in active if _reaches_broker(conn, database)), None):
+        return _django.connection_for(joined.alias)  # of several, the one that has the data
+    for conn in active:
+        database.warn_once(
+            f"Tasks do not commit with the transactions of Django's database {conn.alias!r}",
+            f"the broker is not in {str(conn.settings_dict['NAME'])!r}, so they are sent at once. Name that database in"
+            " broker_url or, in tests, send them inside pg_queen.celery.using(django.db.connection)",
+        )
+    return None
+
+
+def _has_uncommitted_writes(conn: Any) -> bool:
+    """With autocommit off, a transaction that has only read may never be committed, and would lose the task."""
+    if conn.vendor != "postgresql" or conn.connection is None or conn.autocommit:
+        return False
+    is_open = conn.connection.info.transaction_status == TransactionStatus.INTRANS
+    return is_open and _drivers.execute(conn, _calls.has_written())
+
+
+def _reaches_broker(conn: Any, database: Database) -> bool:
+    if conn.vendor != "postgresql":
+        return False
+    key = (database, conn.alias, *(conn.settings_dict[name] for name in ("HOST", "PORT", "NAME")))
+    if key not in _is_broker:
+        # Twice, because a restart between the two statements would make one server look like two.
+        identity = _calls.identity()
+        _is_broker[key] = any(_drivers.execute(conn, identity) == database.execute(identity) for _ in range(2))
+    return _is_broker[key]

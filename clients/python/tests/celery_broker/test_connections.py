@@ -1,0 +1,92 @@
+import ctypes
+import os
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from threading import Barrier
+
+import pytest
+from kombu import Connection, Consumer, Producer, Queue
+from shop import make_app, sql
+from workers import PATIENCE, Role, jobs, unique, until
+
+from pg_queen.errors import NotAllowed
+
+
+def sessions(name):
+    return sql("SELECT pid FROM pg_stat_activity WHERE application_name = %s", name)
+
+
+@contextmanager
+def replies(conn, address):
+    received = []
+    queue = Queue(address, auto_delete=True)
+    with Consumer(conn, [queue], no_ack=True, callbacks=[lambda body, _: received.append(body)]):
+        yield received
+
+
+def test_a_connection_that_the_server_has_closed_is_replaced_before_its_use(queue):
+    app = make_app(f"queen://?application_name={(name := unique())}")
+    result = app.send_task("add", queue=queue)
+    for call in (result.ready, lambda: app.send_task("add", queue=queue, retry=False)):
+        assert sql("SELECT pg_terminate_backend(pid, 100000) FROM pg_stat_activity WHERE application_name = %s", name)
+        call()
+    assert len(jobs(queue)) == 2
+
+
+def test_a_process_that_is_forked_without_python_s_hooks_opens_a_connection_of_its_own(queue):
+    app = make_app(f"queen://?application_name={(name := unique())}")
+    app.send_task("add", queue=queue)
+    [before] = sessions(name)
+    if (child := ctypes.PyDLL(None).fork()) == 0:
+        try:
+            app.send_task("add", queue=queue)
+            os._exit(len(sessions(name)))
+        finally:
+            os._exit(0)
+    assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 2
+    app.send_task("add", queue=queue, retry=False)
+    assert before in sessions(name) and len(jobs(queue)) == 3
+
+
+@pytest.mark.parametrize("size", [1, 3])
+def test_threads_that_wait_for_replies_share_the_pool(size):
+    name, addresses = unique(), [str(uuid.uuid4()) for _ in range(12)]
+    have_waited = Barrier(len(addresses) + 1, timeout=PATIENCE)
+
+    def wait(address):
+        conn = Connection(f"queen://?application_name={name}", transport_options={"max_connections": size})
+        with conn, replies(conn, address) as received:
+            with suppress(TimeoutError):
+                conn.drain_events(timeout=0.3)
+            have_waited.wait()
+            conn.drain_events(timeout=PATIENCE)
+        return received
+
+    with ThreadPoolExecutor(len(addresses)) as threads, Connection("queen://") as sender:
+        received = threads.map(wait, addresses)
+        have_waited.wait()
+        connections = len(sessions(name))
+        for address in addresses:
+            Producer(sender).publish(address, routing_key=address)
+    assert list(received) == [[address] for address in addresses] and connections <= size
+
+
+def test_a_wait_for_a_reply_sleeps_in_the_server_and_outlasts_an_outage(caplog):
+    role, address = Role(), str(uuid.uuid4())
+    asleep = "SELECT 1 FROM pg_stat_activity WHERE usename = %s AND query ^@ 'CALL queen.wait'"
+    with Connection(role.settings["broker_url"]) as conn, replies(conn, address) as received:
+        with ThreadPoolExecutor() as threads:
+            threads.submit(conn.drain_events, timeout=PATIENCE)
+            until(lambda: sql(asleep, role.name))
+            with role.outage(), Connection("queen://") as sender:
+                until(lambda: "trying again" in caplog.text)
+                Producer(sender).publish("late", routing_key=address)
+    assert received == ["late"]
+
+
+def test_a_role_that_may_not_read_results_is_told_so(queue):
+    sql(f"CREATE ROLE {(role := unique('role'))} LOGIN")
+    sql("SELECT queen.grant_producer(%s)", role)
+    with pytest.raises(NotAllowed, match="grant_consumer"):
+        make_app(f"queen://{role}@").send_task("add", queue=queue).get(PATIENCE)

@@ -1,0 +1,129 @@
+import socket
+import ssl
+import struct
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from celery import chord, group
+from kombu import Connection, Exchange, Producer, Queue
+from shop import make_app, sql
+from workers import PATIENCE, jobs, unique, until
+
+from pg_queen.celery import ConnectionLost, Unroutable
+
+
+@pytest.fixture
+def url():
+    """A warning is given once for each URL."""
+    return f"queen://?application_name={unique()}"
+
+
+@pytest.mark.parametrize(
+    ("option", "hint"),
+    [
+        ("global_keyprefix", "task_default_queue"),
+        ("queue_name_prefix", "task_default_queue"),
+        ("visibility_timeout", "leases"),
+        ("priority_steps", '"priorities"'),
+        ("reset_retry", "did you mean 'reset_retries'"),
+        ("region", "another broker"),
+    ],
+)
+def test_a_transport_option_without_effect_is_warned_of_once(url, queue, caplog, option, hint):
+    for _ in range(2):
+        make_app(url, broker_transport_options={option: "secret"}).send_task("add", queue=queue)
+    [warning] = caplog.messages
+    assert option in warning and hint in warning and "secret" not in warning and len(jobs(queue)) == 2
+
+
+@pytest.mark.parametrize(
+    ("option", "value", "hint"),
+    [
+        ("dedupe_key", "a", "did you mean 'dedup_key'"),
+        ("delay", 60, "countdown"),
+        ("max_retries", 1, "decorator"),
+        ("on_duplicate", "replace", "dedup_key"),
+        ("priority", "urgent", "three priorities"),
+        ("expiration", 5, "expires"),
+        ("immediate", True, "consumer"),
+    ],
+)
+def test_an_option_of_a_task_without_effect_is_warned_of(url, queue, caplog, option, value, hint):
+    make_app(url).send_task("add", queue=queue, **{option: value})
+    [warning] = caplog.messages
+    assert option in warning and hint in warning
+
+
+def test_arguments_of_queues_and_exchanges_are_warned_of(url, queue, caplog):
+    exchange = Exchange(unique(), "x-delayed-message", arguments={"alternate-exchange": "rest"})
+    with Connection(url) as conn:
+        Queue(queue, exchange, message_ttl=5, max_priority=3, binding_arguments={"x-match": "all"})(conn).declare()
+    for name in ("x-delayed-message", "alternate-exchange", "x-message-ttl", "x-max-priority", "x-match"):
+        assert name in caplog.text
+
+
+def test_a_worker_warns_of_settings_that_never_reach_a_transport(threads):
+    until(lambda: "queen ignores broker_heartbeat" in threads.log())
+
+
+def test_what_works_is_not_warned_of(url, queue, caplog):
+    settings = {"broker_transport_options": {"confirm_publish": True, "max_retries": 1}, "task_queue_max_priority": 10}
+    app = make_app(url, task_default_queue=queue, result_backend="cache+memory://", **settings)
+    add = app.tasks["add"]
+    add.apply_async([1, 2], priority="9", countdown=1, expires=60, time_limit=5, shadow="sum", argsrepr="…", key="a")
+    (add.s(1, 2) | group(add.s(1), add.s(2))).delay()
+    chord([add.s(1, 1), add.s(2, 2)], app.tasks["total"].s(), app=app).delay()
+    app.control.ping(["nobody"], timeout=0)
+    assert not caplog.messages and "high" in [job["priority"] for job in jobs(queue)]
+
+
+def test_broker_use_ssl_never_falls_back_to_a_plain_connection():
+    with socket.create_server(("127.0.0.1", 0)) as server, ThreadPoolExecutor() as threads:
+        server.settimeout(PATIENCE)
+        url = f"queen://127.0.0.1:{server.getsockname()[1]}/?gssencmode=disable&connect_timeout={PATIENCE}"
+        connecting = threads.submit(make_app(url, broker_use_ssl=True).connection().transport.establish_connection)
+        with server.accept()[0] as client:
+            assert client.recv(8) == struct.pack("!IHH", 8, 1234, 5679)
+            client.send(b"N")
+            server.close()
+    with pytest.raises(ConnectionLost, match="SSL was required"):
+        connecting.result()
+
+
+def test_broker_use_ssl_and_the_timeout_become_parameters_of_libpq(monkeypatch):
+    def keywords(url="queen://", **settings):
+        return make_app(url, **settings).connection().transport.settings.keywords
+
+    monkeypatch.delenv("PGCONNECT_TIMEOUT", raising=False)
+    assert keywords(broker_connection_timeout=30) == {"connect_timeout": 30}
+    assert keywords("queen://?connect_timeout=3", broker_connection_timeout=30) == {}
+    for prefix in ("", "ssl_"):
+        tls = {f"{prefix}cert_reqs": ssl.CERT_REQUIRED, f"{prefix}ca_certs": __file__}
+        assert keywords(broker_use_ssl=tls) == {"sslmode": "verify-full", "sslrootcert": __file__}
+    with pytest.raises(ValueError, match="sslmode=prefer"):
+        keywords("queen://?sslmode=prefer", broker_use_ssl=True)
+    with pytest.raises(ValueError, match="does not exist"):
+        keywords(broker_use_ssl={"ca_certs": "missing.pem"})
+    monkeypatch.setenv("PGSSLMODE", "verify-ca")
+    assert keywords(broker_use_ssl=True)["sslmode"] == "verify-ca"
+
+
+def test_a_mandatory_message_without_a_queue_comes_back(url):
+    exchange, returned = Exchange(unique(), "topic"), []
+    with Connection(url) as conn:
+        with pytest.raises(Unroutable):
+            Producer(conn.channel(), exchange).publish("lost", mandatory=True)
+        producer = Producer(conn.channel(), exchange, on_return=lambda *args: returned.append(args[3].payload))
+        producer.publish("back", mandatory=True)
+    assert returned == ["back"]
+
+
+def test_a_queue_with_a_scheduled_task_is_not_empty_and_one_with_a_worker_not_unused(app, queue, solo):
+    app.send_task("add", queue=queue, countdown=3600)
+    app.send_task("add", [1, 2], queue=solo.queue).get(PATIENCE)
+    with app.connection() as conn:
+        Queue(queue)(conn).delete(if_empty=True)
+        Queue(solo.queue)(conn).delete(if_unused=True)
+        assert jobs(queue) and sql("SELECT 1 FROM queen.describe_queues(%s)", solo.queue)
+        Queue(queue)(conn).delete(if_unused=True)
+    assert not jobs(queue)
