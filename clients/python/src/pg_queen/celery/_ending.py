@@ -84,6 +84,8 @@ class Ended(NamedTuple):
             error.exc = get_pickleable_exception(error.exc)
         elif isinstance(error, Ignore | Reject) and get_pickleable_exception(error) is not error:
             info.exception = Reject(repr(error.reason), error.requeue) if isinstance(error, Reject) else Ignore()
+        elif isinstance(error, UnpickleableExceptionWrapper):
+            info.exception = error
         return Ended, tuple(self)
 
 
