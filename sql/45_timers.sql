@@ -101,7 +101,7 @@ COMMENT ON FUNCTION queen.declare_cron(text, text, text, jsonb, text, text, text
 
 - "priority", "ttl" and max_attempts: as in queen.enqueue_many.
 - skip_while: with "waiting", the rule adds no job while its last one waits for a worker, for a retry, or because it was postponed. With "unfinished", it also adds none while that one is running. A job that is dead, cancelled, expired or purged holds nothing back. Skipped times are not made up for; queen.list_cron_rules counts them.
-- dedup_key: as for queen.enqueue, with on_duplicate "drop". A dropped job counts as skipped. If an open transaction holds the key for long, the job is added all the same.';
+- dedup_key: as for queen.enqueue, with on_duplicate "drop". A dropped job counts as skipped.';
 
 CREATE FUNCTION queen.unschedule_cron(queue text, timer_key text)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_unschedule_cron';

@@ -220,6 +220,7 @@ void
 postpone(const Run *run, MessageRow *row)
 {
 	row->nulls[message_col_delivered_at] = true;
+	row->returns.requeued = false;
 	message_put_off(&run->reader.queue, row, run->delay);
 	if (row->expires_at <= row->visible_at)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("job would expire before the delay ends"),

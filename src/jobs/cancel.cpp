@@ -10,6 +10,7 @@
 #include "server/rights/rights.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/end/history.h"
+#include "workqueue/put/key_holder.h"
 #include "workqueue/put/survivor.h"
 
 namespace queen
@@ -69,6 +70,19 @@ is_current(const JobReader *reader, const Job *job)
 	return visible;
 }
 
+void
+leave_note(int64 log_id, const Job *job)
+{
+	TransactionId other;
+
+	if (job_key_user(log_id, job->dedup_hash) != KeyUser::self || !job_note_find_cancel(log_id, job->id, &other) ||
+		!TransactionIdIsValid(other))
+		return job_note_cancel(log_id, job->id);
+	/* the other cancellation may be waiting for our key; if it rolls back, the job ends as replaced */
+	job_note_hold(log_id, job->id);
+	job_note_add(log_id, job->id, JobNote::replaced);
+}
+
 Steered
 cancel_message(JobReader *reader, const Job *job, bool force)
 {
@@ -80,7 +94,8 @@ cancel_message(JobReader *reader, const Job *job, bool force)
 		return Steered::finished;
 	/* a duplicate that this transaction has dropped for the job was given its id */
 	successor_forget(job->id);
-	if (force || !is_leased)
+	/* a worker that has sent its next run would wait for the row while it has the key, which we may want next */
+	if (!is_leased || (force && job_key_user(queue->log_id, job->dedup_hash) != KeyUser::other))
 	{
 		if (message_delete_unless_locked(&reader->messages, row, reader->snapshot, queue->queue_id))
 		{
@@ -98,7 +113,7 @@ cancel_message(JobReader *reader, const Job *job, bool force)
 		if (!row_is_locked(job->slot))
 			return Steered::moved;
 	}
-	job_note_cancel(queue->log_id, job->id);
+	leave_note(queue->log_id, job);
 	message_leave(&reader->messages, row, queue->queue_id);
 	/* a consumer that has buried the job did so without seeing the note */
 	if (job_has_arrived(reader, job->id, JobPlace::dead))

@@ -343,6 +343,18 @@ failed_delivery_message_note(Oid install_id, int64 log_id, int64 order, bool del
 	note_delivery(key_of_message(install_id, log_id, order), 0, delivered ? 0 : -1, written, delay);
 }
 
+LocalArray<FailedMessage>
+failed_delivery_messages(Oid install_id)
+{
+	LocalArray<FailedMessage> found = {};
+
+	Failures::each(install_id, [&](const Key &key, const FailedHead &failed) {
+		if (failed.aborted > 0 && is_of_message(&key))
+			found.append({-key.sub_id, key.id});
+	});
+	return found;
+}
+
 void
 failed_delivery_excuse()
 {

@@ -9,6 +9,7 @@
 #ifndef QUEEN_MESSAGE_FAILED_DELIVERIES_H
 #define QUEEN_MESSAGE_FAILED_DELIVERIES_H
 
+#include "server/memory/containers.h"
 #include "server/memory/shared_cache.h"
 #include "server/pg.h"
 #include "server/transactions/xact.h"
@@ -75,6 +76,15 @@ bool failed_delivery_message_is_settled(Oid install_id, int64 log_id, int64 orde
 void failed_delivery_message_note(Oid install_id, int64 log_id, int64 order, bool delivered, int32 written,
 								  int64 delay);
 bool failed_delivery_message_buried(Oid install_id, int64 log_id);
+
+struct FailedMessage
+{
+	int64 log_id;
+	int64 order;
+};
+
+/* All messages of work queues with failures that are counted here. */
+LocalArray<FailedMessage> failed_delivery_messages(Oid install_id);
 
 /* The error about to be raised is queen's fault: do not count the rollback against any message. */
 void failed_delivery_excuse();

@@ -87,6 +87,19 @@ last_job_remains(const RuleRow *rule, const DueTimer *timer, Snapshot snapshot, 
 	return remains;
 }
 
+/* An open producer must not stop other timers. Nor does its end wake us, so we come back. */
+OccurrenceEnd
+claim_key(const DueTimer *timer, const TimerMessage *message, TimestampTz *next)
+{
+	const KeyClaim claim = work_dedup_try_claim(&timer->tenant, timer->queue, job_of_timer(message));
+
+	if (claim != KeyClaim::busy)
+		return claim == KeyClaim::granted ? OccurrenceEnd::push : OccurrenceEnd::skip;
+	due_lower(timer->mark.at);
+	*next = Min(*next, GetCurrentTimestamp() + USECS_PER_SEC / 2);
+	return OccurrenceEnd::held;
+}
+
 RuleState
 open_rule(Occurrence *occurrence, const TimerName *timer, TimestampTz at, RowWait wait)
 {
@@ -252,18 +265,17 @@ occurrence_take(TimerTable *timers, const DueTimer *timer, Snapshot snapshot, Ti
 		end = OccurrenceEnd::held;
 	else if (is_overdue(timer, now) || is_missed(&occurrence, now))
 		end = OccurrenceEnd::drop;
-	else if (last_job_remains(rule, timer, snapshot, now) ||
-			 !work_dedup_admits_occurrence(&timer->tenant, timer->queue, job_of_timer(message)))
-	{
+	else if (last_job_remains(rule, timer, snapshot, now))
 		end = OccurrenceEnd::skip;
+	else
+		end = claim_key(timer, message, next);
+	if (end == OccurrenceEnd::skip)
+	{
 		keyed_row_put(rule, rule_col_skipped, Int64GetDatum(rule_skipped(rule) + 1));
 		keyed_row_put(rule, rule_col_last_skipped_at, TimestampTzGetDatum(occurrence.at));
 	}
-	else
-	{
-		end = OccurrenceEnd::push;
+	else if (end == OccurrenceEnd::push)
 		keyed_row_put(rule, rule_col_last_id, UUIDPGetDatum(&timer->mark.id));
-	}
 	if (end != OccurrenceEnd::held)
 	{
 		occurrence_renew(timers, tid, &occurrence, end == OccurrenceEnd::push);

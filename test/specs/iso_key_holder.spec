@@ -14,6 +14,7 @@ session admin
 step a_begin	{ BEGIN; }
 step run		{ SELECT queen.run_job('q', id) FROM job; }
 step cancel		{ SELECT queen.cancel_job('q', id) FROM job; }
+step force		{ SELECT queen.cancel_job('q', id, true) FROM job; }
 step cancel_timer	{ SELECT queen.cancel('q', id::text) FROM job; }
 step a_put		{ SELECT put(2); }
 step a_commit	{ COMMIT; }
@@ -29,6 +30,8 @@ session other
 step o_begin	{ BEGIN; }
 step o_put		{ SELECT put(4); }
 step o_commit	{ COMMIT; }
+step o_cancel	{ SELECT queen.cancel_job('q', id) FROM job; }
+step complete	{ SELECT queen.complete(message_id, receipt) FROM held; }
 step take		{ INSERT INTO held SELECT * FROM queen.dequeue('q', 1, '1 h'); }
 step fail		{ SELECT queen.fail(message_id, receipt) FROM held; }
 
@@ -40,6 +43,9 @@ permutation run a_begin cancel put a_put a_commit jobs
 permutation run take a_begin cancel put a_put a_commit jobs
 # The producer was in line for the key before the cancellation; the key's holder uses it again.
 permutation run o_begin o_put put a_begin cancel a_put o_put o_commit a_commit jobs
+# The key's holder completes the job, or cancels it, too.
+permutation run take o_begin o_put a_begin force a_put complete o_commit a_commit jobs
+permutation run take o_begin o_put a_begin cancel a_put o_cancel o_put o_commit a_rollback fail jobs
 # A revival does not wait for good for a producer, which may be waiting for another of its keys.
 permutation run take fail o_begin o_put retry_dead o_commit jobs
 # A job that was buried while it was being cancelled stays cancelled through a purge.

@@ -40,6 +40,7 @@ BEGIN
 			WHEN 'cancel' THEN said := queen.cancel_job(q, id);
 			WHEN 'cancel_new' THEN PERFORM queen.cancel_jobs(q, containing => '"new"');
 			WHEN 'cancel_timer' THEN said := queen.cancel(q, id::text);
+			WHEN 'put_off' THEN PERFORM queen.run_job(q, id, '1 h');
 			WHEN 'run' THEN said := queen.run_job(q, id);
 			WHEN 'retry_dead', 'delete_dead' THEN EXECUTE format('SELECT queen.%s(%L, before => ''infinity'')', step, q);
 			WHEN 'redrive', 'purge_queue', 'drop_queue' THEN EXECUTE format('SELECT queen.%s(%L)', step, q);
@@ -103,7 +104,11 @@ SELECT act('js 1.2', 'retry_dead drop');
 SELECT act('js late ' || n, steps), queen.enqueue('js late ' || n, '"new"', priority, ttl::interval, dedup_key => 'k', on_duplicate => action) IS NOT NULL,
 	steps, priority, ttl, action, act('js late ' || n, 'drain')
 FROM (VALUES (1, 'add reject', 'medium', '50 min', 'drop'), (2, 'add reject', 'medium', '2 h', 'drop'), (3, 'add doom', 'high', NULL, 'drop'),
-	(4, 'add doom', 'medium', '40 days', 'drop'), (5, 'add doom', 'medium', NULL, 'error')) v (n, steps, priority, ttl, action);
+	(4, 'add doom', 'medium', '40 days', 'drop'), (5, 'add doom', 'medium', NULL, 'error'),
+	(6, 'add requeue put_off', 'medium', '50 min', 'drop')) v (n, steps, priority, ttl, action);
+-- A replacement does not renew the one requeue through which a job keeps its place.
+SELECT act('js turns', 'add'), count(queen.enqueue('js turns', '"other"'));
+SELECT act('js turns', 'requeue replace complete drain');
 -- A job that has waited for most of the default time to live gets that of its duplicate.
 SELECT count(queen.enqueue('js aged', '"old"', dedup_key => 'k'));
 SELECT act('js aged', 'days days days drop days drain');

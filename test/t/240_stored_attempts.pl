@@ -1,4 +1,4 @@
-# An attempt that rolls back counts at once and for good, and a restore keeps keys and cancellations.
+# An attempt that rolls back counts at once and for good, and neither a restore nor a cron rule loses sight of a key.
 # tier: more
 use strict;
 use warnings;
@@ -60,11 +60,20 @@ $node->psql('postgres', 'CALL queen.maintain()');
 is(sql('SELECT count(*) FROM queen.job_keys WHERE log_id = -1'), 2, 'the cleanup leaves keys and notes whose queue is yet to be restored');
 $session->quit;
 
+$session = background($node);
+$session->query_safe(q{SELECT queen.enqueue('ruled', '1', dedup_key => 'k'); BEGIN; SELECT queen.enqueue('ruled', '1', dedup_key => 'k')});
+sql(q{SELECT queen.declare_cron('ruled', 'r', '@every 1s', '3', options => '{"dedup_key": "k"}'), queen.enqueue('ruled', '2', delay => '1.1 s')});
+wait_for_sql($node, q{SELECT count(*) > 0 FROM queen.list_jobs('ruled', 'ready', containing => '2')}, 'the timer behind a rule');
+$session->quit;
+wait_for_sql($node, q{SELECT skipped > 0 FROM queen.list_cron_rules('ruled')}, 'the rule');
+is(sql(q{SELECT count(*) FROM queen.list_jobs('ruled', 'ready')}), 2, 'a rule waits for the producer of its dedup_key, and holds up no timer');
+
 $node->restart;
 sql(q{SELECT queen.create_queue('kept', 'work', '{"retry_delay": "1 hour"}'), queen.enqueue('kept', '1');
-	BEGIN; SELECT queen.dequeue('kept'); ROLLBACK; CALL queen.maintain()});
+	SELECT queen.enqueue_array('kept', array_fill('1'::text, '{300}'), key => k) FROM unnest('{a, b}'::text[]) k;
+	BEGIN; SELECT queen.dequeue('kept', 3); ROLLBACK; CALL queen.maintain()});
 $node->restart;
-is(sql(q{SELECT state, attempts FROM queen.list_jobs('kept')}), 'retrying|1', 'after a cleanup, a rollback and its delay outlast a restart');
+is(sql(q{SELECT sum(attempts) FROM queen.list_jobs('kept', 'retrying')}), 3, 'after a cleanup, a rollback and its delay outlast a restart');
 check_log($node);
 
 done_testing();

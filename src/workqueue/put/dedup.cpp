@@ -26,9 +26,8 @@ namespace queen
 namespace
 {
 
-/* How long calls that lock keys in no fixed order wait for producers, in milliseconds. */
+/* How long revivals, which lock keys in no fixed order, wait for producers, in milliseconds. */
 constexpr int revival_patience = 1000;
-constexpr int occurrence_patience = 100;
 
 /* The key of a job that was enqueued earlier. Its window does not begin again. */
 JobKey
@@ -106,7 +105,8 @@ replace_earlier(PutTarget *target, KeyHolder *earlier, WorkMessage *message)
 		 * Keep the position, or a message that is replaced often would never reach the front. But rollbacks and
 		 * permits are counted by the order, and must not pass to a different job.
 		 */
-		if (earlier->fate == Fate::waiting && earlier->row.key_hash == key_hash_of(key_of(message->headers)))
+		if (earlier->fate == Fate::waiting && !earlier->row.returns.regained &&
+			earlier->row.key_hash == key_hash_of(key_of(message->headers)))
 			message->order = earlier->row.order;
 	}
 }
@@ -201,31 +201,37 @@ work_dedup_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMes
 	return !refused;
 }
 
-bool
-work_dedup_admits_occurrence(const pg_uuid_t *tenant, Name queue, WorkMessage message)
+KeyClaim
+work_dedup_try_claim(const pg_uuid_t *tenant, Name queue, WorkMessage message)
 {
 	PutTarget target;
 
 	if (message.dedup_hash == core::Uuid{})
-		return true;
+		return KeyClaim::granted;
 	put_open(&target, tenant, queue, setting_auto_create);
 
-	const bool refused = claim(&target, DuplicateJob::drop, &message, occurrence_patience);
+	const bool refused = claim(&target, DuplicateJob::drop, &message, 0);
 
 	if (refused)
 		successor_forget(message.id);
 	put_close(&target);
-	return !refused;
+	return target.busy_keys > 0 ? KeyClaim::busy : refused ? KeyClaim::dropped : KeyClaim::granted;
 }
 
 void
 work_dedup_reclaim(PutTarget *target, const core::Uuid &hash, const core::Uuid &id)
 {
 	const JobKey key = key_of_existing(hash, id);
+	const int busy_keys = target->busy_keys;
 	KeyHolder holder;
 
 	if (hash == core::Uuid{} || !key_holder_lock(target, key, revival_patience, &holder))
+	{
+		if (busy_keys == 0 && target->busy_keys > 0)
+			ereport(WARNING, (errmsg("a job of queue \"%s\" runs without its dedup_key", target->queue.name),
+							  errdetail("Another open transaction has used the same key.")));
 		return;
+	}
 	key_holder_leave(target, &holder);
 	/* a new version even if it is the same, because the cleanup may have judged the old one already */
 	if (holder.key.id == id || !is_duplicate(target, &holder, DuplicateJob::error, nullptr))

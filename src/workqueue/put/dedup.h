@@ -27,11 +27,15 @@ core::Uuid dedup_hash_of(Name dedup_key);
  */
 bool work_dedup_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMessage *message);
 
-/*
- * The same for a cron rule's job, which has its hash. An open producer must not stop the timers, so after a moment the
- * job is admitted without the key.
- */
-bool work_dedup_admits_occurrence(const pg_uuid_t *tenant, Name queue, WorkMessage message);
+enum class KeyClaim
+{
+	granted,
+	dropped,
+	busy, /* an open transaction has the key or its job */
+};
+
+/* The same without waiting, for a cron rule's job, which has its hash. */
+KeyClaim work_dedup_try_claim(const pg_uuid_t *tenant, Name queue, WorkMessage message);
 
 /* Give a key, unless it is nil or taken, back to a job that returns. A target waits for producers for a second in all. */
 void work_dedup_reclaim(PutTarget *target, const core::Uuid &hash, const core::Uuid &id);

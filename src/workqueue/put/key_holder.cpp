@@ -30,6 +30,12 @@ values_of(const PutTarget *target, const JobKey &key)
 			TimestampTzGetDatum(key.enqueued_at)};
 }
 
+bool
+is_ours(TupleTableSlot *key)
+{
+	return row_is_own(key) || row_is_locked_by_us(key);
+}
+
 /* The state of a call. */
 struct KeyLock
 {
@@ -74,7 +80,8 @@ lock_message(KeyLock *lock)
 	message_row_read(slot, row);
 	holder->fate = Fate::lost;
 	/* such a job stands for no duplicate, even while it is still running */
-	if (claim == JobClaim::cancelled || claim == JobClaim::replaced)
+	if (claim == JobClaim::cancelled || claim == JobClaim::replaced ||
+		(claim == JobClaim::held && job_note_exists(row->log_id, holder->key.id, JobNote::replaced)))
 		return true;
 	/* a cancellation that began after we had the key counts as coming after us */
 	if (claim == JobClaim::held && !lock->is_ours && job_note_find_cancel(row->log_id, holder->key.id, &lock->blocker))
@@ -132,7 +139,7 @@ lock_both(KeyLock *lock, const IndexScan *key)
 {
 	KeyHolder *holder = lock->holder;
 
-	lock->is_ours = row_is_own(key->slot) || row_is_locked_by_us(key->slot);
+	lock->is_ours = is_ours(key->slot);
 	if (!lock->is_ours && !lock->has_turn)
 		lock->has_turn = lock_try(lock->turn, ExclusiveLock);
 	if (!lock->is_ours && !lock->has_turn)
@@ -218,6 +225,21 @@ job_key_read(TupleTableSlot *slot)
 			uuid_from_datum(slot_datum(slot, job_key_col_message_id)), slot_int8(slot, job_key_col_enqueued_at)};
 }
 
+KeyUser
+job_key_user(int64 log_id, const core::Uuid &hash)
+{
+	KeyUser user = KeyUser::nobody;
+	IndexScan scan;
+
+	if (hash == core::Uuid{})
+		return user;
+	index_scan_open(&scan, Table::job_keys, {job_key_col_log_id + 1, job_key_col_hash + 1}, RowExclusiveLock);
+	if (index_scan_first(&scan, {log_id, &hash}))
+		user = row_is_locked(scan.slot) ? KeyUser::other : is_ours(scan.slot) ? KeyUser::self : KeyUser::nobody;
+	index_scan_close(&scan);
+	return user;
+}
+
 TimerName
 job_timer_name(const QueueRow *queue, const core::Uuid &id)
 {
@@ -241,6 +263,7 @@ key_holder_lock(PutTarget *target, const JobKey &wanted, int patience_ms, KeyHol
 		else if (!nap(target, patience_ms))
 			break;
 	}
+	target->busy_keys += step > KeyStep::inserted;
 	end_turn(&lock);
 	index_close(lock.index, RowExclusiveLock);
 	if (step != KeyStep::locked)

@@ -20,6 +20,16 @@ struct JobKey
 
 JobKey job_key_read(TupleTableSlot *slot);
 
+enum class KeyUser
+{
+	nobody,
+	self,
+	other,
+};
+
+/* Which open transaction has locked a key, which may be nil? */
+KeyUser job_key_user(int64 log_id, const core::Uuid &hash);
+
 /* The name of a job's timer, if it was enqueued with a delay. */
 TimerName job_timer_name(const QueueRow *queue, const core::Uuid &id);
 

@@ -44,6 +44,7 @@ struct PutTarget
 	int64 orders; /* reserved and not yet used */
 	TimestampTz now;
 	int napped_ms; /* for keys that others hold: key_holder.h */
+	int busy_keys; /* that it has given up on */
 };
 
 /*
