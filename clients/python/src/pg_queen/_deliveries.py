@@ -12,7 +12,6 @@ from uuid import UUID
 from . import _calls
 from ._codec import Codec
 from ._drivers import Connection, commits_at_once, execute, execute_async
-from ._verdicts import Fail as Fail
 from .errors import Lost, NotAllowed, NotInstalled, TransactionWarning, WrongNode, sqlstate, warn
 
 T = TypeVar("T")
