@@ -10,7 +10,7 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my $node = new_node('primary', streaming => 1, settings => "autovacuum = off\n");
+my $node = new_node('primary', streaming => 1, settings => "autovacuum = off\nrestart_after_crash = on\nwal_writer_delay = 10s\n");
 
 sub position { return $_[0]->safe_psql('postgres', q{SELECT resume_after FROM queen.follow('q', after => 'now')}); }
 sub as_of_1_2 { return $_[0] =~ s/(:\w+){4}$//r; }
@@ -56,22 +56,17 @@ my $shared = position($node);
 $node->backup('base');
 
 # ---- a crash with asynchronous commits ----
-is( $node->safe_psql('postgres', q{
-		SET synchronous_commit = off;
-		SELECT queen.push('q', '1') \gset
-		SELECT pg_current_wal_insert_lsn() AS pushed \gset
-		SELECT FROM queen.follow('q', after => 'now') \gset
-		SELECT pg_current_wal_flush_lsn() >= :'pushed' OR (:'pushed'::pg_lsn - '0/0') % 8192 <= 40}),
-	't', 'a position names no commit that a crash could undo');
 is($node->safe_psql('postgres', q{SELECT pg_switch_wal() \gset
-		SELECT missed FROM queen.follow('q', after => 'now')}), 'f', 'it can be taken at the beginning of a WAL file');
+		SELECT missed FROM queen.follow('q', after => 'now')}), 'f', 'a position can be taken at the beginning of a WAL file');
+my $wal_writer = $node->safe_psql('postgres', q{SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'});
+wait_for_sql($node, qq{SELECT wait_event_type = 'Activity' FROM pg_stat_activity WHERE pid = $wal_writer}, 'the WAL writer to hold no lock');
+kill 'STOP', $wal_writer;
 {
 	local $ENV{PGOPTIONS} = '-c synchronous_commit=off';
-	push_each($node, 2 .. 10);
+	push_each($node, 1 .. 10);
 }
 my $ahead = position($node);
-$node->stop('immediate');
-$node->start;
+kill_and_revive($node, $wal_writer);
 push_each($node, @new);
 is(follow($node, $ahead), "@new", 'a follower misses nothing after a crash');
 is(follow($node, as_of_1_2($ahead)), "@new", '… also with a position of version 1.2');
