@@ -366,7 +366,7 @@ add_rollbacks(const Export *out, TupleTableSlot *slot, const MessageRow *row, Li
 	line->set(message_col_attempts, Int16GetDatum((int16) Min(attempts, max_attempts_limit)));
 	line->set(message_col_delivered_at, TimestampTzGetDatum(Min(out->now, not_before)));
 	line->set(message_col_visible_at, TimestampTzGetDatum(not_before));
-	line->set(message_col_last_error, CStringGetTextDatum("the transaction that took the job was rolled back"));
+	line->set(message_col_last_error, CStringGetTextDatum(rollback_error));
 }
 
 Line

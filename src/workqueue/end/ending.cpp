@@ -21,8 +21,6 @@ constinit JobEndedHook job_ended_hook = nullptr;
 namespace
 {
 
-constexpr char rollback_error[] = "the transaction that took the job was rolled back";
-
 void
 insert_letter(const QueueRow *queue, const MessageRow *row, JobEnd end, int32 attempts)
 {

@@ -77,6 +77,8 @@ Datum job_timeout_error(const MessageRow *row);
 /* Make that the row's last error, if the receipt is a worker's. */
 void job_record_timeout(MessageRow *row);
 
+inline constexpr char rollback_error[] = "the transaction that took the job was rolled back";
+
 /* Is the row's last error that of job_store_rollbacks? */
 bool job_was_rolled_back(const MessageRow *row);
 
