@@ -170,8 +170,9 @@ export class Queen<Queues = AnyQueues> {
     messages: readonly unknown[], send: (calls: ProducerCalls, encoded: Encoded[]) => Promise<T>, begin = this.begin,
   ): Promise<T> {
     const codec = this.codec();
-    const call = sendSealed(codec, Array.from(messages, encode), begin, send);
-    if (!codec) return call;
+    const plain = [...messages].map(encode);
+    if (!codec) return send(begin(), plain);
+    const call = sendSealed(codec, plain, begin, send);
     this.pending.add(call);
     return call.finally(() => this.pending.delete(call));
   }

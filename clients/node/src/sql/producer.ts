@@ -128,19 +128,21 @@ export class ProducerCalls extends Calls {
       ...terms(options),
       max_attempts: cast(options.maxAttempts, 'integer'),
     });
-    return noteDuplicates(this.send({
+    const ids = this.send({
       queue, kind: 'work', partitions: partitionsOf([options]),
       statement: (schema, name) => joined(sql`${schema}.enqueue_array(${name}${rest})`),
-    }));
+    });
+    return options.dedupKey === undefined ? ids : noteDuplicates(ids);
   }
 
   async enqueueEach(queue: string, messages: Encoded[], options: EnqueueOptions[]): Promise<string[]> {
     const jobs = `[${options.map((own, i) => jobJson(messages[i] as Encoded, own)).join(',')}]`;
-    return noteDuplicates(this.send({
+    const ids = this.send({
       queue, kind: 'work', partitions: partitionsOf(options),
       statement: (schema, name) => sql`
         SELECT message_id::text AS value FROM ${schema}.enqueue_many(${name}, ${jobs}::jsonb)`,
-    }));
+    });
+    return options.every(({ dedupKey }) => dedupKey === undefined) ? ids : noteDuplicates(ids);
   }
 
   async push(queue: string, message: Encoded, options: PushOptions): Promise<string> {

@@ -4,7 +4,7 @@ import { warnOnce } from '../checks';
 import { isEnvelope, seal, unseal } from '../codec';
 import { SECOND } from '../duration';
 import { Interruption, messageOf } from '../errors';
-import { runningJobs, type Running } from '../running';
+import { runningCalls, type Running } from '../running';
 import { inSpan } from '../tracing';
 import type { Codec } from '../types';
 import { Abort } from './abort';
@@ -186,10 +186,11 @@ export class JobRun extends Run<JobHold> {
     });
     if (jobs.size === 0) return;
 
-    const running: Running = { since: performance.now() };
-    for (const { taken } of this.holds) runningJobs.set(taken.id, running);
-    const ending = await this.call([...jobs.values()]);
-    for (const { taken } of this.holds) runningJobs.delete(taken.id);
+    const deliveries = [...jobs.values()];
+    const running: Running = { jobs: deliveries };
+    runningCalls.add(running);
+    const ending = await this.call(deliveries);
+    runningCalls.delete(running);
     const common = verdictOf(ending);
     for (const [hold, job] of jobs) {
       const { reason } = hold.abort;
