@@ -46,7 +46,7 @@ export function awaitsUpdate(extension = 'queen'): string {
 
 /** @internal */
 export function transactionEnded(cause?: unknown): QueenError {
-  return new QueenError('the transaction has ended, or has not begun; is an await missing?', '25P01', cause);
+  return new QueenError('no transaction is open: none has begun, or it has ended before this call', '25P01', cause);
 }
 
 /** @internal */

@@ -109,3 +109,17 @@ test('a middleware that does not await next() does not complete a job that fails
     .work(queue, () => nextTurn().then(() => assert.fail('too late'))).run({ burst: true });
   assert.match((await queen.getJob(queue, id)).lastError, /too late/);
 });
+
+test('an adapter may return the rows with their metadata', async () => {
+  const queue = await workQueue();
+  const own = new Queen({ executeSql: async (text, values) => [(await pool.query(text, values)).rows, {}] });
+  assert.equal((await own.getJob(queue, await own.enqueue(queue, 1))).message, 1);
+});
+
+test('a handler that returns after the rollback of complete() gets a warning', async (t) => {
+  const queue = await workQueue();
+  await queen.enqueueMany(queue, ['COMMIT', 'ROLLBACK']);
+  const worker = createWorker(t).work(queue, (job) => inTransaction((tx) => job.complete(tx), job.message));
+  await worker.run({ burst: true });
+  assert.equal(worker.lines.filter((line) => line.includes('has not committed')).length, 1);
+});

@@ -37,7 +37,10 @@ function direct(driver: Driver, caller?: string): Execute {
     if (caller && (driver.kind === 'pool' || driver.hasCommitted?.())) {
       warnOnce(`${caller} was given no open transaction, so the call has committed by itself`);
     }
-    return rows as unknown[];
+    // Sequelize returns [rows, metadata]. A row that is an array has only text.
+    const [first] = rows as unknown[];
+    const isPair = Array.isArray(first) && first.every((row) => Object(row) === row);
+    return (isPair ? first : rows) as unknown[];
   };
 }
 

@@ -181,6 +181,9 @@ export class Leases {
     if (error !== undefined) {
       const what = status === 'done' && result ? 'is completed without its result' : 'had its report refused';
       this.log.warn(`${nameOf(hold)} ${what}: ${error}`);
+    } else if (status === 'done' && outcome === 'complete' && hold.completedAt < Infinity && hold instanceof JobHold) {
+      this.log.warn(`${nameOf(hold)} is completed although the transaction of complete() has not committed; `
+        + 'await that transaction, and let its error end the handler');
     } else if (status === 'dead' && outcome === 'interrupt') {
       this.log.warn(`${nameOf(hold)} was stopped in its only attempt, and is a dead letter`);
     } else if (status === 'lost' && outcome !== 'requeue' && !hold.maybeCompleted) {

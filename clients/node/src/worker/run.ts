@@ -206,7 +206,7 @@ export class JobRun extends Run<JobHold> {
 
   private warnOfDuplicate(): void {
     warnOnce(`a job of queue "${this.source.queue}" was dropped as a duplicate of one that was running; `
-      + 'if a handler enqueues its successor under its own dedupKey, give that deliverAt: new Date(), or a delay');
+      + 'if a handler enqueues its successor under its own dedupKey, give that deliverAt: new Date()');
   }
 
   private async sealResults(codec: Codec): Promise<void> {
