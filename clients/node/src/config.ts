@@ -32,6 +32,9 @@ function check(given: unknown): void {
     && (scalars.length > 0 || (isPlain(given) && unknown.length === 0))
     && !CLIENT_METHODS.some((name) => typeof config[name] === 'function')
     && !unknown.some((name) => isDatabase(config[name]));
+  if (!isConfig && isPlain(config) && names.includes('connection')) {
+    throw new TypeError('pass the connection itself, as in new Queen(url, { codec })');
+  }
   if (!isConfig) {
     throw new TypeError(`${kindOf(given)}${list && isPlain(config) ? ` with ${list}` : ''} is neither a URL, nor a `
       + `configuration of node-postgres, nor a client or transaction of ${SUPPORTED}`);

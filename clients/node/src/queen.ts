@@ -1,13 +1,14 @@
 /* eslint-disable prefer-rest-params -- a rest parameter would show in the types */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { PoolConfig } from 'pg';
-import { checked, checkSurplus, kindOf } from './checks';
+import { checked, checkSurplus, kindOf, warnOnce } from './checks';
 import { nodeTransactions } from './cluster/transaction';
 import { checkCodec, peekJob, sendSealed } from './codec';
 import { clientConfig } from './config';
 import { encode, type Encoded } from './encoding';
 import { QueenError } from './errors';
 import { createPool } from './hosts';
+import { encodingWorkers } from './running';
 import { bind, type Begin } from './sql/database';
 import { isDatabase, type Database } from './sql/drivers';
 import { CRON_OPTIONS, ProducerCalls } from './sql/producer';
@@ -171,6 +172,7 @@ export class Queen<Queues = AnyQueues> {
   ): Promise<T> {
     const codec = this.codec();
     const plain = [...messages].map(encode);
+    if (!codec && encodingWorkers.size) warnOnce('the worker has a codec, but a client without one sends plaintext');
     if (!codec) return send(begin(), plain);
     const call = sendSealed(codec, plain, begin, send);
     this.pending.add(call);

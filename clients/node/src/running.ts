@@ -1,4 +1,4 @@
-/** Notices a job that enqueues its successor under its own dedup key, and so gets only its own id back. */
+/** What clients know of the workers in their process, so that they can warn of a handler's slips. */
 
 export interface Running {
   readonly jobs: readonly { id: string }[];
@@ -9,6 +9,10 @@ export interface Running {
 /** The calls of handlers that are under way in this process. */
 export const runningCalls = new Set<Running>();
 
+/** The workers that run with a codec. */
+export const encodingWorkers = new Set<object>();
+
+/** A job that enqueues its successor under its own dedup key gets only its own id back. */
 export async function noteDuplicates(enqueue: Promise<string[]>): Promise<string[]> {
   // A new job may start before its enqueue has returned.
   const earlier = [...runningCalls];

@@ -173,3 +173,10 @@ test('the helpers for tests decode', (t) => withRollback(pool, async (tx) => {
   assert.deepEqual(await runJobs(tx, new Worker({ codec }).work(queue, (job) => job.message.n)),
     [{ queue, id, message, outcome: 'completed', result: 1 }]);
 }));
+
+test('a handler that sends without the codec of its worker gets a warning', async (t) => {
+  const [queue, next, warnings] = [await workQueue(), await workQueue(), warningsOf(t)];
+  await secret.enqueue(queue, 1);
+  await createWorker(t, { codec }).work(queue, () => queen.enqueue(next, 2)).run(burst);
+  assert.match(warnings.join(), /sends plaintext/);
+});

@@ -12,6 +12,7 @@ test('an unknown object is never taken for a configuration', () => {
     new Transaction(), new (class {})(), () => {}, Promise.resolve(pool), [], 5432, null, { pool }, { options: {} },
     { url: 'postgres://app:hunter2@localhost/app' }, { database: 'app', execute() {} }, { max: 1, client: pool },
   ];
+  assert.throws(() => new Queen({ connection: 'postgres:///app' }), /pass the connection itself/);
   const openers = [(db) => new Queen(db), (db) => new Cluster(db), (connection) => new Worker({ connection })];
   for (const given of unknown) {
     for (const open of [...openers, (db) => queen.using(db)]) {

@@ -184,6 +184,8 @@ export class Leases {
     } else if (status === 'done' && outcome === 'complete' && hold.completedAt < Infinity && hold instanceof JobHold) {
       this.log.warn(`${nameOf(hold)} is completed although the transaction of complete() has not committed; `
         + 'await that transaction, and let its error end the handler');
+    } else if (status === 'lost' && outcome === 'retry' && hold.maybeCompleted && !hold.abort.reason) {
+      this.log.warn(`${nameOf(hold)} is not retried if its handler's own completion has committed before the error`);
     } else if (status === 'dead' && outcome === 'interrupt') {
       this.log.warn(`${nameOf(hold)} was stopped in its only attempt, and is a dead letter`);
     } else if (status === 'lost' && outcome !== 'requeue' && !hold.maybeCompleted) {
