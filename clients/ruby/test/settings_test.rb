@@ -11,8 +11,11 @@ class SettingsTest < QueenTest
   class InvoiceJob < SyncJob; end
 
   test "a worker with nothing amiss warns of nothing" do
-    Queen.config.queue_options = { gates: { rate_limit: 5 }, chosen_by_set: {} }
-    work_off(%w[default shop_* orders])
+    Queen.config.queue_options = { gates: { rate_limit: 5 }, served_elsewhere: { rate_limit: 5 } }
+    with_setting(SyncJob, :queen_defaults, { dedup_key: ->(key) { key } }) do
+      2.times { [SyncJob, InvoiceJob].each { |job| job.perform_later(job.name) } }
+      work_off(%w[default default2 shop_* orders chosen_by_set])
+    end
     assert_empty @log.string.lines.grep_v(/worker (started|is stopping|stopped)/)
   end
 
@@ -55,6 +58,13 @@ class SettingsTest < QueenTest
       SyncJob.queen_options dedup_scope: :queue
       assert_equal [false, true, true], duplicates.call("d")
     end
+  end
+
+  test "a producer warns of a key that another process has given to another class" do
+    SyncJob.set(dedup_key: "a").perform_later("x")
+    forget_dedup_keys
+    as_role("producer") { InvoiceJob.set(dedup_key: "a").perform_later("x") }
+    assert_match "share their dedup keys", @log.string
   end
 
   test "a job that is dropped as a duplicate of the job that enqueues it is named, with a way that works" do

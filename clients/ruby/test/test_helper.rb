@@ -30,6 +30,7 @@ class QueenTest < ActiveSupport::TestCase
     @seen = Thread::Queue.new
     @config = Queen.config.dup
     Queen::Notice.instance_variable_get(:@given).clear
+    forget_dedup_keys
     @stderr = $stderr
     $stderr = @log = StringIO.new
   end
@@ -120,6 +121,11 @@ class QueenTest < ActiveSupport::TestCase
     yield
   ensure
     owner.public_send("#{name}=", usual)
+  end
+
+  def forget_dedup_keys
+    Queen::Dedup.instance_variable_get(:@classes).clear
+    Queen::Dedup.instance_variable_set(:@asked_at, nil)
   end
 
   # The errors that Rails.error gets during the block.

@@ -3,10 +3,10 @@
 module Queen
   # The names, defaults and valid values of config.queen.
   module Configuration
-    DEFAULTS = { connection_class: "ActiveRecord::Base", other_transactions: :follow, medium_priorities: 0..0,
+    DEFAULTS = { connection_class: "ActiveRecord::Base", other_transactions: :warn, medium_priorities: 0..0,
                  dedup_scope: nil, codec: nil, queue_options: {}, recurring: nil, discovery_interval: 10,
                  cancel_grace: 10 }.freeze
-    CHOICES = { other_transactions: %w[follow raise ignore], dedup_scope: %w[class queue] }.freeze
+    CHOICES = { other_transactions: %w[warn follow raise ignore], dedup_scope: %w[class queue] }.freeze
 
     class << self
       def check

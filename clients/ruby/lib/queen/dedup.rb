@@ -5,7 +5,11 @@ require "digest"
 module Queen
   # Whether the job classes of a queue share their dedup keys.
   module Dedup
-    @checked = ObjectSpace::WeakMap.new
+    REMEMBERED_KEYS = 1000
+    MAY_LOOK = "SELECT has_function_privilege('queen.get_job(text, uuid)', 'EXECUTE')"
+    MESSAGE = "SELECT message::text FROM queen.get_job($1, $2::uuid)"
+
+    @classes = Concurrent::Map.new
 
     class << self
       def scope(given)
@@ -21,28 +25,33 @@ module Queen
         stored.merge(dedup_key: key.bytesize > 255 ? Digest::SHA256.hexdigest(key) : key)
       end
 
-      # Warns in the process that drops a job, at the first duplicate of each class.
-      def check(job_class)
-        return if @checked.key?(job_class)
+      # Warns if the job's key has also been another class's, although nobody has asked for that.
+      def check(job, new_job)
+        key = new_job.fields[:dedup_key]
+        return if key.nil? || job.queen_dedup_scope
 
-        @checked[job_class] = true
-        overlaps(ActiveJob::Base.descendants).each { |text| Notice.once(text) }
-      end
+        @classes.clear if @classes.size >= REMEMBERED_KEYS
+        other = @classes.get_and_set([new_job.queue, key], job.class.to_s)
+        other ||= class_of(new_job.queue, job.provider_job_id) if job.queen_duplicate?
+        return if other.nil? || other == job.class.to_s
 
-      # Describes the classes that can drop each other's jobs, although nobody has asked for that.
-      def overlaps(job_classes)
-        unscoped = job_classes.select { _1.queen_defaults[:dedup_key] && !scope(_1.queen_defaults[:dedup_scope]) }
-        unscoped.group_by(&:queen_queue).values.select { |group| overlap?(group) }.map do |group|
-          "#{group.map(&:to_s).uniq.sort.to_sentence} share their dedup keys, so a job of one is dropped as a " \
-            "duplicate of another's: set config.queen.dedup_scope = :class, or :queue if that is meant"
-        end
+        Notice.once "#{[other, job.class.to_s].sort.to_sentence} share their dedup keys, so a job of one counts as a " \
+                    "duplicate of the other's: set config.queen.dedup_scope = :class, or :queue if that is meant"
       end
 
       private
 
-      def overlap?(job_classes)
-        keys = job_classes.uniq(&:name).map { |job_class| job_class.queen_defaults[:dedup_key] }
-        keys.many? && (keys.any?(Proc) || keys.map(&:to_s).uniq.size < keys.size)
+      # Asks at most once a second, so that duplicates stay cheap.
+      def class_of(queue, id)
+        now = Process.clock_gettime(Process::CLOCK_MONOTONIC, :second)
+        return if @asked_at == now
+
+        @asked_at = now
+        json = Transactions.reading do |pool|
+          Database.value(MESSAGE, queue, id, pool:) if Database.value(MAY_LOOK, pool:)
+        end
+        message, = Envelope.peek(Codec.parse(json)) if json
+        message["job_class"]&.to_s if message.is_a?(Hash)
       end
     end
   end

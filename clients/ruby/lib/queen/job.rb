@@ -51,6 +51,10 @@ module Queen
       super
     end
 
+    def queen_dedup_scope # :nodoc:
+      Dedup.scope(queen_overrides.fetch(:dedup_scope, self.class.queen_defaults[:dedup_scope]))
+    end
+
     # Whether a retry asks for options that only a new job can get.
     def queen_redefined? # :nodoc:
       queen_overrides.slice(:key, :dedup_key, :on_duplicate, :max_attempts).any?

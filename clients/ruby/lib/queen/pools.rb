@@ -6,9 +6,10 @@ module Queen
     # Settings cannot tell whether two pools lead to the same queues, since a server has many addresses. This reads only
     # catalogs, because an error would abort the application's transaction.
     IDENTITY = <<~SQL
-      SELECT concat_ws(' ', extract(epoch FROM pg_postmaster_start_time()), current_database(),
-          current_setting('queen.tenant', true)) AS queues,
-        current_setting('default_transaction_read_only') = 'off' AND EXISTS (
+      SELECT concat_ws(' ', extract(epoch FROM pg_postmaster_start_time()), current_database()) AS database,
+        current_setting('queen.tenant', true) AS tenant,
+        current_setting('default_transaction_read_only')::boolean OR pg_is_in_recovery() AS read_only,
+        EXISTS (
           SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
           WHERE nspname = 'queen' AND proname = $1 AND has_schema_privilege(n.oid, 'USAGE')
             AND has_function_privilege(p.oid, 'EXECUTE')) AS allowed
@@ -16,7 +17,7 @@ module Queen
     # Other servers speak PostgreSQL's protocol without having all its functions.
     INSTALLED = "SELECT 1 FROM pg_namespace WHERE nspname = 'queen'"
 
-    @reaches = Concurrent::Map.new
+    @relations = Concurrent::Map.new
 
     class << self
       # The writer's pool in the default shard, whichever role or shard the caller is connected to: a replica takes no
@@ -35,10 +36,8 @@ module Queen
         handlers.flat_map { |handler| (handler.try(:each_connection_pool) || handler.all_connection_pools).to_a }.uniq
       end
 
-      # The connections whose transactions a job must commit with.
+      # The connections on which the application has a transaction open.
       def in_transaction
-        return [] if Configuration.choice(:other_transactions) == "ignore"
-
         open = all.filter_map(&:active_connection?).select { |each| each.transaction_open? && !each.replica? }
         open.any? && transactional_test? ? open.select { |each| each.current_transaction.joinable? } : open
       end
@@ -50,19 +49,17 @@ module Queen
         return if open.many?
 
         pool = open.first.pool
-        pool if pool.equal?(home) || (!transactional_test? && reaches?(open.first, function))
+        pool if pool.equal?(home) || (!transactional_test? && relation(open.first, function) == :joinable)
       end
 
-      # Whether the connection has the queues of the home pool, and its role may call the function.
-      def reaches?(connection, function)
-        key = [connection.pool.db_config, home.db_config, function]
-        @reaches.fetch_or_store(key) do
-          next false unless connection.respond_to?(:postgresql_version)
-          next false if connection.exec_query(INSTALLED, "SCHEMA").empty?
+      # A connection is :read_only, or :foreign if it leads to another database than the home pool. Otherwise it is
+      # :joinable, or :barred if it has another tenant or its role may not call the function.
+      def relation(connection, function)
+        return :joinable if connection.pool.equal?(home)
 
-          found = identity(connection, function)
-          found["allowed"] && found["queues"] == home.with_connection { identity(_1, function)["queues"] }
-        end
+        key = [connection.pool.db_config, home.db_config, function]
+        # A standby may be promoted.
+        @relations[key] || examine(connection, function).tap { @relations[key] = _1 unless _1 == :read_only }
       end
 
       # Rails wraps each pool in a transaction that is not joinable, and has no method that returns the outermost one.
@@ -75,6 +72,19 @@ module Queen
       end
 
       private
+
+      def examine(connection, function)
+        return :foreign unless connection.respond_to?(:postgresql_version)
+        return :foreign if connection.exec_query(INSTALLED, "SCHEMA").empty?
+
+        found = identity(connection, function)
+        return :read_only if found["read_only"]
+
+        own = home.with_connection { identity(_1, function) }
+        return :foreign unless found["database"] == own["database"]
+
+        found["allowed"] && found["tenant"] == own["tenant"] ? :joinable : :barred
+      end
 
       def identity(connection, function)
         connection.exec_query(IDENTITY, "SCHEMA", [function]).first

@@ -3,14 +3,18 @@
 module Queen
   # Ties a call to the application's open transactions, whichever pools they are in. Each method yields the pool to use.
   module Transactions
+    FOLLOW = "set config.queen.other_transactions = :follow to send it after that commit"
+    REPEAT = "leave the call out, and make the work safe to repeat with queen.idempotency_key"
+    LATER = "make the call after the commit"
+
     class << self
       # A send that no transaction can hold waits until one can, or all have committed. Then this returns nil.
       def sending(function, &write)
-        open = Pools.in_transaction
+        open = open_for(function) { |foreign| warn_of("a job or message", foreign, FOLLOW) }
         pool = Pools.joining(open, function)
         return yield pool if pool
 
-        unless test_only?(open, function)
+        unless mode == "follow" || test_only?(open, function)
           refuse_or_warn "a job or message", open, "it is sent after the commit, and has no id until then"
         end
         # An outage found now still rolls the data back.
@@ -20,33 +24,42 @@ module Queen
 
       # To complete after the commit would not be exactly once.
       def completing(&write)
-        open = Pools.in_transaction
+        open = open_for("acknowledge") { |foreign| warn_of("queen.complete!", foreign, REPEAT) }
         pool = Pools.joining(open, "acknowledge")
         return yield pool if pool
+        raise TransactionError, "#{obstacle('queen.complete!', open)}: #{REPEAT}" unless test_only?(open, "acknowledge")
 
-        unless test_only?(open, "acknowledge")
-          raise TransactionError, "#{obstacle('queen.complete!', open)}: leave the call out, and make the work " \
-                                  "safe to repeat with queen.idempotency_key"
-        end
         defer(open, "acknowledge", write)
         true
       end
 
       # A cancellation cannot wait, since the caller needs its answer and the job might start meanwhile.
       def cancelling
-        open = Pools.in_transaction
+        open = open_for("cancel_job") { |foreign| warn_of("Queen.cancel_job", foreign, LATER) }
         unless Pools.joining(open, "cancel_job") || test_only?(open, "cancel_job")
-          refuse_or_warn "Queen.cancel_job", open, "it may outlast a rollback"
+          refuse_or_warn "Queen.cancel_job", open, "it may outlast a rollback: #{LATER}"
         end
         yield nearest(open, "cancel_job")
       end
 
       # A transaction sees the jobs that it has added.
       def reading
-        yield nearest(Pools.in_transaction, "get_job")
+        yield nearest(open_for("get_job"), "get_job")
       end
 
       private
+
+      def mode = Configuration.choice(:other_transactions) || "warn"
+
+      # The connections whose transactions a call must commit with. Yields those that only deserve a warning.
+      def open_for(function)
+        return [] if mode == "ignore"
+
+        open = Pools.in_transaction.group_by { |connection| Pools.relation(connection, function) }.except(:read_only)
+        foreign = open.delete(:foreign) if mode == "warn"
+        yield foreign if foreign && block_given?
+        open.values.flatten(1)
+      end
 
       def nearest(open, function)
         pools = open.filter_map { |connection| Pools.joining([connection], function) }
@@ -55,20 +68,25 @@ module Queen
 
       # Whether the call would join the transaction, were this not a transactional test.
       def test_only?(open, function)
-        open.one? && Pools.reaches?(open.first, function)
+        open.one? && Pools.relation(open.first, function) == :joinable
       end
 
       def defer(open, function, write, partly_committed: false)
         AfterCommit.new(open, partly_committed:) do
-          rest = Pools.in_transaction
+          rest = open_for(function)
           pool = Pools.joining(rest, function)
           pool ? write.call(pool) : defer(rest, function, write, partly_committed: true)
         end
         nil
       end
 
+      def warn_of(what, foreign, advice)
+        Notice.once "#{what} does not commit or roll back with the transaction of #{Pools.names(foreign)}, " \
+                    "which is on another database: #{advice}"
+      end
+
       def refuse_or_warn(what, open, consequence)
-        raise TransactionError, obstacle(what, open) if Configuration.choice(:other_transactions) == "raise"
+        raise TransactionError, obstacle(what, open) if mode == "raise"
 
         Notice.once "#{obstacle(what, open)}, so #{consequence} (config.queen.other_transactions)"
       end
@@ -77,7 +95,7 @@ module Queen
         return "#{what} cannot commit with the transactions of several pools, #{Pools.names(open)}" if open.many?
 
         "#{what} cannot commit with a transaction of #{Pools.names(open)}, " \
-          "which is not queen's database or whose role lacks the right"
+          "which has another database or tenant, or a role without the right"
       end
     end
   end

@@ -37,10 +37,10 @@ module ActiveJob
 
       def insert(jobs, new_jobs)
         Queen::NewJob.insert(new_jobs) do |rows|
-          jobs.zip(rows) do |job, row|
+          jobs.zip(new_jobs, rows) do |job, new_job, row|
             job.provider_job_id = row.fetch("message_id")
             job.queen_duplicate = row.fetch("duplicate")
-            Queen::Dedup.check(job.class) if job.queen_duplicate?
+            Queen::Dedup.check(job, new_job)
           end
         end
       end

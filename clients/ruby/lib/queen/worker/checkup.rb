@@ -1,5 +1,7 @@
 # frozen_string_literal: true
 
+require "did_you_mean/levenshtein"
+
 module Queen
   class Worker
     # Finds the slips with which a worker would start as usual, and then not do what the application expects.
@@ -13,7 +15,7 @@ module Queen
 
       def warnings
         [adapter, pool, late_enqueues, order, *queue_names, *queue_options, *priorities, *consumers, other_schedule,
-         *other_limits, *Dedup.overlaps(@job_classes)].compact
+         *other_limits].compact
       end
 
       private
@@ -32,12 +34,11 @@ module Queen
         "Active Record's pool has only #{size} connections: raise it in config/database.yml"
       end
 
+      # On a single class, the setting is deliberate.
       def late_enqueues
-        late = @job_classes.select { |job| [true, :always].include?(job.try(:enqueue_after_transaction_commit)) }
-        roots = late.reject { |job| late.include?(job.superclass) }
-        return if roots.empty?
-
-        "jobs of #{roots.to_sentence} do not commit with their data: set enqueue_after_transaction_commit = false"
+        roots = @job_classes.select { |job| %w[ActiveJob::Base ApplicationJob].include?(job.name) }
+        late = roots.find { |job| [true, :always].include?(job.try(:enqueue_after_transaction_commit)) }
+        "jobs of #{late} do not commit with their data: set enqueue_after_transaction_commit = false" if late
       end
 
       def order
@@ -61,8 +62,15 @@ module Queen
           "separate queues by spaces, and give them no weights"
         elsif !name.start_with?("*", full.delete_suffix(name))
           "with its queue_name_prefix, it is #{full.inspect}"
-        elsif name.exclude?("*") && !@inventory.options_for(name)
-          "if the name is right, add it to config.queen.queue_options"
+        elsif name.exclude?("*") && !@inventory.options_for(name) && (meant = similar([name]))
+          "did you mean #{meant.inspect}? If not, add it to config.queen.queue_options"
+        end
+      end
+
+      # set(queue:) and blocks name queues that no class shows, so an unknown name is suspect only as a misspelling.
+      def similar(names)
+        (@inventory.queues | @sources.list.map(&:first)).find do |queue|
+          names.any? { DidYouMean::Levenshtein.distance(_1.delete("0-9"), queue.delete("0-9")).between?(1, 2) }
         end
       end
 
@@ -73,8 +81,8 @@ module Queen
           names = [name.to_s, *@inventory.prefixed(name.to_s)]
           next if options.blank? || names.any? { |queue| @inventory.uses?(queue) || served.include?(queue) }
 
-          "config.queen.queue_options has #{name.to_s.inspect}, which no job class or consumer names: " \
-            "these options apply only once a worker serves such a queue"
+          meant = similar(names)
+          "config.queen.queue_options has #{name.to_s.inspect}: did you mean #{meant.inspect}?" if meant
         end
       end
 
@@ -94,10 +102,15 @@ module Queen
         idle.map { |consumer| "#{consumer} gets no messages: name its queue with consumes" }
       end
 
+      # Rails generates such a file, and another adapter may still be running its own classes from it.
       def other_schedule
         return if Queen.config.recurring
 
-        file = %w[config/recurring.yml config/schedule.yml].find { |name| Rails.root.join(name).file? }
+        classes = @job_classes.map(&:name)
+        file = %w[config/recurring.yml config/schedule.yml].find do |name|
+          path = Rails.root.join(name)
+          path.file? && path.read.scrub.scan(/^[^#\n]*class: *["']?([\w:]+)/).flatten.intersect?(classes)
+        end
         "queen does not read #{file}: set config.queen.recurring" if file
       end
 
