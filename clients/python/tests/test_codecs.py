@@ -95,6 +95,14 @@ def test_a_codec_can_ask_for_another_try(verdict, attempts, db, q, jobs, drain, 
     assert job.attempts == attempts and "key service" in job.last_error and not q.dead()
 
 
+def test_only_the_log_gets_the_text_of_a_codecs_error(db, q, jobs, drain, codec, caplog):
+    jobs.work(q.name)(print)
+    pg_queen.enqueue(db, q.name, 1, codec=codec)
+    codec.trouble = KeyError("secret")
+    drain()
+    assert q.dead()[0][1].endswith("KeyError") and "secret" in caplog.text
+
+
 def test_a_validator_leaks_no_plaintext(db, q, jobs, drain, codec):
     jobs.work(q.name, decode=int)(print)
     pg_queen.enqueue(db, q.name, "secret", codec=codec)

@@ -22,6 +22,11 @@ def test_dedup_options_that_cannot_work_are_reported(db, q):
     assert caught[0].filename == __file__
 
 
+@pytest.mark.filterwarnings("error::RuntimeWarning")
+def test_an_empty_batch_needs_no_dedup_key(db, q):
+    assert pg_queen.enqueue_many(db, q.name, [], on_duplicate="replace") == []
+
+
 @pytest.mark.filterwarnings("ignore:coroutine")
 @pytest.mark.parametrize("result", [lambda: [asyncio.sleep(0)], lambda: {1: KeyError()}], ids=["unawaited", "dict"])
 def test_work_that_was_not_done_is_not_completed(result, db, q, jobs, drain):

@@ -266,7 +266,8 @@ def enqueue_many(
     own = [element if isinstance(element, NewJob) else plain for element in elements]
     contents = _contents((it.message if isinstance(it, NewJob) else it for it in elements), codec)
     special = [job for job in own if job is not plain]
-    _warn_without_dedup_key(on_duplicate, (job.dedup_key for job in special))
+    if elements:
+        _warn_without_dedup_key(on_duplicate, (job.dedup_key for job in special))
     is_bound = _is_bound(headers, key, delay, deliver_at) or any(
         _is_bound(job.headers, job.key, job.dedup_key, job.delay, job.deliver_at) for job in special
     )

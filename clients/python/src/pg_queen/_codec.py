@@ -123,7 +123,7 @@ def unseal(codec: Codec | None, stored: Any) -> Any:
 
     def failure(reason: str) -> DecodeError:
         name = stored["queen_codec"][:255]
-        return DecodeError(storable(f"could not decode the message with codec {name!r}: {reason[:2000]}"))
+        return DecodeError(storable(f"could not decode the message with codec {name!r}: {reason}"))
 
     if codec is None:
         raise failure("no codec is configured")
@@ -138,7 +138,8 @@ def unseal(codec: Codec | None, stored: Any) -> Any:
     except (Retry, Postpone):
         raise
     except Exception as error:
-        raise failure(f"{type(error).__name__}: {error}".removesuffix(": ")) from error
+        # Its text may quote a key or the plaintext, so only the worker's log gets that.
+        raise failure(f"decode has raised {type(error).__name__}") from error
     if not isinstance(data, _BYTES):
         raise failure(f"decode must return bytes, not {type(data).__name__}")
     try:

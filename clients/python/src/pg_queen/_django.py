@@ -37,7 +37,9 @@ def connection_for(alias: str, *, only_looks: bool = False) -> Any:
     if only_looks:
         return chosen.conn if chosen.is_joined else own
     for other in candidates:
-        if other is not chosen and not other.is_read_only and (other.has_written or not chosen.has_written):
+        # ATOMIC_REQUESTS opens transactions on databases that a view never touches.
+        may_get_the_data = not chosen.has_written and (other.database == home.database or chosen not in candidates)
+        if other is not chosen and not other.is_read_only and (other.has_written or may_get_the_data):
             advice = f"Make the call in transaction.on_commit(..., using={other.conn.alias!r})"
             warn_of_split(f"the alias {chosen.conn.alias!r}", repr(other.conn.alias), advice)
     if chosen is not home:

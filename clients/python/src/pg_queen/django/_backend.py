@@ -138,8 +138,8 @@ class QueenBackend(BaseTaskBackend):
 
     def _check_dedup_key(self, connection: Any, task: Task, key: str, earlier_id: uuid.UUID | None) -> None:
         paths = tasks_with_key(self.database, task.queue_name, key)
-        if earlier_id and not paths and (earlier := self._get_job(connection, task.queue_name, earlier_id)):
-            with contextlib.suppress(ValueError):
+        with contextlib.suppress(ValueError, pg_queen.NotAllowed):
+            if earlier_id and not paths and (earlier := self._get_job(connection, task.queue_name, earlier_id)):
                 paths.add(decode_call(earlier.message).path)
         paths.add(task.module_path)
         if len(paths) > 1:

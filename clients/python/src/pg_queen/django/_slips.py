@@ -1,8 +1,10 @@
 """Finds what a project has asked for, but its worker will not do."""
 
 import inspect
+import string
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from difflib import get_close_matches
 
 from django.tasks import Task
 
@@ -24,11 +26,14 @@ def slips_of_worker(backend: QueenBackend, queues: Sequence[str]) -> Iterator[st
 
 
 def _unused_queues(backend: QueenBackend, queues: Sequence[str], used: set[str]) -> Iterator[str]:
-    for queue in sorted(set(queues) - used):
-        hint = "; for several queues, repeat --queue" if "," in queue else ""
-        yield f"no known task has the queue {queue!r}{hint}"
-    for queue in sorted(backend.options.get("queue_options", {}).keys() - used - set(queues)):
-        yield f"queue_options names the queue {queue!r}, which neither this worker nor a known task has"
+    """using() can name any queue, so an unknown name is suspect only as a misspelling."""
+    known = {queue.rstrip(string.digits): queue for queue in used}
+    for queue in sorted({*queues, *backend.options.get("queue_options", {})} - used):
+        stem = queue.rstrip(string.digits)
+        if "," in queue:
+            yield f"no known task has the queue {queue!r}; for several queues, repeat --queue"
+        elif stem not in known and (similar := get_close_matches(stem, known, 1, 0.75)):
+            yield f"no known task has the queue {queue!r}; did you mean {known[similar[0]]!r}? If not, set QUEUES"
 
 
 def _merged_priorities(tasks: list[Task]) -> Iterator[str]:

@@ -63,6 +63,11 @@ class AliasTests(TransactionTestCase):
             transaction.on_commit(lambda: tasks.note.enqueue("a"), using="other")
         assert_enqueued(tasks.note)
 
+    def test_an_idle_transaction_beside_that_of_the_task_is_not_warned_of(self):
+        with transaction.atomic(), transaction.atomic("other"):
+            tasks.note.enqueue("a")
+        assert_enqueued(tasks.note)
+
     def test_a_transaction_that_cannot_send_is_not_joined(self):
         with rolled_back("twin"):
             connections["twin"].cursor().execute("SET TRANSACTION READ ONLY")

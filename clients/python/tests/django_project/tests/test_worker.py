@@ -189,7 +189,8 @@ class WorkerTests(TransactionTestCase):
 
     def test_the_worker_declares_whole_cron_rules_and_warns_of_slips(self):
         backends = settings.TASKS | tasks_with([], imports=["shop.slips"], queue_options={"mial": {}})
-        log = self.burst("--queue=mail", "--queue=a,b", TASKS=backends)
+        log = self.burst("--queue=mail", "--queue=a,b", "--queue=by_using", "--queue=mail2", TASKS=backends)
+        self.assertNotRegex(log, "has the queue '(by_using|mail2)")
         for slip in ("repeat --queue", "queue 'mial'", "priorities [1, 50]", "passes no arguments", "never is ignored"):
             self.assertIn(slip, log)
         keys = sql("SELECT options ->> 'dedup_key' FROM queen.list_cron_rules('mail') WHERE timer_key ~ 'twice'")
