@@ -78,7 +78,7 @@ COMMENT ON FUNCTION queen.schedule_cron(text, text, text, jsonb, text, text, tex
 Arguments:
   queue: a queue of either kind; dropping it deletes the rule
   timer_key: the name of the rule; an existing rule of this name is replaced, but keeps the options that queen.declare_cron gave it
-  cron: five fields (minute, hour, day of month, month, day of week) with *, values, ranges, steps, lists, and names such as jan and sun; or @hourly, @daily, @weekly, @monthly, @yearly; or @every with an interval such as 90s or 1h30m, counted from this call
+  cron: five fields (minute, hour, day of month, month, day of week) with *, values, ranges, steps, lists, names such as jan and sun, L for the last day, and fri#2 or fri#L for the second or last Friday; or @hourly, @daily, @weekly, @monthly, @yearly; or @every with an interval such as 90s or 1h30m, counted from this call
   message: any JSON value. A message that cannot be pushed becomes a dead letter, and the rule continues
   timezone: the time zone of the fields. If the clocks skip the rule''s time, it fires right after the change. If the time occurs twice, it fires only the first time. Hourly rules follow elapsed time
   misfire: after an outage, "once" sends one message for all that were missed, and "skip" sends none that would be more than a minute late

@@ -18,7 +18,7 @@
 #   server-sources   what it takes to build PostgreSQL itself, and valgrind
 #   versions     debootstrap
 #   lintian      Debian's checker of packages
-#   network      ip and nft, to split a cluster
+#   network      ip and nft, to split a cluster, and openssl for its certificates
 #
 # Everything is tried the way it is used: a header is compiled, a library linked, a module imported. That a file or a package is
 # there proves little. Some packages are only unpacked, into build/unpacked: those of pgbouncer, Prometheus and its exporter would start a service for
@@ -52,7 +52,7 @@ for set in "$@"; do
 		soak) parts+=("${build[@]}" psycopg2) ;;
 		docs) parts+=("${build[@]}" "${cli[@]}" psycopg2 psycopg3 node-pg pgbouncer) ;;
 		examples) parts+=(ruby php go java laravel spring) ;;
-		gem) parts+=(railties rubocop bundler git) ;;
+		gem) parts+=(railties fugit rubocop bundler git) ;;
 		python) parts+=("${build[@]}" psycopg2 psycopg3 python-tests python-packaging git) ;;
 		celery) parts+=("${build[@]}" psycopg2 psycopg3 python-tests celery) ;;
 		bench-core) parts+=(make compiler benchmark) ;;
@@ -145,12 +145,13 @@ works() {
 		php | go | java) /usr/bin/python3 -B test/conformance/run.py --has "$1" ;;
 		ruby) /usr/bin/ruby -rpg -e "" ;;
 		railties) /usr/bin/ruby -e '%w[railties activerecord actionmailer pg].each { Gem::Specification.find_by_name(_1) }' ;;
+		fugit) /usr/bin/ruby -e 'gem "fugit"' || ! grep -q bookworm /etc/os-release ;; # Debian 13 lacks it
 		rubocop | bundler) [ -x "/usr/bin/$1" ] ;;
 		laravel | spring) /usr/bin/python3 -B test/docs/examples.py --has "$1" ;;
 		pgbouncer) runs "$unpacked/sbin/pgbouncer" ;;
 		exporter) runs "$unpacked/bin/prometheus-postgres-exporter" ;;
 		promtool) runs "$unpacked/bin/promtool" ;;
-		network) PATH=$PATH:/usr/sbin type ip nft ;;
+		network) PATH=$PATH:/usr/sbin type ip nft openssl ;;
 		debootstrap) PATH=$PATH:/usr/sbin command -v debootstrap ;;
 	esac >"$log" 2>&1 </dev/null
 }
@@ -227,7 +228,7 @@ for part in "${missing[@]}"; do
 				say "need.sh: postgresql-$PG_MAJOR-$part cannot be installed; the tests that need it are skipped"
 			fi
 			;;
-		network) packages+=(iproute2 nftables) ;;
+		network) packages+=(iproute2 nftables openssl) ;;
 		clang) packages+=(clang libclang-rt-dev) ;;
 		tap) packages+=(perl libipc-run-perl) ;;
 		psycopg2) packages+=(python3 python3-psycopg2) ;;
@@ -242,6 +243,7 @@ for part in "${missing[@]}"; do
 		go) slowly "unpacking Go and pgx 5" "$TOP/tools/need_go.sh" || say "need.sh: pgx 5 cannot be had ($(tail -n 1 "$log")); the examples in Go are skipped" ;;
 		java) packages+=(default-jdk-headless libpostgresql-jdbc-java) ;;
 		railties) packages+=(ruby ruby-railties ruby-activerecord ruby-actionmailer ruby-pg) ;;
+		fugit) packages+=(ruby-fugit) ;;
 		laravel) packages+=(php-cli php-pgsql php-illuminate-database) ;;
 		spring) packages+=(default-jdk-headless libpostgresql-jdbc-java libspring-jdbc-java) ;;
 		node-pg)
