@@ -195,7 +195,7 @@ def _success(lease: Lease, result: object) -> Outcome:
 def _warn_of_own_duplicate(queue: str) -> None:
     log.warning(
         "a handler of queue %r has sent a job with its own job's dedup_key, and it was dropped as a duplicate."
-        " To run again, give the new job a delay or deliver_at",
+        " To run again, give the new job a deliver_at, which may be now, or a delay above 0",
         queue,
     )
 
