@@ -10,7 +10,7 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my $node = new_node('primary', streaming => 1, settings => "autovacuum = off\nrestart_after_crash = on\nwal_writer_delay = 10s\n");
+my $node = new_node('primary', streaming => 1, settings => "autovacuum = off\nqueen.databases = 'none'\nbgwriter_lru_maxpages = 0\nrestart_after_crash = on\nwal_writer_delay = 10s\n");
 
 sub position { return $_[0]->safe_psql('postgres', q{SELECT resume_after FROM queen.follow('q', after => 'now')}); }
 sub as_of_1_2 { return $_[0] =~ s/(:\w+){4}$//r; }
@@ -63,11 +63,17 @@ wait_for_sql($node, qq{SELECT wait_event_type = 'Activity' FROM pg_stat_activity
 kill 'STOP', $wal_writer;
 {
 	local $ENV{PGOPTIONS} = '-c synchronous_commit=off';
-	push_each($node, 1 .. 10);
+	push_each($node, 1 .. 5);
+	is(follow($node, $shared), '1 2 3 4 5', 'a follower gets asynchronous commits');
+	push_each($node, 6 .. 10);
 }
+my $written = $node->lsn('insert');
 my $ahead = position($node);
+follow($node, $ahead);
+is($node->safe_psql('postgres', "SELECT pg_current_wal_flush_lsn() < '$written'"), 't', 'a call that reads no message flushes nothing');
 kill_and_revive($node, $wal_writer);
 push_each($node, @new);
+is(follow($node, $shared), "1 2 3 4 5 @new", 'what it has returned survives a crash');
 is(follow($node, $ahead), "@new", 'a follower misses nothing after a crash');
 is(follow($node, as_of_1_2($ahead)), "@new", '… also with a position of version 1.2');
 

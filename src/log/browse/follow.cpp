@@ -107,7 +107,7 @@ each_origin_number(Position *position, Number number)
 {
 	for (Moment *moment : {&position->done, &position->goal})
 		if (moment == &position->done || position->next_partition != 0)
-			for (int64 *each : {&moment->wal.timeline, &moment->wal.lsn, &moment->server_start, &moment->newest_push})
+			for (int64 *each : {&moment->wal.timeline, &moment->wal.lsn, &moment->server_run, &moment->newest_push})
 				number(each);
 }
 
@@ -236,7 +236,12 @@ find_range(Following *following, const PartitionRow *partition, int64 *from, int
 		if (*to == no_offset && has_segment(&position->goal))
 			*to = slot_int8(scan->slot, segment_col_end_offset) + 1;
 		if (*from == no_offset && has_segment(&position->done))
+		{
 			*from = slot_int8(scan->slot, segment_col_end_offset) + 1;
+			/* the position may hold this offset, which a crash must not free again */
+			if (*from < *to)
+				flush_commit_of(scan->slot);
+		}
 	}
 	if (*from != no_offset && !is_held)
 		return;
@@ -272,8 +277,10 @@ read_partition(Following *following, const PartitionRow *partition, int64 *from,
 				break;
 			*from = result == ReadResult::end ? to : reader.base;
 		}
-		if (*from < to)
-			*from = browse_segment(following, &reader, partition, *from, reader.end, false) + 1;
+		if (*from >= to)
+			break;
+		flush_commit_of(reader.scan.slot);
+		*from = browse_segment(following, &reader, partition, *from, reader.end, false) + 1;
 	}
 	log_reader_close(&reader);
 	return has_room;
@@ -467,6 +474,9 @@ catch_up(Following *following)
 		following->position.goal = following->now;
 		is_current = pass(following);
 	}
+	/* the passes may have flushed commits */
+	if (!RecoveryInProgress())
+		following->position.done.wal = following->position.goal.wal = wal_point_take();
 	tuplesort_performsort(following->sort.state);
 	following->sort.drain([&](TupleTableSlot *slot) {
 		slot_getallattrs(slot);

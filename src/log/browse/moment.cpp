@@ -1,7 +1,8 @@
 /*
  * moment.cpp: a snapshot that is only remembered. See moment.h.
  *
- * Raises. Locks: for an instant, the ids of transactions that have ended. Runs in backends and on a standby.
+ * Raises. Locks: for an instant, the ids of transactions that have ended, and those of a WAL flush.
+ * Runs in backends and on a standby.
  */
 #include "log/browse/moment.h"
 
@@ -116,7 +117,8 @@ moment_take(Moment *moment)
 	snapshot = register_latest_snapshot();
 	moment->at = GetCurrentTimestamp();
 	moment->wal = wal_point_take();
-	moment->server_start = PgStartTime;
+	/* the postmaster outlives a crash, but each recovery ends at another place */
+	moment->server_run = PgStartTime + (RecoveryInProgress() ? 0 : (int64) GetXLogReplayRecPtr(nullptr));
 	moment->newest_push = moment->at;
 	/* segments have the primary's time, whose clock may be ahead */
 	if (snapshot->takenDuringRecovery)
@@ -138,10 +140,10 @@ moment_is_ahead(const Moment *moment, const Moment *now)
 {
 	if (!RecoveryInProgress())
 		return false;
-	if (moment->wal.timeline == 0)
-		return moment->xmax > now->xmax;
+	if ((moment->wal.timeline == 0 || moment->wal.timeline == now->wal.timeline) && moment->xmax > now->xmax)
+		return true;
 	return wal_point_order(moment->wal, now->wal) == WalOrder::ahead &&
-		   (moment->wal.timeline > now->wal.timeline || moment->xmax > now->xmax ||
+		   (moment->wal.timeline > now->wal.timeline ||
 			std::ranges::any_of(now->running, [&](int64 xid) { return had_ended(moment, xid); }));
 }
 
@@ -153,7 +155,7 @@ moment_rejoin(Moment *moment, const Moment *now)
 	moment->xmax = Min(moment->xmax, now->xmax);
 	moment->mark = {};
 	moment->wal = now->wal;
-	moment->server_start = 0;
+	moment->server_run = 0;
 	return true;
 }
 
@@ -164,6 +166,14 @@ moment_forget_ids(Moment *moment, const Moment *now)
 		.xmax = now->xmax, .running = now->running, .at = moment->at, .wal = now->wal, .newest_push = moment->at};
 }
 
+void
+flush_commit_of(TupleTableSlot *slot)
+{
+	/* the server sets this bit only once the commit is on disk */
+	if (!RecoveryInProgress() && (row_holder(slot).infomask & HEAP_XMIN_COMMITTED) == 0)
+		XLogFlush(TransactionIdGetCommitLSN(raw_xmin(slot)));
+}
+
 bool
 moment_has_segment(const Moment *moment, const Moment *now, const SegmentTable *segments, TupleTableSlot *slot)
 {
@@ -172,7 +182,7 @@ moment_has_segment(const Moment *moment, const Moment *now, const SegmentTable *
 	uint16 infomask;
 
 	/* a server that has started from an earlier state uses ids again, and need not be on another timeline */
-	if (moment->server_start != now->server_start)
+	if (moment->server_run != now->server_run)
 		if (const TimestampTz at = segment_time(slot); at > moment->newest_push && at <= now->newest_push)
 			return false;
 	if (!TransactionIdIsNormal(xmin) || had_ended(moment, widen(xmin, now->xmax - 1)))

@@ -21,8 +21,8 @@ struct Moment
 	TimestampTz at;			   /* after the snapshot was taken */
 	FeedMark mark;			   /* the feed lists all later commits from here on, unless the epoch is 0 */
 	WalPoint wal;
-	TimestampTz server_start; /* tells servers and their runs apart; 0: unknown */
-	TimestampTz newest_push;  /* no segment that it has is later, unless the clock had been set back */
+	int64 server_run;		 /* tells servers and their runs apart; 0: unknown */
+	TimestampTz newest_push; /* no segment that it has is later, unless the clock had been set back */
 };
 
 /* The present moment. Returns its snapshot, registered. */
@@ -36,6 +36,9 @@ bool moment_rejoin(Moment *moment, const Moment *now);
 
 /* Make it a moment that has all segments up to its time, because its transaction ids mean nothing here. */
 void moment_forget_ids(Moment *moment, const Moment *now);
+
+/* Make sure that no crash undoes the committed segment in the slot. Writes only if its commit was asynchronous. */
+void flush_commit_of(TupleTableSlot *slot);
 
 /* Had the push of the segment in the slot been committed at that moment? now's snapshot must see the segment. */
 bool moment_has_segment(const Moment *moment, const Moment *now, const SegmentTable *segments, TupleTableSlot *slot);

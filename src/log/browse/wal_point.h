@@ -17,7 +17,7 @@ struct WalPoint
 	int64 lsn;
 };
 
-/* A point after all commits that are visible. Flushes the WAL up to it, so that no crash goes back before it. */
+/* The end of what is on disk, or has been replayed. Only asynchronous commits can be visible beyond it. */
 WalPoint wal_point_take();
 
 enum class WalOrder
