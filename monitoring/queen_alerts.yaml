@@ -179,6 +179,13 @@ groups:
           summary: "A background worker of proxy {{ $labels.datname }} does not run: {{ $labels.code }}"
           description: "Preload queen_cluster, name the database in queen_cluster.databases, and check max_worker_processes."
 
+      - alert: QueenListenerIsRefused
+        expr: queen_cluster_problems{code="listener_refused"} > 0
+        for: 5m
+        annotations:
+          summary: "A node refuses the listener of proxy {{ $labels.datname }}"
+          description: "Check the user mapping of the extension's owner, and pg_hba.conf on the node. queen_cluster.list_problems() has the reason."
+
       - alert: QueenQueuesDiffer
         expr: queen_cluster_problems{code="queue_differs"} > 0
         for: 5m

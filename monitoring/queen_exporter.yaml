@@ -255,6 +255,20 @@ queen_cluster_node:
     - buckets: { usage: "GAUGE", description: "Buckets that the node owns, if it is up" }
     - moving_buckets: { usage: "GAUGE", description: "Buckets that are leaving the node, if it is up" }
 
+queen_cluster_hints:
+  query: |
+    SELECT pg_catalog.current_database() AS datname, h.node AS node_number, h.sent AS sent_total, h.received AS received_total, h.coalesced AS coalesced_total, h.dropped AS dropped_total
+    FROM XMLTABLE('/table/row' PASSING pg_catalog.query_to_xml('SELECT * FROM queen_cluster.pg_stat_queen_hints', false, false, '')
+      COLUMNS node text, sent bigint, received bigint, coalesced bigint, dropped bigint) h
+    WHERE EXISTS (SELECT FROM pg_catalog.pg_extension, pg_catalog.pg_foreign_server WHERE extname = 'queen_cluster' AND extversion NOT IN ('1.1', '1.2') AND srvname = extname)
+  metrics:
+    - datname: { usage: "LABEL", description: "Database of the proxy" }
+    - node_number: { usage: "LABEL", description: "Node" }
+    - sent_total: { usage: "COUNTER", description: "Hints of new messages that the node has sent to its proxies" }
+    - received_total: { usage: "COUNTER", description: "Hints that this proxy has received from the node" }
+    - coalesced_total: { usage: "COUNTER", description: "Hints that an earlier one made unnecessary" }
+    - dropped_total: { usage: "COUNTER", description: "Hints that the node could not send" }
+
 queen_cluster_outbox:
   query: |
     SELECT pg_catalog.current_database() AS datname, o.messages, o.failed AS failed_messages, o.age AS oldest_age_seconds
@@ -272,11 +286,11 @@ queen_cluster:
   query: |
     SELECT pg_catalog.current_database() AS datname, p.code, p.problems
     FROM XMLTABLE('/table/row' PASSING pg_catalog.query_to_xml($$
-        SELECT code, count(severity) AS problems FROM unnest('{map_incomplete, move_stuck, queue_differs, no_listener, no_forwarder}'::text[]) code
+        SELECT code, count(severity) AS problems FROM unnest('{map_incomplete, move_stuck, queue_differs, no_listener, no_forwarder, listener_refused}'::text[]) code
         LEFT JOIN queen_cluster.list_problems(max_rows => 2147483647) USING (code) GROUP BY code$$, false, false, '')
       COLUMNS code text, problems bigint) p
     WHERE EXISTS (SELECT FROM pg_catalog.pg_extension, pg_catalog.pg_foreign_server WHERE extname = 'queen_cluster' AND extversion <> '1.1' AND srvname = extname)
   metrics:
     - datname: { usage: "LABEL", description: "Database of the proxy" }
-    - code: { usage: "LABEL", description: "map_incomplete, move_stuck, queue_differs, no_listener or no_forwarder" }
+    - code: { usage: "LABEL", description: "map_incomplete, move_stuck, queue_differs, no_listener, no_forwarder or listener_refused" }
     - problems: { usage: "GAUGE", description: "Rows of queen_cluster.list_problems() with this code" }

@@ -41,7 +41,7 @@ BEGIN
 		SELECT queen_proxy.hints_received(node), NULL, NULL, NULL INTO received, sent, coalesced, dropped;
 		BEGIN
 			SELECT c.sent, c.coalesced, c.dropped INTO sent, coalesced, dropped FROM queen_proxy.count_hints(list_hints.node) c;
-		EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state OR undefined_function THEN
+		EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state OR undefined_function OR insufficient_privilege THEN
 			RAISE WARNING USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, DETAIL = queen_proxy.with_reason('Its counts are missing.', SQLSTATE);
 		END;
 		RETURN NEXT;

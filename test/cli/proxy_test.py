@@ -75,8 +75,10 @@ def failed_parts(page):
 
 
 def of_cluster(text):
+    """The gauges of a cluster."""
     return {(name.removeprefix("queen_cluster_"), *(v for k, v in labels if k != "datname")): value
-            for (name, labels), value in series(text).items() if name.startswith("queen_cluster")}
+            for (name, labels), value in series(text).items()
+            if name.startswith("queen_cluster") and not name.endswith("_total")}
 
 
 def metrics(*options):
@@ -251,6 +253,9 @@ def trouble(single):
     equal({key: value for key, value in healthy.items() if value},
           {("node_up", "0"): 1, ("node_up", "1"): 1, ("node_buckets", "0"): 512, ("node_buckets", "1"): 512})
     equal(metrics("--local"), {})
+    hints = [name for name, _ in series(watcher.queen("metrics").stdout.decode()) if "_hints_" in name]
+    equal(sorted(hints), sorted(f"queen_cluster_hints_{count}_total"
+                                for count in ("sent", "received", "coalesced", "dropped") for _ in nodes))
     with running_exporter(server.dsn + " user=watcher sslmode=disable") as port:
         assert until(lambda: of_cluster(get(port)[1]) == healthy)
     with without_node_1(), Site(watcher) as site:

@@ -280,6 +280,7 @@ tests:
       - {series: 'queen_cluster_problems{datname="app", code="queue_differs"}', values: '0x9 1x50'}
       - {series: 'queen_cluster_problems{datname="app", code="no_listener"}', values: '0x9 1x50'}
       - {series: 'queen_cluster_problems{datname="app", code="no_forwarder"}', values: '0x9 1x50'}
+      - {series: 'queen_cluster_problems{datname="app", code="listener_refused"}', values: '0x9 1x50'}
       - {series: 'queen_cluster_outbox_messages{datname="app"}', values: '1x60'}
       - {series: 'queen_cluster_outbox_failed_messages{datname="app"}', values: '0x9 1x50'}
       - {series: 'queen_cluster_outbox_oldest_age_seconds{datname="app"}', values: '60x9 61x50'}
@@ -306,5 +307,6 @@ tests:
           - {labels: '{alertname="QueenOutboxFails"}', value: 1}
           - {labels: '{alertname="QueenOutboxIsSlow"}', value: 1}
           - {labels: '{alertname="QueenProxyWorkerIsAbsent"}', value: 2}
+          - {labels: '{alertname="QueenListenerIsRefused"}', value: 1}
           - {labels: '{alertname="QueenQueuesDiffer"}', value: 1}
           - {labels: '{alertname="QueenClusterIsNotExamined"}', value: 1}
