@@ -226,6 +226,17 @@ BEGIN
 END
 $$;
 
+-- An interrupted move can outlast the update to version 1.3, which adds a last column to timers.
+CREATE FUNCTION queen_node.update_timers(parcel text[])
+RETURNS text[] LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+	PERFORM FROM queen_node.unpack(parcel, NULL::queen.log_timers);
+	RETURN parcel;
+EXCEPTION WHEN invalid_text_representation THEN
+	RETURN ARRAY(SELECT CASE WHEN starts_with(item, 'queen.log_timers(') THEN left(item, -1) || ',)' ELSE item END FROM unnest(parcel) item);
+END
+$$;
+
 -- arrived is the target's final word. Does nothing if another session was quicker.
 CREATE FUNCTION queen_node.end_departure(move uuid, arrived boolean)
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
@@ -242,7 +253,7 @@ BEGIN
 		DELETE FROM queen.dead_letters r WHERE queen.bucket(r.queue, coalesce(r.partition, 'Default')) = ANY (ended.buckets) AND r.partition IS NOT NULL;
 		DELETE FROM queen_node.buckets WHERE bucket = ANY (ended.buckets);
 	ELSE
-		PERFORM queen_node.unpack_timers(ended.timers);
+		PERFORM queen_node.unpack_timers(queen_node.update_timers(ended.timers));
 		UPDATE queen_node.buckets SET state = 'open' WHERE bucket = ANY (ended.buckets);
 	END IF;
 	-- a new version of the row tells the proxies' waiters, also of buckets that are open again

@@ -33,6 +33,20 @@ def fill_outbox(proxy: Server, load: Load, queue: str) -> int:
     return int(proxy.session().value("SELECT n FROM sent"))
 
 
+def test_interrupted_move(site: Site) -> None:
+    node = site.server("queen.node = 0", OLD)
+    n, move = node.session(), "0" * 32
+    join(n, [node])
+    n.rows("SELECT queen.schedule('q', 'later', '1', delay => '1 day')")
+    for step in ("begin_departure(%s, 1, ARRAY[queen.bucket('q', 'Default')])", "set_state(%s, 'frozen')", "seal(%s)"):
+        n.rows(f"SELECT queen_node.{step}", move)
+    for extension in ("queen", "queen_cluster"):
+        n.rows(f"ALTER EXTENSION {extension} UPDATE")
+    n.rows("SELECT queen_node.end_departure(%s, false)", move)
+    check("a move that was interrupted before the update gives its timers back",
+          n.column("SELECT timer_key FROM queen.log_timers"), ["later"])
+
+
 def test(site: Site) -> None:
     first = site.server(f"queen.node = 0\n{PROXY}", f"queen VERSION '{VERSION if INSTALL else '1.0'}'")
     first.session().rows("SELECT queen.push('early', to_jsonb(n), n::text) FROM generate_series(0, 99) n")
@@ -97,6 +111,8 @@ def test(site: Site) -> None:
     check("a dump has the right to put jobs into the outbox",
           "GRANT INSERT(job) ON TABLE queen_cluster.outbox TO shop" in site.output)
     check("verify", p.rows("SELECT * FROM verify()"), [])
+    if not INSTALL:
+        test_interrupted_move(site)
 
 
 run_test(test)
