@@ -466,6 +466,17 @@ serve_links(long timeout_ms)
 
 extern "C"
 {
+/* The child of a lookup is attached to shared memory, so it could keep the server from starting again. */
+static void
+queen_cluster_listener_exits(int code, Datum arg)
+{
+	for (Link &link : links)
+	{
+		stop_connecting(&link);
+		disconnect(&link);
+	}
+}
+
 static void
 queen_cluster_listener_table_invalidated(Datum arg, Oid relid)
 {
@@ -487,6 +498,7 @@ queen_cluster_listener_main(Datum arg)
 	MemoryContext per_tick = AllocSetContextCreate(TopMemoryContext, "queen_cluster tick", ALLOCSET_DEFAULT_SIZES);
 
 	worker_start();
+	before_shmem_exit(queen_cluster_listener_exits, (Datum) 0);
 	CacheRegisterRelcacheCallback(queen_cluster_listener_table_invalidated, (Datum) 0);
 	CacheRegisterSyscacheCallback(USERMAPPINGOID, queen_cluster_listener_mapping_invalidated, (Datum) 0);
 	news_claim(DatumGetInt32(arg));
