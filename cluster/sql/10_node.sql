@@ -58,10 +58,11 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 	FROM queen_node.membership m
 $$;
 
--- Another server acts on what this transaction has returned, so neither a crash nor a failover may undo it.
+-- Another server acts on what this transaction has returned, so a crash must not undo it. The value local stays,
+-- because that is how an admin gets past an absent standby.
 CREATE FUNCTION queen_node.commit_durably()
 RETURNS text LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
-	SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') <> 'remote_apply'
+	SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'
 $$;
 
 -- A removed node has missed changes of queues, groups and rights.

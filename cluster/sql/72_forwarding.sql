@@ -25,8 +25,9 @@ $$;
 
 CREATE FUNCTION queen_proxy.flush_wal() RETURNS pg_lsn LANGUAGE C AS 'MODULE_PATHNAME', 'queen_cluster_flush_wal';
 
--- A commit is visible before it is safe if synchronous_commit is low, or if its wait was cancelled. This makes those safe that precede
+-- A commit is visible before it is safe if its session has lowered synchronous_commit, or if its wait was cancelled. This makes those safe that precede
 -- this transaction's last write. Returns false if the synchronous standbys do not confirm that in time.
+-- It waits for them only if a commit of this session would.
 CREATE FUNCTION queen_proxy.make_durable()
 RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
@@ -35,7 +36,7 @@ DECLARE
 	names text := current_setting('synchronous_standby_names');
 	needed integer := coalesce(substring(lower(names) FROM '^\s*(?:(?:any|first)\s+)?(\d+)\s*\(')::integer, 1);
 BEGIN
-	IF names = '' OR current_setting('max_wal_senders') = '0' THEN
+	IF names = '' OR current_setting('max_wal_senders') = '0' OR current_setting('synchronous_commit') IN ('local', 'off') THEN
 		RETURN true;
 	END IF;
 	WHILE (SELECT count(*) FROM pg_stat_get_wal_senders() WHERE sync_state IN ('sync', 'quorum') AND flush_lsn >= written) < needed LOOP
@@ -213,10 +214,12 @@ CREATE FUNCTION queen_proxy.mark_stranded()
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	failure text[] := queen_proxy.refresh_map(false);
+	-- such a node accepts connections, so the message alone would mislead
+	error text := concat_ws(': ', failure[2], substring(failure[3] FROM '^Commits wait.*'));
 BEGIN
-	UPDATE queen_cluster.outbox SET last_error = failure[2] WHERE failure IS NOT NULL AND id = ANY (ARRAY(
+	UPDATE queen_cluster.outbox SET last_error = error WHERE failure IS NOT NULL AND id = ANY (ARRAY(
 		SELECT id FROM queen_cluster.outbox
-		WHERE id = ANY (ARRAY(SELECT id FROM queen_proxy.waiting_buckets() WHERE queen_proxy.recall('owner', bucket) IS NULL)) AND last_error IS DISTINCT FROM failure[2]
+		WHERE id = ANY (ARRAY(SELECT id FROM queen_proxy.waiting_buckets() WHERE queen_proxy.recall('owner', bucket) IS NULL)) AND last_error IS DISTINCT FROM error
 		FOR UPDATE SKIP LOCKED));
 END
 $$;
@@ -324,6 +327,11 @@ BEGIN
 	-- locking the rows was a write
 	IF chosen.ids <> '{}' AND NOT queen_proxy.make_durable() THEN
 		UPDATE queen_cluster.outbox SET last_error = unconfirmed WHERE id = ANY (chosen.ids) AND last_error IS DISTINCT FROM unconfirmed;
+		IF coalesce(queen_proxy.recall('logged_at', 0), 0) < queen_proxy.milliseconds(clock_timestamp()) - 60000 THEN
+			RAISE LOG 'the outbox waits, because %', unconfirmed
+				USING HINT = 'To go on without the standby, clear synchronous_standby_names or set synchronous_commit to local.';
+			PERFORM queen_proxy.remember('logged_at', 0, queen_proxy.milliseconds(clock_timestamp()));
+		END IF;
 		RETURN 0;
 	END IF;
 	FOR batch IN

@@ -33,6 +33,14 @@ is_time_to_settle()
 	return true;
 }
 
+/* The nodes ignore rows that are sent again because their deletion was lost. A round still sees the server's setting. */
+void
+commit_lazily()
+{
+	(void) set_config_option("synchronous_commit", "off", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
+	worker_commit();
+}
+
 } // namespace
 
 extern "C" PGDLLEXPORT void queen_cluster_forwarder_main(Datum arg);
@@ -45,8 +53,6 @@ queen_cluster_forwarder_main(Datum arg)
 	long sleep_ms = shortest_sleep_ms;
 
 	worker_start();
-	/* the nodes ignore rows that are sent again because their deletion was lost */
-	SetConfigOption("synchronous_commit", "off", PGC_SUSET, PGC_S_OVERRIDE);
 	for (;;)
 	{
 		const uint32 count = hints_count(outbox_channel);
@@ -55,10 +61,10 @@ queen_cluster_forwarder_main(Datum arg)
 		if (is_time_to_settle())
 		{
 			(void) worker_query("SELECT queen_proxy.settle_abandoned_moves()");
-			worker_commit();
+			commit_lazily();
 		}
 		forwarded = worker_query("SELECT WHERE queen_cluster.forward_outbox() > 0") > 0;
-		worker_commit();
+		commit_lazily();
 		/* a push wakes this worker before it commits, so the first sleeps after that are short */
 		if (forwarded || hints_sleep(outbox_channel, count, sleep_ms))
 			sleep_ms = shortest_sleep_ms;
