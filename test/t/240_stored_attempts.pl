@@ -25,6 +25,8 @@ sub at_end_of
 	$session->query_safe("BEGIN; $work; SELECT queen_test_pause_at_end()");
 	$session->query_until(qr/ending/, "\\echo ending\n$end;\n");
 	wait_for_sql($node, "SELECT wait_event_type = 'Extension' FROM pg_stat_activity WHERE pid = $pid", 'the pause');
+	# makes the next scan start at the bottom, as one does every few seconds
+	sql('UPDATE queen.messages SET shard = shard WHERE false');
 	my $answer = sql($query);
 	unlink $file;
 	$session->query_safe('SELECT 1');
