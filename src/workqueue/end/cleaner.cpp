@@ -357,7 +357,8 @@ settle_attempts(MessageTable *messages, const QueueRow *queue, const IndexScan *
 	const int32 deliveries = row->attempts + aborted;
 	const bool is_exhausted = job_is_exhausted(queue, row, deliveries);
 	/* the keeper comes by all the time, and would get in the way of the consumer that is about to take it */
-	const bool must_store = aborted > 0 && (!IsBackgroundWorker || std::abs(now - not_before) > unattended_after);
+	const bool must_store =
+		aborted > 0 && (MyBgworkerEntry == nullptr || std::abs(now - not_before) > unattended_after);
 
 	if (message_is_leased(row, now) || !(is_exhausted || must_store) ||
 		(aborted > 0 && !failed_delivery_message_is_settled(messages->install_id, row->log_id, row->order,
