@@ -41,4 +41,18 @@ sql("$old; CREATE MATERIALIZED VIEW frozen AS SELECT message_text FROM queen.mes
 like(stderr_of('ALTER EXTENSION queen UPDATE'), qr/^[^\n]*WARNING: .*keeps the type json.*frozen/s, 'the update warns of an object that it cannot adapt');
 is(sql(q{TABLE plain; SELECT message FROM queen.dequeue('jobs')}), qq[{"a":1}\n{"a": 1}], 'and everything works as before');
 
+my %objects = (
+	'a trigger that reads it as json' => q{CREATE FUNCTION own.audit() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN PERFORM NEW.message_text ->> 'a'; RETURN NULL; END$$;
+		CREATE TRIGGER audit AFTER INSERT ON queen.messages FOR EACH ROW EXECUTE FUNCTION own.audit()},
+	'an index that does' => q{CREATE INDEX ON queen.messages ((message_text ->> 'a'))},
+	'a function with a parsed body' => 'CREATE FUNCTION own.first() RETURNS json RETURN (SELECT message_text FROM queen.messages LIMIT 1)');
+$objects{'a publication of the column'} = q{CREATE PUBLICATION texts FOR TABLE queen.messages (message_id, message_text) WITH (publish = 'insert')}
+	if sql('SHOW server_version_num') >= 150000;
+foreach my $what (sort keys %objects)
+{
+	sql("$old; CREATE SCHEMA own; $objects{$what}");
+	unlike(stderr_of(q{ALTER EXTENSION queen UPDATE; SELECT queen.enqueue('jobs', '1')}), qr/ERROR/, "the update works beside $what");
+	sql('DROP SCHEMA own CASCADE');
+}
+
 done_testing();

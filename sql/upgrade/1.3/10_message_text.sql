@@ -12,6 +12,17 @@ DECLARE
 	restores text[] := '{}';
 	reason text;
 BEGIN
+	-- the server does not know what the body of a function depends on, and a trigger that fails would stop every enqueue
+	SELECT format('function %s may use it as json', p.oid::regprocedure) INTO reason
+	FROM pg_proc p
+	WHERE p.pronamespace NOT IN ('queen'::regnamespace, pg_my_temp_schema())
+		AND (p.prosrc ~* '\mqueen"?\."?messages\M' OR p.oid IN (SELECT tgfoid FROM pg_trigger WHERE tgrelid = 'queen.messages'::regclass))
+		AND p.prosrc ~* '\mmessage_text\M(?!"?\s*(::|IS\M))'
+		AND NOT EXISTS (SELECT FROM pg_depend d JOIN pg_extension e ON (e.tableoid, e.oid) = (d.refclassid, d.refobjid)
+			WHERE (d.classid, d.objid) = (p.tableoid, p.oid) AND e.extname = 'queen_cluster');
+	IF FOUND THEN
+		RAISE dependent_objects_still_exist USING MESSAGE = reason;
+	END IF;
 	FOR reader IN
 		SELECT format('CREATE OR REPLACE VIEW %s', c.oid::regclass) AS head, pg_get_viewdef(c.oid) AS query,
 			(SELECT 'WITH (' || string_agg(format('%I = %L', option_name, option_value), ', ') || ')' FROM pg_options_to_table(c.reloptions)) AS options,
@@ -35,7 +46,8 @@ BEGIN
 	ALTER TABLE queen.messages ALTER message_text TYPE text COLLATE "C";
 	DROP CAST (json AS text);
 	PERFORM pg_temp.run_outside_extension(statement) FROM unnest(restores) statement;
-EXCEPTION WHEN feature_not_supported OR syntax_error_or_access_rule_violation OR dependent_objects_still_exist THEN
+-- older minor versions of the server raise internal_error for a publication or a BEGIN ATOMIC function on the column
+EXCEPTION WHEN internal_error OR feature_not_supported OR syntax_error_or_access_rule_violation OR dependent_objects_still_exist THEN
 	-- the library serves either type
 	GET STACKED DIAGNOSTICS reason = PG_EXCEPTION_DETAIL;
 	RAISE WARNING 'column message_text of queen.messages keeps the type json, so whole rows of that table cannot be compared'
