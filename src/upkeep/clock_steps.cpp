@@ -27,6 +27,9 @@ constexpr int64 pass_share = 100;
 /* After a smaller step, a row's deadline is trusted unless the row itself shows that it is wrong. */
 constexpr int64 large_step = 10 * USECS_PER_MINUTE;
 
+/* The time that a living consumer gets for its next heartbeat, if the length of its lease is unknown. */
+constexpr int64 heartbeat_grace = 10 * USECS_PER_MINUTE;
+
 /* The last step back, or the start of this process. */
 struct Step
 {
@@ -39,9 +42,24 @@ struct Step
 
 constinit Step step = {};
 
-/* Both clocks at the last look. */
-constinit TimestampTz last_wall = DT_NOBEGIN;
-constinit int64 last_monotonic = 0;
+struct Look
+{
+	TimestampTz wall;
+	int64 monotonic; /* 0: there was none */
+	TransactionId next_xid;
+
+	/* What the wall clock would show if it had not been set since. */
+	TimestampTz
+	undisturbed() const
+	{
+		return wall + (monotonic_now() - monotonic);
+	}
+};
+
+constinit Look last_look = {};
+
+/* The last look before a large step forward. */
+constinit Look before_jump = {};
 
 struct Pass
 {
@@ -53,18 +71,36 @@ struct Pass
 
 constexpr int64 not_stranded = -1;
 
+bool
+precedes_step(TupleTableSlot *slot)
+{
+	return TransactionIdPrecedes(row_inserter(slot), step.next_xid);
+}
+
 /* If a row's deadline is by the old clock, which had reached `anchor`, the most that was left of it. */
 int64
 stranded_rest(const Pass *pass, TupleTableSlot *slot, TimestampTz deadline, TimestampTz anchor)
 {
-	anchor = Max(anchor, step.before);
-	if (!is_from_future(anchor, pass->now) || deadline <= pass->now / 2 + anchor / 2 ||
-		!TransactionIdPrecedes(row_inserter(slot), step.next_xid))
+	/* a jump that has been undone says nothing about the rows from before it */
+	if (before_jump.monotonic == 0 || before_jump.undisturbed() > pass->now + large_step ||
+		!TransactionIdPrecedes(row_inserter(slot), before_jump.next_xid))
+		anchor = Max(anchor, step.before);
+	if (!is_from_future(anchor, pass->now) || deadline <= pass->now / 2 + anchor / 2)
 		return not_stranded;
 	return Max(deadline, anchor) - anchor;
 }
 
-/* A delay is ended only when it has really passed. If the clock is behind, it is then unharmed by the correction. */
+/*
+ * A job's enqueue and a group's last pop stay in the future while new deadlines are set by the right clock. So such a time
+ * only speaks against a deadline that is close to it.
+ */
+TimestampTz
+if_close(const Pass *pass, TimestampTz anchor, TimestampTz deadline)
+{
+	return fabs((double) deadline - (double) anchor) * 10 < (double) anchor - (double) pass->now ? anchor : DT_NOBEGIN;
+}
+
+/* A wait is ended only when it has really passed. If the clock is behind, it is then unharmed by the correction. */
 TimestampTz
 delay_end(Pass *pass, TimestampTz deadline, int64 rest)
 {
@@ -76,13 +112,20 @@ delay_end(Pass *pass, TimestampTz deadline, int64 rest)
 	return deadline;
 }
 
-/* A lease is shortened at once, so that heartbeats count again. A living consumer gets time for one. */
+/*
+ * A lease is waited out like a delay. A heartbeat since the step has not moved its end, so a lease that may have had one is
+ * only brought within reach of the next.
+ */
 TimestampTz
-lease_end(const Pass *pass, TimestampTz deadline, int64 rest, int64 usual, int64 longest)
+lease_end(Pass *pass, TimestampTz deadline, int64 rest, bool is_renewed, int64 usual, int64 longest)
 {
-	if (rest == not_stranded && !is_from_future(deadline, pass->now + longest))
+	const int64 length = Min(Max(rest, usual), longest);
+
+	if (rest != not_stranded && !is_renewed)
+		return delay_end(pass, deadline, length);
+	if (!is_from_future(deadline, pass->now + longest) || delay_end(pass, deadline, length) == deadline)
 		return deadline;
-	return Min(deadline, pass->now + Min(Max(rest, usual), longest));
+	return pass->now + Max(length, heartbeat_grace);
 }
 
 void
@@ -95,16 +138,18 @@ follow_job(Pass *pass, MessageTable *messages, const QueueRow *queue, TupleTable
 
 	const bool is_postponed = message_is_postponed(&before);
 	const TimestampTz anchor =
-		DatumGetTimestampTz(before.values[is_postponed ? message_col_enqueued_at : message_col_delivered_at]);
-	int64 rest = stranded_rest(pass, slot, before.visible_at, anchor);
+		is_postponed ? if_close(pass, DatumGetTimestampTz(before.values[message_col_enqueued_at]), before.visible_at)
+					 : DatumGetTimestampTz(before.values[message_col_delivered_at]);
+	const int64 rest = stranded_rest(pass, slot, before.visible_at, anchor);
+	/* a deadline by the new clock is raised to the time of the delivery */
+	const bool is_raised = before.visible_at == anchor;
 	MessageRow row = before;
 
-	/* even a new deadline is never before the delivery */
-	if (rest == not_stranded && !is_postponed && is_from_future(anchor, pass->now))
-		rest = row.visible_at - anchor;
-	row.visible_at = row.nulls[message_col_receipt]
-						 ? delay_end(pass, row.visible_at, rest)
-						 : lease_end(pass, row.visible_at, rest, queue->options.visibility_timeout, max_visibility);
+	if (!row.nulls[message_col_receipt] && row.tag.phase != DeliveryPhase::given_back)
+		row.visible_at = lease_end(pass, row.visible_at, rest, is_raised || !precedes_step(slot),
+								   queue->options.visibility_timeout, max_visibility);
+	else if (is_raised || precedes_step(slot))
+		row.visible_at = delay_end(pass, row.visible_at, rest);
 	if (row.visible_at == before.visible_at)
 		return;
 	if (!message_lock(messages, &before, pass->snapshot, queue->queue_id, false))
@@ -196,10 +241,13 @@ follow_cursor(Pass *pass, const LocalHash<GroupRow> *groups, TupleTableSlot *slo
 	if (group == nullptr || !is_from_future(deadline, pass->now) || !queue_find_by_id(group->queue_id, &queue))
 		return;
 
-	const int64 rest = stranded_rest(pass, slot, deadline, group->active_at);
-	const TimestampTz until = cursor.leased ? lease_end(pass, deadline, rest, queue.options.lease_time, max_lease_time)
-											: delay_end(pass, deadline, rest);
+	const int64 rest = stranded_rest(pass, slot, deadline, if_close(pass, group->active_at, deadline));
+	TimestampTz until = deadline;
 
+	if (cursor.leased)
+		until = lease_end(pass, deadline, rest, !precedes_step(slot), queue.options.lease_time, max_lease_time);
+	else if (precedes_step(slot))
+		until = delay_end(pass, deadline, rest);
 	if (until == deadline)
 		return;
 	if (cursor.leased)
@@ -254,12 +302,26 @@ look_at_clock()
 {
 	const int64 steady_since = clock_steady_since();
 	const TimestampTz now = GetCurrentTimestamp();
+	const Look look = {now, monotonic_now(), ReadNextTransactionId()};
 
 	if (steady_since != step.noticed)
-		step = {steady_since, last_monotonic != 0 ? now - (monotonic_now() - last_monotonic) : Min(PgStartTime, now),
-				last_wall > now + large_step ? last_wall : (TimestampTz) DT_NOBEGIN, ReadNextTransactionId(), 0};
-	last_wall = now;
-	last_monotonic = monotonic_now();
+	{
+		/* a standby that was just promoted may have been started long ago */
+		step = {steady_since, Min(Max(PgStartTime, now - clock_tolerance), now), DT_NOBEGIN, look.next_xid, 0};
+		if (last_look.monotonic != 0)
+			step.earliest = now - (look.monotonic - last_look.monotonic);
+		if (last_look.monotonic != 0 && last_look.wall > now + large_step)
+			step.before = last_look.wall;
+	}
+	else if (now > last_look.undisturbed() + large_step)
+		before_jump = last_look;
+	last_look = look;
+}
+
+int64
+until_next_look()
+{
+	return Min(look_interval, Max(step.next_pass - last_look.monotonic, USECS_PER_SEC));
 }
 
 } // namespace
@@ -268,8 +330,8 @@ int64
 deadlines_follow_clock()
 {
 	look_at_clock();
-	if (last_monotonic < step.next_pass)
-		return look_interval;
+	if (last_look.monotonic < step.next_pass)
+		return until_next_look();
 
 	Pass pass = {register_latest_snapshot(), GetCurrentTimestamp()};
 	QueueRow queue;
@@ -287,9 +349,9 @@ deadlines_follow_clock()
 		ereport(LOG, (errmsg("queen: the clock was set back; deadlines brought forward: %d", pass.changes)));
 		return 0;
 	}
-	step.next_pass =
-		Max(pass.again, last_monotonic + Min((monotonic_now() - last_monotonic) * pass_share, USECS_PER_MINUTE));
-	return look_interval;
+	step.next_pass = Max(pass.again, last_look.monotonic +
+										 Min((monotonic_now() - last_look.monotonic) * pass_share, USECS_PER_MINUTE));
+	return until_next_look();
 }
 
 } // namespace queen

@@ -40,10 +40,24 @@ sub keeper_achieves
 	pass($what);
 }
 
+sub keeper_looks
+{
+	my $runs = q{SELECT runs FROM queen.pg_stat_queen_workers WHERE task = 'clock'};
+
+	# the first run may have begun earlier
+	foreach (1, 2)
+	{
+		my $before = wait_until(sub { sql($runs) }, 'the keeper');
+
+		time_passes(6);
+		wait_for_sql($node, "SELECT ($runs) > $before", 'a look at the clock');
+	}
+}
+
 sql(q{SELECT queen.create_queue(name, options => options::jsonb) FROM (VALUES
 		('delayed', '{"delayed_processing": "1 h"}'), ('lone', '{"delayed_processing": "1 h"}'), ('window', '{"window_buffer": "1 min"}'),
 		('short', '{"retention": "1 h"}'), ('keys', '{"dedup_window": "1 h"}'), ('dead', '{"dead_retention": "1 h"}'),
-		('leased', '{"lease_time": "1 h", "max_in_flight": 1}')) v (name, options);
+		('rated', '{"rate_limit": 1, "rate_interval": "1 h"}'), ('leased', '{"lease_time": "1 h", "max_in_flight": 1}')) v (name, options);
 	SELECT queen.create_queue('jobs', 'work', '{"visibility_timeout": "1 h", "max_in_flight": 2}'),
 		queen.create_queue('job keys', 'work', '{"dedup_window": "1 h", "dedup_until": "window"}');
 	SELECT queen.push('extended', '1')});
@@ -54,7 +68,7 @@ my $session = background($node);
 
 set_clock($year);
 time_passes(61);
-$session->query_safe(q{SELECT queen.push(name, '1') FROM unnest('{delayed, lone, window, short, times, dead, leased, retried}'::text[]) name});
+$session->query_safe(q{SELECT queen.push(name, '1') FROM unnest('{delayed, lone, window, short, times, dead, leased, rated, retried}'::text[]) name});
 my $keys = q{SELECT queen.push('keys', '1', dedup_key => 'k'), queen.enqueue('job keys', '1', dedup_key => 'k')};
 my $first_ids = sql($keys);
 my $bury = q{SELECT queen.nack(lease, dead => true) FROM queen.pop('dead')};
@@ -64,10 +78,9 @@ sql(qq{$bury; SELECT queen.extend('$extended', '1 h'), queen.pop('leased'), quee
 	SELECT queen.retry(message_id, receipt, '1 h') FROM queen.dequeue('jobs');
 	SELECT queen.postpone(message_id, receipt, '1 h') FROM queen.dequeue('jobs');
 	SELECT queen.dequeue('jobs')});
+popped('rated');
 is(popped('lone'), '', 'a message waits for its delay');
-# the keeper must have seen the wrong clock
-sql(q{SELECT queen.enqueue('sign', '1', ttl => '1 s')});
-keeper_achieves(q{SELECT count(*) = 4 FROM queen.messages}, 'the keeper works under the wrong clock');
+keeper_looks();
 
 set_clock(0);
 my $id = $session->query_safe(q{SELECT queen.push('times', '2')});
@@ -76,14 +89,13 @@ cmp_ok($id, 'lt', sql(q{SELECT message_id FROM queen.peek('times') LIMIT 1}), 't
 is(sql(q{SELECT enqueued_at <= now() FROM queen.peek('times') WHERE message = '2'}), 't', 'so do the times of a partition');
 is(sql(q{SELECT count(*) FROM queen.peek('times') p, queen.find('times', p.message_id)}), 2, 'messages of both clocks are found');
 sql(qq{SELECT queen.push(name, '2') FROM unnest('{delayed, short, dead}'::text[]) name; $bury; SELECT queen.push('times', '9', 'new')});
-keeper_achieves(q{SELECT max(at) < now() + '2 h' FROM (SELECT visible_at FROM queen.messages WHERE receipt IS NOT NULL UNION ALL
-		SELECT lease_until FROM queen.log_cursors UNION ALL SELECT start_at FROM queen.log_groups) t (at)},
-	'leases and starts are brought forward');
+keeper_achieves(q{SELECT max(start_at) <= now() FROM queen.log_groups}, 'starts are brought forward');
 keeper_achieves(q{SELECT pushed_at <= now() FROM queen.log_segments JOIN queen.log_partitions USING (partition_id)
 	JOIN queen.queues q USING (log_id) WHERE q.name = 'lone'}, 'a message that no other follows gets a time, too');
 is(sql(q{SELECT message FROM queen.pop('times', 'ahead', partition => 'new', auto_ack => true)}), 9, 'a group that started in the future skips no new message');
 is(kept('short'), '1 2', 'nothing is deleted early');
 is(join('', map { popped($_) } qw(delayed lone leased retried)) . sql(q{SELECT queen.dequeue('jobs')}), '', 'or delivered early');
+is(sql('SELECT count(*) FROM queen.recent_deliveries'), 1, 'a delivery is kept for its rate interval');
 is(sql($keys), $first_ids, 'dedup keys last for their window');
 
 time_passes($hour / 2);
@@ -99,6 +111,7 @@ is(sql(q{SELECT queen.complete(message_id, receipt) FROM queen.dequeue('jobs');}
 is(kept('short'), 3, 'retention deletes on time');
 is(sql(q{SELECT message FROM queen.list_dead('dead')}), 1, 'a dead letter from the future does not keep later ones');
 keeper_achieves(q{SELECT NOT EXISTS (TABLE queen.log_txns) AND NOT EXISTS (TABLE queen.job_keys)}, 'dedup keys expire');
+keeper_achieves(q{SELECT NOT EXISTS (TABLE queen.recent_deliveries)}, 'so does the delivery');
 
 # ---- behind ----
 
@@ -106,8 +119,11 @@ sql(q{SELECT queen.create_queue('week', options => '{"retention": "7 days", "del
 	SELECT queen.enqueue_batch('jobs', '[1, 2]');
 	SELECT queen.postpone(message_id, receipt, '1 day') FROM queen.dequeue('jobs');
 	SELECT queen.dequeue('jobs')});
+sql(q{SELECT queen.push('leased', '2'); SELECT queen.pop('leased')});
+my $deadlines = 'SELECT visible_at FROM queen.messages UNION SELECT lease_until FROM queen.log_cursors ORDER BY 1';
+my $promised = sql($deadlines);
 set_clock(-$year);
-keeper_achieves(q{SELECT min(visible_at) < now() + '2 h' FROM queen.messages}, 'the keeper notices a clock that is behind');
+keeper_looks();
 is(kept('week'), 1, 'a clock that is behind deletes nothing');
 sql(q{SELECT queen.push('week', '2')});
 set_clock(-$hour);
@@ -115,6 +131,33 @@ is(kept('week'), '1 2', 'nor does a partial correction');
 set_clock(0);
 is(kept('week') . popped('week'), '1 2', 'after the correction, messages have their true age');
 is(sql(q{SELECT count(*) FROM queen.messages WHERE visible_at > now() + '23 h'}), 1, 'and a postponed job has its time');
+is(sql($deadlines), $promised, 'so have the leases');
+
+# ---- ahead for a moment ----
+
+keeper_looks();
+set_clock(23 * $hour);
+keeper_looks();
+set_clock(0);
+keeper_looks();
+time_passes(2 * $hour);
+keeper_looks();
+is(sql(q{SELECT count(*) FROM queen.messages WHERE visible_at > now() + '21 h'}), 1, 'a job that was postponed before the jump keeps its time');
+
+# ---- a consumer that lives through the correction ----
+
+set_clock($year);
+sql(q{SELECT queen.push('alive', '1'), queen.enqueue('alive jobs', '1')});
+my $lease = sql(q{SELECT lease FROM queen.pop('alive', lease_time => '1 h')});
+my $job = sql(q{SELECT format('%L, %L', message_id, receipt) FROM queen.dequeue('alive jobs', visibility => '1 h')});
+keeper_looks();
+set_clock(0);
+keeper_looks();
+sql("SELECT queen.extend('$lease', '2 h'), queen.change_visibility($job, '2 h')");
+time_passes($hour);
+keeper_looks();
+is(popped('alive') . sql(q{SELECT queen.dequeue('alive jobs')}), '', 'a lease that was extended is not ended');
+is(sql("SELECT max(at) < now() + '1 day' FROM ($deadlines) t (at)"), 't', 'but is within reach again');
 
 is(sql('SELECT * FROM queen.verify()'), '', 'the tables agree');
 check_log($node);
