@@ -159,6 +159,10 @@ keeper_looks();
 is(popped('alive') . sql(q{SELECT queen.dequeue('alive jobs')}), '', 'a lease that was extended is not ended');
 is(sql("SELECT max(at) < now() + '1 day' FROM ($deadlines) t (at)"), 't', 'but is within reach again');
 
+set_clock(-$year);
+sql("SELECT queen.retry($job, '1 h')");
+is(sql(q{SELECT min(visible_at) - now() BETWEEN '50 min' AND '1 h' FROM queen.messages}), 't', 'a retry after the step gets its delay');
+
 is(sql('SELECT * FROM queen.verify()'), '', 'the tables agree');
 check_log($node);
 done_testing();

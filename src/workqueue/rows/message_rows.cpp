@@ -286,6 +286,10 @@ message_put_off(const QueueRow *queue, MessageRow *row, int64 delay)
 	const TimestampTz enqueued_at = DatumGetTimestampTz(row->values[message_col_enqueued_at]);
 
 	row->in_flight = true;
+	/* after the clock was set back, the delay must not count from the future */
+	if (!row->nulls[message_col_delivered_at])
+		row->values[message_col_delivered_at] =
+			TimestampTzGetDatum(Min(DatumGetTimestampTz(row->values[message_col_delivered_at]), GetCurrentTimestamp()));
 	row->visible_at = message_hidden_until(row, delay);
 	if (delay == 0 || expiry_of_row(queue, row).chosen)
 		return;
