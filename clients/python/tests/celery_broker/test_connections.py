@@ -10,6 +10,7 @@ from kombu import Connection, Consumer, Producer, Queue
 from shop import make_app, sql
 from workers import PATIENCE, Role, jobs, unique, until
 
+from pg_queen.celery import _listener
 from pg_queen.errors import NotAllowed
 
 
@@ -90,3 +91,36 @@ def test_a_role_that_may_not_read_results_is_told_so(queue):
     sql("SELECT queen.grant_producer(%s)", role)
     with pytest.raises(NotAllowed, match="grant_consumer"):
         make_app(f"queen://{role}@").send_task("add", queue=queue).get(PATIENCE)
+
+
+def test_threads_that_wait_for_results_run_no_statement_until_one_comes(monkeypatch):
+    monkeypatch.setattr(_listener, "_RECHECK", 10 * PATIENCE)
+    role, addresses = Role(), [str(uuid.uuid4()) for _ in range(4)]
+    quiet = (
+        "SELECT 1 FROM pg_stat_activity WHERE usename = %s"
+        " HAVING bool_or(query ^@ 'LISTEN') AND bool_and(state = 'idle' AND state_change < now() - interval '0.3 s')"
+    )
+
+    def wait(address):
+        with Connection(role.settings["broker_url"]) as conn, replies(conn, address) as received:
+            conn.drain_events(timeout=PATIENCE)
+        return received
+
+    with ThreadPoolExecutor(len(addresses)) as threads, Connection("queen://") as sender:
+        received = threads.map(wait, addresses)
+        until(lambda: sql(quiet, role.name))
+        for address in addresses:
+            Producer(sender).publish(address, routing_key=address)
+            assert next(received) == [address]
+
+
+def test_a_forked_process_has_an_address_of_its_own_for_results(queue):
+    app = make_app()
+    app.send_task("add", queue=queue)
+    address = app.backend.oid
+    if (child := ctypes.PyDLL(None).fork()) == 0:
+        try:
+            os._exit(0 if app.send_task("add", queue=queue).backend.oid == app.thread_oid != address else 1)
+        finally:
+            os._exit(2)
+    assert os.waitpid(child, 0)[1] == 0 and app.thread_oid == app.backend.oid == address

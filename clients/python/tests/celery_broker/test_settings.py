@@ -1,13 +1,14 @@
 import socket
 import ssl
 import struct
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from celery import chord, group
 from kombu import Connection, Exchange, Producer, Queue
 from shop import make_app, sql
-from workers import PATIENCE, jobs, unique, until
+from workers import PATIENCE, Role, Worker, jobs, unique, until
 
 from pg_queen.celery import ConnectionLost, Unroutable
 
@@ -21,8 +22,8 @@ def url():
 @pytest.mark.parametrize(
     ("option", "hint"),
     [
-        ("global_keyprefix", "task_default_queue"),
-        ("queue_name_prefix", "task_default_queue"),
+        ("global_keyprefix", "queen.tenant"),
+        ("queue_name_prefix", "queen.tenant"),
         ("visibility_timeout", "leases"),
         ("priority_steps", '"priorities"'),
         ("reset_retry", "did you mean 'reset_retries'"),
@@ -127,3 +128,20 @@ def test_a_queue_with_a_scheduled_task_is_not_empty_and_one_with_a_worker_not_un
         assert jobs(queue) and sql("SELECT 1 FROM queen.describe_queues(%s)", solo.queue)
         Queue(queue)(conn).delete(if_unused=True)
     assert not jobs(queue)
+
+
+@pytest.mark.any_celery
+def test_a_tenant_keeps_the_tasks_and_commands_of_two_applications_apart(app, solo):
+    role = Role()
+    sql(f"ALTER ROLE {role.name} SET queen.tenant = '{uuid.uuid4()}'")
+    other = make_app(role.settings["broker_url"])
+    result = other.send_task("add", [1, 2], queue=solo.queue)
+    other.control.shutdown()
+    assert app.control.ping([solo.node], timeout=PATIENCE)
+    assert app.send_task("add", [2, 2], queue=solo.queue).get(PATIENCE) == 4 and not result.ready()
+    with Worker(solo.queue, "solo", settings=role.settings):
+        assert result.get(PATIENCE) == 3
+
+
+def test_broker_use_ssl_is_not_warned_of_if_the_url_agrees():
+    assert not make_app("queen://?sslmode=require", broker_use_ssl=True).connection().transport.settings.ignored

@@ -180,3 +180,16 @@ for end in (transaction.rollback, transaction.commit):
 """
     subprocess.run([sys.executable, "-c", program], check=True)
     assert sent() == ["at once", "commit"]
+
+
+def test_a_task_after_the_last_commit_of_an_asynchronous_session_is_warned_of(send, caplog):
+    async def test(session):
+        send("rolled back")
+        await session.rollback()
+        send("committed")
+        await session.commit()
+        assert not caplog.messages
+        send("forgotten")
+
+    with_sqlalchemy("session", test)
+    assert "closed without a commit" in caplog.text

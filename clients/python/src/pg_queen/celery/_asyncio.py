@@ -17,6 +17,7 @@ from .._calls import Call
 from .._drivers import _is_instance
 from .._sqlalchemy import _may_have_several_binds
 from ..errors import Error
+from ._log import logger
 
 _SQLALCHEMY = "sqlalchemy.ext.asyncio"
 _ADVICE = "send it with `await asyncio.to_thread(task.delay, …)`"
@@ -133,6 +134,8 @@ def _before_savepoint(session: Any, transaction: Any) -> None:
 
 
 def _after_transaction(session: Any, transaction: Any) -> None:
+    if transaction.parent is None and _pending[session] and not transaction._connections:
+        logger.warning("A task was not sent, because its session was closed without a commit after it")
     if transaction.nested or transaction.parent is None:  # a flush has a transaction of its own
         _discard(session)
 
@@ -148,6 +151,7 @@ def _before_commit(conn: Any, *_: Any) -> None:
 
 
 _SESSION_EVENTS = {
+    "after_rollback": _discard,
     "after_transaction_create": _before_savepoint,
     "after_transaction_end": _after_transaction,
     "before_commit": _flush,

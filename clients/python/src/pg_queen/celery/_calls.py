@@ -21,12 +21,18 @@ EXCHANGE_PREFIX = "celery.exchange."
 _LOG_OPTIONS: dict[str, object] = {
     # Answers to commands often come after the asker has left. They must go before monitoring takes them for a backlog.
     ANSWERS: {"retention": "20 seconds", "completed_retention": 0},
-    REPLIES: {"retention": "1 day", "completed_retention": 0},
+    REPLIES: {"retention": "1 day", "completed_retention": 0, "notify": True},
     REVOKED: {"retention": "1 year"},
 }
 _EXCHANGE_OPTIONS = {"retention": "5 minutes", "completed_retention": 0}
 
 WAIT = "CALL queen.wait($1, $2, partition => $3, timeout => $4)"
+# No row if nothing would be heard: behind a pooler, without the option, or without preloading.
+REPLY_CHANNEL = (
+    f"SELECT queen.notify_channel(queue) FROM queen.describe_queues('{REPLIES}')"
+    " WHERE pg_backend_pid() = $1::bigint AND (options->>'notify')::boolean"
+    " AND EXISTS (SELECT FROM pg_settings WHERE name ^@ 'queen.' AND context = 'postmaster')"
+)
 # Equal on two connections if they see the same queues, whatever poolers and host names are in between.
 _IDENTITY = (
     "concat_ws(' ', extract(epoch FROM pg_postmaster_start_time()), current_database(),"

@@ -42,7 +42,7 @@ _GRANTED: dict[str, list[Any]] = {
 _TRANSPORT_HINTS = _by_name(
     {
         "global_keyprefix queue_name_prefix": "applications in one database take each other's tasks. Give each a"
-        " database of its own, or its own task_default_queue, other queue names, control_exchange and event_exchange",
+        " database of its own, or a role with a tenant of its own: ALTER ROLE … SET queen.tenant = '<a new UUID>'",
         "visibility_timeout": "workers extend their leases for as long as a task runs. Remove it",
         "priority_steps sep": f"{_PRIORITIES}. For Redis's order, set the transport option \"priorities\" to \"redis\"",
         "queue_order_strategy": "a worker's queues take turns. Use priorities in one queue, or separate workers",

@@ -13,7 +13,7 @@ from psycopg.errors import UndefinedObject
 from .._encoding import to_name
 from .._tracing import with_trace
 from ..errors import Error, NotAllowed, storable
-from . import _calls, _ending, _format, _node, _tasks
+from . import _calls, _ending, _forks, _format, _node, _tasks
 from ._database import ConnectionLost, Database
 from ._format import Parts
 from ._ignored import JOB_OPTIONS
@@ -110,6 +110,7 @@ def publish(database: Database, settings: Settings, parts: Parts) -> bool:
     transactional = not is_notice and not (parts.is_task and _tasks.continue_current_task(parts))
     if is_task:
         parts.headers = dict(with_trace(parts.headers) or {})
+        _forks.keep_from_children(parts.properties.get("reply_to"))
 
     exchange, routing_key = parts.exchange, parts.routing_key
     router = router_for(database)

@@ -1,8 +1,9 @@
 """Fetches rpc:// results and answers to commands for all the threads of a process.
 
 Each thread has a partition, and a connection can wait for only one. So one connection of the pool sleeps in the server
-for one thread, and a single statement polls for all the others. Both run in threads of their own, so that a caller's
-timeout holds during an outage, and no interrupted caller loses the replies of others.
+for a lone thread. For several, one statement fetches when a listener has news, or at intervals where nothing can be
+heard. All this runs in threads of its own, so that a caller's timeout holds during an outage, and no interrupted caller
+loses the replies of others.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from ..errors import NotAllowed
 from . import _calls, _node
 from ._calls import Entry
 from ._database import Database, is_permanent
+from ._listener import Listener
 from ._log import logger
 from ._mailbox import Mailbox
 from ._sources import BATCH, Feed
@@ -47,6 +49,8 @@ class Replies:
         self._slept_on: Feed | None = None
         self._is_polling = False
         self._hurry = threading.Event()
+        self._changed = threading.Event()
+        self._listener = Listener(database, lambda: self._is_polling, self._changed.set)
         self._active_at = 0.0
         self._failures = 0
 
@@ -60,11 +64,15 @@ class Replies:
             return
         with self._lock:
             self._mailboxes.add(mailbox)
+            self._changed.set()
             if any(feed.is_ready for feed in feeds):
                 self._active_at = monotonic()
                 self._hurry.set()
             if not self._is_polling:
                 self._assign()
+
+    def _can_spare_connection(self) -> bool:
+        return self._database.pool_size > 2 and not _node.in_main_process()
 
     def _assign(self) -> dict[Feed, Mailbox]:
         """Starts the threads that are needed, and returns the feeds that are left to be polled."""
@@ -74,7 +82,7 @@ class Replies:
             return {}
         if self._slept_on:
             awaited.pop(self._slept_on, None)
-        elif len(awaited) == 1 and self._database.pool_size > 2 and not _node.in_main_process():
+        elif len(awaited) == 1 and self._can_spare_connection():
             [(feed, mailbox)] = awaited.items()
             seconds = min((mailbox.drain_ends or 0) - monotonic() - _MARGIN, _LONGEST_SLEEP)
             if seconds > _MARGIN:
@@ -95,15 +103,26 @@ class Replies:
                 self._fetch(feed.target.queue, {feed: mailbox})
         with self._lock, suppress(RuntimeError):  # the interpreter is exiting
             self._slept_on = None
+            self._changed.set()
             self._assign()
 
     def _poll(self) -> None:
         while True:
             with self._lock:
                 self._hurry.clear()
+                self._changed.clear()
                 if not (awaited := self._assign()):
                     self._is_polling = False
                     return
+                is_crowded = len(awaited) > 1 or self._slept_on
+                if is_crowded and self._can_spare_connection() and any(map(_is_for_results, awaited)):
+                    with suppress(RuntimeError):  # the interpreter is exiting
+                        self._listener.start()
+            if news := self._listener.news:
+                awaited = {it: box for it, box in awaited.items() if it.is_ready or it.news is not news}
+            if not awaited:
+                self._changed.wait(_LONGEST_SLEEP)
+                continue
             started_at = monotonic()
             for log in {feed.target.queue for feed in awaited}:
                 with self._recovering(feeds := {it: box for it, box in awaited.items() if it.target.queue == log}):
@@ -113,12 +132,13 @@ class Replies:
             self._hurry.wait(min((monotonic() - self._active_at) / 10, _MAX_INTERVAL))
 
     def _fetch(self, log: str, feeds: dict[Feed, Mailbox]) -> None:
+        news = self._listener.news if log == _calls.REPLIES else None
         addresses = {str(feed.target.partition) for feed in feeds}
         for address, entry in self._database.execute(_calls.pop_replies(log, addresses, BATCH)):
             self.unread(address).append(entry)
             self._active_at = monotonic()
         for feed, mailbox in feeds.items():
-            feed.is_ready = feed.room <= 0
+            feed.is_ready, feed.news = feed.room <= 0, None if feed.unread else news
             if feed.unread:
                 mailbox.announce()
 
@@ -140,6 +160,10 @@ class Replies:
             elif self._failures & (self._failures - 1) == 0:
                 logger.warning("Cannot use the broker, trying again: %s", error)
             time.sleep(backoff(self._failures, 1.0))
+
+
+def _is_for_results(feed: Feed) -> bool:
+    return feed.target.queue == _calls.REPLIES
 
 
 _replies: dict[tuple[Database, int], Replies] = {}

@@ -183,7 +183,7 @@ class Router:
         for max_age in (30,) if is_event else (1, 0):
             exchange = self._refresh(name, max_age)
             bindings = exchange.local | exchange.stored | (_configured(name) | exchange.shared if is_task else set())
-            if not exchange.readable and not is_event and exchange.type in ("topic", "fanout"):
+            if exchange.type in ("topic", "fanout") and not (exchange.readable or is_event or _configured(name)):
                 why = f"its role needs the consumer right on {_calls.BINDINGS!r}, or list the queues in task_queues"
                 self._database.warn_once(f"This process does not know what others have bound to {name!r}", why)
             if targets := {binding.queue for binding in bindings if binding.matches(routing_key)}:

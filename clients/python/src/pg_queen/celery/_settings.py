@@ -60,7 +60,8 @@ class Settings:
         if mode := _url.parameter(self.conninfo, "sslmode"):
             if mode not in _TLS_MODES:
                 raise ValueError(f"broker_use_ssl demands TLS, but the URL has sslmode={mode}: remove one of them")
-            self.ignored.append(("broker_use_ssl", "the URL's sslmode prevails. Name any certificates there, too"))
+            if setting is not True:
+                self.ignored.append(("broker_use_ssl", "the URL's sslmode prevails. Name any certificates there, too"))
             return
         if not isinstance(setting, Mapping | int):
             raise ValueError(f"broker_use_ssl must be True, False or a dict, not of type {type(setting).__name__}")

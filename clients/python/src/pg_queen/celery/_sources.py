@@ -38,6 +38,8 @@ class Feed:
     is_ready: bool = True
     # Other processes may be in the same group.
     is_shared: bool = False
+    # Of replies: the listener's news before the last fetch.
+    news: object = None
 
     @property
     def is_for_replies(self) -> bool:

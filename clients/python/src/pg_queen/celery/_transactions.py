@@ -78,7 +78,8 @@ def django_transaction(database: Database) -> Any:
         database.warn_once(
             f"Tasks do not commit with the transactions of Django's database {conn.alias!r}",
             f"the broker is not in {str(conn.settings_dict['NAME'])!r}, so they are sent at once. Name that database in"
-            " broker_url or, in tests, send them inside pg_queen.celery.using(django.db.connection)",
+            " broker_url or, in tests, send them inside pg_queen.celery.using(django.db.connection). If this is"
+            ' intended, set the transport option "join_atomic" to False',
         )
     return None
 
