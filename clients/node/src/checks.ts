@@ -23,9 +23,14 @@ function refuse(message: string): never {
   throw new TypeError(message);
 }
 
+function isLiteral(value: unknown): value is object {
+  return typeof value === 'object' && value !== null && Object.getPrototypeOf(value) === Object.prototype;
+}
+
 export function checkOptions(
   options: unknown, known: readonly string[], complain: (message: string) => void = refuse,
 ): void {
+  if (isLiteral(options) && Object.keys(options).every((name) => known.includes(name))) return;
   // These come from `condition && { … }`.
   if (options === false || options === 0 || options === '') return;
   if (isDatabase(options)) refuse('expected options, not a database; a transaction belongs in using()');
@@ -41,15 +46,18 @@ export function checkOptions(
 /** Copies an object literal, since the caller may reuse it while a codec is at work. */
 export function checked<Options extends object>(options: Options, known: string[]): Options {
   checkOptions(options, known);
-  return Object.getPrototypeOf(options) === Object.prototype ? { ...options } : options;
+  return isLiteral(options) ? { ...options } : options;
 }
 
 /** Other libraries take the transaction last, by itself or in an object. Here the call would commit without it. */
-export function checkSurplus(surplus: unknown): void {
-  if (surplus === undefined) return;
+export function lastArgument<Options>(options: Options, surplus: unknown): Options {
+  if (surplus === undefined) return options;
+  // As a callback of map, a bound method gets an index and the array.
+  if (typeof options === 'number' && Array.isArray(surplus)) return {} as Options;
   const candidates = [surplus, ...Object.values(Object(surplus) as Record<string, unknown>)];
   if (candidates.some(isDatabase)) refuse('too many arguments; a transaction belongs in using()');
   warnOnce('an argument after the options is ignored');
+  return options;
 }
 
 export function checkFunction(value: unknown, name: string): void {

@@ -23,13 +23,18 @@ function isPlain(value: object): boolean {
  * unknown library, the job would survive its rollback.
  */
 function check(given: unknown): void {
+  // This comes from `condition && url`.
+  if (given === false) return;
   const config = Object(given) as Record<string, unknown>;
-  const names = Object.keys(config).filter((name) => name !== 'codec');
+  const names = Object.keys(config).filter((name) => name !== 'codec'
+    && (config[name] !== undefined || SCALAR_SETTINGS.includes(name))
+    // pg-connection-string leaves sslmode and the like beside the ssl that it has made of them.
+    && !(/^(ssl.|uselibpqcompat)/.test(name) && 'ssl' in config));
   const scalars = names.filter((name) => SCALAR_SETTINGS.includes(name) && Object(config[name]) !== config[name]);
   const unknown = names.filter((name) => !scalars.includes(name) && !OTHER_SETTINGS.includes(name));
   const list = unknown.slice(0, 5).map((name) => JSON.stringify(name)).join(', ');
   const isConfig = typeof given === 'object' && given !== null
-    && (scalars.length > 0 || (isPlain(given) && unknown.length === 0))
+    && (scalars.length > 0 || 'password' in config || 'ssl' in config || (isPlain(given) && unknown.length === 0))
     && !CLIENT_METHODS.some((name) => typeof config[name] === 'function')
     && !unknown.some((name) => isDatabase(config[name]));
   if (!isConfig && isPlain(config) && names.includes('connection')) {

@@ -1,14 +1,14 @@
 /* eslint-disable prefer-rest-params -- a rest parameter would show in the types */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { PoolConfig } from 'pg';
-import { checked, checkSurplus, kindOf, warnOnce } from './checks';
+import { checked, kindOf, lastArgument } from './checks';
 import { nodeTransactions } from './cluster/transaction';
 import { checkCodec, peekJob, sendSealed } from './codec';
 import { clientConfig } from './config';
 import { encode, type Encoded } from './encoding';
 import { QueenError } from './errors';
 import { createPool } from './hosts';
-import { encodingWorkers } from './running';
+import { noteDuplicates, workerCodec } from './running';
 import { bind, type Begin } from './sql/database';
 import { isDatabase, type Database } from './sql/drivers';
 import { CRON_OPTIONS, ProducerCalls } from './sql/producer';
@@ -28,8 +28,9 @@ function checkArray(messages: unknown): void {
 }
 
 /** @internal A configuration may have the codec, too. */
-export function codecOf(options: QueenOptions, config?: unknown): Codec | undefined {
-  return checkCodec(checked(options, ['codec']).codec ?? (config as QueenOptions | null | undefined)?.codec);
+export function codecOf(options: QueenOptions, config?: unknown): QueenOptions['codec'] {
+  const { codec = (config as QueenOptions | null | undefined)?.codec } = checked(options, ['codec']);
+  return codec === null ? null : checkCodec(codec);
 }
 
 function callsOn(database: Database, caller?: string): Begin<ProducerCalls> {
@@ -54,9 +55,9 @@ export class Queen<Queues = AnyQueues> {
   /** @internal */
   private begin: Begin<ProducerCalls>;
   /** @internal It is a function, so that logging the client shows no key. */
-  private readonly codec: () => Codec | undefined;
+  private readonly ownCodec: () => QueenOptions['codec'];
   /** @internal The calls under way that have a codec. The pool does not know those that still wait for it. */
-  private readonly pending = new Set<Promise<unknown>>();
+  private pending?: Set<Promise<unknown>>;
   private ownPool?: ReturnType<typeof createPool>;
 
   /**
@@ -68,7 +69,7 @@ export class Queen<Queues = AnyQueues> {
   constructor(calls: ProducerCalls, options: QueenOptions);
   constructor(database?: Database | string | PoolConfig | ProducerCalls, options: QueenOptions = {}) {
     const codec = codecOf(options, isDatabase(database) ? undefined : database);
-    this.codec = () => codec;
+    this.ownCodec = () => codec;
     if (database instanceof ProducerCalls) this.begin = () => database;
     else this.begin = callsOn(isDatabase(database) ? database : this.ownPool = createPool(clientConfig(database)));
   }
@@ -76,7 +77,7 @@ export class Queen<Queues = AnyQueues> {
   /** Returns a client whose calls are part of this transaction. By default it has the same codec. */
   using(transaction: Database, options: QueenOptions = {}): Queen<Queues> {
     const begin = callsOn(transaction, 'using()');
-    const client = new Queen<Queues>(transaction, { codec: codecOf(options) ?? this.codec() });
+    const client = new Queen<Queues>(transaction, { codec: codecOf(options, { codec: this.ownCodec() }) });
     client.begin = begin;
     return client;
   }
@@ -85,16 +86,17 @@ export class Queen<Queues = AnyQueues> {
   async enqueue<Name extends QueueName<Queues>>(
     queue: Name, message: Queues[Name], options: EnqueueOptions = {},
   ): Promise<string> {
-    checkSurplus(arguments[3]);
+    options = lastArgument(options, arguments[3]);
     const own = checked(options, JOB_OPTIONS);
-    return (await this.sendEncoded([message], (calls, encoded) => calls.enqueue(queue, encoded, own)))[0] as string;
+    const ids = this.sendEncoded([message], (calls, encoded) => calls.enqueue(queue, encoded, own));
+    return (await (own.dedupKey === undefined ? ids : noteDuplicates([message], ids)))[0] as string;
   }
 
   /** Adds jobs in one statement, all or none, and returns their ids in order. */
   async enqueueMany<Name extends QueueName<Queues>>(
     queue: Name, messages: readonly Queues[Name][], options: OptionsForMany<EnqueueOptions, Queues[Name]> = {},
   ): Promise<string[]> {
-    checkSurplus(arguments[3]);
+    options = lastArgument(options, arguments[3]);
     checkArray(messages);
     if (messages.length === 0) return [];
     if (typeof options !== 'function') {
@@ -102,14 +104,15 @@ export class Queen<Queues = AnyQueues> {
       return this.sendEncoded(messages, (calls, encoded) => calls.enqueue(queue, encoded, shared));
     }
     const each = messages.map((message, i) => checked(options(message, i), JOB_OPTIONS));
-    return this.sendEncoded(messages, (calls, encoded) => calls.enqueueEach(queue, encoded, each));
+    const ids = this.sendEncoded(messages, (calls, encoded) => calls.enqueueEach(queue, encoded, each));
+    return each.every(({ dedupKey }) => dedupKey === undefined) ? ids : noteDuplicates(messages, ids);
   }
 
   /** Appends a message to a partition of a log queue, and returns its id. */
   async push<Name extends QueueName<Queues>>(
     queue: Name, message: Queues[Name], options: PushOptions = {},
   ): Promise<string> {
-    checkSurplus(arguments[3]);
+    options = lastArgument(options, arguments[3]);
     const own = checked(options, PUSH_OPTIONS);
     return this.sendEncoded([message], (calls, [encoded]) => calls.push(queue, encoded as Encoded, own));
   }
@@ -118,7 +121,7 @@ export class Queen<Queues = AnyQueues> {
   async pushMany<Name extends QueueName<Queues>>(
     queue: Name, messages: readonly Queues[Name][], options: OptionsForMany<PushManyOptions, Queues[Name]> = {},
   ): Promise<string[]> {
-    checkSurplus(arguments[3]);
+    options = lastArgument(options, arguments[3]);
     checkArray(messages);
     if (messages.length === 0) return [];
     const each = typeof options === 'function'
@@ -162,8 +165,14 @@ export class Queen<Queues = AnyQueues> {
   async close(): Promise<void> {
     const pool = this.ownPool;
     this.ownPool = undefined;
-    if (this.pending.size) await Promise.allSettled(this.pending);
+    if (this.pending?.size) await Promise.allSettled(this.pending);
     await pool?.end();
+  }
+
+  /** @internal */
+  private codec(): Codec | undefined {
+    const own = this.ownCodec();
+    return own === null ? undefined : own ?? workerCodec.getStore();
   }
 
   /** @internal */
@@ -172,10 +181,9 @@ export class Queen<Queues = AnyQueues> {
   ): Promise<T> {
     const codec = this.codec();
     const plain = [...messages].map(encode);
-    if (!codec && encodingWorkers.size) warnOnce('the worker has a codec, but a client without one sends plaintext');
     if (!codec) return send(begin(), plain);
     const call = sendSealed(codec, plain, begin, send);
-    this.pending.add(call);
-    return call.finally(() => this.pending.delete(call));
+    (this.pending ??= new Set()).add(call);
+    return call.finally(() => this.pending?.delete(call));
   }
 }

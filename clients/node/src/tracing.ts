@@ -30,7 +30,7 @@ export async function inSpan(
   queue: string, deliveries: readonly { id: string; headers: MessageHeaders }[], handler: () => unknown,
 ): Promise<unknown> {
   // Until the application registers an SDK, there is no propagator.
-  if (!api?.propagation.fields().length) return handler();
+  if (!api?.propagation.fields().length) return await handler();
   const producerOf = ({ traceparent, tracestate }: MessageHeaders) => api.propagation.extract(
     api.ROOT_CONTEXT, { traceparent, tracestate: typeof tracestate === 'string' ? tracestate : undefined });
   const only = deliveries.length === 1 ? deliveries[0] : undefined;

@@ -23,7 +23,8 @@ export interface Codec {
 }
 
 export interface QueenOptions {
-  codec?: Codec;
+  /** In a handler, the default is the codec of its worker. Null turns that off. */
+  codec?: Codec | null;
 }
 
 export interface EnqueueOptions {
@@ -65,6 +66,8 @@ export interface CronOptions extends Pick<EnqueueOptions, 'priority' | 'ttl' | '
   misfire?: 'once' | 'skip';
   /** Adds no job while the rule's last one is in this condition. */
   skipWhile?: 'waiting' | 'unfinished';
+  /** Adds no job while another has this key, whoever has enqueued that. */
+  dedupKey?: string;
   partition?: string;
 }
 

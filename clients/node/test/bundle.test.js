@@ -9,7 +9,7 @@ const { needs, unique } = require('./support');
 const PROGRAM = `
   import { Queen, Worker } from 'pg-queen';
   const worker = new Worker({ logger: { info() {}, warn: console.log } });
-  worker.work(process.argv[2], (job) => console.log(job.message));
+  worker.work(process.argv[2], (job) => console.log(job.message, 'require' in globalThis));
   new Queen().enqueue(process.argv[2], 'bundled').then(() => worker.run({ burst: true }));`;
 const BANNER = "import { createRequire } from 'module'; const require = createRequire(import.meta.url);";
 
@@ -24,6 +24,7 @@ for (const [name, file, options] of [
     t.after(() => rmSync(directory, { recursive: true }));
     const stdin = { contents: PROGRAM, resolveDir: __dirname };
     await require('esbuild').build({ stdin, outfile, bundle: true, platform: 'node', logLevel: 'error', ...options });
-    assert.equal(execFileSync(process.execPath, [outfile, unique()], { encoding: 'utf8' }), 'bundled\n');
+    const needsGlobal = options.format === 'esm' && !options.banner;
+    assert.equal(execFileSync(process.execPath, [outfile, unique()], { encoding: 'utf8' }), `bundled ${needsGlobal}\n`);
   });
 }

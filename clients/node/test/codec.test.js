@@ -174,9 +174,23 @@ test('the helpers for tests decode', (t) => withRollback(pool, async (tx) => {
     [{ queue, id, message, outcome: 'completed', result: 1 }]);
 }));
 
-test('a handler that sends without the codec of its worker gets a warning', async (t) => {
+test('a client without a codec uses that of the worker, but only in its handlers', async (t) => {
   const [queue, next, warnings] = [await workQueue(), await workQueue(), warningsOf(t)];
-  await secret.enqueue(queue, 1);
-  await createWorker(t, { codec }).work(queue, () => queen.enqueue(next, 2)).run(burst);
-  assert.match(warnings.join(), /sends plaintext/);
+  const [sent, finish, plain] = [gate(), gate(), new Queen(pool, { codec: null })];
+  await secret.enqueue(queue, 'first');
+  const running = createWorker(t, { codec }).work(queue, async (job) => {
+    await queen.enqueue(next, 1);
+    await inTransaction((tx) => queen.using(tx).enqueueMany(next, [2]));
+    await inTransaction((tx) => plain.using(tx).enqueue(next, 'opted out'));
+    await new Queen(pool, { codec: { ...codec, name: 'own' } }).enqueue(next, 3);
+    sent.open((await queen.getJob(queue, job.id)).message);
+    await finish;
+  }).run(burst);
+  const seen = await sent;
+  await queen.enqueue(next, 'outside');
+  finish.open();
+  await running;
+  const stored = await column('SELECT message FROM queen.list_jobs($1)', next);
+  assert.deepEqual(stored.map((one) => one.queen_codec ?? one).sort(), ['aes', 'aes', 'opted out', 'outside', 'own']);
+  assert.deepEqual([seen, warnings], ['first', []]);
 });

@@ -4,7 +4,7 @@ const { setImmediate: nextTurn } = require('node:timers/promises');
 const { Pool } = require('pg');
 const { Cluster, Queen, Worker } = require('pg-queen');
 const { runJobs, withRollback } = require('pg-queen/testing');
-const { column, createWorker, inTransaction, logQueue, pool, queen, warningsOf, workQueue } = require('./support');
+const { column, createWorker, gate, inTransaction, logQueue, pool, queen, warningsOf, workQueue } = require('./support');
 
 test('an unknown object is never taken for a configuration', () => {
   class Transaction { options = {}; }
@@ -25,9 +25,12 @@ test('a configuration may be an instance, and have settings for others, which ge
   const warnings = warningsOf(t);
   class Config { database = 'app'; }
   for (const config of [{}, pool.options, new Config(), { ssl: {} }, new URL('postgres:///app')]) new Queen(config);
+  for (const config of [false, { url: undefined }, { ssl: {}, sslmode: 'verify-full' }]) new Queen(config);
   assert.deepEqual(warnings, []);
   new Queen({ database: 'app', pasword: 'hunter2' });
   assert.deepEqual(warnings, ['the connection has settings that node-postgres ignores: "pasword"']);
+  new Queen({ ssl: true, schema: 'app' });
+  assert.match(warnings[1], /"schema"/);
 });
 
 test('a pool with the option binary works, and so does a wrapper of one', async (t) => {
@@ -44,10 +47,11 @@ test('a number works as a key or partition in every call', async (t) => {
   const [queue, log] = [await workQueue(), await logQueue()];
   const options = { key: 7, dedupKey: 2n ** 64n, maxAttempts: '3' };
   assert.deepEqual(await queen.enqueueMany(queue, [1], () => options), [await queen.enqueue(queue, 1, options)]);
-  await queen.declareCron(queue, 'client', '@yearly', 1, { key: 7, maxAttempts: '3' });
-  await createWorker(t).consume(log, () => {}).cron(queue, 'worker', '@yearly', 1, { key: 7 })
+  await queen.declareCron(queue, 'client', '@yearly', 1, { key: 7, dedupKey: 8, maxAttempts: '3' });
+  await createWorker(t).consume(log, () => {}).cron(queue, 'worker', '@yearly', 1, { key: 7, dedupKey: 8 })
     .cron(log, 'worker', '@yearly', 1, { kind: 'log', partition: 7 }).start();
   assert.deepEqual(await column('SELECT key FROM queen.list_jobs($1)', queue), ['7', '7', '7']);
+  assert.deepEqual(await column("SELECT options ->> 'dedup_key' FROM queen.list_cron_rules($1)", queue), ['8', '8']);
 });
 
 test('a slip that would do harm is refused at the call', async () => {
@@ -105,10 +109,24 @@ test('a slip that may be harmless gets one warning', async (t) => {
 
 test('a middleware that does not await next() does not complete a job that fails', async (t) => {
   const queue = await workQueue();
-  const id = await queen.enqueue(queue, 1, { maxAttempts: 1 });
-  await createWorker(t).use((_, next) => { next(); })
-    .work(queue, () => nextTurn().then(() => assert.fail('too late'))).run({ burst: true });
-  assert.match((await queen.getJob(queue, id)).lastError, /too late/);
+  const fail = () => assert.fail('too late');
+  for (const handler of [() => nextTurn().then(fail), fail, async () => fail()]) {
+    const id = await queen.enqueue(queue, 1, { maxAttempts: 1 });
+    await createWorker(t).use((_, next) => { next(); }).work(queue, handler).run({ burst: true });
+    assert.match((await queen.getJob(queue, id)).lastError, /too late/);
+  }
+});
+
+test('an ordinary duplicate, a middleware that filters, and enqueue as a callback get no warning', async (t) => {
+  const [queue, warnings, started, finish] = [await workQueue(), warningsOf(t), gate(), gate()];
+  const enqueue = () => queen.enqueue(queue, { since: new Date(0) }, { dedupKey: 'k' });
+  await enqueue();
+  const running = createWorker(t).use(({ deliveries }, next) => (deliveries[0].message ? next() : undefined))
+    .work(queue, () => { started.open(); return finish; }).run({ burst: true });
+  await started;
+  await Promise.all([enqueue(), ...[0, 0].map(queen.enqueue.bind(queen, queue))]).finally(finish.open);
+  await running;
+  assert.deepEqual(warnings, []);
 });
 
 test('an adapter may return the rows with their metadata', async () => {

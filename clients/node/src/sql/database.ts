@@ -72,6 +72,11 @@ export function bind(database: Database, caller?: string): Begin {
     throw new TypeError(
       `${caller ?? 'this call'} needs a client or transaction of ${SUPPORTED}; it got ${kindOf(database)}`);
   }
+  // Unlike an ORM, a Pool of node-postgres never joins a transaction of the caller's context.
+  if (first.kind === 'pool' && 'idleCount' in database) {
+    const execute = direct(first, caller);
+    return () => execute;
+  }
   const needsTransaction = caller !== undefined || first.isTransaction;
   return (isDeferred) => {
     const driver = driverOf(database) ?? first;

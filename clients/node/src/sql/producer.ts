@@ -2,7 +2,6 @@ import { kindOf, textOf, warnOnce } from '../checks';
 import { interval } from '../duration';
 import { toJson, type Encoded } from '../encoding';
 import { QueenError } from '../errors';
-import { noteDuplicates } from '../running';
 import { withTrace } from '../tracing';
 import type {
   CancelResult, CronOptions, EnqueueOptions, JobInfo, MessageHeaders, PushManyOptions, PushOptions, QueueKind,
@@ -44,12 +43,13 @@ function timeOf(deliverAt: Partial<Date> | null | undefined): string | undefined
 
 /** A key as a field of JSON, where the server takes only a string. As a parameter, a number works, too. */
 export function keyField(key: unknown): unknown {
+  if (typeof key === 'string') return key;
   return key === undefined || key === null || 'toJSON' in Object(key) ? key : textOf(key);
 }
 
 /** The same for a number that is given as a string, such as that of an environment variable. */
 function countField(count: unknown): unknown {
-  return /^\d+$/.test(String(count)) ? Number(count) : count;
+  return typeof count === 'bigint' || (typeof count === 'string' && /^\d+$/.test(count)) ? Number(count) : count;
 }
 
 function onDuplicateOf(options: EnqueueOptions): string | undefined {
@@ -84,12 +84,17 @@ function jobJson({ json, base64 }: Encoded, options: EnqueueOptions): string {
   return json === undefined ? fields : `{"message":${json},${fields.slice(1)}`;
 }
 
-export const CRON_OPTIONS =
-  ['kind', 'timezone', 'misfire', 'skipWhile', 'partition', 'priority', 'ttl', 'key', 'maxAttempts', 'headers'];
+export const CRON_OPTIONS = [
+  'kind', 'timezone', 'misfire', 'skipWhile', 'dedupKey', 'partition', 'priority', 'ttl', 'key', 'maxAttempts',
+  'headers',
+];
 
 /** The argument `options` of queen.declare_cron. */
-export function cronJobOptions({ priority, ttl, maxAttempts, skipWhile }: CronOptions): object | undefined {
-  const options = { priority, ttl: interval(ttl), max_attempts: countField(maxAttempts), skip_while: skipWhile };
+export function cronJobOptions({ priority, ttl, maxAttempts, skipWhile, dedupKey }: CronOptions): object | undefined {
+  const options = {
+    priority, ttl: interval(ttl), max_attempts: countField(maxAttempts), skip_while: skipWhile,
+    dedup_key: keyField(dedupKey),
+  };
   return Object.values(options).some((value) => value !== undefined) ? options : undefined;
 }
 
@@ -128,21 +133,19 @@ export class ProducerCalls extends Calls {
       ...terms(options),
       max_attempts: cast(options.maxAttempts, 'integer'),
     });
-    const ids = this.send({
+    return this.send({
       queue, kind: 'work', partitions: partitionsOf([options]),
       statement: (schema, name) => joined(sql`${schema}.enqueue_array(${name}${rest})`),
     });
-    return options.dedupKey === undefined ? ids : noteDuplicates(ids);
   }
 
   async enqueueEach(queue: string, messages: Encoded[], options: EnqueueOptions[]): Promise<string[]> {
     const jobs = `[${options.map((own, i) => jobJson(messages[i] as Encoded, own)).join(',')}]`;
-    const ids = this.send({
+    return this.send({
       queue, kind: 'work', partitions: partitionsOf(options),
       statement: (schema, name) => sql`
         SELECT message_id::text AS value FROM ${schema}.enqueue_many(${name}, ${jobs}::jsonb)`,
     });
-    return options.every(({ dedupKey }) => dedupKey === undefined) ? ids : noteDuplicates(ids);
   }
 
   async push(queue: string, message: Encoded, options: PushOptions): Promise<string> {
@@ -219,7 +222,7 @@ export class ProducerCalls extends Calls {
       partition: options.partition,
       headers: cast(headersJson(options.headers), 'jsonb'),
       key: options.key,
-      options: cast(forJobs && JSON.stringify(forJobs), 'jsonb'),
+      options: cast(forJobs && toJson(forJobs, 'the options'), 'jsonb'),
     })})`;
     // Otherwise the rule's first message would create a log queue.
     await this.declareQueue(queue, options.kind ?? 'work', {});

@@ -4,7 +4,7 @@ import { warnOnce } from '../checks';
 import { isEnvelope, seal, unseal } from '../codec';
 import { SECOND } from '../duration';
 import { Interruption, messageOf } from '../errors';
-import { runningCalls, type Running } from '../running';
+import { RunningCall, workerCodec } from '../running';
 import { inSpan } from '../tracing';
 import type { Codec } from '../types';
 import { Abort } from './abort';
@@ -36,6 +36,7 @@ export interface RunContext {
 type Input = { message: unknown } | { verdict: Verdict };
 
 const asInput = (message: unknown): Input => ({ message });
+const isSealed = ({ taken }: JobHold) => isEnvelope(taken.message);
 
 class Call implements HandlerCall {
   readonly #abort: Abort;
@@ -109,14 +110,12 @@ export abstract class Run<H extends Hold = Hold> {
     else this.onOverdue?.();
   }
 
-  protected async call(deliveries: (Job | Message)[]): Promise<Ending> {
-    const { queue, group, handler } = this.source;
+  protected call(deliveries: (Job | Message)[]): Promise<Ending> {
+    const { queue, group, handler, codec } = this.source;
     // The handler may change its array.
-    const call = new Call(queue, group, [...deliveries], this.abort);
-    const ending = await this.supervise(
-      () => inSpan(queue, deliveries, () => callThrough(this.context.middleware, handler, call)));
-    for (const delivery of deliveries) delivery.close();
-    return ending;
+    const call = new Call(queue, group, deliveries.slice(), this.abort);
+    const work = () => inSpan(queue, deliveries, () => callThrough(this.context.middleware, handler, call));
+    return this.supervise(codec ? () => workerCodec.run(codec, work) : work);
   }
 
   /** Runs a handler or a codec, either of which may hang, within the time limit. */
@@ -171,28 +170,33 @@ export abstract class Run<H extends Hold = Hold> {
 
 export class JobRun extends Run<JobHold> {
   async start(): Promise<void> {
-    const jobs = new Map<JobHold, Job>();
-    const stored = this.holds.map((hold) => hold.message());
-    const inputs = stored.some(isEnvelope) ? await this.decode(stored) : stored.map(asInput);
-    this.holds.forEach((hold, i) => {
-      if (hold.isLost) return;
-      const input = this.parse(inputs[i] as Input);
+    const { holds } = this;
+    const decoded = holds.some(isSealed) ? await this.decode(holds.map((hold) => hold.message())) : undefined;
+    const started: JobHold[] = [];
+    const jobs: Job[] = [];
+    for (let i = 0; i < holds.length; i++) {
+      const hold = holds[i] as JobHold;
+      if (hold.isLost) continue;
+      const input = this.parse(decoded?.[i] ?? asInput(hold.message()));
       if ('message' in input) {
-        if (!hold.abort.reason) jobs.set(hold, new Job(hold, input.message));
+        if (hold.abort.reason) continue;
+        started.push(hold);
+        jobs.push(new Job(hold, input.message));
       } else {
         hold.verdict = input.verdict;
         hold.thrown = { error: input.verdict.cause };
       }
-    });
-    if (jobs.size === 0) return;
+    }
+    if (jobs.length === 0) return;
 
-    const deliveries = [...jobs.values()];
-    const running: Running = { jobs: deliveries };
-    runningCalls.add(running);
-    const ending = await this.call(deliveries);
-    runningCalls.delete(running);
+    const running = new RunningCall(jobs);
+    const ending = await this.call(jobs);
+    running.end();
     const common = verdictOf(ending);
-    for (const [hold, job] of jobs) {
+    for (let i = 0; i < jobs.length; i++) {
+      const hold = started[i] as JobHold;
+      const job = jobs[i] as Job;
+      job.close();
       const { reason } = hold.abort;
       hold.verdict = reason ? verdictOf(ending, reason) : job.verdict ?? common;
       if (hold.verdict === common && 'error' in ending) hold.thrown = ending;
@@ -267,7 +271,8 @@ export class LeaseRun extends Run<LeaseHold> {
   private async step(hold: LeaseHold): Promise<Verdict> {
     const messages: Message[] = [];
     const end = Math.min(hold.done + (this.source.batchSize ?? 1), hold.taken.ids.length);
-    const stored = Array.from({ length: end - hold.done }, (_, i) => hold.message(hold.done + i));
+    const stored = [];
+    for (let index = hold.done; index < end; index++) stored.push(hold.message(index));
     const inputs = stored.some(isEnvelope) ? await this.decode(stored) : stored.map(asInput);
     const { reason: earlyReason } = hold.abort;
     if (earlyReason) return verdictBeforeStart(earlyReason);
@@ -281,6 +286,7 @@ export class LeaseRun extends Run<LeaseHold> {
     }
 
     const ending = await this.call(messages);
+    for (const message of messages) message.close();
     const { reason } = hold.abort;
     const chosen = reason ? undefined : messages.find((message) => message.verdict);
     // After a throw, nothing says that the messages before the chosen one were worked on.

@@ -5,7 +5,6 @@ import { checkCodec } from '../codec';
 import { clientConfig } from '../config';
 import { milliseconds, SECOND } from '../duration';
 import { escapeCharacters, ignore, QueenError } from '../errors';
-import { encodingWorkers } from '../running';
 import { isDatabase } from '../sql/drivers';
 import { CRON_OPTIONS } from '../sql/producer';
 import type { AnyQueues, CronOptions, QueueName } from '../types';
@@ -171,7 +170,6 @@ export class Worker<Queues = AnyQueues> {
     if (sources.length === 0) throw new Error('the worker has no handlers; call work() or consume() first');
     for (const source of sources) source.isReady = true;
     const loop = this.loop = settings.cluster ? new Fleet(settings) : new Loop(settings);
-    if (settings.codec) encodingWorkers.add(this);
     const health = serveHealth(
       process.env.QUEEN_HEALTH, () => (loop.isStopping ? 'the worker is stopping' : loop.obstacle));
     const prepared = health.then(async () => {
@@ -181,7 +179,6 @@ export class Worker<Queues = AnyQueues> {
     this.unrecorded = prepared.then(() => loop.work(), () => 0).finally(async () => {
       await health.then((end) => { end(); }, ignore);
       await settings.failures.flush();
-      encodingWorkers.delete(this);
       this.loop = undefined;
     });
     await prepared.catch(async (error: unknown) => {
