@@ -2,7 +2,6 @@
 import { isUint8Array } from 'node:util/types';
 import { kindOf } from './checks';
 import { toBuffer, toJson, type Encoded } from './encoding';
-import { messageOf } from './errors';
 import { Postpone, Retry } from './signals';
 import type { Begin } from './sql/database';
 import type { Codec, JobInfo } from './types';
@@ -82,7 +81,8 @@ export async function unseal(codec: Codec | undefined, stored: unknown): Promise
     bytes = await codec.decode(encoded);
   } catch (error) {
     if (error instanceof Retry || error instanceof Postpone) throw error;
-    throw new DecodeError(stored, messageOf(error), { cause: error });
+    // Its text may quote a key, so only onError gets it.
+    throw new DecodeError(stored, `decode threw ${kindOf(error)}`, { cause: error });
   }
   if (!isUint8Array(bytes)) throw new DecodeError(stored, `decode must return bytes, not ${kindOf(bytes)}`);
   try {

@@ -97,6 +97,15 @@ test('what cannot be decoded is a dead letter at once, harms nothing else, and r
   assert.deepEqual(jobs, [1, plain, 'late']);
 });
 
+test('the text of an error of decode reaches onError, and not the server', async (t) => {
+  const [queue, error, causes] = [await workQueue(), new RangeError('bad key hunter2'), []];
+  const id = await secret.enqueue(queue, 1);
+  const broken = { ...codec, decode: () => Promise.reject(error) };
+  await createWorker(t, { codec: broken, onError: ({ cause }) => causes.push(cause) }).work(queue, () => {}).run(burst);
+  assert.match((await queen.getJob(queue, id)).lastError, /"aes": decode threw an instance of RangeError$/);
+  assert.deepEqual(causes, [error]);
+});
+
 test('decode can ask for a retry or a postponement', async (t) => {
   for (const [signal, attempts] of [[new Retry('1 h', 'no keys'), 1], [new Postpone('1 h', 'no keys'), 0]]) {
     const [queue, log] = [await workQueue(), await logQueue()];

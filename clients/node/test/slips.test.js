@@ -4,7 +4,9 @@ const { setImmediate: nextTurn } = require('node:timers/promises');
 const { Pool } = require('pg');
 const { Cluster, Queen, Worker } = require('pg-queen');
 const { runJobs, withRollback } = require('pg-queen/testing');
-const { column, createWorker, gate, inTransaction, logQueue, pool, queen, warningsOf, workQueue } = require('./support');
+const {
+  column, createWorker, gate, inTransaction, logQueue, pool, queen, warningsOf, workQueue,
+} = require('./support');
 
 test('an unknown object is never taken for a configuration', () => {
   class Transaction { options = {}; }
