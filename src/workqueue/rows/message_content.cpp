@@ -94,7 +94,7 @@ message_json(const MessageRow *row)
 {
 	const core::Uuid id = uuid_from_datum(row->values[message_col_id]);
 
-	/* whoever prints the message prints these, too */
+	/* these are always printed with the message */
 	if (!row->nulls[message_col_headers] && toast_raw_datum_size(row->values[message_col_headers]) > surely_printable)
 		stored_check_printable(stored_value(row->values[message_col_headers], ValueForm::jsonb), id);
 	if (row->nulls[message_col_message])

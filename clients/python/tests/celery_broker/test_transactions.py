@@ -35,7 +35,7 @@ def with_sqlalchemy(kind, test, **options):
         else:
             conn = AsyncSession(engine) if kind == "session" else await engine.connect()
         try:
-            with using(conn):
+            async with using(conn):
                 await test(conn)
         finally:
             await conn.close()
@@ -193,3 +193,8 @@ def test_a_task_after_the_last_commit_of_an_asynchronous_session_is_warned_of(se
 
     with_sqlalchemy("session", test)
     assert "closed without a commit" in caplog.text
+
+
+def test_using_without_a_with_statement_is_warned_of():
+    with pytest.warns(RuntimeWarning, match="no effect"):
+        using(None)

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
+import warnings
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 from psycopg.pq import TransactionStatus
 
@@ -17,6 +18,8 @@ from . import _calls
 from ._asyncio import AsyncSender, is_async
 from ._database import ConnectionLost, Database
 
+_Function = TypeVar("_Function", bound=Callable[..., Any])
+
 UNCHOSEN = object()
 chosen_connection: ContextVar[Any] = ContextVar("pg_queen.celery.connection", default=UNCHOSEN)
 # The connection of the test that is running tasks. Not even a retry may outlive its transaction.
@@ -25,13 +28,44 @@ _is_broker: dict[tuple[object, ...], bool] = {}
 _compared: set[tuple[Database, str]] = set()
 
 
-@contextmanager
-def using(conn: _drivers.Connection | None) -> Iterator[None]:
+def using(conn: _drivers.Connection | None) -> _Block:
     """Sends the tasks of this block in the transaction of a psycopg, SQLAlchemy or Django connection or session.
 
     With None, they are sent at once, even inside Django's atomic(). With an asynchronous connection of psycopg or
     asyncpg, send them with `await asyncio.to_thread(task.delay, …)`.
     """
+    return _Block(conn)
+
+
+class _Block:
+    def __init__(self, conn: Any) -> None:
+        self._choice = _choose(conn)
+        self._is_used = False
+
+    def __call__(self, func: _Function) -> _Function:
+        self._is_used = True
+        return self._choice(func)
+
+    def __enter__(self) -> None:
+        self._is_used = True
+        self._choice.__enter__()
+
+    def __exit__(self, *error: Any) -> None:
+        self._choice.__exit__(*error)
+
+    async def __aenter__(self) -> None:
+        self.__enter__()
+
+    async def __aexit__(self, *error: Any) -> None:
+        self.__exit__(*error)
+
+    def __del__(self) -> None:
+        if not self._is_used:
+            warnings.warn("using() has no effect outside a with statement", RuntimeWarning, stacklevel=2)
+
+
+@contextmanager
+def _choose(conn: Any) -> Iterator[None]:
     sender = AsyncSender(conn) if is_async(conn) else None
     token = chosen_connection.set(sender or conn)
     try:

@@ -51,7 +51,7 @@ class Bell:
 
 
 class Waiter:
-    """A worker uses worker_wait. Who only waits for events is no worker, and needs no updated server."""
+    """A worker uses worker_wait. A process that only waits for events needs no updated server."""
 
     def __init__(self, database: Database, protocol: Protocol) -> None:
         self._conn = database.new_connection()
