@@ -44,7 +44,7 @@ function direct(driver: Driver, caller?: string): Execute {
   };
 }
 
-/** The statement raises no error, since that would abort the transaction of whoever has the connection now. */
+/** The statement raises no error, since that would abort the transaction that has the connection now. */
 function guarded(execute: Execute, began: string, marks = '0'): Execute {
   const isOpen = (n: number) => `(${BEGAN} = $${n + 1}::text::numeric AND ${MARKS} >= $${n + 2}::text::integer)`;
   return async (text, values) => {
