@@ -18,7 +18,7 @@ step delete2
 	WITH gone AS (DELETE FROM queen.log_segments RETURNING *)
 	INSERT INTO queen.log_starts SELECT partition_id, max(end_offset) + 1, max(created_at) + interval '1 h' FROM gone GROUP BY 1;
 }
-step look2	{ SELECT msg_offset, message, enqueued_at > now() + interval '50 min' AS not_before FROM queen.peek('q'); }
+step look2	{ SELECT msg_offset, message, (SELECT min(created_at) FROM queen.log_segments) > now() + interval '50 min' AS not_before FROM queen.peek('q'); }
 step pop2	{ SELECT msg_offset, message FROM queen.pop('q', max_messages => 10, auto_ack => true); }
 step push2	{ SELECT queen.push('q', '"s2"') IS NOT NULL AS pushed; }
 

@@ -224,7 +224,9 @@ successors_warn()
 		return;
 	hash_seq_init(&all, remembered);
 	while (const void *found = hash_seq_search(&all))
-		if (const Remembered *entry = current_of((const Remembered *) found); entry != nullptr && queue == nullptr)
+		if (const Remembered *entry = current_of((const Remembered *) found);
+			entry != nullptr && entry->own_queue != nullptr &&
+			(queue == nullptr || strcmp(entry->own_queue, queue) < 0))
 			queue = entry->own_queue;
 	warned = queue != nullptr;
 	if (warned)
