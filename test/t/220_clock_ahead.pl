@@ -1,4 +1,4 @@
-# The server's clock is a year wrong for a moment, and is then corrected.
+# The server's clock is days wrong for a moment, and is then corrected.
 # tier: more
 use strict;
 use warnings;
@@ -11,7 +11,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my ($hour, $year) = (3600, 365 * 86400);
+# PostgreSQL's checkpointer fails an assertion if the clock goes back by over 24 days in all.
+my ($hour, $far) = (3600, 11 * 86400);
 my $node = with_clock(sub { new_node('clock_ahead', settings => "queen.maintain_interval = 60\n" . clock_settings()) });
 
 sub sql { return $node->safe_psql('postgres', $_[0]); }
@@ -66,7 +67,7 @@ my $session = background($node);
 
 # ---- ahead ----
 
-set_clock($year);
+set_clock($far);
 time_passes(61);
 $session->query_safe(q{SELECT queen.push(name, '1') FROM unnest('{delayed, lone, window, short, times, dead, leased, rated, retried}'::text[]) name});
 my $keys = q{SELECT queen.push('keys', '1', dedup_key => 'k'), queen.enqueue('job keys', '1', dedup_key => 'k')};
@@ -122,7 +123,7 @@ sql(q{SELECT queen.create_queue('week', options => '{"retention": "7 days", "del
 sql(q{SELECT queen.push('leased', '2'); SELECT queen.pop('leased')});
 my $deadlines = 'SELECT visible_at FROM queen.messages UNION SELECT lease_until FROM queen.log_cursors ORDER BY 1';
 my $promised = sql($deadlines);
-set_clock(-$year);
+set_clock(-$far);
 keeper_looks();
 is(kept('week'), 1, 'a clock that is behind deletes nothing');
 sql(q{SELECT queen.push('week', '2')});
@@ -146,7 +147,7 @@ is(sql(q{SELECT count(*) FROM queen.messages WHERE visible_at > now() + '21 h'})
 
 # ---- a consumer that lives through the correction ----
 
-set_clock($year);
+set_clock($far);
 sql(q{SELECT queen.push('alive', '1'), queen.enqueue('alive jobs', '1')});
 my $lease = sql(q{SELECT lease FROM queen.pop('alive', lease_time => '1 h')});
 my $job = sql(q{SELECT format('%L, %L', message_id, receipt) FROM queen.dequeue('alive jobs', visibility => '1 h')});
@@ -159,7 +160,7 @@ keeper_looks();
 is(popped('alive') . sql(q{SELECT queen.dequeue('alive jobs')}), '', 'a lease that was extended is not ended');
 is(sql("SELECT max(at) < now() + '1 day' FROM ($deadlines) t (at)"), 't', 'but is within reach again');
 
-set_clock(-$year);
+set_clock(-$far);
 sql("SELECT queen.retry($job, '1 h')");
 is(sql(q{SELECT min(visible_at) - now() BETWEEN '50 min' AND '1 h' FROM queen.messages}), 't', 'a retry after the step gets its delay');
 

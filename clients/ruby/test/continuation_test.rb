@@ -2,7 +2,7 @@
 
 require "test_helper"
 
-return unless defined?(ActiveJob::Continuable)
+return puts("ok ruby: continuations # SKIP not available: Rails 8.1") unless defined?(ActiveJob::Continuable)
 
 class ContinuationTest < QueenTest
   class ImportJob < ScriptJob

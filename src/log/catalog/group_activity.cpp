@@ -11,12 +11,6 @@
 #include "server/memory/shared_cache.h"
 #include "server/settings.h"
 
-/* Of access/xlogrecovery.h: the time of the last commit that recovery has replayed, or 0. */
-extern "C"
-{
-extern TimestampTz GetLatestXTime(void);
-}
-
 namespace queen
 {
 
