@@ -2,7 +2,10 @@
 
 require "test_helper"
 
-return puts("ok ruby: continuations # SKIP not available: Rails 8.1") unless defined?(ActiveJob::Continuable)
+unless defined?(ActiveJob::Continuable)
+  puts "ok ruby: continuations # SKIP not available: Rails 8.1"
+  return
+end
 
 class ContinuationTest < QueenTest
   class ImportJob < ScriptJob
