@@ -67,7 +67,7 @@ def test(site: Site) -> None:
     for _ in range(3):
         n.rows("SELECT queen.enqueue('neighbour', '1')")
     check("a hint ends a watch", neighbour.result())
-    check("hints are counted", [now - then for now, then in zip(p.rows(hints)[0], before)], [1, 1, 2, 0])
+    check("hints are counted", [new - old for new, old in zip(p.rows(hints)[0], before)], [1, 1, 2, 0])
     node.set("queen.databases", "postgres")
     hinting = "SELECT queen_node.has_work('busy', 'default', NULL), queen.enqueue('busy', '1')"
     until("without a background worker, they are dropped", lambda: n.rows(hinting) and p.rows(hints)[0][3] > before[3])

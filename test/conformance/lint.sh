@@ -9,8 +9,9 @@ libraries=(cli/src/worker clients/{python/src,node/src,ruby/lib} examples/{go,ja
 # absent WHAT PATTERN PATH…: a path that has moved is a finding, too
 absent() { verdict "$1" "$(grep -rnIE -- "$2" "${@:3}" 2>&1 || true)"; }
 
-# config.ts only lists the settings that node-postgres knows
-verdict "no worker sets lock_timeout" "$(grep -rnI --exclude=config.ts lock_timeout "${libraries[@]}" 2>&1 || true)"
+# one line of config.ts only lists settings that node-postgres knows
+listed="/config\.ts:[0-9]*:  'statement_timeout', 'lock_timeout', "
+verdict "no worker sets lock_timeout" "$(grep -rnI lock_timeout "${libraries[@]}" 2>&1 | grep -v "$listed" || true)"
 # elsewhere, the libraries show it to the application
 absent "no worker reads last_error" '\blast_error' "${workers[@]}"
 absent "no worker has a table of delays" \

@@ -1,4 +1,4 @@
-# The server's clock is days wrong for a moment, and is then corrected.
+# The server's clock is far off for a moment, and is then corrected.
 # tier: more
 use strict;
 use warnings;
@@ -12,7 +12,7 @@ use Queen;
 use Test::More;
 
 # PostgreSQL's checkpointer fails an assertion if the clock goes back by over 24 days in all.
-my ($hour, $far) = (3600, 11 * 86400);
+my ($hour, $far) = (3600, 86400 * (PostgreSQL::Test::Utils::check_pg_config('#define USE_ASSERT_CHECKING 1') ? 11 : 365));
 my $node = with_clock(sub { new_node('clock_ahead', settings => "queen.maintain_interval = 60\n" . clock_settings()) });
 
 sub sql { return $node->safe_psql('postgres', $_[0]); }

@@ -12,7 +12,7 @@ export class Retry extends Error {
   }
 }
 
-/** Thrown by a handler or a codec's `decode`: the message comes again after `delay`, without using an attempt. */
+/** Thrown by a handler or a codec's `decode`: the message is redelivered after `delay`, and uses no attempt. */
 export class Postpone extends Error {
   override name = 'Postpone';
   /** In milliseconds. */

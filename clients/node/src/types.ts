@@ -66,7 +66,7 @@ export interface CronOptions extends Pick<EnqueueOptions, 'priority' | 'ttl' | '
   misfire?: 'once' | 'skip';
   /** Adds no job while the rule's last one is in this condition. */
   skipWhile?: 'waiting' | 'unfinished';
-  /** Adds no job while another has this key, whoever has enqueued that. */
+  /** Skips a run while any job of the queue holds this key. */
   dedupKey?: string;
   partition?: string;
 }

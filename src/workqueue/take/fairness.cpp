@@ -39,7 +39,7 @@ find_delivered(const Take *take, const MessageRow *row)
 	return found != nullptr && found->key == message_key(row) && ItemPointerEquals(&found->tid, &tid) ? found : nullptr;
 }
 
-/* A job has only one, so these need no bound, and a batch that has failed comes again in one piece. */
+/* First retries need no bound, since each job has only one. Exempting them keeps a failed batch together. */
 bool
 is_first_retry(const MessageRow *row)
 {

@@ -52,7 +52,7 @@ def commits_at_once(conn: Any) -> bool:
 
 
 def is_proxy(conn: Any) -> bool:
-    """Whoever passes django.db.connection means the current transaction, while connections[alias] is a choice."""
+    """django.db.connection stands for the current transaction; connections[alias] is an explicit choice."""
     return type(conn).__name__.endswith("ConnectionProxy")
 
 
