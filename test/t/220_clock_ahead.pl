@@ -11,9 +11,9 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-# PostgreSQL's checkpointer fails an assertion if the clock goes back by over 24 days in all.
-my ($hour, $far) = (3600, 86400 * (PostgreSQL::Test::Utils::check_pg_config('#define USE_ASSERT_CHECKING 1') ? 11 : 365));
 my $node = with_clock(sub { new_node('clock_ahead', settings => "queen.maintain_interval = 60\n" . clock_settings()) });
+# PostgreSQL's checkpointer fails an assertion if the clock goes back by over 24 days in all.
+my ($hour, $far) = (3600, 86400 * (sql('SHOW debug_assertions') eq 'on' ? 11 : 365));
 
 sub sql { return $node->safe_psql('postgres', $_[0]); }
 sub kept { return sql("CALL queen.maintain(); SELECT string_agg(message::text, ' ') FROM queen.peek('$_[0]')"); }
