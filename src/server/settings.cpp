@@ -6,6 +6,7 @@
 #include "server/settings.h"
 
 #include "core/traceparent.h"
+#include "server/sizes.h"
 
 namespace queen
 {
@@ -13,18 +14,14 @@ namespace queen
 /* These initial values are the settings' defaults. */
 bool setting_auto_create = true;
 int setting_collect_interval = 15;
-int setting_dedup_size = 128 * 1024;
 int setting_flush_timeout = 10000;
 bool setting_hotlist = true;
 int setting_hotlist_idle_sweep_interval = 300;
 int setting_hotlist_reseed_interval = 30;
-int setting_hotlist_size = 64 * 1024;
 int setting_hotlist_window_batch = 100;
-int setting_limits_size = 32 * 1024;
 bool setting_log_hotlist = false;
 int setting_log_hotlist_rings = 10;
 int setting_maintain_interval = 60;
-int setting_partition_cache_size = 64 * 1024;
 int setting_partition_expiry = 7 * 24 * 60 * 60;
 int setting_max_groups = 0;
 int setting_max_new_partitions = 0;
@@ -33,10 +30,6 @@ int setting_node = -1;
 int setting_overdue_limit = 0;
 int setting_push_buffer_size = 16384;
 bool setting_require_tenant = false;
-int setting_state_consumers = 100000;
-int setting_state_groups = 10000;
-int setting_state_queues = 10000;
-int setting_throughput_size = 32 * 1024;
 int setting_timer_batch = 1000; /* 7.4 us a timer; 16 at 100, 7.7 at 10,000 */
 bool setting_timers = true;
 int setting_wake_interval = 5;
@@ -44,9 +37,6 @@ int setting_wait_poll_interval = 1000;
 
 namespace
 {
-
-/* Less would leave each shard only a few dozen candidates. */
-constexpr int min_hotlist_size = 1024;
 
 constinit char *databases_text = nullptr;
 constinit char *hotlist_trace_text = nullptr;
@@ -121,15 +111,6 @@ check_databases(char **newval, void **extra, GucSource source)
 	list_free(names);
 	pfree(copy);
 	return is_list;
-}
-
-static bool
-check_hotlist_size(int *newval, void **extra, GucSource source)
-{
-	if (*newval == 0 || *newval >= min_hotlist_size)
-		return true;
-	GUC_check_errdetail("The value must be 0 or at least %d kB.", min_hotlist_size);
-	return false;
 }
 
 static bool
@@ -227,9 +208,9 @@ define_bool(const char *name, bool *variable, GucContext context, const char *su
 
 static void
 define_int(const char *name, int *variable, int least, int most, GucContext context, int unit, const char *summary,
-		   const char *detail, GucIntCheckHook check = nullptr)
+		   const char *detail)
 {
-	DefineCustomIntVariable(name, summary, detail, variable, *variable, least, most, context, unit, check, nullptr,
+	DefineCustomIntVariable(name, summary, detail, variable, *variable, least, most, context, unit, nullptr, nullptr,
 							nullptr);
 }
 
@@ -253,16 +234,11 @@ define_hotlist_settings()
 		"queen.hotlist_reseed_interval", &setting_hotlist_reseed_interval, 0, INT_MAX / 1000, PGC_SIGHUP, GUC_UNIT_S,
 		"Sets the interval between checks of the hot-list against the tables.",
 		"The interval is lengthened if necessary, so that these take at most a hundredth of a core. 0 disables them.");
-	define_int("queen.hotlist_size", &setting_hotlist_size, 0, MAX_KILOBYTES, at_start(), GUC_UNIT_KB,
-			   "Sets the memory of the hot-list, shared by all databases.", "0 disables the hot-list.",
-			   check_hotlist_size);
 	DefineCustomStringVariable(
 		"queen.hotlist_trace", "Logs what the hot-list does for queues whose names begin with this.",
 		"An empty string disables it.", &hotlist_trace_text, "", PGC_SUSET, 0, nullptr, nullptr, nullptr);
 	define_int("queen.hotlist_window_batch", &setting_hotlist_window_batch, 1, 1000000, at_start(), 0,
 			   "Sets the default of the queue option window_batch.", nullptr);
-	define_int("queen.limits_size", &setting_limits_size, 64, Min(MAX_KILOBYTES, 64 * 1024 * 1024), at_start(),
-			   GUC_UNIT_KB, "Sets the amount of shared memory for queue limits and key scheduling.", nullptr);
 	define_bool("queen.log_hotlist", &setting_log_hotlist, PGC_SIGHUP,
 				"Logs the state of the hot-list every 30 seconds.", nullptr);
 	define_int("queen.log_hotlist_rings", &setting_log_hotlist_rings, 0, log_hotlist_max_rings, PGC_SIGHUP, 0,
@@ -289,14 +265,12 @@ settings_init()
 	DefineCustomStringVariable("queen.databases", "Lists the databases that get background workers.",
 							   "An empty list means all databases that have the extension.", &databases_text, "",
 							   PGC_SIGHUP, GUC_LIST_INPUT, check_databases, nullptr, nullptr);
-	define_int("queen.dedup_size", &setting_dedup_size, 0, Min(MAX_KILOBYTES, 64 * 1024 * 1024), at_start(),
-			   GUC_UNIT_KB, "Sets the amount of shared memory for the dedup keys of log queues.",
-			   "Keys that do not fit cost more time and WAL. 0 disables it.");
 	define_int(
 		"queen.flush_timeout", &setting_flush_timeout, 0, INT_MAX, PGC_USERSET, GUC_UNIT_MS,
 		"Sets the maximum time that a commit with pushes waits for a lock.",
 		"statement_timeout does not apply to commits. Elsewhere, a shorter lock_timeout applies. 0 disables the timeout.");
 	define_hotlist_settings();
+	sizes_init(at_start());
 	define_int("queen.maintain_interval", &setting_maintain_interval, 0, INT_MAX / 1000, PGC_SIGHUP, GUC_UNIT_S,
 			   "Sets the interval between clean-ups by background workers.",
 			   "0 disables them; then call queen.maintain().");
@@ -307,9 +281,6 @@ settings_init()
 			   "0 means no limit. Applies only if queen is preloaded.");
 	define_int("queen.max_queues", &setting_max_queues, 0, INT_MAX, PGC_SUSET, 0,
 			   "Sets the maximum number of queues of a tenant.", "0 means no limit. Can be set for roles.");
-	define_int("queen.partition_cache_size", &setting_partition_cache_size, 64, MAX_KILOBYTES, at_start(), GUC_UNIT_KB,
-			   "Sets the amount of shared memory in which pushes find partitions and their ends.",
-			   "A partition takes 62 bytes. Pushes to partitions that do not fit are slower.");
 	define_int("queen.partition_expiry", &setting_partition_expiry, 0, INT_MAX, PGC_SUSET, GUC_UNIT_S,
 			   "Sets the time after which empty partitions are deleted.",
 			   "0 keeps them. The next push to a deleted partition creates it again.");
@@ -324,21 +295,9 @@ settings_init()
 			   "More messages wait for the commit in a temporary file.");
 	define_bool("queen.require_tenant", &setting_require_tenant, PGC_SUSET, "Requires queen.tenant to be set.",
 				"If on, calls of sessions without a tenant are errors.");
-	define_int("queen.state_consumers", &setting_state_consumers, 0, 10000000, at_start(), 0,
-			   "Sets the number of rows of pg_stat_queen_consumers, of all databases, beyond 16 for each session.",
-			   "A session has one for each queue or group that it consumes from. Each takes about 150 bytes.");
-	define_int("queen.state_groups", &setting_state_groups, 64, 1000000, at_start(), 0,
-			   "Sets the number of consumer groups with statistics, of all databases.",
-			   "Each takes about 1,650 bytes. Each database reserves room for 64 at a time.");
-	define_int("queen.state_queues", &setting_state_queues, 64, 1000000, at_start(), 0,
-			   "Sets the number of queues with statistics, of all databases.",
-			   "Each takes about 2,850 bytes. Each database reserves room for 64 at a time.");
 	DefineCustomStringVariable("queen.tenant", "Sets the tenant whose queues the session uses, a UUID.",
 							   "A superuser sets it for a role with ALTER ROLE ... SET.", &tenant_text, "", PGC_SUSET,
 							   0, check_tenant, assign_tenant, nullptr);
-	define_int("queen.throughput_size", &setting_throughput_size, 0, 16 * 1024 * 1024, at_start(), GUC_UNIT_KB,
-			   "Sets the memory for the history that queen.throughput() shows, of all databases.",
-			   "A queue or group takes 48 bytes for each minute in which it changes. 0 disables the history.");
 	define_int("queen.timer_batch", &setting_timer_batch, 1, 10000, PGC_SIGHUP, 0,
 			   "Sets the number of timers that are delivered in one transaction.", nullptr);
 	define_bool("queen.timers", &setting_timers, PGC_SIGHUP, "Enables the delivery of timers by background workers.",

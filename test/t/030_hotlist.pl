@@ -300,7 +300,7 @@ is($sql->($pop->('same', 9)), 'x:0', 'without a pool pops ask the tables');
 is($sql->('SELECT count(*) FROM queen.pg_stat_queen_hotlist_pool') . $err->('postgres', "SELECT queen.hotlist_reseed('same', 'default')"), "055000", 'and there is nothing to see');
 $node->append_conf('postgresql.conf', 'queen.hotlist_size = 100kB');
 $node->restart;
-is($sql->('SHOW queen.hotlist_size'), '64MB', 'a pool that is too small is not made: the default is');
+is($sql->('SHOW queen.hotlist_size'), '8MB', 'a pool that is too small is not made: the default is');
 like(slurp_file($node->logfile), qr/invalid value for parameter "queen.hotlist_size": 100/, 'and the log says why');
 
 check_log($node);
