@@ -1,15 +1,15 @@
 /*
  * published.cpp: the state of queues in shared memory. See published.h; README.md says how databases share it.
  *
- * Raises for memory only. Locks: two LWLocks. A collector holds `filling` while it writes chunks that are not shown
- * yet, and also `showing` for the swap. Readers share `showing` while they read. Laid out in the postmaster; written
- * by keepers and by queen.collect().
+ * Raises for memory only. Locks: one LWLock, exclusive while a collection is copied in. Laid out in the postmaster;
+ * written by keepers and by queen.collect().
  */
 #include "monitor/published.h"
 
 #include "server/clock.h"
 #include "server/memory/shared_memory.h"
 #include "server/settings.h"
+#include "server/sizes.h"
 
 namespace queen
 {
@@ -17,83 +17,11 @@ namespace queen
 namespace
 {
 
-constexpr int chunk_rows = published_chunk_rows;
-
-int
-chunks_for(int rows)
-{
-	return (rows + chunk_rows - 1) / chunk_rows;
-}
-
-/* Rows in a list of chunks. */
-struct Chain
+/* The rows of one database. Those of all databases lie side by side, without gaps. */
+struct RowRange
 {
 	int first;
-	int rows;
-};
-
-/* Twice as many chunks as may be shown, because a collection is written while the last one is still in use. */
-template <typename Row>
-struct RowPool
-{
-	int quota; /* chunks that may be shown, less those in use */
-	int first_free;
-	int *next; /* of each chunk; all processes map the memory at the same address */
-	Row *rows;
-
-	static Size
-	size_for(int max_rows)
-	{
-		return MAXALIGN((sizeof(Row) * chunk_rows + sizeof(int)) * 2 * (Size) chunks_for(max_rows));
-	}
-
-	/* Does not touch the rows, so unused ones take no physical memory. */
-	void
-	lay_out(char *at, int max_rows)
-	{
-		quota = chunks_for(max_rows);
-		rows = (Row *) at;
-		next = (int *) (rows + 2 * quota * chunk_rows);
-		for (int i = 0; i < 2 * quota; i++)
-			next[i] = i + 1;
-	}
-
-	/* Store as many rows as will be within the quota once `replaced` is released. */
-	Chain
-	store(const Row *from, int count, Chain replaced)
-	{
-		const Chain chain = {first_free, Min(count, (quota + chunks_for(replaced.rows)) * chunk_rows)};
-
-		for (int done = 0; done < chain.rows; done += chunk_rows)
-		{
-			memcpy(rows + first_free * chunk_rows, from + done, sizeof(Row) * Min(chain.rows - done, chunk_rows));
-			first_free = next[first_free];
-			quota--;
-		}
-		return chain;
-	}
-
-	void
-	list(Chain chain, LocalArray<const Row *> *chunks) const
-	{
-		chunks->reserve(chunks_for(chain.rows));
-		for (int done = 0, chunk = chain.first; done < chain.rows; done += chunk_rows, chunk = next[chunk])
-			chunks->append(rows + chunk * chunk_rows);
-	}
-
-	void
-	release(Chain chain)
-	{
-		for (int i = 0; i < chunks_for(chain.rows); i++)
-		{
-			const int chunk = chain.first;
-
-			chain.first = next[chunk];
-			next[chunk] = first_free;
-			first_free = chunk;
-			quota++;
-		}
-	}
+	int count;
 };
 
 /* A free slot is all zero. */
@@ -101,116 +29,156 @@ struct PublishedSlot
 {
 	Oid database;
 	Oid install_id;
-	Chain queues;
-	Chain groups;
+	RowRange queues;
+	RowRange groups;
 	CollectorRecord record;
 };
 
-/* The pools' chunks follow it. */
+/* The reserved slots and rows follow it. */
 struct PublishedShared
 {
-	LWLockPadded showing;
-	LWLockPadded filling;
-	RowPool<QueueState> queues;
-	RowPool<GroupState> groups;
-	PublishedSlot slots[published_max_databases];
+	LWLockPadded lock;
+	ArrayExtents slots;
+	ArrayExtents queues;
+	ArrayExtents groups;
+	int slot_count; /* including those that were freed */
+	int queue_count;
+	int group_count;
 };
 
+constexpr int reserved_slots = 64;
+
 constinit PublishedShared *memory = nullptr;
-constinit bool is_private = false; /* it is this session's own, and needs no locks */
+constinit bool is_private = false; /* it is this session's own, and needs no lock */
+constinit GrowingArray<PublishedSlot> slots = {};
+constinit GrowingArray<QueueState> queue_rows = {};
+constinit GrowingArray<GroupState> group_rows = {};
+
+/* The settings count in steps of 64. */
+int
+rows_for(int setting)
+{
+	return (int) TYPEALIGN(64, setting);
+}
 
 Size
 measure()
 {
-	return MAXALIGN(sizeof(PublishedShared)) + RowPool<QueueState>::size_for(setting_state_queues) +
-		   RowPool<GroupState>::size_for(setting_state_groups);
+	return sizeof(PublishedShared) + sizeof(PublishedSlot) * reserved_slots +
+		   sizeof(QueueState) * (Size) rows_for(size_reserved(&setting_state_queues)) +
+		   sizeof(GroupState) * (Size) rows_for(size_reserved(&setting_state_groups));
 }
 
+/* Does not touch the rows, so unused ones take no physical memory. */
 void
 lay_out(void *at)
 {
-	char *chunks = (char *) at + MAXALIGN(sizeof(PublishedShared));
+	auto *shared = (PublishedShared *) memset(at, 0, sizeof(PublishedShared));
+	char *next = shared->slots.lay_out((char *) (shared + 1), sizeof(PublishedSlot), reserved_slots, PG_INT32_MAX);
 
-	memory = (PublishedShared *) memset(at, 0, sizeof(PublishedShared));
-	memory->queues.lay_out(chunks, setting_state_queues);
-	memory->groups.lay_out(chunks + RowPool<QueueState>::size_for(setting_state_queues), setting_state_groups);
+	next = shared->queues.lay_out(next, sizeof(QueueState), rows_for(size_reserved(&setting_state_queues)),
+								  rows_for(setting_state_queues));
+	(void) shared->groups.lay_out(next, sizeof(GroupState), rows_for(size_reserved(&setting_state_groups)),
+								  rows_for(setting_state_groups));
 	if (!is_private)
-	{
-		const int tranche = LWLockNewTrancheId("queen_state");
+		LWLockInitialize(&shared->lock.lock, LWLockNewTrancheId("queen_state"));
+}
 
-		LWLockInitialize(&memory->showing.lock, tranche);
-		LWLockInitialize(&memory->filling.lock, tranche);
+void
+attach(void *at)
+{
+	memory = (PublishedShared *) at;
+	slots.attach(&memory->slots);
+	queue_rows.attach(&memory->queues);
+	group_rows.attach(&memory->groups);
+}
+
+void
+unlock()
+{
+	if (!is_private)
+		LWLockRelease(&memory->lock.lock);
+}
+
+/* Afterwards, all slots and rows in use are mapped. */
+void
+lock(LWLockMode mode)
+{
+	while (!is_private)
+	{
+		(void) LWLockAcquire(&memory->lock.lock, mode);
+		if (!slots.is_behind() && !queue_rows.is_behind() && !group_rows.is_behind())
+			return;
+		unlock();
+		slots.catch_up();
+		queue_rows.catch_up();
+		group_rows.catch_up();
 	}
 }
 
-void
-lock(LWLockPadded *padded, LWLockMode mode)
-{
-	if (!is_private)
-		(void) LWLockAcquire(&padded->lock, mode);
-}
-
-void
-unlock(LWLockPadded *padded)
-{
-	if (!is_private)
-		LWLockRelease(&padded->lock);
-}
-
-[[maybe_unused]] bool
-is_exclusive(LWLockPadded *padded)
-{
-	return is_private || LWLockHeldByMeInMode(&padded->lock, LW_EXCLUSIVE);
-}
-
-void
-lock_both()
-{
-	Assert(is_private || !LWLockHeldByMe(&memory->showing.lock));
-	lock(&memory->filling, LW_EXCLUSIVE);
-	lock(&memory->showing, LW_EXCLUSIVE);
-}
-
-void
-unlock_both()
-{
-	unlock(&memory->showing);
-	unlock(&memory->filling);
-}
-
+/* A process mostly asks for its own database, so the search begins where the last one ended. */
 PublishedSlot *
 find(Oid database)
 {
-	Assert(is_private || LWLockHeldByMe(&memory->showing.lock));
-	for (PublishedSlot &slot : memory->slots)
-		if (slot.database == database)
-			return &slot;
+	static constinit int at = 0;
+
+	Assert(is_private || LWLockHeldByMe(&memory->lock.lock));
+	for (int left = memory->slot_count; left > 0; left--, at = (at + 1) % memory->slot_count)
+		if (slots[at].database == database)
+			return &slots[at];
 	return nullptr;
 }
 
-/* Call use(slot) under `showing`, if this database has a slot. */
+/* Call use(slot) under the lock, if the database has a slot. */
 template <typename Use>
 void
-with_own_slot(LWLockMode mode, Use use)
+with_slot(Oid database, LWLockMode mode, Use use)
 {
 	if (memory == nullptr)
 		return;
-	lock(&memory->showing, mode);
-	if (PublishedSlot *slot = find(MyDatabaseId))
+	lock(mode);
+	if (PublishedSlot *slot = find(database))
 		use(slot);
-	unlock(&memory->showing);
+	unlock();
+}
+
+/*
+ * Replace a database's rows with as many as fit. If their number changes they move to the end, so that the databases
+ * that do not change come to rest at the front.
+ */
+template <typename Row>
+void
+replace_rows(const GrowingArray<Row> &rows, int *used, PublishedSlot *slot, RowRange PublishedSlot::*member,
+			 const Row *from = nullptr, int count = 0)
+{
+	const RowRange old = slot->*member;
+
+	Assert(is_private || LWLockHeldByMeInMode(&memory->lock.lock, LW_EXCLUSIVE));
+	count = Min(count, rows.capacity - *used + old.count);
+	if (count != old.count)
+	{
+		*used -= old.count;
+		for (int i = old.first; old.count > 0 && i < *used; i++)
+			rows[i] = rows[i + old.count];
+		for (int i = 0; i < memory->slot_count; i++)
+			if ((slots[i].*member).first > old.first)
+				(slots[i].*member).first -= old.count;
+		slot->*member = {*used, count};
+		*used += count;
+	}
+	for (int i = 0; i < count; i++)
+		rows[(slot->*member).first + i] = from[i];
 }
 
 void
-release_rows(const PublishedSlot *slot)
+free_slot(PublishedSlot *slot)
 {
-	Assert(is_exclusive(&memory->filling) && is_exclusive(&memory->showing));
-	memory->queues.release(slot->queues);
-	memory->groups.release(slot->groups);
-	Assert(memory->queues.quota >= 0 && memory->groups.quota >= 0);
+	replace_rows(queue_rows, &memory->queue_count, slot, &PublishedSlot::queues);
+	replace_rows(group_rows, &memory->group_count, slot, &PublishedSlot::groups);
+	*slot = {};
 }
 
-/* Take both locks, and return this database's slot; null if none is free. */
+/* Take the lock, and return this database's slot; null if none is free. */
 PublishedSlot *
 lock_and_enter(Oid install_id)
 {
@@ -218,26 +186,55 @@ lock_and_enter(Oid install_id)
 
 	if (memory == nullptr)
 	{
+		void *own = MemoryContextAllocHuge(TopMemoryContext, measure());
+
 		is_private = true;
-		lay_out(MemoryContextAllocHuge(TopMemoryContext, measure()));
+		lay_out(own);
+		attach(own);
 	}
-	lock_both();
+	lock(LW_EXCLUSIVE);
 	slot = find(MyDatabaseId);
 	if (slot == nullptr)
 		slot = find(InvalidOid);
+	if (slot == nullptr && memory->slot_count < slots.capacity)
+		*(slot = &slots[memory->slot_count++]) = {};
 	/* it is free, or the extension was recreated */
 	if (slot != nullptr && slot->install_id != install_id)
 	{
-		release_rows(slot);
+		free_slot(slot);
 		*slot = {MyDatabaseId, install_id};
 	}
 	return slot;
 }
 
+/* The same, with room for a collection as far as the settings and the system allow. */
+PublishedSlot *
+lock_with_room(Oid install_id, const Collection *collection)
+{
+	ArrayMapping *growable[] = {&slots, &queue_rows, &group_rows};
+
+	for (;;)
+	{
+		PublishedSlot *slot = lock_and_enter(install_id);
+		const PublishedSlot own = slot != nullptr ? *slot : PublishedSlot{};
+		const int needed[] = {memory->slot_count + (slot == nullptr),
+							  memory->queue_count - own.queues.count + collection->queues.count,
+							  memory->group_count - own.groups.count + collection->groups.count};
+		Size i = 0;
+
+		while (i < lengthof(needed) && (growable[i] == nullptr || needed[i] <= growable[i]->capacity))
+			i++;
+		if (i == lengthof(needed))
+			return slot;
+		unlock();
+		if (!growable[i]->grow())
+			growable[i] = nullptr;
+	}
+}
+
 void
 count_attempt(CollectorRecord *record, const CollectorAttempt &attempt, bool failed)
 {
-	Assert(is_exclusive(&memory->showing));
 	record->attempts++;
 	record->attempted = monotonic_now();
 	record->failing = failed;
@@ -280,7 +277,7 @@ copy_queue(const PublishedRows &rows, const QueueState &queue, Collection *copy)
 void
 published_init()
 {
-	static constinit SharedPart part = {"queen state", 0, lay_out, attach_to<memory>, published_forget, measure};
+	static constinit SharedPart part = {"queen state", 0, lay_out, attach, published_forget, measure};
 
 	shared_memory_join(&part);
 }
@@ -288,34 +285,28 @@ published_init()
 void
 publish_collection(const CollectorAttempt &attempt, const Collection *collection, int64 collected)
 {
-	PublishedSlot *slot = lock_and_enter(attempt.install_id);
+	PublishedSlot *slot = lock_with_room(attempt.install_id, collection);
 
 	if (slot != nullptr && slot->record.collected <= collected)
 	{
 		int group_count = collection->groups.count;
-		Chain queues;
-		Chain groups;
 
-		unlock(&memory->showing);
-		queues = memory->queues.store(collection->queues.items, collection->queues.count, slot->queues);
+		replace_rows(queue_rows, &memory->queue_count, slot, &PublishedSlot::queues, collection->queues.items,
+					 collection->queues.count);
 		/* the groups of queues that were left out come last */
-		while (group_count > 0 && collection->groups.items[group_count - 1].queue >= queues.rows)
+		while (group_count > 0 && collection->groups.items[group_count - 1].queue >= slot->queues.count)
 			group_count--;
-		groups = memory->groups.store(collection->groups.items, group_count, slot->groups);
-
-		lock(&memory->showing, LW_EXCLUSIVE);
-		release_rows(slot);
-		slot->queues = queues;
-		slot->groups = groups;
+		replace_rows(group_rows, &memory->group_count, slot, &PublishedSlot::groups, collection->groups.items,
+					 group_count);
 		slot->record.collected = collected;
 		slot->record.collected_at = collection->now;
-		slot->record.queues = queues.rows;
-		slot->record.left_out_queues = collection->queues.count - queues.rows;
-		slot->record.left_out_groups = collection->groups.count - groups.rows;
+		slot->record.queues = slot->queues.count;
+		slot->record.left_out_queues = collection->queues.count - slot->queues.count;
+		slot->record.left_out_groups = collection->groups.count - slot->groups.count;
 	}
 	if (slot != nullptr)
 		count_attempt(&slot->record, attempt, false);
-	unlock_both();
+	unlock();
 }
 
 void
@@ -333,7 +324,7 @@ published_failure(const CollectorAttempt &attempt, const ErrorData *error)
 		record->last_sqlstate = error->sqlerrcode;
 		strlcpy(record->last_message, message, (Size) size + 1);
 	}
-	unlock_both();
+	unlock();
 }
 
 const QueueState *
@@ -359,29 +350,21 @@ published_open(Oid install_id)
 
 	if (memory == nullptr)
 		return rows;
-	lock(&memory->showing, LW_SHARED);
+	lock(LW_SHARED);
 
 	const PublishedSlot *slot = find(MyDatabaseId);
 
 	if (slot == nullptr || slot->install_id != install_id)
 		return rows;
-	rows = {slot->record.collected_at, slot->queues.rows, slot->groups.rows};
-	/* allocates under the lock: if that fails, nothing has changed and the abort releases the lock */
-	memory->queues.list(slot->queues, &rows.queue_chunks);
-	memory->groups.list(slot->groups, &rows.group_chunks);
-	return rows;
+	return {slot->record.collected_at, slot->queues.count, slot->groups.count, slot->queues.first,
+			slot->groups.first,		   &queue_rows,		   &group_rows};
 }
 
 void
 published_close(PublishedRows *rows)
 {
 	if (memory != nullptr)
-		unlock(&memory->showing);
-	if (rows->queue_chunks.items != nullptr)
-	{
-		pfree(rows->queue_chunks.items);
-		pfree(rows->group_chunks.items);
-	}
+		unlock();
 	*rows = {};
 }
 
@@ -421,7 +404,7 @@ bool
 published_record(Oid install_id, CollectorRecord *record)
 {
 	*record = {};
-	with_own_slot(LW_SHARED, [&](const PublishedSlot *slot) {
+	with_slot(MyDatabaseId, LW_SHARED, [&](const PublishedSlot *slot) {
 		if (slot->install_id == install_id)
 			*record = slot->record;
 	});
@@ -435,16 +418,22 @@ published_has_slot()
 
 	if (memory == nullptr)
 		return true;
-	lock(&memory->showing, LW_SHARED);
-	found = find(MyDatabaseId) != nullptr || find(InvalidOid) != nullptr;
-	unlock(&memory->showing);
-	return found;
+	lock(LW_SHARED);
+	found = memory->slot_count < slots.capacity || find(MyDatabaseId) != nullptr || find(InvalidOid) != nullptr;
+	unlock();
+	return found || slots.grow();
+}
+
+bool
+published_lacks_memory()
+{
+	return queue_rows.was_refused() || group_rows.was_refused();
 }
 
 void
 published_reset_counts()
 {
-	with_own_slot(LW_EXCLUSIVE, [](PublishedSlot *slot) {
+	with_slot(MyDatabaseId, LW_EXCLUSIVE, [](PublishedSlot *slot) {
 		slot->record.attempts = slot->record.failures = 0;
 		slot->record.longest = slot->record.total = 0;
 		slot->record.stats_reset = GetCurrentTimestamp();
@@ -454,15 +443,7 @@ published_reset_counts()
 void
 published_forget(Oid database)
 {
-	if (memory == nullptr)
-		return;
-	lock_both();
-	if (PublishedSlot *slot = find(database))
-	{
-		release_rows(slot);
-		*slot = {};
-	}
-	unlock_both();
+	with_slot(database, LW_EXCLUSIVE, free_slot);
 }
 
 } // namespace queen

@@ -1,19 +1,21 @@
 /*
- * published.h: the last collection of each database, in shared memory of a fixed size.
+ * published.h: the last collection of each database, in shared memory.
  *
  * Only collectors write. Without preload the memory is the session's own, and holds the result of its
- * last queen.collect(). install_id is own_install_id().
+ * last queen.collect(). install_id is own_install_id(). All functions may have to map memory, and raise if that fails,
+ * before they change anything.
  */
 #ifndef QUEEN_MONITOR_PUBLISHED_H
 #define QUEEN_MONITOR_PUBLISHED_H
 
 #include "hotlist/pool.h"
 #include "monitor/collection.h"
+#include "server/memory/growing_array.h"
 
 namespace queen
 {
 
-inline constexpr int published_max_databases = 64;
+inline constexpr int published_max_databases = PG_INT32_MAX;
 
 /*
  * The history of a database's collections. Durations are microseconds, and a time of 0 means never. The wall clock may
@@ -53,14 +55,12 @@ void published_init();
 
 /*
  * Replace this database's collection, unless that is newer than `collected`. Queues that do not fit are left out, the
- * newest first. Raises only without preload, for memory, before it changes anything.
+ * newest first.
  */
 void publish_collection(const CollectorAttempt &attempt, const Collection *collection, int64 collected);
 
-/* Record a failure; the last collection stays. Raises like publish_collection. */
+/* Record a failure; the last collection stays. */
 void published_failure(const CollectorAttempt &attempt, const ErrorData *error);
-
-inline constexpr int published_chunk_rows = 64;
 
 /* This database's collection where it lies, which spares the copy of thousands of rows. Empty if there is none. */
 struct PublishedRows
@@ -68,19 +68,21 @@ struct PublishedRows
 	TimestampTz now;
 	int queue_count;
 	int group_count;
-	LocalArray<const QueueState *> queue_chunks;
-	LocalArray<const GroupState *> group_chunks;
+	int first_queue;
+	int first_group;
+	const GrowingArray<QueueState> *all_queues;
+	const GrowingArray<GroupState> *all_groups;
 
 	const QueueState &
 	queue(int index) const
 	{
-		return queue_chunks.items[index / published_chunk_rows][index % published_chunk_rows];
+		return (*all_queues)[first_queue + index];
 	}
 
 	const GroupState &
 	group(int index) const
 	{
-		return group_chunks.items[index / published_chunk_rows][index % published_chunk_rows];
+		return (*all_groups)[first_group + index];
 	}
 
 	/* Call visit(queue) in the order of ids. Rows are too far apart for the processor to fetch them ahead by itself. */
@@ -113,26 +115,29 @@ struct PublishedRows
 	const GroupState *find(const QueueState &of, int64 group_id) const;
 };
 
-/* An LWLock is held until the close, so do not read tables or catalogs meanwhile. Raises for memory only. */
+/* An LWLock is held until the close, so do not read tables or catalogs meanwhile. */
 PublishedRows published_open(Oid install_id);
 void published_close(PublishedRows *rows);
 
-/* A palloc'ed copy of the collection, or with a queue_id of that queue and its groups. Raises for memory only. */
+/* A palloc'ed copy of the collection, or with a queue_id of that queue and its groups. */
 Collection published_collection(Oid install_id, int64 queue_id = 0);
 
-/* Copy a queue's row. Returns false if the queue was created or purged since. Raises for memory only. */
+/* Copy a queue's row. Returns false if the queue was created or purged since. */
 bool published_queue(const QueueRow *queue, QueueState *state, TimestampTz *collected_at);
 
-/* Returns false, and zeros, if no collection was attempted. Never raises. */
+/* Returns false, and zeros, if no collection was attempted. */
 bool published_record(Oid install_id, CollectorRecord *record);
 
-/* Does this database have a slot, or is one free? Never raises. */
+/* Does this database have a slot, or can it get one? Only the system's memory limits them. */
 bool published_has_slot();
 
-/* Reset the counters in this database's record. Never raises. */
+/* Did the system refuse the memory for more rows, when it was last asked? */
+bool published_lacks_memory();
+
+/* Reset the counters in this database's record. */
 void published_reset_counts();
 
-/* Free the slot of a database that no longer has a collector. Never raises. */
+/* Free the slot of a database that is no longer served. Needs no connection to a database. */
 void published_forget(Oid database);
 
 } // namespace queen

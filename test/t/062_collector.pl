@@ -164,10 +164,13 @@ $wait_attempts->(1, 'other');
 $sql->(q{SELECT queen.enqueue('w', '1', 'high')}, 'other');
 $collected->('postgres', 'other');
 is($sql->(q{SELECT string_agg(concat_ws(' ', queue, priority, ready), ', ') FROM queen.pg_stat_queen_queues}, 'other'), 'w high 1, w medium 0, w low 0', 'each database sees its own queues');
+# of 192 queues, the first database takes 64
+$sql->(q{SELECT count(queen.create_queue('filler' || i)) FROM generate_series((SELECT count(*) + 1 FROM queen.queues), 64) i});
+$collected->();
+my $groups_left_out = 150 - 64 + $sql->('SELECT count(*) FROM queen.pg_stat_queen_groups');
 $sql->(q{SELECT count(queen.create_queue('q' || i)), count(queen.subscribe('q' || i, 'g')) FROM generate_series(1, 150) i}, 'other');
 $collected->('postgres', 'other');
-# 3 chunks of 64, of which the first database has one
-is($sql->('SELECT queues, left_out_queues, left_out_groups FROM queen.pg_stat_queen_collector', 'other'), '128|23|150', 'what has no room is left out, and counted');
+is($sql->('SELECT queues, left_out_queues, left_out_groups FROM queen.pg_stat_queen_collector', 'other'), "128|23|$groups_left_out", 'what has no room is left out, and counted');
 is($sql->(q{SELECT string_agg(DISTINCT queue, ' ') FROM queen.pg_stat_queen_queues WHERE queue IN ('w', 'q126', 'q127', 'q128', 'q150')}, 'other'), 'q126 q127 w', 'the youngest are');
 is($sql->('SELECT left_out_queues FROM queen.pg_stat_queen_collector'), '0', 'the other one keeps what it has');
 like($sql->(q{SELECT string_agg(item || ' ' || state, ', ') FROM queen.status() WHERE item = 'state'}, 'other'), qr/^state incomplete$/, 'queen.status() says so');

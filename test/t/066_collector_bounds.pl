@@ -1,4 +1,4 @@
-# Limits of the collector: more databases than slots, a wall clock that is set back, and jobs that are hidden for weeks.
+# Limits of the collector: many databases, a wall clock that is set back, and jobs that are hidden for weeks.
 # tier: long
 use strict;
 use warnings;
@@ -11,31 +11,30 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my $node = with_clock(sub { new_node('collector_bounds', settings => clock_settings() . "queen.databases = 'postgres, d1'\nautovacuum = off\n") });
+my $node = with_clock(sub { new_node('collector_bounds', settings => clock_settings() . "queen.databases = 'postgres'\nautovacuum = off\n") });
 my $sql = sub { my ($what, $db) = @_; return $node->safe_psql($db // 'postgres', $what) };
 my $set = sub { $sql->("ALTER SYSTEM SET $_[0]"); $sql->('SELECT pg_reload_conf()') };
 my $record = 'queen.pg_stat_queen_collector';
 
-# ---- more databases than slots ----
+# ---- many databases ----
+
+my $in_each = sub { my ($what, @numbers) = @_; return $sql->(join('', map { "\\connect d$_\n\\set n $_\n$what;\n" } @numbers)) };
+my $add = q{SELECT FROM generate_series(1, 1 + :n % 3), queen.subscribe(:n || '_' || gen_random_uuid() || generate_series, 'g' || :n); SELECT FROM queen.collect()};
+my $is_own = q{SELECT ARRAY(SELECT queue FROM queen.pg_stat_queen_groups WHERE consumer_group = 'g' || :n ORDER BY 1) =
+	(SELECT array_agg(name::text ORDER BY name) FROM queen.queues)};
 
 $sql->('CREATE DATABASE base');
 $sql->('CREATE EXTENSION queen', 'base');
-$sql->(join('', map { "CREATE DATABASE d$_ TEMPLATE base STRATEGY file_copy;\n\\connect d$_\nSELECT queen.collect();\n" } 1 .. 64));
-my $state = q{SELECT state FROM queen.status() WHERE item = 'state'};
-is($sql->($state, 'd64'), 'off', 'the 64th database has its place');
-is($sql->($state), 'no room', 'the next one has none, and queen.status() says so');
-my ($status, $out, $err) = $node->psql('postgres', 'SELECT queen.collect()', extra_params => [ '-v', 'VERBOSITY=verbose' ]);
-like($err, qr/ERROR:  53400: too many databases with queue statistics/, 'queen.collect() does');
+$sql->(join('', map { "CREATE DATABASE d$_ TEMPLATE base STRATEGY file_copy;\n" } 1 .. 70));
+$in_each->($add, 1 .. 70);
+is($in_each->($is_own, 1 .. 70), join("\n", ('t') x 70), 'each of 70 databases has the statistics of its queues');
+$in_each->($add, 1, 30, 70);
+$in_each->('DROP EXTENSION queen; CREATE EXTENSION queen; SELECT queen.collect()', 2, 66);
+$in_each->($add, 66, 2);
+is($in_each->($is_own, 1 .. 70), join("\n", ('t') x 70), '... also after others have gained and lost some');
 $set->("queen.collect_interval = '1 s'");
 my $task = q{queen.pg_stat_queen_workers WHERE worker = 'keeper' AND task = 'state' AND database = current_database()};
-wait_for_sql($node, "SELECT isfinite(next_run) AND next_run > clock_timestamp() FROM $task", 'the keeper to rest');
-pass('its keeper does not collect all the time what nobody would see');
-# a keeper gives the slot back only if it has started
-wait_for_sql($node, q{SELECT runs > 0 FROM queen.pg_stat_queen_workers WHERE task = 'state' AND database = 'd1'}, 'the keeper of d1');
-$set->("queen.databases = 'postgres'");
-$node->poll_query_until('postgres', "SELECT collected_at IS NOT NULL FROM $record") or die 'timed out: a collection';
-pass('when another database gives its place back, it collects');
-is($sql->($state), 'collected', 'and says that it does');
+wait_for_sql($node, "SELECT collected_at IS NOT NULL FROM $record", 'a collection');
 
 # ---- the clock is set back by an hour ----
 

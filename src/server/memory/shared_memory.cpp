@@ -12,7 +12,7 @@ namespace queen
 namespace
 {
 
-constexpr int max_parts = 32;
+constexpr int max_parts = 48;
 
 constinit const SharedPart *parts[max_parts] = {};
 constinit int part_count = 0;

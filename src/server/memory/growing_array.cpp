@@ -1,0 +1,97 @@
+/*
+ * growing_array.cpp: a shared array that grows into dynamic shared memory. See growing_array.h.
+ *
+ * A dsa_area would raise while it holds its lock if /dev/shm is full, and cannot be indexed.
+ *
+ * Raises as the header says. Locks: those of dsm.c. Laid out in the postmaster, which never maps a segment.
+ */
+#include "server/memory/growing_array.h"
+
+#include "server/clock.h"
+#include "server/transactions/subtransaction.h"
+
+namespace queen
+{
+
+namespace
+{
+
+int
+next_extent_items(const ArrayMapping *array)
+{
+	return Min(array->capacity, array->shared->most - array->capacity);
+}
+
+/* Of two processes that do this at once, one succeeds for both. */
+void
+create_extent(const ArrayMapping *array)
+{
+	dsm_segment *segment = dsm_create(array->shared->item_size * (Size) next_extent_items(array), 0);
+	dsm_handle none = DSM_HANDLE_INVALID;
+
+	dsm_pin_segment(segment);
+	if (!array->shared->handles[array->mapped].compare_exchange_strong(none, dsm_segment_handle(segment)))
+		dsm_unpin_segment(dsm_segment_handle(segment));
+	dsm_detach(segment);
+}
+
+} // namespace
+
+char *
+ArrayExtents::lay_out(char *at, Size size, int reserved_items, int most_items)
+{
+	Assert(reserved_items > 0 && reserved_items <= most_items);
+	start = at;
+	item_size = size;
+	reserved = reserved_items;
+	most = most_items;
+	return at + size * (Size) reserved;
+}
+
+void
+ArrayMapping::attach(ArrayExtents *extents)
+{
+	*this = {extents, extents->reserved, 1, {extents->start}};
+}
+
+void
+ArrayMapping::catch_up()
+{
+	while (is_behind())
+	{
+		dsm_segment *segment = dsm_attach(shared->handles[mapped]);
+
+		if (segment == nullptr)
+			ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+							errmsg("could not map dynamic shared memory segment")));
+		dsm_pin_mapping(segment);
+		starts[mapped++] = (char *) dsm_segment_address(segment);
+		capacity += next_extent_items(this);
+	}
+}
+
+bool
+ArrayMapping::grow(int64 pause)
+{
+	if (!is_behind())
+	{
+		if (capacity == shared->most || !IsTransactionState() || IsInParallelMode() ||
+			(was_refused() && monotonic_now() - shared->refused_at < pause))
+			return false;
+		if (ErrorData *error = try_in_subtransaction([&] { create_extent(this); }))
+		{
+			if (error->sqlerrcode == ERRCODE_QUERY_CANCELED)
+				ReThrowError(error);
+			if (shared->refused_at.exchange(monotonic_now()) == 0)
+				ereport(LOG, (errcode(error->sqlerrcode),
+							  errmsg("could not enlarge the statistics of queen: %s", error->message)));
+			FreeErrorData(error);
+			return false;
+		}
+		shared->refused_at = 0;
+	}
+	catch_up();
+	return true;
+}
+
+} // namespace queen
