@@ -91,7 +91,8 @@ CREATE TABLE queen.log_segments (
 	PRIMARY KEY (partition_id, base_offset)
 );
 ALTER TABLE queen.log_segments ALTER COLUMN blob SET STORAGE EXTERNAL;
--- Truncating the heap takes ACCESS EXCLUSIVE and stalls every push; a log fills the space again anyway.
+-- Truncating the heap takes ACCESS EXCLUSIVE and stalls every push; a log fills the space again anyway. After a backlog, the
+-- compactor truncates it: src/upkeep/space.README.md.
 -- A vacuum takes 31 ms, with a cost delay 298.
 ALTER TABLE queen.log_segments SET (
 	vacuum_truncate = off, toast.vacuum_truncate = off,
@@ -391,10 +392,16 @@ ALTER TABLE queen.queue_priority_state_shard SET (
 -- A drop, a purge and the clean-up write here, and are needed most when the disk is full: each table has a page from the start, and keeps it.
 ALTER TABLE queen.log_dropped SET (vacuum_truncate = off);
 ALTER TABLE queen.log_starts SET (vacuum_truncate = off);
-INSERT INTO queen.log_dropped VALUES (0, 0, NULL, NULL, now());
-DELETE FROM queen.log_dropped WHERE dropped_id = 0;
-INSERT INTO queen.log_starts VALUES (0, 0, now());
-DELETE FROM queen.log_starts WHERE partition_id = 0;
+-- The rows are rolled back, because a subscriber without queen could not apply them.
+DO $$
+BEGIN
+	INSERT INTO queen.log_dropped VALUES (0, 0, NULL, NULL, now());
+	INSERT INTO queen.log_starts VALUES (0, 0, now());
+	RAISE EXCEPTION 'undo';
+EXCEPTION WHEN raise_exception THEN
+	NULL;
+END
+$$;
 
 -- A dump includes everything but the counts, which are rebuilt as the messages are restored. A restored queue continues where it left off.
 SELECT pg_catalog.pg_extension_config_dump('queen.queues', '');
