@@ -140,10 +140,11 @@ Connection::Connection(const ConnectionOptions &options)
 	const Result found = run("SELECT extversion FROM pg_catalog.pg_extension"
 							 " WHERE extname IN ('queen', 'queen_cluster') ORDER BY extname");
 
-	if (found.empty())
+	if (!found.empty())
+		version_ = found.value().text();
+	else if (options.needs_extension)
 		throw Error(std::string("extension queen is not installed in database \"") + PQdb(get()) + "\"",
 					"Choose another database with -d, or run CREATE EXTENSION queen in this one.");
-	version_ = found.value().text();
 	if (found.size() == 2 && !options.is_local)
 		look_at_cluster(options, found[1][0].view());
 

@@ -41,6 +41,9 @@ struct ConnectionOptions
 
 	/* overrides target_session_attrs */
 	bool must_be_writable = false;
+
+	/* if false, the database may lack the extension, and extension_version is then empty */
+	bool needs_extension = true;
 };
 
 /* The server wants a password, and none was given. */
