@@ -42,7 +42,7 @@ COMMENT ON VIEW queen.pg_stat_queen_storage IS
 COMMENT ON COLUMN queen.pg_stat_queen_storage.live_rows IS 'Estimate of PostgreSQL''s statistics.';
 COMMENT ON COLUMN queen.pg_stat_queen_storage.dead_rows IS 'Estimate of PostgreSQL''s statistics: rows that were deleted or changed and not removed yet. 0 after a crash of the server.';
 COMMENT ON COLUMN queen.pg_stat_queen_storage.heap_bytes IS 'The rows, without what is stored out of line.';
-COMMENT ON COLUMN queen.pg_stat_queen_storage.dead_bytes IS 'Estimate of the space of dead rows within heap_bytes. Later rows reuse it; files do not shrink.';
+COMMENT ON COLUMN queen.pg_stat_queen_storage.dead_bytes IS 'Estimate of the space of dead rows within heap_bytes. Later rows reuse it after a vacuum.';
 COMMENT ON COLUMN queen.pg_stat_queen_storage.toast_bytes IS 'What is stored out of line, such as large messages.';
 COMMENT ON COLUMN queen.pg_stat_queen_storage.index_bytes IS 'All indexes of the table.';
 COMMENT ON COLUMN queen.pg_stat_queen_storage.total_bytes IS 'The total size of the table, including TOAST data and indexes.';

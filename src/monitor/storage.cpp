@@ -5,26 +5,13 @@
  * needs no wait: monitoring must not queue up behind a VACUUM FULL. Runs in backends, also on a standby.
  */
 #include "server/calls/result_rows.h"
+#include "upkeep/space_usage.h"
 
 namespace queen
 {
 
 namespace
 {
-
-/* Null if the relation is locked or gone. Close it with AccessShareLock. */
-Relation
-try_open(Oid id)
-{
-	Relation relation;
-
-	if (!ConditionalLockRelationOid(id, AccessShareLock))
-		return nullptr;
-	relation = try_relation_open(id, NoLock);
-	if (relation == nullptr)
-		UnlockRelationOid(id, AccessShareLock);
-	return relation;
-}
 
 int64
 fork_bytes(Relation relation, ForkNumber fork)
@@ -52,7 +39,7 @@ add_indexes(Relation table, int64 *bytes)
 
 	foreach (cell, RelationGetIndexList(table))
 	{
-		Relation index = try_open(lfirst_oid(cell));
+		Relation index = try_open_to_measure(lfirst_oid(cell));
 
 		if (index == nullptr)
 			return false;
@@ -71,7 +58,7 @@ add_toast(Relation table, int64 *bytes)
 
 	if (!OidIsValid(table->rd_rel->reltoastrelid))
 		return true;
-	toast = try_open(table->rd_rel->reltoastrelid);
+	toast = try_open_to_measure(table->rd_rel->reltoastrelid);
 	if (toast == nullptr)
 		return false;
 	*bytes += all_bytes(toast);
@@ -126,7 +113,7 @@ queen_stat_storage(PG_FUNCTION_ARGS)
 	id = PG_GETARG_OID(0);
 	/* do not reveal the column widths of other tables */
 	if (getExtensionOfObject(RelationRelationId, id) == get_extension_oid("queen", false))
-		table = try_open(id);
+		table = try_open_to_measure(id);
 	if (table != nullptr && table->rd_rel->relkind == RELKIND_RELATION)
 	{
 		const int64 heap = fork_bytes(table, MAIN_FORKNUM);

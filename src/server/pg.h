@@ -21,6 +21,8 @@ extern "C"
 #include <poll.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
 
 #include "access/detoast.h"
 #include "access/genam.h"
@@ -33,6 +35,7 @@ extern "C"
 #include "access/table.h"
 #include "access/tableam.h"
 #include "access/timeline.h"
+#include "access/visibilitymap.h"
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
@@ -81,6 +84,7 @@ extern "C"
 #include "optimizer/planner.h"
 #include "pgstat.h"
 #include "port/pg_bswap.h"
+#include "postmaster/autovacuum.h"
 #include "postmaster/bgworker.h"
 #include "postmaster/interrupt.h"
 #include "replication/logicalworker.h"
@@ -89,6 +93,7 @@ extern "C"
 #include "storage/bufmgr.h"
 #include "storage/condition_variable.h"
 #include "storage/fd.h"
+#include "storage/freespace.h"
 #include "storage/ipc.h"
 #include "storage/itemptr.h"
 #include "storage/latch.h"

@@ -11,6 +11,7 @@
 #include "server/calls/uuids.h"
 #include "server/rights/guards.h"
 #include "server/settings.h"
+#include "server/tables/disk_reserve.h"
 #include "timer_store/delayed.h"
 #include "timer_store/timer_rules.h"
 #include "timers/timers.h"
@@ -115,6 +116,7 @@ schedule_one(FunctionCallInfo fcinfo, const char *function, bool raw)
 	Mode mode;
 
 	guard_write(function);
+	disk_admit(Table::log_timers);
 	name = timer_name_arguments(fcinfo, Right::producer);
 	if (PG_ARGISNULL(2))
 		raise_null_argument(raw ? "payload" : "message");

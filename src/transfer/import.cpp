@@ -18,6 +18,7 @@
 #include "server/calls/uuids.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
+#include "server/tables/disk_reserve.h"
 #include "transfer/fields.h"
 #include "upkeep/dropped.h"
 #include "workqueue/end/history.h"
@@ -388,6 +389,7 @@ Datum
 queen_import_queue(PG_FUNCTION_ARGS)
 {
 	guard_write("queen.import_queue()");
+	disk_admit(Table::messages);
 
 	const ImportArguments arguments = {queue_argument(fcinfo, Right::admin), flag_argument(fcinfo, 2, "append"),
 									   flag_argument(fcinfo, 3, "new_ids")};

@@ -14,6 +14,7 @@
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
+#include "server/tables/disk_reserve.h"
 #include "timer_store/delayed.h"
 
 namespace queen
@@ -28,6 +29,7 @@ target_argument(FunctionCallInfo fcinfo)
 {
 	Name queue = queue_argument(fcinfo, Right::producer);
 
+	disk_admit(Table::log_segments);
 	return push_target(queue, name_argument(fcinfo, 2, "partition"));
 }
 
@@ -55,6 +57,7 @@ add_later(FunctionCallInfo fcinfo, const char *function, bool raw, Datum content
 
 	guard_write(function);
 	queue = queue_argument(fcinfo, Right::producer);
+	disk_admit(Table::log_timers);
 	message.partition = name_argument(fcinfo, 2, "partition");
 	(void) push_check_kind(queue, &record_producer);
 	reserve_queue(setting_tenant(), queue, QueueKind::log);

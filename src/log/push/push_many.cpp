@@ -8,6 +8,7 @@
 #include "message/headers.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
+#include "server/tables/disk_reserve.h"
 
 namespace queen
 {
@@ -150,6 +151,7 @@ Datum
 queen_push_many(PG_FUNCTION_ARGS)
 {
 	guard_push("queen.push_many()");
+	disk_admit(Table::log_segments);
 
 	const Name queue = queue_argument(fcinfo, Right::producer);
 	const Batch batch = batch_arguments(fcinfo);

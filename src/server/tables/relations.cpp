@@ -276,6 +276,13 @@ relations_init()
 	CacheRegisterRelcacheCallback(queen_relcache_callback, (Datum) 0);
 }
 
+Oid
+table_oid(Table table)
+{
+	require_oids();
+	return is_of_later_version((int) table) ? InvalidOid : oids[(int) table];
+}
+
 Relation
 open_table(Table table, LOCKMODE mode)
 {

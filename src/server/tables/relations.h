@@ -56,6 +56,9 @@ void relations_init();
 /* Open and lock a table. Close it with table_close(rel, NoLock). */
 Relation open_table(Table table, LOCKMODE mode);
 
+/* Takes no lock. Invalid if the installed version has no such table. */
+Oid table_oid(Table table);
+
 /* Did the last open_table of this table lock it for writing? Never raises. */
 bool table_is_open_to_write(Relation rel);
 

@@ -5,6 +5,7 @@
  */
 #include "server/tables/table_access.h"
 
+#include "server/tables/disk_reserve.h"
 #include "server/tables/index_writer.h"
 #include "server/transactions/subtransaction.h"
 
@@ -225,6 +226,7 @@ write_heap(Relation table, Write write)
 	const bool push = !HaveRegisteredOrActiveSnapshot();
 
 	Assert(CheckRelationLockedByMe(table, RowExclusiveLock, true));
+	disk_before_write(table);
 	if (push)
 		PushActiveSnapshot(GetTransactionSnapshot());
 	write();

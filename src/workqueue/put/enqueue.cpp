@@ -17,6 +17,7 @@
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
+#include "server/tables/disk_reserve.h"
 #include "server/tables/index_writer.h"
 #include "timer_store/delayed.h"
 #include "workqueue/put/dedup.h"
@@ -216,6 +217,7 @@ enqueue_one(FunctionCallInfo fcinfo, const char *function, bool raw)
 	PutTarget target;
 
 	guard_write(function);
+	disk_admit(Table::messages);
 
 	const Name queue = queue_argument(fcinfo, Right::producer);
 	NewJob job = job_arguments(fcinfo, raw, 0);
@@ -413,6 +415,7 @@ queen_enqueue_batch(PG_FUNCTION_ARGS)
 	NewJob common = {};
 
 	guard_write("queen.enqueue_batch()");
+	disk_admit(Table::messages);
 
 	const Name queue = queue_argument(fcinfo, Right::producer);
 	Jsonb *messages = messages_argument(fcinfo, 1, "queen.enqueue()");
@@ -449,6 +452,7 @@ Datum
 queen_enqueue_many(PG_FUNCTION_ARGS)
 {
 	guard_write("queen.enqueue_many()");
+	disk_admit(Table::messages);
 
 	const Name queue = queue_argument(fcinfo, Right::producer);
 
@@ -486,6 +490,7 @@ Datum
 queen_enqueue_array(PG_FUNCTION_ARGS)
 {
 	guard_write("queen.enqueue_array()");
+	disk_admit(Table::messages);
 
 	const Name queue = queue_argument(fcinfo, Right::producer);
 	const Contents contents = contents_arguments(fcinfo, arrays_messages, arrays_payloads);

@@ -1,0 +1,273 @@
+/*
+ * disk_reserve.cpp: free space, the refusal of producers, and the reserve file. See disk_reserve.h.
+ *
+ * Locks: a table, to read, while the disk is full. The file has none: in a race it ends up a little larger or smaller
+ * than intended. Runs in backends and workers.
+ */
+#include "server/tables/disk_reserve.h"
+
+#include "server/clock.h"
+#include "server/memory/shared_cache.h"
+#include "server/processes/keeper_presence.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* The end of the reserve is for VACUUM and for new processes, each of which needs less than a piece. */
+constexpr int64 last_part = megabyte;
+constexpr int64 piece = 256 * kilobyte;
+
+/* Smaller queues have no file, so that many little databases cost nothing. */
+constexpr int64 min_queue_bytes = 128 * kilobyte;
+
+/* No disk fills faster. */
+constexpr int64 max_bytes_per_microsecond = 4000;
+
+struct Alarm
+{
+};
+using Alarms = SharedCache<Alarm, 64, 8>;
+
+constinit int setting_disk_reserve = 64;
+constinit emit_log_hook_type next_log_hook = nullptr;
+constinit object_access_hook_type next_access_hook = nullptr;
+
+/* Base backups, pg_rewind and pg_checksums skip files with this prefix. */
+struct ReserveFile
+{
+	char path[MAXPGPATH];
+	int64 size;
+
+	ReserveFile()
+	{
+		struct stat status;
+
+		(void) snprintf(path, sizeof(path), "%s/pgsql_tmp.queen_reserve", DatabasePath);
+		size = stat(path, &status) == 0 ? status.st_size : 0;
+	}
+
+	bool
+	shrink_to(int64 wanted) const
+	{
+		return size > Max(wanted, 0) && (wanted <= 0 ? unlink(path) : truncate(path, wanted)) == 0;
+	}
+};
+
+DiskSpace
+measure(const char *directory)
+{
+	struct statvfs status;
+
+	if (statvfs(directory, &status) != 0 || status.f_blocks == 0)
+		return {PG_INT64_MAX, 0};
+	return {(int64) status.f_bavail * (int64) status.f_frsize,
+			Min(setting_disk_reserve * megabyte, (int64) (status.f_blocks / 16) * (int64) status.f_frsize)};
+}
+
+/* Measures only if the disk may have filled up since the last time. Sets *space if it returns true. */
+bool
+is_low(Oid tablespace, DiskSpace *space)
+{
+	struct Ample
+	{
+		Oid tablespace;
+		int64 until;
+	};
+	static constinit Ample known[8] = {};
+	Ample &ample = known[OidIsValid(tablespace) ? 1 + tablespace % (lengthof(known) - 1) : 0];
+	const int64 now = monotonic_now();
+
+	if (setting_disk_reserve == 0 || (ample.tablespace == tablespace && now < ample.until))
+		return false;
+	*space = disk_space(tablespace);
+	ample = {tablespace, now + Min((space->free - space->reserve) / max_bytes_per_microsecond, USECS_PER_SEC)};
+	return space->is_low();
+}
+
+void
+sound_alarm()
+{
+	static constinit int64 quiet_until = 0;
+	const int64 now = monotonic_now();
+
+	if (now < quiet_until)
+		return;
+	quiet_until = now + USECS_PER_SEC;
+	Alarms::insert({}, [](Alarms::Entry &, uint64) {});
+	keeper_wake();
+}
+
+/* By a sample of the free space map: has VACUUM freed a quarter of the file, or as much as the reserve? */
+bool
+has_room(Relation heap, int64 reserve)
+{
+	const int64 blocks = RelationGetNumberOfBlocks(heap);
+	const int64 samples = Min(blocks, 64);
+	int64 empty = 0;
+
+	for (int64 i = 0; i < samples; i++)
+		empty += GetRecordedFreeSpace(heap, (BlockNumber) (i * blocks / samples)) > BLCKSZ / 2;
+	return empty * 4 >= samples || (empty - 1) * blocks / samples * BLCKSZ >= reserve;
+}
+
+bool
+table_has_room(Table which, int64 reserve)
+{
+	Relation table = open_table(which, AccessShareLock);
+	Relation toast = table_open(table->rd_rel->reltoastrelid, AccessShareLock);
+	const bool room =
+		has_room(RelationGetNumberOfBlocks(toast) > RelationGetNumberOfBlocks(table) ? toast : table, reserve);
+
+	table_close(toast, AccessShareLock);
+	table_close(table, NoLock);
+	return room;
+}
+
+/* The bytes are random, because zeros take no space on a file system that compresses. */
+void
+grow(const ReserveFile &file, int64 wanted)
+{
+	const std::span words((uint64 *) palloc(piece), piece / sizeof(uint64));
+	const int fd = OpenTransientFile(file.path, O_WRONLY | O_CREAT | O_APPEND | PG_BINARY);
+	bool written = fd >= 0;
+
+	for (int64 size = file.size; written && size < wanted; size += piece)
+	{
+		CHECK_FOR_INTERRUPTS();
+		for (uint64 &word : words)
+			word = pg_prng_uint64(&pg_global_prng_state);
+		errno = ENOSPC; /* a short write sets none */
+		written = write(fd, words.data(), piece) == piece;
+	}
+	if (!written)
+		ereport(LOG, (errcode_for_file_access(), errmsg("could not write to file \"%s\": %m", file.path)));
+	if (fd >= 0)
+		(void) CloseTransientFile(fd);
+	pfree(words.data());
+}
+
+} // namespace
+
+extern "C"
+{
+/* A new process fails if it cannot write the relation cache's init file. Make room for the next attempt. */
+static void
+queen_disk_log(ErrorData *error)
+{
+	if (error->elevel == FATAL && error->saved_errno == ENOSPC && DatabasePath != nullptr)
+		disk_reserve_rescue();
+	if (next_log_hook != nullptr)
+		next_log_hook(error);
+}
+
+/* If the drop is rolled back, the keeper writes the file again. */
+static void
+queen_disk_access(ObjectAccessType access, Oid class_id, Oid object_id, int sub_id, void *arg)
+{
+	if (next_access_hook != nullptr)
+		next_access_hook(access, class_id, object_id, sub_id, arg);
+	if (access == OAT_DROP && class_id == ExtensionRelationId && object_id == get_extension_oid("queen", true))
+		(void) ReserveFile().shrink_to(0);
+}
+}
+
+DiskSpace
+disk_space(Oid tablespace)
+{
+	char *directory = GetDatabasePath(MyDatabaseId, OidIsValid(tablespace) ? tablespace : MyDatabaseTableSpace);
+	const DiskSpace space = measure(directory);
+
+	pfree(directory);
+	return space;
+}
+
+void
+disk_admit(Table table)
+{
+	DiskSpace space;
+
+	if (!is_low(get_rel_tablespace(table_oid(table)), &space))
+		return;
+	sound_alarm();
+	/* even then its indexes may grow */
+	if (space.free >= space.reserve / 2 && table_has_room(table, space.reserve))
+		return;
+	ereport(
+		ERROR,
+		(errcode(ERRCODE_DISK_FULL), errmsg("could not accept new messages: %s", strerror(ENOSPC)),
+		 errdetail("The disk has %s free, and the last %s are reserved for consumers.", size_in_words(space.free),
+				   size_in_words(space.reserve)),
+		 errhint("Let consumers catch up, purge a queue, or add disk space. queen.disk_reserve sets the reserve.")));
+}
+
+void
+disk_before_write(Relation table)
+{
+	DiskSpace space;
+
+	if (!is_low(table->rd_rel->reltablespace, &space))
+		return;
+	/* in steps, since whatever has filled the disk may take it, too */
+	if (space.free < space.reserve / 4 && !OidIsValid(table->rd_rel->reltablespace))
+	{
+		const ReserveFile file;
+
+		(void) file.shrink_to(Max(file.size - space.reserve / 4, last_part));
+	}
+	sound_alarm();
+}
+
+bool
+disk_take_alarm()
+{
+	return Alarms::find({}, [](Alarms::Entry &entry) { entry = {}; });
+}
+
+void
+disk_reserve_fit(int64 queue_bytes)
+{
+	const DiskSpace space = measure(DatabasePath);
+	const ReserveFile file;
+	const int64 wanted = space.reserve == 0 || queue_bytes < min_queue_bytes
+							 ? 0
+							 : last_part + (Min(queue_bytes, space.reserve) + piece - 1) / piece * piece;
+
+	if (file.size >= wanted)
+		(void) file.shrink_to(wanted);
+	else if (space.free - (wanted - file.size) >= 2 * space.reserve)
+		grow(file, wanted);
+}
+
+void
+disk_reserve_rescue()
+{
+	const ReserveFile file;
+
+	if (measure(DatabasePath).free < piece)
+		(void) file.shrink_to(file.size - piece);
+}
+
+const char *
+size_in_words(int64 bytes)
+{
+	return TextDatumGetCString(DirectFunctionCall1(pg_size_pretty, Int64GetDatum(bytes)));
+}
+
+void
+disk_reserve_init()
+{
+	DefineCustomIntVariable(
+		"queen.disk_reserve", "Sets the disk space that is reserved for consumers.",
+		"New messages are refused if less is free. At most a sixteenth of the disk is reserved. 0 disables the reserve.",
+		&setting_disk_reserve, setting_disk_reserve, 0, 16 * 1024, PGC_SIGHUP, GUC_UNIT_MB, nullptr, nullptr, nullptr);
+	Alarms::init("queen disk alarms");
+	next_log_hook = emit_log_hook;
+	emit_log_hook = queen_disk_log;
+	next_access_hook = object_access_hook;
+	object_access_hook = queen_disk_access;
+}
+
+} // namespace queen

@@ -1,0 +1,354 @@
+/*
+ * space_reclaim.cpp: vacuuming, truncating and reindexing. See space.h and space.README.md.
+ *
+ * Locks: those of VACUUM and REINDEX CONCURRENTLY. It never waits for an exclusive lock on a table, because all callers
+ * would wait behind it. Runs in the compactor.
+ */
+#include "server/clock.h"
+#include "server/processes/loading.h"
+#include "server/settings.h"
+#include "upkeep/space.h"
+#include "upkeep/space_moves.h"
+#include "upkeep/space_plan.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* Callers have the table for so long between two steps of moving rows. */
+constexpr long pause_between_moves_ms = 40;
+
+/* How long to wait for other transactions. A standby, which probably has our settings, must get to report its snapshots. */
+int
+patience_seconds()
+{
+	const int reports_every = pg_strtoint32(GetConfigOption("wal_receiver_status_interval", false, false));
+
+	return Max(Min(setting_maintain_interval, 30), 3 * Min(Max(reports_every, 1), 60));
+}
+
+/* Run fn in a transaction, but in the caller's memory context. */
+template <typename Fn>
+void
+in_transaction(Fn fn)
+{
+	const MemoryContext caller = CurrentMemoryContext;
+
+	SetCurrentStatementStartTimestamp();
+	StartTransactionCommand();
+	PushActiveSnapshot(GetTransactionSnapshot());
+	MemoryContextSwitchTo(caller);
+	fn();
+	/* a command that commits has popped it */
+	if (ActiveSnapshotSet())
+		PopActiveSnapshot();
+	CommitTransactionCommand();
+	MemoryContextSwitchTo(caller);
+	/* a standby holds our locks until it gets the commit */
+	XLogFlush(XactLastCommitEnd);
+}
+
+/* SPI cannot run commands that commit. */
+void
+run_command(const char *command, const char *object)
+{
+	const char *text = psprintf("%s %s", command, object);
+
+	pgstat_report_activity(STATE_RUNNING, text);
+	in_transaction([&] {
+		PlannedStmt *statement = makeNode(PlannedStmt);
+
+		statement->commandType = CMD_UTILITY;
+		statement->utilityStmt = linitial_node(RawStmt, pg_parse_query(text))->stmt;
+		ProcessUtility(statement, text, false, PROCESS_UTILITY_TOPLEVEL, nullptr, nullptr, None_Receiver, nullptr);
+	});
+}
+
+void
+nap(long milliseconds)
+{
+	(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, milliseconds, PG_WAIT_EXTENSION);
+	ResetLatch(MyLatch);
+	CHECK_FOR_INTERRUPTS();
+}
+
+/* Repeat a transaction until it returns true, or the patience is over. */
+template <typename Attempt>
+bool
+keep_trying(long pause_ms, Attempt attempt)
+{
+	const int64 end = monotonic_now() + patience_seconds() * USECS_PER_SEC;
+
+	for (bool done = false;; nap(pause_ms))
+	{
+		in_transaction([&] {
+			MemoryContextSwitchTo(CurTransactionContext);
+			done = attempt();
+		});
+		if (done || monotonic_now() >= end)
+			return done;
+	}
+}
+
+/* Commit a transaction, which no snapshot that exists now can see. */
+TransactionId
+mark_the_present()
+{
+	TransactionId mark = InvalidTransactionId;
+
+	in_transaction([&] { mark = GetCurrentTransactionId(); });
+	return mark;
+}
+
+bool
+standbys_are_past(TransactionId mark)
+{
+	const char *query =
+		psprintf("SELECT FROM pg_stat_replication r LEFT JOIN pg_replication_slots s ON s.active_pid = r.pid "
+				 "WHERE age(coalesce(r.backend_xmin, s.xmin)) >= age('%u'::xid)",
+				 mark);
+
+	(void) SPI_connect();
+
+	const bool past = SPI_execute(query, true, 1) == SPI_OK_SELECT && SPI_processed == 0;
+
+	(void) SPI_finish();
+	return past;
+}
+
+/* A standby replays exclusive locks, and cancels the queries that are in their way. Wait for those that run now. */
+bool
+await_standbys()
+{
+	const TransactionId mark = mark_the_present();
+
+	return keep_trying(100, [&] { return standbys_are_past(mark); });
+}
+
+/* Wait until VACUUM can remove all rows that are deleted now. That includes the wait for standbys. */
+bool
+await_snapshots(Table which)
+{
+	const TransactionId mark = mark_the_present();
+
+	return keep_trying(100, [&] {
+		Relation table = open_table(which, AccessShareLock);
+		const TransactionId oldest = GetOldestNonRemovableTransactionId(table);
+
+		table_close(table, NoLock);
+		return TransactionIdFollows(oldest, mark);
+	});
+}
+
+bool
+measure(Table table, TableUsage *usage)
+{
+	bool measured = false;
+
+	in_transaction([&] {
+		measured = try_lock_extension() == ExtensionLock::locked && !loading_now() && table_usage(table, usage);
+	});
+	return measured;
+}
+
+/* Call visit(heap) for the table and its TOAST table. */
+template <typename Visit>
+void
+each_heap(const TableUsage &usage, Visit visit)
+{
+	in_transaction([&] {
+		for (const Oid id : {usage.heap.id, usage.toast.id})
+			if (Relation heap = try_open_to_measure(id))
+			{
+				visit(heap);
+				relation_close(heap, NoLock);
+			}
+	});
+}
+
+/* VACUUM fails if it cannot extend the visibility map. Do that first, before consumers take what the reserve frees. */
+void
+extend_visibility_map(Relation heap)
+{
+	const BlockNumber blocks = RelationGetNumberOfBlocks(heap);
+	const BlockNumber blocks_per_page = (BLCKSZ - MAXALIGN(SizeOfPageHeaderData)) * BITS_PER_BYTE / BITS_PER_HEAPBLOCK;
+	Buffer buffer = InvalidBuffer;
+
+	if (blocks == 0 || (smgrexists(RelationGetSmgr(heap), VISIBILITYMAP_FORKNUM) &&
+						smgrnblocks(RelationGetSmgr(heap), VISIBILITYMAP_FORKNUM) > (blocks - 1) / blocks_per_page))
+		return;
+	disk_reserve_rescue();
+	visibilitymap_pin(heap, blocks - 1, &buffer);
+	ReleaseBuffer(buffer);
+}
+
+void
+vacuum_table(const TableUsage &usage)
+{
+	if (usage.disk.is_low())
+		each_heap(usage, extend_visibility_map);
+	run_command("VACUUM (TRUNCATE off, INDEX_CLEANUP on)", usage.heap.name);
+}
+
+SpaceObstacle
+move_stragglers(Table table, const TableUsage &usage)
+{
+	Stragglers stragglers = {};
+
+	in_transaction([&] { stragglers = stragglers_find(table, usage); });
+	while (stragglers.rows.count > 0)
+	{
+		/* check again now and then for queries that have begun since */
+		const int64 until = monotonic_now() + 10 * USECS_PER_SEC;
+		const auto step = [&] {
+			if (try_lock_extension() != ExtensionLock::locked || !loading_hold_off() ||
+				!ConditionalLockRelationOid(table_oid(table), AccessExclusiveLock))
+				return false;
+			stragglers_move(table, &stragglers);
+			return true;
+		};
+
+		for (; stragglers.rows.count > 0 && monotonic_now() < until; nap(pause_between_moves_ms))
+			if (!keep_trying(5, step))
+				return SpaceObstacle::lock;
+		if (!await_snapshots(table))
+			return SpaceObstacle::snapshot;
+	}
+	return stragglers.has_fixed ? SpaceObstacle::fixed_rows : SpaceObstacle::none;
+}
+
+SpaceObstacle
+truncate_table(Table table, const TableUsage &usage)
+{
+	/* A session inserts near the page that it used last. Make all ask the free space map, which now offers the front. */
+	each_heap(usage, CacheInvalidateRelcache);
+
+	const SpaceObstacle obstacle = await_snapshots(table) ? move_stragglers(table, usage) : SpaceObstacle::snapshot;
+
+	/* the end may be empty in spite of an obstacle */
+	if (obstacle != SpaceObstacle::none && !await_standbys())
+		return SpaceObstacle::standby;
+	run_command("VACUUM (TRUNCATE on, INDEX_CLEANUP on)", usage.heap.name);
+	return obstacle;
+}
+
+/* These commands wait for older transactions, and leave an invalid index if they give up. So wait before they start. */
+bool
+rebuild_indexes(Table table, const TableUsage &usage)
+{
+	LocalArray<const char *> sparse = {};
+
+	for (const FileUsage &index : usage.indexes)
+		if (index.is_sparse && 2 * index.used < usage.disk.free - usage.disk.reserve / 2)
+			sparse.append(index.name);
+	if (sparse.count + usage.leftovers.count > 0 && !await_snapshots(table))
+		return false;
+	for (const char *name : usage.leftovers)
+		run_command("DROP INDEX CONCURRENTLY IF EXISTS", name);
+	for (const char *name : sparse)
+		run_command("REINDEX INDEX CONCURRENTLY", name);
+	return true;
+}
+
+SpaceObstacle
+work_on(Table table, SpaceWork work)
+{
+	SpaceObstacle obstacle = SpaceObstacle::none;
+	TableUsage before;
+	TableUsage usage;
+
+	if (!measure(table, &before))
+		return SpaceObstacle::lock;
+	vacuum_table(before);
+	if (work == SpaceWork::vacuum)
+		return obstacle;
+	if (before.heap.is_sparse || before.toast.is_sparse)
+		obstacle = truncate_table(table, before);
+
+	/* after the truncation, because a rebuild reads the whole table twice */
+	if (obstacle != SpaceObstacle::standby && obstacle != SpaceObstacle::snapshot && measure(table, &usage) &&
+		!rebuild_indexes(table, usage))
+		obstacle = SpaceObstacle::snapshot;
+	if (!measure(table, &usage))
+		return SpaceObstacle::lock;
+	if (usage.size < before.size)
+		ereport(LOG, (errmsg("table %s was shrunk from %s to %s", usage.heap.name, size_in_words(before.size),
+							 size_in_words(usage.size))));
+	/* VACUUM does not say that it got no lock */
+	return obstacle == SpaceObstacle::none && usage.is_bloated() && usage.waste > before.waste / 2 ? SpaceObstacle::lock
+																								   : obstacle;
+}
+
+SpaceObstacle
+attempt(Table table, SpaceWork work)
+{
+	const MemoryContext caller = CurrentMemoryContext;
+	volatile SpaceObstacle obstacle = SpaceObstacle::error;
+
+	PG_TRY();
+	{
+		ErrorContextCallback context = {
+			error_context_stack, [](void *) { errcontext("reclaiming the space of a table of queen"); }, nullptr};
+
+		error_context_stack = &context;
+		obstacle = work_on(table, work);
+		error_context_stack = context.previous;
+	}
+	PG_CATCH();
+	{
+		HOLD_INTERRUPTS();
+		if (geterrcode() == ERRCODE_LOCK_NOT_AVAILABLE)
+			obstacle = SpaceObstacle::lock;
+		else if (geterrcode() == ERRCODE_DISK_FULL)
+			disk_reserve_rescue();
+		EmitErrorReport();
+		AbortOutOfAnyTransaction();
+		MemoryContextSwitchTo(caller);
+		FlushErrorState();
+		RESUME_INTERRUPTS();
+	}
+	PG_END_TRY();
+	return obstacle;
+}
+
+} // namespace
+
+void
+space_reclaim()
+{
+	const MemoryContext caller = CurrentMemoryContext;
+
+	SetConfigOption("lock_timeout", psprintf("%ds", patience_seconds()), PGC_SUSET, PGC_S_OVERRIDE);
+	/* parallel workers would exceed queen.max_workers */
+	SetConfigOption("max_parallel_maintenance_workers", "0", PGC_SUSET, PGC_S_OVERRIDE);
+	/* commands that commit keep their state there */
+	PortalContext = AllocSetContextCreate(TopMemoryContext, "queen compactor", ALLOCSET_DEFAULT_SIZES);
+	MemoryContextSwitchTo(PortalContext);
+	for (int i = 0; i < (int) Table::count; i++)
+	{
+		const auto table = (Table) i;
+		SpaceWork work = SpaceWork::none;
+
+		in_transaction([&] {
+			if (try_lock_extension() == ExtensionLock::locked)
+				work = space_work_take(table);
+		});
+		if (work == SpaceWork::none)
+			continue;
+
+		const SpaceObstacle obstacle = attempt(table, work);
+
+		in_transaction([&] {
+			if (try_lock_extension() == ExtensionLock::locked)
+				space_work_ended(table, work, obstacle);
+		});
+		MemoryContextReset(PortalContext);
+	}
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(PortalContext);
+	PortalContext = nullptr;
+}
+
+} // namespace queen
