@@ -1,13 +1,19 @@
 /*
- * minutes.cpp: the ring of samples, and its file. See minutes.h.
+ * minutes.cpp: the ring of samples, and its files. See minutes.h.
+ *
+ * If less memory is reserved than the ring's capacity, its older slots spill into a file. If that fails, they are lost.
  *
  * Never raises. Locks: one LWLock, before those of queue/event_counts.cpp. The postmaster saves the ring when it shuts
  * down cleanly, and loads it when it starts. Keepers write it, and backends read it.
  */
 #include "monitor/minutes.h"
 
+#include <algorithm>
+
+#include "server/memory/containers.h"
 #include "server/memory/shared_memory.h"
 #include "server/settings.h"
+#include "server/sizes.h"
 
 namespace queen
 {
@@ -17,6 +23,7 @@ namespace
 
 constexpr const char *file_name = PGSTAT_STAT_PERMANENT_DIRECTORY "/queen_throughput.stat";
 constexpr const char *temporary_name = PGSTAT_STAT_PERMANENT_DIRECTORY "/queen_throughput.tmp";
+constexpr const char *spill_name = PG_STAT_TMP_DIR "/queen_throughput.spill";
 
 /* Changes with the layout of a slot. */
 constexpr uint32 file_magic = 0x51540002;
@@ -33,35 +40,134 @@ struct MinutesShared
 {
 	LWLockPadded lock;
 	uint64 capacity;
-	uint64 tail; /* the oldest mark */
+	uint64 reserved; /* the slots in memory */
+	uint64 tail;	 /* the oldest mark */
+	uint64 spilled;	 /* the slots from the tail up to here are in the file */
+	uint64 recent;	 /* the oldest mark in memory */
 	uint64 head;
+	int32 last_spilled_minute; /* no mark in the file has a later one */
+	bool has_spill_failed;	   /* when samples were last dropped, that was the reason */
 };
 
 constinit MinutesShared *memory = nullptr;
 
 MinuteSlot &
-slot_at(uint64 position)
+in_memory(uint64 position)
 {
-	return ((MinuteSlot *) (memory + 1))[position % memory->capacity];
+	return ((MinuteSlot *) (memory + 1))[position % memory->reserved];
 }
 
-uint64
-next_mark(uint64 position)
+/* ---- spilled slots ---- */
+
+bool
+seek_slot(FILE *file, uint64 position)
 {
-	return position + 1 + slot_at(position).mark.records;
+	return file != nullptr && fseeko(file, (off_t) (position % memory->capacity * sizeof(MinuteSlot)), SEEK_SET) == 0;
 }
+
+void
+move_tail(uint64 mark)
+{
+	memory->tail = mark;
+	memory->spilled = Max(memory->spilled, mark);
+	memory->recent = Max(memory->recent, mark);
+}
+
+/* If this fails, all samples before the recent ones are dropped. */
+void
+write_spilled(uint64 position, const MinuteSlot *slots, uint64 count)
+{
+	FILE *file = AllocateFile(spill_name, memory->tail == memory->spilled ? PG_BINARY_W : PG_BINARY_R "+");
+	const bool written = seek_slot(file, position) && fwrite(slots, sizeof(MinuteSlot), count, file) == count;
+
+	if (file != nullptr && FreeFile(file) == 0 && written)
+		return;
+	if (!memory->has_spill_failed)
+		ereport(LOG, (errcode_for_file_access(), errmsg("could not write file \"%s\": %m", spill_name)));
+	memory->has_spill_failed = true;
+	move_tail(memory->recent);
+}
+
+/* Free some slots of a memory that is full. */
+void
+spill()
+{
+	constexpr uint64 at_once = 1024;
+	const uint64 from = memory->spilled;
+	const uint64 count =
+		std::min({at_once, memory->reserved - from % memory->reserved, memory->capacity - from % memory->capacity});
+
+	for (; memory->recent < from + count; memory->recent += 1 + in_memory(memory->recent).mark.records)
+		memory->last_spilled_minute = Max(memory->last_spilled_minute, in_memory(memory->recent).mark.minute);
+	write_spilled(from, &in_memory(from), count);
+	memory->spilled = Max(memory->spilled, from + count);
+}
+
+/* Reads slots wherever they are. After a failure, those in the file read as zeros and their samples are skipped. */
+struct SlotReader
+{
+	FILE *file = nullptr;
+	bool has_failed = false;
+	uint64 first = 0; /* the position of the buffer */
+	uint64 count = 0;
+	MinuteSlot buffer[128];
+
+	void
+	fill(uint64 position)
+	{
+		if (file == nullptr && (file = AllocateFile(spill_name, PG_BINARY_R)) != nullptr)
+			(void) setvbuf(file, nullptr, _IONBF, 0);
+		first = position - position % memory->capacity % lengthof(buffer);
+		count = seek_slot(file, first) ? fread(buffer, sizeof(MinuteSlot), lengthof(buffer), file) : 0;
+		has_failed = position - first >= count;
+		if (has_failed && file != nullptr && feof(file))
+			ereport(LOG, (errcode(ERRCODE_DATA_CORRUPTED), errmsg("unexpected end of file \"%s\"", spill_name)));
+		else if (has_failed)
+			ereport(LOG, (errcode_for_file_access(), errmsg("could not read file \"%s\": %m", spill_name)));
+	}
+
+	/* Valid until the next call. */
+	const MinuteSlot &
+	at(uint64 position)
+	{
+		static constexpr MinuteSlot zeros = {};
+
+		if (position >= memory->spilled)
+			return in_memory(position);
+		if (!has_failed && position - first >= count)
+			fill(position);
+		return has_failed ? zeros : buffer[position - first];
+	}
+
+	uint64
+	next_mark(uint64 mark)
+	{
+		const uint64 next = mark + 1 + at(mark).mark.records;
+
+		return mark < memory->recent && (has_failed || next > memory->recent) ? memory->recent : next;
+	}
+
+	void
+	close() const
+	{
+		if (file != nullptr)
+			(void) FreeFile(file);
+	}
+};
+
+/* ---- samples ---- */
 
 /* The position of the sample's first record whose queue_id is at least this one, or of the next mark. */
 uint64
-first_record(uint64 mark, int64 queue_id)
+first_record(SlotReader *reader, uint64 mark, int64 queue_id)
 {
 	uint64 low = mark + 1;
 
-	for (uint64 high = next_mark(mark); low < high;)
+	for (uint64 high = reader->next_mark(mark); low < high;)
 	{
 		const uint64 middle = low + (high - low) / 2;
 
-		if (slot_at(middle).record.queue_id < queue_id)
+		if (reader->at(middle).record.queue_id < queue_id)
 			low = middle + 1;
 		else
 			high = middle;
@@ -69,36 +175,73 @@ first_record(uint64 mark, int64 queue_id)
 	return low;
 }
 
-/* Write the mark after the head, with room for its records. The caller adds them, and then moves the head. */
 void
-begin_sample(const MinuteMark &mark)
+add_sample(const MinuteMark &mark, const MinuteRecord *records)
 {
+	SlotReader reader;
+
 	Assert(mark.records < memory->capacity);
 	while (memory->head + 1 + mark.records - memory->tail > memory->capacity)
-		memory->tail = next_mark(memory->tail);
-	slot_at(memory->head).mark = mark;
+	{
+		move_tail(reader.next_mark(memory->tail));
+		memory->has_spill_failed = reader.has_failed;
+	}
+	reader.close();
+	for (uint32 i = 0; i <= mark.records; i++)
+	{
+		if (memory->head == memory->spilled + memory->reserved)
+			spill();
+		in_memory(memory->head++) = i == 0 ? MinuteSlot{mark} : MinuteSlot{.record = records[i - 1]};
+	}
 }
 
 /* Call visit(position, mark) for the marks of this database's tables, oldest first. */
 template <typename Visit>
 void
-each_mark(Oid install_id, uint64 from, Visit visit)
+each_mark(SlotReader *reader, Oid install_id, uint64 from, uint64 until, Visit visit)
 {
 	Assert(LWLockHeldByMe(&memory->lock.lock));
-	for (uint64 at = from; at < memory->head; at = next_mark(at))
+	for (uint64 at = from, next; at < until; at = next)
 	{
-		const MinuteMark &mark = slot_at(at).mark;
+		const MinuteMark mark = reader->at(at).mark;
 
+		next = reader->next_mark(at);
 		if (mark.database == MyDatabaseId && mark.install_id == install_id)
 			visit(at, mark);
 	}
 }
 
-/* ---- the file ---- */
+/* The samples that describe some minutes. */
+struct Replay
+{
+	uint64 from;
+	uint64 until;
+	bool begins_full;
+	int64 sampled; /* of the newest mark of all */
+};
+
+/* If the clock was set back, the minutes are not in order. */
+Replay
+plan_replay(SlotReader *reader, Oid install_id, uint64 from, int64 first, int64 last)
+{
+	Replay replay = {from};
+
+	each_mark(reader, install_id, from, memory->head, [&](uint64 at, const MinuteMark &mark) {
+		if (replay.until == 0 && mark.is_full)
+			replay = {at, 0, true};
+		if (mark.minute >= first && mark.minute <= last)
+			replay.until = at + 1;
+		replay.sampled = mark.sampled;
+	});
+	return replay;
+}
+
+/* ---- across a restart ---- */
 
 void
 save(int code, Datum)
 {
+	SlotReader reader;
 	FILE *file;
 	bool written;
 
@@ -108,7 +251,9 @@ save(int code, Datum)
 	file = AllocateFile(temporary_name, PG_BINARY_W);
 	written = file != nullptr && fwrite(&file_magic, sizeof(file_magic), 1, file) == 1;
 	for (uint64 at = memory->tail; written && at < memory->head; at++)
-		written = fwrite(&slot_at(at), sizeof(MinuteSlot), 1, file) == 1;
+		written = fwrite(&reader.at(at), sizeof(MinuteSlot), 1, file) == 1 && !reader.has_failed;
+	reader.close();
+	(void) remove(spill_name);
 	if (file != nullptr && FreeFile(file) != 0)
 		written = false;
 	if (written)
@@ -122,7 +267,7 @@ save(int code, Datum)
 
 /* Returns false if the file ends in the middle of a sample, or is of another version. */
 bool
-load_samples(FILE *file)
+load_samples(FILE *file, LocalArray<MinuteRecord> *records)
 {
 	MinuteSlot slot;
 	uint32 magic;
@@ -132,20 +277,17 @@ load_samples(FILE *file)
 		return false;
 	while ((got = fread(&slot, 1, sizeof(slot), file)) == sizeof(slot))
 	{
-		const uint32 records = slot.mark.records;
-		const bool fits = records < memory->capacity;
+		MinuteMark mark = slot.mark;
 
-		slot.mark.sampled = 0;
-		if (fits)
-			begin_sample(slot.mark);
+		mark.sampled = 0;
+		for (records->count = 0; (uint32) records->count < mark.records; records->append(slot.record))
+			if (fread(&slot, sizeof(slot), 1, file) != 1)
+				return false;
+		if (mark.records < memory->capacity)
+			add_sample(mark, records->items);
 		/* the following samples build on this one */
 		else
-			memory->tail = memory->head;
-		for (uint64 i = 1; i <= records; i++)
-			if (fread(fits ? &slot_at(memory->head + i) : &slot, sizeof(slot), 1, file) != 1)
-				return false;
-		if (fits)
-			memory->head = next_mark(memory->head);
+			move_tail(memory->head);
 	}
 	return got == 0;
 }
@@ -154,6 +296,7 @@ void
 load()
 {
 	FILE *file = AllocateFile(file_name, PG_BINARY_R);
+	LocalArray<MinuteRecord> records = {};
 
 	if (file == nullptr)
 	{
@@ -161,8 +304,10 @@ load()
 			ereport(LOG, (errcode_for_file_access(), errmsg("could not read file \"%s\": %m", file_name)));
 		return;
 	}
-	if (!load_samples(file))
+	records.reserve(1);
+	if (!load_samples(file, &records))
 		ereport(LOG, (errcode(ERRCODE_DATA_CORRUPTED), errmsg("ignoring invalid data in file \"%s\"", file_name)));
+	pfree(records.items);
 	(void) FreeFile(file);
 	/* or else it would get into backups, and from there to standbys */
 	(void) remove(file_name);
@@ -173,15 +318,17 @@ load()
 Size
 measure()
 {
-	return sizeof(MinutesShared) + (Size) setting_throughput_size * 1024;
+	return sizeof(MinutesShared) + (Size) size_reserved(&setting_throughput_size) * 1024;
 }
 
 void
 lay_out(void *at)
 {
 	memory = (MinutesShared *) memset(at, 0, sizeof(MinutesShared));
-	memory->capacity = (measure() - sizeof(MinutesShared)) / sizeof(MinuteSlot);
+	memory->capacity = (uint64) setting_throughput_size * 1024 / sizeof(MinuteSlot);
+	memory->reserved = (measure() - sizeof(MinutesShared)) / sizeof(MinuteSlot);
 	LWLockInitialize(&memory->lock.lock, LWLockNewTrancheId("queen_throughput"));
+	(void) remove(spill_name);
 	load();
 	on_shmem_exit(save, (Datum) 0);
 }
@@ -189,10 +336,22 @@ lay_out(void *at)
 void
 forget_database(Oid database)
 {
+	SlotReader reader;
+
 	(void) LWLockAcquire(&memory->lock.lock, LW_EXCLUSIVE);
-	for (uint64 at = memory->tail; at < memory->head; at = next_mark(at))
-		if (slot_at(at).mark.database == database)
-			slot_at(at).mark.database = InvalidOid;
+	for (uint64 at = memory->tail; at < memory->head; at = std::max(reader.next_mark(at), memory->tail))
+	{
+		MinuteSlot slot = reader.at(at);
+
+		if (slot.mark.database != database)
+			continue;
+		slot.mark.database = InvalidOid;
+		if (at >= memory->spilled)
+			in_memory(at) = slot;
+		else
+			write_spilled(at, &slot, 1);
+	}
+	reader.close();
 	LWLockRelease(&memory->lock.lock);
 }
 
@@ -216,11 +375,16 @@ MinuteMark
 minutes_last(Oid install_id)
 {
 	MinuteMark last = {};
+	const auto keep = [&](uint64, const MinuteMark &mark) { last = mark; };
+	SlotReader reader;
 
 	if (memory == nullptr)
 		return last;
 	(void) LWLockAcquire(&memory->lock.lock, LW_SHARED);
-	each_mark(install_id, memory->tail, [&](uint64, const MinuteMark &mark) { last = mark; });
+	each_mark(&reader, install_id, memory->recent, memory->head, keep);
+	if (!OidIsValid(last.database))
+		each_mark(&reader, install_id, memory->tail, memory->recent, keep);
+	reader.close();
 	LWLockRelease(&memory->lock.lock);
 	return last;
 }
@@ -229,10 +393,7 @@ void
 minutes_append(const MinuteMark &mark, const MinuteRecord *records, void (*also)(void *arg), void *arg)
 {
 	(void) LWLockAcquire(&memory->lock.lock, LW_EXCLUSIVE);
-	begin_sample(mark);
-	for (uint32 i = 0; i < mark.records; i++)
-		slot_at(memory->head + 1 + i).record = records[i];
-	memory->head = next_mark(memory->head);
+	add_sample(mark, records);
 	also(arg);
 	LWLockRelease(&memory->lock.lock);
 }
@@ -241,48 +402,50 @@ bool
 minutes_read(Oid install_id, const MinuteMark &newest, int64 first, int64 last, int64 queue_id,
 			 const MinuteVisitor &visitor)
 {
-	uint64 from;
-	uint64 until = 0;
-	int64 sampled = 0;
+	SlotReader reader;
+	Replay replay = {};
 
 	if (memory == nullptr)
 		return true;
 	(void) LWLockAcquire(&memory->lock.lock, LW_SHARED);
-	from = memory->tail;
-	/* if the clock was set back, the minutes are not in order */
-	each_mark(install_id, from, [&](uint64 at, const MinuteMark &mark) {
-		if (until == 0 && mark.is_full)
-			from = at;
-		if (mark.minute >= first && mark.minute <= last)
-			until = at + 1;
-		sampled = mark.sampled;
-	});
-	if (sampled == newest.sampled)
-		each_mark(install_id, from, [&](uint64 at, const MinuteMark &mark) {
-			if (at >= until)
-				return;
+	if (memory->tail < memory->recent && first > memory->last_spilled_minute)
+		replay = plan_replay(&reader, install_id, memory->recent, first, last);
+	if (!replay.begins_full)
+		replay = plan_replay(&reader, install_id, memory->tail, first, last);
+	if (replay.sampled == newest.sampled)
+		each_mark(&reader, install_id, replay.from, replay.until, [&](uint64 at, const MinuteMark &mark) {
 			visitor.begin(mark, visitor.arg);
-			for (uint64 i = queue_id != 0 ? first_record(at, queue_id) : at + 1;
-				 i <= at + mark.records && (queue_id == 0 || slot_at(i).record.queue_id == queue_id); i++)
-				visitor.record(slot_at(i).record, visitor.arg);
-			visitor.end(visitor.arg);
+			for (uint64 i = queue_id != 0 ? first_record(&reader, at, queue_id) : at + 1;
+				 i <= at + mark.records && (queue_id == 0 || reader.at(i).record.queue_id == queue_id); i++)
+				visitor.record(reader.at(i).record, visitor.arg);
+			if (at >= memory->recent || !reader.has_failed)
+				visitor.end(visitor.arg);
 		});
+	reader.close();
 	LWLockRelease(&memory->lock.lock);
-	return sampled == newest.sampled;
+	return replay.sampled == newest.sampled;
 }
 
 TimestampTz
 minutes_cut_at()
 {
 	TimestampTz at = DT_NOBEGIN;
+	SlotReader reader;
 
 	if (memory == nullptr)
 		return at;
 	(void) LWLockAcquire(&memory->lock.lock, LW_SHARED);
 	if (memory->tail > 0 && memory->tail < memory->head)
-		at = slot_at(memory->tail).mark.minute * USECS_PER_MINUTE;
+		at = reader.at(memory->tail).mark.minute * USECS_PER_MINUTE;
+	reader.close();
 	LWLockRelease(&memory->lock.lock);
 	return at;
+}
+
+bool
+minutes_lack_file()
+{
+	return memory != nullptr && memory->has_spill_failed;
 }
 
 } // namespace queen

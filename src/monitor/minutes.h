@@ -1,5 +1,5 @@
 /*
- * minutes.h: what happened in each minute, of all databases, in a ring in shared memory that survives a clean restart.
+ * minutes.h: what happened in each minute, of all databases, in a shared ring that survives a clean restart.
  *
  * A sample is a mark, followed by a record for each queue or group that has changed, in the order of queue_id. The oldest samples make way for
  * new ones. Nothing here raises. install_id is own_install_id().
@@ -71,6 +71,9 @@ bool minutes_read(Oid install_id, const MinuteMark &newest, int64 first, int64 l
 
 /* The oldest minute that is kept, if an older one had to make way; otherwise DT_NOBEGIN. */
 TimestampTz minutes_cut_at();
+
+/* Was that because the file for older samples failed? */
+bool minutes_lack_file();
 
 } // namespace queen
 
