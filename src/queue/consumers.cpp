@@ -9,9 +9,11 @@
 
 #include <atomic>
 
+#include "server/memory/growing_array.h"
 #include "server/memory/kept_array.h"
 #include "server/memory/shared_memory.h"
 #include "server/settings.h"
+#include "server/sizes.h"
 #include "server/tables/relations.h"
 
 namespace queen
@@ -36,7 +38,8 @@ struct alignas(PG_CACHE_LINE_SIZE) Chunk
 	Oid database;
 	Oid install_id;
 	int used;
-	Chunk *next_free;
+	int number;
+	int next_free;
 	ConsumerEntry entries[chunk_entries];
 };
 
@@ -53,13 +56,13 @@ struct ConsumersShared
 {
 	slock_t lock;
 	int touched; /* chunks from here on were never used, and take no physical memory */
-	int count;
-	Chunk *free;
-	Chunk *chunks; /* all processes map the memory at the same address */
-	Session *sessions;
+	int free;	 /* 0: none, since that chunk is never in the pool */
+	ArrayExtents chunks;
+	Session *sessions; /* all processes map the memory at the same address */
 };
 
 constinit ConsumersShared *memory = nullptr;
+constinit GrowingArray<Chunk> chunks = {};
 
 struct PlaceKey
 {
@@ -99,34 +102,42 @@ constinit Own own = {};
 constinit KeptArray<Taken, 16> takes = {};
 
 int
-chunk_count()
+chunks_for(int entries)
 {
-	return MaxBackends + (setting_state_consumers + chunk_entries - 1) / chunk_entries;
+	return MaxBackends + (entries + chunk_entries - 1) / chunk_entries;
 }
 
 Size
 measure()
 {
-	return CACHELINEALIGN(sizeof(ConsumersShared)) + sizeof(Chunk) * chunk_count() + sizeof(Session) * MaxBackends;
+	return CACHELINEALIGN(sizeof(ConsumersShared)) +
+		   sizeof(Chunk) * chunks_for(size_reserved(&setting_state_consumers)) + sizeof(Session) * MaxBackends;
 }
 
 void
 lay_out(void *at)
 {
 	ConsumersShared *shared = (ConsumersShared *) memset(at, 0, sizeof(ConsumersShared));
+	char *start = (char *) at + CACHELINEALIGN(sizeof(ConsumersShared));
 
 	SpinLockInit(&shared->lock);
-	shared->count = chunk_count();
-	shared->chunks = (Chunk *) ((char *) at + CACHELINEALIGN(sizeof(ConsumersShared)));
-	shared->sessions = (Session *) (shared->chunks + shared->count);
+	shared->sessions = (Session *) shared->chunks.lay_out(
+		start, sizeof(Chunk), chunks_for(size_reserved(&setting_state_consumers)), chunks_for(setting_state_consumers));
 	for (; shared->touched < MaxBackends; shared->touched++)
 	{
-		Chunk *chunk = &shared->chunks[shared->touched];
+		Chunk *chunk = (Chunk *) start + shared->touched;
 
 		memset(chunk, 0, offsetof(Chunk, entries));
 		SpinLockInit(&chunk->lock);
 		shared->sessions[shared->touched].lease_count = 0;
 	}
+}
+
+void
+attach(void *at)
+{
+	memory = (ConsumersShared *) at;
+	chunks.attach(&memory->chunks);
 }
 
 template <typename Use>
@@ -155,25 +166,41 @@ add_chunk(Chunk *chunk)
 	});
 }
 
-/* Returns false if the pool is empty. */
-bool
-grow()
+/* Null if the pool is empty, or this process has not mapped its next chunk. */
+Chunk *
+take_chunk()
 {
-	Chunk *chunk;
+	Chunk *chunk = nullptr;
 
-	own.chunks.reserve(own.chunks.count + 1);
 	SpinLockAcquire(&memory->lock);
-	if ((chunk = memory->free) != nullptr)
-		memory->free = chunk->next_free;
-	else if (memory->touched < memory->count)
+	if (memory->free != 0 && memory->free < chunks.capacity)
 	{
-		chunk = (Chunk *) memset(&memory->chunks[memory->touched++], 0, offsetof(Chunk, entries));
+		chunk = &chunks[memory->free];
+		memory->free = chunk->next_free;
+	}
+	else if (memory->touched < chunks.capacity)
+	{
+		chunk = (Chunk *) memset(&chunks[memory->touched], 0, offsetof(Chunk, entries));
+		chunk->number = memory->touched++;
 		SpinLockInit(&chunk->lock);
 	}
 	SpinLockRelease(&memory->lock);
-	if (chunk != nullptr)
-		add_chunk(chunk);
-	return chunk != nullptr;
+	return chunk;
+}
+
+/* Returns false if the pool is empty. */
+bool
+grow(bool may_enlarge)
+{
+	constexpr int64 pause_after_refusal = 10 * USECS_PER_SEC;
+	Chunk *chunk;
+
+	own.chunks.reserve(own.chunks.count + 1);
+	while ((chunk = take_chunk()) == nullptr)
+		if (!(may_enlarge || chunks.is_behind()) || !chunks.grow(pause_after_refusal))
+			return false;
+	add_chunk(chunk);
+	return true;
 }
 
 void
@@ -212,7 +239,7 @@ leave()
 			continue;
 		SpinLockAcquire(&memory->lock);
 		chunk->next_free = memory->free;
-		memory->free = chunk;
+		memory->free = chunk->number;
 		SpinLockRelease(&memory->lock);
 	}
 	own.chunks.count = own.hand = 0;
@@ -227,7 +254,7 @@ enter()
 		return false;
 
 	const Oid install_id = own_install_id();
-	Chunk *first = &memory->chunks[my_proc_number()];
+	Chunk *first = &chunks[my_proc_number()];
 	Session *session = own_session();
 
 	if (own.install_id == install_id)
@@ -235,7 +262,7 @@ enter()
 	if (own.chunks.items == nullptr)
 	{
 		own.chunks.reserve(1, TopMemoryContext);
-		on_shmem_exit([](int, Datum) { leave(); }, (Datum) 0);
+		before_shmem_exit([](int, Datum) { leave(); }, (Datum) 0);
 	}
 	/* ids start over when the extension is created again */
 	leave();
@@ -271,13 +298,13 @@ find_unused()
 
 /* Returns null if there is no room. */
 Place *
-add_place(const PlaceKey &key, TimestampTz now)
+add_place(const PlaceKey &key, TimestampTz now, bool may_enlarge)
 {
 	const bool is_full = own.chunks.end()[-1]->used == chunk_entries;
 	Place *unused = is_full ? find_unused() : nullptr;
 	Place *place;
 
-	if (is_full && (unused == nullptr || unused->entry->last_call > now - stale_after) && grow())
+	if (is_full && (unused == nullptr || unused->entry->last_call > now - stale_after) && grow(may_enlarge))
 		unused = nullptr;
 	else if (is_full && (unused == nullptr || unused->entry->attends(now, false)))
 	{
@@ -333,7 +360,7 @@ const TransactionParticipant consumers_participant = {
 void
 consumers_init()
 {
-	static constinit SharedPart part = {"queen consumers", 0, lay_out, attach_to<memory>, nullptr, measure};
+	static constinit SharedPart part = {"queen consumers", 0, lay_out, attach, nullptr, measure};
 
 	shared_memory_join(&part);
 }
@@ -348,7 +375,8 @@ consumer_note(int64 queue_id, int64 group_id, int64 taken)
 	const SubTransactionId sub = GetCurrentSubTransactionId();
 	Place *place = own.places.find({queue_id, group_id});
 
-	if (place == nullptr && (place = add_place({queue_id, group_id}, now)) == nullptr)
+	/* enlarging the pool takes a subtransaction, which must not start in the middle of a delivery */
+	if (place == nullptr && (place = add_place({queue_id, group_id}, now, taken == 0)) == nullptr)
 		return;
 	if (taken > 0)
 	{
@@ -441,11 +469,13 @@ consumers_read(int64 queue_id)
 	int touched;
 
 	SpinLockAcquire(&memory->lock);
-	touched = memory->touched;
+	touched = queue_id == consumers_of_no_queue ? MaxBackends : memory->touched;
 	SpinLockRelease(&memory->lock);
+	chunks.catch_up();
+	found.lack_memory = chunks.was_refused();
 	for (int number = 0; number < touched; number++)
 	{
-		Chunk *chunk = &memory->chunks[number];
+		Chunk *chunk = &chunks[number];
 		ConsumerEntry entries[chunk_entries];
 		MissingQueue missing;
 		int used = 0;

@@ -71,14 +71,16 @@ struct MissingQueue
 
 struct Consumers
 {
-	bool known;		/* there is shared memory, and this is no standby */
-	int incomplete; /* sessions that have recently had no room for an entry */
+	bool known;		  /* there is shared memory, and this is no standby */
+	int incomplete;	  /* sessions that have recently had no room for an entry */
+	bool lack_memory; /* the system has refused the memory for more */
 	LocalArray<ConsumerEntry> entries;
 	LocalArray<MissingQueue> missing;
 };
 
 /* A palloc'ed copy of this database's consumers, or with a queue_id of that queue's. */
 Consumers consumers_read(int64 queue_id = 0);
+inline constexpr int64 consumers_of_no_queue = -1;
 
 /* Is it certain that nobody consumes from the work queue? */
 bool consumers_absent(int64 queue_id);
