@@ -174,11 +174,13 @@ event_table_lay_out(void *memory, std::uint32_t slots) noexcept
 {
 	EventTable *table = static_cast<EventTable *>(memory);
 
-	std::memset(memory, 0, event_table_size(slots));
+	/* slots take no physical memory until they are used */
+	std::memset(memory, 0, sizeof(EventTable));
 	table->slot_count = slots;
 	table->bucket_mask = std::bit_ceil(slots) - 1;
 	table->slots = reinterpret_cast<Slot *>(table + 1);
 	table->buckets = reinterpret_cast<Link *>(table->slots + slots);
+	std::fill_n(table->buckets, std::bit_ceil(slots), 0);
 	return table;
 }
 

@@ -12,6 +12,7 @@
 #include "log/pop/leases.h"
 #include "server/calls/result_rows.h"
 #include "server/rights/rights.h"
+#include "server/sizes.h"
 #include "server/settings.h"
 #include "server/tables/rewrites.h"
 #include "workqueue/rows/keys.h"
@@ -123,7 +124,8 @@ next_waiting_key(LimitReport *report, const QueueRow *queue, int64 after)
 int64
 next_key(LimitReport *report, const QueueRow *queue, const Admission *admission, int64 after, int *looked_up)
 {
-	constexpr int max_looked_up = 10000;
+	/* a small server looks up the keys that a large one has in memory */
+	const int max_looked_up = size_for_server(60000, 10000);
 	const ledger::Limits &limits = admission->limits;
 	int64 next = ledger::no_key;
 	bool complete = true;

@@ -9,8 +9,10 @@
 #include "core/timer_counts.h"
 #include "server/calls/result_rows.h"
 #include "server/calls/uuids.h"
+#include "server/memory/containers.h"
 #include "server/memory/kept_array.h"
 #include "server/memory/shared_memory.h"
+#include "server/sizes.h"
 #include "server/tables/relations.h"
 
 namespace queen
@@ -19,15 +21,12 @@ namespace queen
 namespace
 {
 
-/* About 500 kB. */
-constexpr int slot_count = 512;
-
+/* The slots follow it. */
 struct TimerCountsShared
 {
 	LWLockPadded lock;
 	uint64 clock;
 	uint64 evicted;
-	core::TimerCounts slots[slot_count];
 };
 
 constinit TimerCountsShared *shared = nullptr;
@@ -44,16 +43,29 @@ struct TimerEndNote
 
 constinit KeptArray<TimerEndNote, 8> notes = {};
 
+/* Of about 900 bytes each. */
+Size
+slot_count()
+{
+	return (Size) size_for_server(256, 1024) * core::timer_ways;
+}
+
+Size
+measure()
+{
+	return sizeof(TimerCountsShared) + sizeof(core::TimerCounts) * slot_count();
+}
+
 core::TimerCountsTable
 table()
 {
-	return {shared->slots, &shared->clock, &shared->evicted};
+	return {{(core::TimerCounts *) (shared + 1), slot_count()}, &shared->clock, &shared->evicted};
 }
 
 void
 lay_out(void *memory)
 {
-	memset(memory, 0, sizeof(TimerCountsShared));
+	memset(memory, 0, measure());
 	LWLockInitialize(&((TimerCountsShared *) memory)->lock.lock, LWLockNewTrancheId("queen_timer_counts"));
 }
 
@@ -133,8 +145,7 @@ const TransactionParticipant timer_counts_participant = {
 void
 timer_counts_init()
 {
-	static constinit SharedPart part = {"queen timer counts", sizeof(TimerCountsShared), lay_out, attach_to<shared>,
-										forget_database};
+	static constinit SharedPart part = {"queen timer counts", 0, lay_out, attach_to<shared>, forget_database, measure};
 
 	shared_memory_join(&part);
 }
@@ -179,7 +190,7 @@ QUEEN_FUNCTION(queen_reset_timer_stats)
 Datum
 queen_stat_timers(PG_FUNCTION_ARGS)
 {
-	core::TimerCounts *copy;
+	LocalArray<core::TimerCounts> copy = {};
 	int64 evicted;
 	Oid install_id;
 
@@ -187,20 +198,19 @@ queen_stat_timers(PG_FUNCTION_ARGS)
 	if (shared == nullptr)
 		return (Datum) 0;
 	install_id = own_install_id();
-	copy = (core::TimerCounts *) palloc(sizeof(shared->slots));
 	LWLockAcquire(&shared->lock.lock, LW_SHARED);
-	memcpy(copy, shared->slots, sizeof(shared->slots));
+	for (const core::TimerCounts &counts : table().slots)
+		if (counts.queue.database == MyDatabaseId && counts.queue.install_id == install_id)
+			copy.append(counts);
 	evicted = (int64) shared->evicted;
 	LWLockRelease(&shared->lock.lock);
-	for (const core::TimerCounts &counts : std::span(copy, slot_count))
-		if (counts.queue.database == MyDatabaseId && counts.queue.install_id == install_id)
-			put_row(fcinfo,
-					{datum_cell(uuid_to_datum(counts.queue.tenant)), Name{counts.queue.name, counts.queue.size},
-					 count_cell(counts.fired), count_cell(counts.failed), count_cell(counts.dead),
-					 count_cell(counts.dropped), lateness(counts, core::time_histogram_quantile(counts.lateness, 0.5)),
-					 lateness(counts, core::time_histogram_quantile(counts.lateness, 0.99)),
-					 lateness(counts, counts.longest), counts.since, evicted});
-	pfree(copy);
+	for (const core::TimerCounts &counts : copy)
+		put_row(fcinfo,
+				{datum_cell(uuid_to_datum(counts.queue.tenant)), Name{counts.queue.name, counts.queue.size},
+				 count_cell(counts.fired), count_cell(counts.failed), count_cell(counts.dead),
+				 count_cell(counts.dropped), lateness(counts, core::time_histogram_quantile(counts.lateness, 0.5)),
+				 lateness(counts, core::time_histogram_quantile(counts.lateness, 0.99)),
+				 lateness(counts, counts.longest), counts.since, evicted});
 	return (Datum) 0;
 }
 
