@@ -9,6 +9,7 @@
 #include "log/segments/tail_cache.h"
 
 #include "core/secret_hash.h"
+#include "server/clock.h"
 #include "server/memory/shared_memory.h"
 #include "server/settings.h"
 #include "server/transactions/locks.h"
@@ -25,6 +26,10 @@ constexpr uint32 buckets_per_block = 48; /* three slots for two entries, so that
 constexpr uint32 epoch_count = 1024;
 constexpr int id_bits = 36; /* a slot has the id in these, and a part of the hash in the rest */
 constexpr uint64 id_mask = (UINT64CONST(1) << id_bits) - 1;
+
+/* The cache is too small if so many tails are evicted within this time, and within this time of their last push. */
+constexpr uint32 eviction_lot = 1024;
+constexpr int64 recently = 5 * USECS_PER_MINUTE;
 
 struct Entry
 {
@@ -60,6 +65,10 @@ struct alignas(64) Head
 	core::HashSecret secret;
 	pg_atomic_uint32 epochs[epoch_count]; /* by database */
 	slock_t init_lock;
+	/* evictions of tails that were in use, counted in lots; times are by monotonic_now() */
+	pg_atomic_uint32 evictions;
+	pg_atomic_uint64 lot_began;
+	pg_atomic_uint64 crowded_until;
 };
 
 constexpr Size bytes_per_block = sizeof(Block) + sizeof(Bucket) * buckets_per_block + sizeof(bool);
@@ -101,6 +110,9 @@ lay_out(void *memory)
 	for (pg_atomic_uint32 &epoch : head->epochs)
 		pg_atomic_init_u32(&epoch, 0);
 	SpinLockInit(&head->init_lock);
+	pg_atomic_init_u32(&head->evictions, 0);
+	pg_atomic_init_u64(&head->lot_began, 0);
+	pg_atomic_init_u64(&head->crowded_until, 0);
 	for (uint64 i = 0; i < block_count; i++)
 		block_is_ready[i] = false;
 }
@@ -174,6 +186,17 @@ set_of(Oid install_id, int64 partition_id)
 	return &blocks[number / sets_per_block].sets[number % sets_per_block];
 }
 
+void
+count_eviction()
+{
+	const uint32 number = pg_atomic_fetch_add_u32(&head->evictions, 1) % eviction_lot;
+
+	if (number == 0)
+		pg_atomic_write_u64(&head->lot_began, (uint64) monotonic_now());
+	else if (number == eviction_lot - 1 && monotonic_now() - (int64) pg_atomic_read_u64(&head->lot_began) < recently)
+		pg_atomic_write_u64(&head->crowded_until, (uint64) (monotonic_now() + recently));
+}
+
 /* Call visit(entry) under the spinlock, if the partition has an entry or `add` is set. */
 template <typename Visit>
 void
@@ -184,6 +207,7 @@ with_entry(Oid install_id, int64 partition_id, bool add, Visit visit)
 
 	Set *set = set_of(install_id, partition_id);
 	Entry *found = nullptr;
+	Tail evicted = {no_tail, 0};
 	uint32 epoch;
 
 	SpinLockAcquire(&set->lock);
@@ -198,11 +222,15 @@ with_entry(Oid install_id, int64 partition_id, bool add, Visit visit)
 	if (found == nullptr && add)
 	{
 		found = choose_victim(set);
+		if (!is_free(*found))
+			evicted = found->tail;
 		*found = {partition_id, {no_tail, 0}, 0, 0, MyDatabaseId, install_id, epoch};
 	}
 	if (found != nullptr)
 		visit(*found);
 	SpinLockRelease(&set->lock);
+	if (evicted.base != no_tail && evicted.created_at > GetCurrentTransactionStartTimestamp() - recently)
+		count_eviction();
 }
 
 /* The 128 bits of a name's hash, as they are used. */
@@ -271,6 +299,12 @@ bool
 TailCache::exists()
 {
 	return head != nullptr;
+}
+
+bool
+TailCache::is_crowded()
+{
+	return head != nullptr && monotonic_now() < (int64) pg_atomic_read_u64(&head->crowded_until);
 }
 
 void

@@ -32,6 +32,9 @@ struct TailCache
 	static void init(const char *name);
 	static bool exists();
 
+	/* Were more partitions pushed to in the last five minutes than fit? */
+	static bool is_crowded();
+
 	/* SQL is about to write the tables: forget all of this database, and grant no permit until it ends. May raise. */
 	static void forget();
 };
