@@ -14,11 +14,13 @@ CREATE VIEW queen.pg_stat_queen_workers AS
 		s.last_sqlstate, s.last_error
 	FROM queen.stat_workers() s LEFT JOIN pg_catalog.pg_database d ON d.oid OPERATOR(pg_catalog.=) s.database;
 COMMENT ON VIEW queen.pg_stat_queen_workers IS
-'One row for each task of each background worker, in all databases. A worker that is not running, or has no tasks, has one row without a task. Counters begin when the process starts. No row if queen is not preloaded.';
+'One row for each task of each background worker, in all databases. A worker without a process has one row without a task. Counters begin when the process starts. No row if queen is not preloaded.';
 COMMENT ON COLUMN queen.pg_stat_queen_workers.database IS 'Null for the launcher, which serves all databases.';
-COMMENT ON COLUMN queen.pg_stat_queen_workers.worker IS 'launcher (starts the others), keeper (clean-up and statistics), or pulse (timers and waiting consumers).';
-COMMENT ON COLUMN queen.pg_stat_queen_workers.state IS 'running, starting, leaving or absent; resting (it has failed and is started again at next_start); no slot (max_worker_processes is too small); evicted (the database is being dropped, copied, renamed or moved).';
+COMMENT ON COLUMN queen.pg_stat_queen_workers.worker IS 'launcher (starts the others), keeper (clean-up and statistics), pulse (timers and waiting consumers), or compactor (returns disk space, and is shown only meanwhile).';
+COMMENT ON COLUMN queen.pg_stat_queen_workers.pid IS 'Null while the database sleeps or waits for its turn, and for a pulse whose work the keeper does.';
+COMMENT ON COLUMN queen.pg_stat_queen_workers.state IS 'running (it has a process, or gets one when it needs it); starting, leaving or absent; resting (it has failed and is started again at next_start); no slot (max_worker_processes or queen.max_workers is too small); evicted (the database is being dropped, copied, renamed or moved).';
 COMMENT ON COLUMN queen.pg_stat_queen_workers.failures IS 'Failures in a row. Reset when a worker has run for a minute.';
+COMMENT ON COLUMN queen.pg_stat_queen_workers.next_start IS 'When a worker without a process gets one, unless a commit needs it sooner.';
 COMMENT ON COLUMN queen.pg_stat_queen_workers.runs IS 'Steps of the task, failed ones included.';
 COMMENT ON COLUMN queen.pg_stat_queen_workers.errors IS 'Failed steps.';
 COMMENT ON COLUMN queen.pg_stat_queen_workers.last_time IS 'Duration of the last step, in milliseconds.';

@@ -21,7 +21,7 @@
 #include "queue/event_counts.h"
 #include "queue/node.h"
 #include "queue/quotas.h"
-#include "server/processes/keeper_presence.h"
+#include "server/processes/agenda.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
 #include "server/tables/altered_tables.h"
@@ -40,6 +40,7 @@
 #include "workqueue/put/dedup.h"
 #include "workqueue/put/put.h"
 #include "workqueue/rows/scan_marks.h"
+#include "server/processes/clock_history.h"
 
 extern "C"
 {
@@ -71,9 +72,9 @@ _PG_init(void)
 	queen::minutes_init();
 	queen::scan_marks_init();
 	queen::ledger_init();
-	queen::timer_wakeup_init();
+	queen::clock_history_init();
 	queen::timer_counts_init();
-	queen::keeper_presence_init();
+	queen::agenda_init();
 	queen::registry_init();
 	queen::transaction_init();
 	queen::transaction_join(queen::TransactionStage::import, &queen::import_participant);
@@ -95,6 +96,7 @@ _PG_init(void)
 	queen::transaction_join(queen::TransactionStage::workers, &queen::events_participant);
 	queen::transaction_join(queen::TransactionStage::rollup, &queen::rollup_participant);
 	queen::transaction_join(queen::TransactionStage::altered_tables, &queen::altered_tables_participant);
+	queen::transaction_join(queen::TransactionStage::agenda, &queen::agenda_participant);
 	queen::job_ended_hook = queen::work_dedup_continue;
 	queen::dedup_has_passed_hook = queen::work_dedup_has_passed;
 	queen::events_init();

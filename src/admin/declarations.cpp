@@ -9,6 +9,7 @@
 
 #include "hotlist/xact_notes.h"
 #include "server/calls/json.h"
+#include "timer_store/timer_wakeup.h"
 
 namespace queen
 {
@@ -233,7 +234,11 @@ queue_write_options(QueueTable *queues, QueueRow *row)
 	xact_notes_owe_queue(own_install_id(), row->queue_id);
 	/* the option may just have been turned on */
 	if (row->kind == QueueKind::work && row->options.notify)
+	{
 		xact_notes_tell_event(gate_key(News::notify, own_install_id(), 0));
+		/* this starts a pulse at the commit if there is none */
+		timer_wakeup_note(GetCurrentTimestamp());
+	}
 }
 
 } // namespace queen

@@ -1,5 +1,5 @@
 /*
- * events.cpp: hooks on changes to extensions and databases. See events.h.
+ * events.cpp: hooks on changes to extensions, databases and our tables. See events.h.
  *
  * May raise in statements and at PRE_COMMIT, never at the end of a transaction. Locks: that of evict.h; the registry's,
  * at the end of a transaction that had such an event. Runs in every process that runs statements.
@@ -28,6 +28,7 @@ struct Events
 constinit Events events = {};
 constinit object_access_hook_type next_access_hook = nullptr;
 constinit ProcessUtility_hook_type next_utility_hook = nullptr;
+constinit ExecutorEnd_hook_type next_executor_end_hook = nullptr;
 
 void
 note_database(Oid database)
@@ -189,6 +190,26 @@ before_statement(Node *statement, bool top_level)
 	}
 }
 
+/* ---- changes that bypass the library ---- */
+
+void
+note_write(Oid schema)
+{
+	const Agenda *agenda = agenda_here();
+
+	agenda_may_change |= agenda != nullptr && agenda->schema == schema;
+}
+
+void
+note_statement(Node *statement)
+{
+	if (IsA(statement, AlterExtensionStmt) || IsA(statement, CreateSubscriptionStmt) ||
+		IsA(statement, AlterSubscriptionStmt))
+		agenda_may_change = true;
+	else if (IsA(statement, AlterDatabaseSetStmt))
+		note_database(named_database(((AlterDatabaseSetStmt *) statement)->dbname));
+}
+
 } // namespace
 
 extern "C"
@@ -198,7 +219,9 @@ queen_events_access(ObjectAccessType access, Oid class_id, Oid object_id, int su
 {
 	if (next_access_hook != nullptr)
 		next_access_hook(access, class_id, object_id, sub_id, arg);
-	if (class_id == DatabaseRelationId && access == OAT_POST_CREATE)
+	if (access == OAT_TRUNCATE)
+		note_write(get_rel_namespace(object_id));
+	else if (class_id == DatabaseRelationId && access == OAT_POST_CREATE)
 		note_database(object_id);
 	else if (class_id == ExtensionRelationId && access == OAT_POST_CREATE)
 	{
@@ -221,11 +244,31 @@ static void
 queen_utility(PlannedStmt *planned, const char *query, bool read_only_tree, ProcessUtilityContext context,
 			  ParamListInfo params, QueryEnvironment *environment, DestReceiver *dest, QueryCompletion *completion)
 {
+	const bool commits_prepared = IsA(planned->utilityStmt, TransactionStmt) &&
+								  ((TransactionStmt *) planned->utilityStmt)->kind == TRANS_STMT_COMMIT_PREPARED;
+
+	note_statement(planned->utilityStmt);
 	before_statement(planned->utilityStmt, context == PROCESS_UTILITY_TOPLEVEL);
 	if (next_utility_hook != nullptr)
 		next_utility_hook(planned, query, read_only_tree, context, params, environment, dest, completion);
 	else
 		standard_ProcessUtility(planned, query, read_only_tree, context, params, environment, dest, completion);
+	/* nothing says whether a prepared transaction has pushed */
+	if (commits_prepared && agenda_here() != nullptr)
+		agenda_note_change(agenda_here());
+}
+
+static void
+queen_executor_end(QueryDesc *query)
+{
+	const ListCell *cell;
+
+	foreach (cell, query->estate->es_opened_result_relations)
+		note_write(RelationGetNamespace(((ResultRelInfo *) lfirst(cell))->ri_RelationDesc));
+	if (next_executor_end_hook != nullptr)
+		next_executor_end_hook(query);
+	else
+		standard_ExecutorEnd(query);
 }
 }
 
@@ -240,6 +283,8 @@ events_init()
 	object_access_hook = queen_events_access;
 	next_utility_hook = ProcessUtility_hook;
 	ProcessUtility_hook = queen_utility;
+	next_executor_end_hook = ExecutorEnd_hook;
+	ExecutorEnd_hook = queen_executor_end;
 }
 
 } // namespace queen

@@ -16,8 +16,8 @@
 #include "server/clock.h"
 #include "server/settings.h"
 #include "server/tables/expired_rows.h"
-#include "timers/due.h"
-#include "timers/fire.h"
+#include "timer_store/timer_wakeup.h"
+#include "consumer/work_notify.h"
 #include "upkeep/clock_steps.h"
 #include "upkeep/maintain.h"
 #include "upkeep/retention_watch.h"
@@ -154,6 +154,7 @@ expire_messages(core::Micros now)
 	under_way = messages_expire_step(first, &next);
 	if (under_way)
 		return 0;
+	agenda_foresee(Chore::punctual, next);
 	return now + Min(Max(next - GetCurrentTimestamp(), (int64) USECS_PER_SEC), interval);
 }
 
@@ -165,6 +166,7 @@ repair_counts(core::Micros now)
 
 	if (!repair_request_pending())
 		return core::never;
+	agenda_foresee(Chore::punctual);
 	/* counts that other transactions are using must wait for them */
 	return repaired ? 0 : now + seconds(1);
 }
@@ -175,8 +177,12 @@ collect_state(core::Micros)
 {
 	int64 ahead;
 
+	/* an apply worker reports no changes, and only collections foresee the end of a job's last lease */
+	if (tables_are_subscribed() || (collect_due() < 0 && setting_maintain_interval > 0))
+		agenda_foresee(Chore::statistics);
 	if (collect_due() < 0)
 		return core::never;
+	sample_quiet_minutes();
 	ahead = collect_ahead();
 	if (ahead == 0)
 		return 0;
@@ -214,33 +220,13 @@ name_ring(const core::hotlist::RingKey &key, StringInfo out)
 	MemoryContextSwitchTo(caller);
 }
 
-bool
-pulse_has_no_slot()
-{
-	RegistryEntry entry;
-
-	return registry_entry_of(MyDatabaseId, &entry) && entry.processes[(int) WorkerKind::pulse].no_slot;
-}
-
-/* Fire timers while the pulse has no worker slot. Only a pulse hears of new timers, so this polls. */
-core::Micros
-stand_in(core::Micros now)
-{
-	static constinit bool more = false;
-	FireStep fired;
-
-	if (!setting_timers || !pulse_has_no_slot())
-		return core::never;
-	if (!more)
-		due_from_bottom();
-	fire_step(PG_INT32_MAX, &fired);
-	more = fired.more && !fired.paused;
-	return more ? 0 : now + seconds(1);
-}
-
 constexpr Task tasks[] = {
+	{"stand-in: wake", TaskNeeds::nothing, false, [] { return true; }, pulse_tick, true},
+	{"stand-in", TaskNeeds::tables, false, timer_wakeup_exists, pulse_fire, true},
+	{"stand-in: work queues", TaskNeeds::tables, false, work_notify_take_news, work_notify_step, true},
 	{"upkeep", TaskNeeds::nothing, false, nullptr, [](core::Micros) { return hotlist_upkeep(name_ring); }},
-	{"floor", TaskNeeds::tables, false, nullptr, [](core::Micros) { return after(ring_floor_step()); }},
+	{"floor", TaskNeeds::tables, false, [] { return agenda_here()->clock_was_set.load(); },
+	 [](core::Micros) { return after(ring_floor_step()); }},
 	{"retention", TaskNeeds::tables, false, nullptr, retention},
 	{"clean-up", TaskNeeds::tables, false, nullptr, clean_up},
 	{"keys", TaskNeeds::tables, false, rate_rows_store_is_wanted, expire_keys},
@@ -249,7 +235,6 @@ constexpr Task tasks[] = {
 	{"counts", TaskNeeds::tables, false, repair_request_pending, repair_counts},
 	{"state", TaskNeeds::tables, true, nullptr, collect_state},
 	{"throughput", TaskNeeds::tables, false, nullptr, sample_throughput},
-	{"stand-in", TaskNeeds::tables, false, pulse_has_no_slot, stand_in},
 	{"leases", TaskNeeds::tables, false, roster_take_news, worker_leases_sweep},
 	{"clock", TaskNeeds::tables, false, nullptr, [](core::Micros) { return after(deadlines_follow_clock()); }},
 };
@@ -261,5 +246,5 @@ constexpr Task tasks[] = {
 void
 queen_keeper_main(Datum)
 {
-	queen::worker_main(queen::WorkerKind::keeper, queen::tasks, nullptr);
+	queen::worker_main(queen::WorkerKind::keeper, queen::tasks);
 }

@@ -1,15 +1,19 @@
 /*
- * launcher.cpp: scans the databases, starts missing workers and dismisses unwanted ones. See README.md.
+ * launcher.cpp: starts and stops workers, as core/turns decides. See README.md.
  *
- * Raises in its task. Locks: pg_database, AccessShareLock; that of evict.h, conditionally; the registry's. Runs in the
- * launcher, which is connected to no database.
+ * Raises in its tasks. Locks: that of evict.h, conditionally; the registry's. Runs in the launcher, which is connected to
+ * no database.
  */
 #include "bgworker/launcher.h"
 
+#include <algorithm>
+
+#include "bgworker/databases.h"
 #include "bgworker/evict.h"
 #include "bgworker/process.h"
+#include "bgworker/timer_file.h"
 #include "server/memory/containers.h"
-#include "server/settings.h"
+#include "server/processes/clock_history.h"
 
 namespace queen
 {
@@ -17,114 +21,32 @@ namespace queen
 namespace
 {
 
-/* catches direct updates of pg_database, which no hook reports */
-constexpr core::Micros rescan_interval = 60 * USECS_PER_SEC;
-/* for a launch whose handle was lost */
+/* for a launch of the previous launcher, whose handle was lost */
 constexpr core::Micros launch_timeout = 10 * USECS_PER_SEC;
-/* for a launch that the postmaster has not started yet */
-constexpr core::Micros launch_poll_interval = USECS_PER_SEC;
-/* limits the keepers that check for the extension at the same time */
-constexpr int max_starting = 4;
+/* after the postmaster has refused a worker */
+constexpr core::Micros slot_retry_interval = 250 * 1000;
+/* while a worker is leaving */
+constexpr core::Micros hurry_interval = 100 * 1000;
 
-struct Wanted
+/* A launch whose worker slot the postmaster has not freed yet. */
+struct Child
 {
-	Oid database;
-	NameData name;
+	Launch launch;
+	BackgroundWorkerHandle *handle;
 };
 
-/* databases where a keeper found no extension, and that were not poked since */
-constinit List *without_extension = NIL;
+constinit LocalArray<Child> children = {};
+constinit core::TurnHistory history = {};
 
-/* the handles of this launcher's launches, by registry entry and kind */
-constinit BackgroundWorkerHandle **handles = nullptr;
-
-constinit bool logged_no_slot = false;
-
-BackgroundWorkerHandle **
-handle_of(int index, WorkerKind kind)
+/* The workers that fitted when the postmaster last refused one. */
+constinit struct
 {
-	return &handles[index * kinds_of_database + (int) kind];
-}
+	int room;
+	core::Micros until;
+	bool is_logged;
+} refusal = {};
 
-void
-remember_no_extension(Oid database)
-{
-	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
-
-	without_extension = list_append_unique_oid(without_extension, database);
-	MemoryContextSwitchTo(caller);
-}
-
-/* ---- which databases are to have workers ---- */
-
-/* The names of queen.databases; empty: all. */
-List *
-named_databases()
-{
-	List *names = NIL;
-
-	/* the setting was checked when it was set */
-	(void) SplitIdentifierString(pstrdup(setting_databases()), ',', &names);
-	return names;
-}
-
-bool
-is_named(const List *names, const char *name)
-{
-	const ListCell *cell;
-
-	if (names == NIL)
-		return true;
-	foreach (cell, names)
-		if (strcmp((const char *) lfirst(cell), name) == 0)
-			return true;
-	return false;
-}
-
-LocalArray<Wanted>
-wanted_databases()
-{
-	List *names = named_databases();
-	Relation rel = table_open(DatabaseRelationId, AccessShareLock);
-	TableScanDesc scan = table_beginscan_catalog(rel, 0, nullptr);
-	LocalArray<Wanted> wanted = {};
-	HeapTuple tuple;
-
-	while ((tuple = heap_getnext(scan, ForwardScanDirection)) != nullptr)
-	{
-		const FormData_pg_database *row = (const FormData_pg_database *) GETSTRUCT(tuple);
-
-		if (row->datistemplate || !row->datallowconn || is_invalid_database(row) ||
-			!is_named(names, NameStr(row->datname)))
-			continue;
-		wanted.append({row->oid, row->datname});
-	}
-	table_endscan(scan);
-	table_close(rel, AccessShareLock);
-	return wanted;
-}
-
-bool
-contains(const LocalArray<Wanted> &wanted, Oid database)
-{
-	for (const Wanted &item : wanted)
-		if (item.database == database)
-			return true;
-	return false;
-}
-
-/* ---- launches ---- */
-
-bool
-all_absent(const RegistryEntry *entry)
-{
-	for (const ProcessRecord &process : entry->processes)
-		if (process.state != WorkerState::absent)
-			return false;
-	return true;
-}
-
-/* The fields that all three kinds of process share. */
+/* The fields that all kinds of process share. */
 BackgroundWorker
 describe_worker(WorkerKind kind)
 {
@@ -140,187 +62,171 @@ describe_worker(WorkerKind kind)
 
 /* Ask the postmaster for a worker and keep the handle. Returns false if there is no free slot. */
 bool
-register_worker(int index, WorkerKind kind, const Wanted *database, uint64 number)
+register_worker(Oid database, const char *name, int index, WorkerKind kind)
 {
-	const Launch launch = {database->database, index, kind, number};
-	BackgroundWorkerHandle **handle = handle_of(index, kind);
-	BackgroundWorkerHandle *fresh = nullptr;
+	children.reserve(children.count + 1, TopMemoryContext);
+
+	Child child = {{database, index, kind, registry_launch(index, kind)}};
 	BackgroundWorker worker = describe_worker(kind);
 	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
-	bool registered;
 
-	(void) snprintf(worker.bgw_name, sizeof(worker.bgw_name), "queen %s: %s", worker_name(kind),
-					NameStr(database->name));
+	(void) snprintf(worker.bgw_name, sizeof(worker.bgw_name), "queen %s: %s", worker_name(kind), name);
 	/* the launcher restarts it if it is still wanted */
 	worker.bgw_restart_time = BGW_NEVER_RESTART;
 	worker.bgw_notify_pid = MyProcPid;
-	memcpy(worker.bgw_extra, &launch, sizeof(launch));
-	registered = RegisterDynamicBackgroundWorker(&worker, &fresh);
+	memcpy(worker.bgw_extra, &child.launch, sizeof(Launch));
+
+	const bool registered = RegisterDynamicBackgroundWorker(&worker, &child.handle);
+
 	MemoryContextSwitchTo(caller);
-	if (*handle != nullptr)
-		pfree(*handle);
-	*handle = registered ? fresh : nullptr;
+	if (registered)
+		children.append(child);
+	else
+		registry_launch_failed(index, kind, child.launch.number, true);
 	return registered;
+}
+
+/* With fewer slots than its budget, queen shares those that it has. */
+void
+note_refusal(const char *database, int taken)
+{
+	if (taken == 0 && !refusal.is_logged)
+		ereport(LOG, (errmsg("queen: no slot for a background worker in database \"%s\"", database),
+					  errdetail("The launch will be retried. pg_stat_queen_workers shows which workers are waiting."),
+					  errhint("Increase max_worker_processes: queen needs at least two.")));
+	refusal = {taken, monotonic_now() + slot_retry_interval, taken == 0};
 }
 
 /* Start a worker, unless a session is about to drop, copy, rename or move the database. */
 void
-launch(int index, WorkerKind kind, const Wanted *database)
+launch(int index, WorkerKind kind, int taken)
 {
-	if (!may_launch(database->database))
-		return; /* that transaction pokes us when it ends */
+	const Oid database = agendas()[index].database;
+	const MemoryContext caller = CurrentMemoryContext;
+
+	StartTransactionCommand();
+
+	const bool is_free = may_launch(database);
+
 	/* it may have been dropped since the scan */
 	AcceptInvalidationMessages();
-	if (SearchSysCacheExists1(DATABASEOID, ObjectIdGetDatum(database->database)))
-	{
-		const uint64 number = registry_launch(index, kind);
-		const bool no_slot = !register_worker(index, kind, database, number);
-
-		if (no_slot)
-			registry_launch_failed(index, kind, number, true);
-		if (no_slot && !logged_no_slot)
-			ereport(
-				LOG,
-				(errmsg("queen: no slot for a background worker in database \"%s\"", NameStr(database->name)),
-				 errdetail("The launch will be retried. pg_stat_queen_workers shows which workers are waiting."),
-				 errhint("Increase max_worker_processes: queen needs one, and two for each database that has it.")));
-		logged_no_slot = no_slot;
-	}
-	end_launching(database->database);
+	/* the transaction that is responsible pokes us when it ends */
+	if (const char *name = get_database_name(database); !is_free || name == nullptr)
+		(void) registry_evict(database);
+	else if (register_worker(database, name, index, kind))
+		refusal.is_logged = false;
+	else
+		note_refusal(name, taken);
+	registry_set_starved(refusal.is_logged);
+	CommitTransactionCommand();
+	MemoryContextSwitchTo(caller);
 }
 
-/* Check on a worker that was launched but has not started. Returns when to check again. */
-core::Micros
-check_launch(int index, WorkerKind kind, const ProcessRecord *process, core::Micros now)
+/* Forget the workers whose slots are free again. Returns how many others have left the registry. */
+int
+reap_children()
 {
-	BackgroundWorkerHandle *handle = *handle_of(index, kind);
+	RegistryEntry entry;
+	int exiting = 0;
+	int kept = 0;
 	pid_t pid;
 
-	if (handle != nullptr)
+	for (const Child &child : children)
 	{
-		if (GetBackgroundWorkerPid(handle, &pid) == BGWH_STOPPED)
-			registry_launch_failed(index, kind, process->launch, false);
-		return now + launch_poll_interval;
+		const Launch &of = child.launch;
+
+		if (GetBackgroundWorkerPid(child.handle, &pid) == BGWH_STOPPED)
+		{
+			registry_launch_failed(of.index, of.kind, of.number, false);
+			pfree(child.handle);
+			continue;
+		}
+		exiting += !registry_entry(of.index, &entry) || entry.processes[(int) of.kind].launch != of.number ||
+				   entry.processes[(int) of.kind].state == WorkerState::absent;
+		children.items[kept++] = child;
 	}
-	if (now >= process->changed + launch_timeout)
-		registry_launch_failed(index, kind, process->launch, false);
-	return process->changed + launch_timeout;
+	children.count = kept;
+	return exiting;
 }
 
-/* Launch a worker if it is absent and its back-off is over. Returns when to check again. */
+/* Look after a worker that may be slow to start or to leave. Returns when to look again. */
 core::Micros
-ensure_worker(int index, WorkerKind kind, const Wanted *database, const RegistryEntry *entry, core::Micros now)
+watch_worker(int index, WorkerKind kind, core::Micros now)
 {
-	const ProcessRecord *process = &entry->processes[(int) kind];
-
-	if (process->state == WorkerState::starting && process->pid == 0)
-		return check_launch(index, kind, process, now);
-	if (process->state != WorkerState::absent)
-		return core::never;
-	if (now < process->rest_until)
-		return process->rest_until;
-	launch(index, kind, database);
-	return core::never;
-}
-
-/* ---- the task ---- */
-
-/* A database that was poked may have the extension now. */
-void
-take_pokes()
-{
-	Oid databases[max_pokes];
-	bool all;
-	const int count = registry_take_pokes(databases, &all);
-
-	for (int i = 0; i < count; i++)
-		without_extension = list_delete_oid(without_extension, databases[i]);
-	if (all)
-	{
-		list_free(without_extension);
-		without_extension = NIL;
-	}
-}
-
-/* Dismiss unwanted workers. Once they have exited, free the entries that are unwanted or lack the extension. */
-void
-dismiss_unwanted(const LocalArray<Wanted> &wanted)
-{
-	ListCell *cell;
 	RegistryEntry entry;
 
-	for (int index = 0; index < registry_capacity(); index++)
-	{
-		if (!registry_entry(index, &entry))
-			continue;
-		const bool is_wanted = contains(wanted, entry.database);
+	(void) registry_entry(index, &entry);
 
-		if (entry.no_extension)
-			remember_no_extension(entry.database);
-		if (all_absent(&entry) && (!is_wanted || entry.no_extension))
-			registry_free(index);
-		else if (entry.dismissed == is_wanted)
-			registry_dismiss(index, !is_wanted);
-	}
-	/* the oid may be reused */
-	foreach (cell, without_extension)
-		if (!contains(wanted, lfirst_oid(cell)))
-			without_extension = foreach_delete_current (without_extension, cell);
+	const ProcessRecord &process = entry.processes[(int) kind];
+
+	if (process.pid == 0 && now >= process.changed + launch_timeout &&
+		std::ranges::none_of(children, [&](const Child &child) { return child.launch.number == process.launch; }))
+		registry_launch_failed(index, kind, process.launch, false);
+	registry_hurry(index, kind, now);
+	return process.turn_is_over ? now + hurry_interval : process.pid == 0 ? now + USECS_PER_SEC : core::never;
 }
 
-int
-starting_keepers()
-{
-	RegistryEntry entry;
-	int starting = 0;
-
-	for (int index = 0; index < registry_capacity(); index++)
-		starting +=
-			registry_entry(index, &entry) && entry.processes[(int) WorkerKind::keeper].state == WorkerState::starting;
-	return starting;
-}
-
-/* Bring the running workers in line with the databases that should have them. */
+/* Start or stop one worker. */
 core::Micros
-reconcile(core::Micros now)
+take_turns(core::Micros now)
 {
-	core::Micros next = now + rescan_interval;
-	LocalArray<Wanted> wanted;
-	int starting;
+	const std::span databases((core::TurnDatabase *) palloc(sizeof(core::TurnDatabase) * agendas().size()),
+							  agendas().size());
+	core::Micros next = registry_survey(databases, now);
+	/* after the survey, so that a worker that exits in between is counted twice, rather than not at all */
+	const int exiting = reap_children();
+	int room = registry_budget() - 1;
+	int taken = exiting;
 
-	take_pokes();
-	wanted = wanted_databases();
-	dismiss_unwanted(wanted);
-	starting = starting_keepers();
-	for (const Wanted *database = wanted.begin(); database != wanted.end(); database++)
+	for (int index = 0; index < std::ssize(databases); index++)
+		for (int kind = 0; kind < kinds_of_database; kind++)
+			if (databases[index].workers[kind].has_process())
+			{
+				taken++;
+				next = std::min(next, watch_worker(index, (WorkerKind) kind, now));
+			}
+	if (now < refusal.until)
 	{
-		RegistryEntry entry;
-		int index;
-
-		CHECK_FOR_INTERRUPTS();
-		if (list_member_oid(without_extension, database->database))
-			continue;
-		/* each starting keeper wakes us when it is done */
-		if (!registry_entry_of(database->database, &entry) && starting >= max_starting)
-			continue;
-		index = registry_admit(database->database);
-		if (index < 0 || !registry_entry(index, &entry) || entry.dismissed)
-			continue;
-		if (entry.processes[(int) WorkerKind::keeper].state == WorkerState::absent)
-			starting++;
-		next = Min(next, ensure_worker(index, WorkerKind::keeper, database, &entry, now));
-		if (entry.processes[(int) WorkerKind::keeper].state == WorkerState::running)
-			next = Min(next, ensure_worker(index, WorkerKind::pulse, database, &entry, now));
-		if (registry_entry(index, &entry))
-			for (const ProcessRecord &process : entry.processes)
-				if (process.state == WorkerState::absent && process.rest_until > now)
-					next = Min(next, process.rest_until);
+		room = Min(room, refusal.room);
+		next = Min(next, refusal.until);
 	}
-	return next;
+
+	const core::TurnMove move = core::turns_next(databases, room, exiting, now, &history);
+
+	if (move.action == core::TurnMove::none)
+		return room == 0 ? next : Min(next, move.again);
+	if (move.action == core::TurnMove::start)
+		launch((int) move.database, move.kind, taken);
+	else
+		registry_end_turn((int) move.database, move.kind);
+	return 0;
+}
+
+core::Micros
+watch_clock(core::Micros now)
+{
+	(void) clock_history_update();
+	return now + clock_look_interval;
+}
+
+/* Runs after each wakeup, but writes at most once a second. */
+core::Micros
+save_timers(core::Micros now)
+{
+	static constinit core::Micros not_before = 0;
+
+	if (now < not_before)
+		return not_before;
+	not_before = now + USECS_PER_SEC;
+	timer_file_save();
+	return now + clock_look_interval;
 }
 
 constexpr Task tasks[] = {
-	{"databases", TaskNeeds::transaction, false, [] { return true; }, reconcile},
+	{"databases", TaskNeeds::transaction, false, registry_needs_scan, databases_scan},
+	{"turns", TaskNeeds::nothing, false, [] { return true; }, take_turns},
+	{"system clock", TaskNeeds::nothing, false, nullptr, watch_clock},
+	{"timer file", TaskNeeds::nothing, false, [] { return true; }, save_timers},
 };
 
 } // namespace
@@ -351,7 +257,6 @@ queen_launcher_main(Datum)
 	BackgroundWorkerInitializeConnection(nullptr, nullptr, 0);
 	pgstat_report_appname(MyBgworkerEntry->bgw_type);
 	loop_pin_settings();
-	handles = (BackgroundWorkerHandle **) MemoryContextAllocZero(
-		TopMemoryContext, sizeof(BackgroundWorkerHandle *) * (Size) (registry_capacity() * kinds_of_database));
+	before_shmem_exit([](int, Datum) { timer_file_save(); }, (Datum) 0);
 	loop_run(WorkerKind::launcher, tasks, 0);
 }

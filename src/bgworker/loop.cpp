@@ -6,13 +6,11 @@
  */
 #include "bgworker/loop.h"
 
-#include "hotlist/pool.h"
-#include "monitor/published.h"
+#include "bgworker/handover.h"
 #include "server/clock.h"
 #include "server/processes/loading.h"
 #include "server/settings.h"
 #include "server/tables/relations.h"
-#include "workqueue/counts/repair_requests.h"
 
 namespace queen
 {
@@ -22,6 +20,9 @@ namespace
 
 /* delay of a deferred task; a dropping transaction also wakes us when it ends */
 constexpr core::Micros busy_retry = USECS_PER_SEC;
+
+/* a pulse whose next task is closer does not count as resting */
+constexpr core::Micros pulse_rest = 10 * 1000;
 
 struct Loop
 {
@@ -34,6 +35,8 @@ struct Loop
 	uint64 looks;
 	uint64 rung;
 	uint32 wait_event;
+	uint32 troubled; /* a bit for each task whose last run failed or was deferred */
+	bool has_rested;
 };
 
 constinit Loop loop = {};
@@ -56,12 +59,6 @@ struct TaskResult
 [[noreturn]] void
 leave()
 {
-	/* stop showing state that will not be refreshed, and free its memory and that of pending repairs */
-	if (loop.kind == WorkerKind::keeper)
-	{
-		published_forget(MyDatabaseId);
-		repair_requests_forget(MyDatabaseId);
-	}
 	registry_set_state(WorkerState::leaving);
 	proc_exit(0);
 }
@@ -88,6 +85,11 @@ run_step(const Task *task, core::Micros *next)
 	const core::Micros now = monotonic_now();
 
 	Assert(!IsTransactionOrTransactionBlock());
+	if (task->attends && !handover_enter_task())
+	{
+		*next = core::never;
+		return TaskOutcome::done;
+	}
 	if (task->needs != TaskNeeds::nothing)
 	{
 		SetCurrentStatementStartTimestamp();
@@ -151,6 +153,7 @@ attempt(const Task *task, TaskResult *result)
 
 	(void) snprintf(activity, sizeof(activity), "queen %s: %s", worker_name(loop.kind), task->name);
 	pgstat_report_activity(STATE_RUNNING, activity);
+	registry_set_step(monotonic_now());
 	PG_TRY();
 	{
 		ErrorContextCallback context = {error_context_stack, add_context, const_cast<char *>(task->name)};
@@ -165,6 +168,8 @@ attempt(const Task *task, TaskResult *result)
 		outcome = TaskOutcome::failed;
 	}
 	PG_END_TRY();
+	registry_set_step(0);
+	handover_leave_task();
 	MemoryContextSwitchTo(loop.own);
 	MemoryContextReset(loop.per_run);
 	pgstat_report_activity(STATE_IDLE, nullptr);
@@ -199,8 +204,16 @@ run_task(uint32 number)
 								 result.sqlstate, result.message);
 			break;
 	}
+	loop.troubled &= ~(1U << number);
+	if (outcome != TaskOutcome::done && loop.kind != WorkerKind::launcher)
+	{
+		/* the database does not sleep on work that is undone, nor take the error out of the view */
+		loop.troubled |= 1U << number;
+		agenda_note_change(agenda_here());
+		agenda_here()->used_at = Max(loop.scheduled[number].due, agenda_here()->used_at.load());
+	}
 	pgstat_report_stat(false);
-	if (outcome == TaskOutcome::failed && loop.tasks[number].ends)
+	if (outcome == TaskOutcome::failed && loop.tasks[number].ends && !registry_turn_is_over())
 	{
 		ereport(LOG, (errmsg("queen %s is exiting after an error in task \"%s\"", worker_name(loop.kind),
 							 loop.tasks[number].name),
@@ -236,11 +249,71 @@ look_for_extension()
 void
 ring_tasks(bool all)
 {
+	const bool begins_to_attend = handover_stand_in();
 	const core::Micros now = monotonic_now();
 
 	for (uint32 i = 0; i < loop.tasks.size(); i++)
-		if (all || (loop.tasks[i].on_wake != nullptr && loop.tasks[i].on_wake()))
+	{
+		const Task &task = loop.tasks[i];
+
+		if (all || (task.attends && begins_to_attend) ||
+			(task.on_wake != nullptr && (!task.attends || agenda_attends()) && task.on_wake()))
 			core::schedule_ring(&loop.schedule, i, now);
+	}
+}
+
+/* Run the pulse's tasks that are due, out of turn. A lock wait may have reset the latch that was set for them. */
+void
+attend()
+{
+	const uint32 last = loop.schedule.last;
+
+	for (uint32 i = 0; i < loop.tasks.size() && loop.tasks[i].attends && agenda_attends(); i++)
+	{
+		if (loop.tasks[i].on_wake())
+			core::schedule_ring(&loop.schedule, i, monotonic_now());
+		if (loop.scheduled[i].due <= monotonic_now())
+			run_task(i);
+	}
+	loop.schedule.last = last;
+}
+
+/* What a keeper does for the pulse does not count, because any process can go on with that. */
+bool
+is_busy()
+{
+	const bool is_pulse = loop.kind == WorkerKind::pulse;
+	const core::Micros until = monotonic_now() + (is_pulse ? pulse_rest : 0);
+
+	for (uint32 i = 0; i < loop.tasks.size(); i++)
+		if (loop.tasks[i].attends == is_pulse && loop.scheduled[i].due <= until)
+			return true;
+	return is_pulse && MyLatch->is_set;
+}
+
+/* The launcher waits for the end of the first round, and finds out about later ones by itself. */
+void
+report_pace()
+{
+	const bool busy = is_busy();
+
+	registry_set_busy(busy);
+	if (busy || loop.has_rested)
+		return;
+	loop.has_rested = true;
+	if (loop.kind == WorkerKind::keeper)
+		agenda_here()->round_cost = processor_time();
+	agenda_wake_launcher();
+}
+
+/* Has a backend asked for the keeper since the last call? */
+bool
+take_request()
+{
+	TimestampTz now = DT_NOBEGIN;
+
+	return loop.kind == WorkerKind::keeper &&
+		   agenda_here()->due[(int) loop.kind].compare_exchange_strong(now, DT_NOEND);
 }
 
 void
@@ -251,6 +324,13 @@ handle_messages()
 		leave();
 	look_for_extension();
 	ring_tasks(false);
+	if (!registry_turn_is_over())
+		return;
+	/* however short the turn was, it gets something done */
+	if (loop.troubled == 0)
+		attend();
+	handover_end({is_busy(), loop.troubled != 0});
+	leave();
 }
 
 /* Sleep until a task is due or the latch is set, then handle signals and messages. */
@@ -258,7 +338,7 @@ void
 sleep_until_due()
 {
 	/* a lock wait in a task may have reset the latch that a message set */
-	const bool told = registry_rung() != loop.rung || ConfigReloadPending;
+	const bool told = take_request() || registry_rung() != loop.rung || ConfigReloadPending;
 	const core::Micros in = told ? 0 : until(core::schedule_sleep_until(loop.schedule), monotonic_now());
 	const int flags = WL_LATCH_SET | WL_EXIT_ON_PM_DEATH | (in == core::never ? 0 : WL_TIMEOUT);
 	/* round up, because waking a fraction of a millisecond early would waste an iteration */
@@ -283,6 +363,9 @@ sleep_until_due()
 		ConfigReloadPending = false;
 		ProcessConfigFile(PGC_SIGHUP);
 		ring_tasks(true);
+		/* what this keeper has foreseen may depend on the old settings */
+		if (loop.kind == WorkerKind::keeper)
+			agenda_foresee(Chore::statistics);
 	}
 	if ((events & WL_LATCH_SET) != 0 || told)
 		handle_messages();
@@ -294,7 +377,8 @@ void
 loop_run(WorkerKind kind, std::span<const Task> tasks, uint64 looks)
 {
 	static constinit uint32 known_wait_event = 0;
-	static const char *const wait_events[] = {"QueenKeeperMain", "QueenPulseMain", "QueenLauncherMain"};
+	static const char *const wait_events[] = {"QueenKeeperMain", "QueenPulseMain", "QueenCompactorMain",
+											  "QueenLauncherMain"};
 
 	Assert(tasks.size() <= max_tasks);
 	loop.kind = kind;
@@ -314,7 +398,13 @@ loop_run(WorkerKind kind, std::span<const Task> tasks, uint64 looks)
 		const uint32 task = core::schedule_next(loop.schedule, monotonic_now());
 
 		if (task < tasks.size())
+		{
+			report_pace();
 			run_task(task);
+			if (!tasks[task].attends)
+				attend();
+		}
+		report_pace();
 		sleep_until_due();
 	}
 }

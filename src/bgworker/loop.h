@@ -31,6 +31,7 @@ struct Task
 	bool ends;		   /* an error ends the process, and the launcher starts a new one */
 	bool (*on_wake)(); /* called when the process is woken: should the task run early? May be null */
 	core::Micros (*run)(core::Micros now);
+	bool attends; /* it is a task of the pulse. These come first, and a keeper has them only while it stands in */
 };
 
 /*

@@ -51,7 +51,6 @@ constexpr Diagnosis diagnoses[] = {
 	{"state", "standby", Severity::notice, "standby", "This server is a standby", true},
 	{"workers", "waiting", Severity::warning, "worker_absent", "The background workers wait for a restore"},
 	{"timers", "off", Severity::notice, "timers_off", "Timers are switched off"},
-	{"timers", "slow", Severity::warning, "worker_absent", "The background worker for timers does not run"},
 	{"cleaning", "off", Severity::notice, "cleaning_off", "The clean-up is switched off"},
 	{"state", "off", Severity::warning, "stale_statistics", "The state of the queues is not collected", true},
 	{"state", "no room", Severity::warning, "stale_statistics", "The state of the queues is not collected", true},
@@ -61,42 +60,23 @@ constexpr Diagnosis diagnoses[] = {
 	{"tables", "altered", Severity::notice, "altered_tables", "The tables of queen have been altered"},
 };
 
-/* A worker is also absent for a moment before its first start, and after the one before it has started. */
-bool
-is_about_to_start()
-{
-	RegistryEntry entry;
-
-	if (!registry_entry_of(MyDatabaseId, &entry))
-		return false;
-
-	const ProcessRecord &keeper = entry.processes[(int) WorkerKind::keeper];
-
-	return keeper.failures == 0 && !keeper.no_slot && monotonic_now() - keeper.changed < 5 * USECS_PER_SEC &&
-		   entry.processes[(int) WorkerKind::pulse].failures == 0;
-}
-
 void
 add_status(LocalArray<Problem> *problems, bool sees_all_queues)
 {
 	bool has_absent = false;
-	bool is_pulse_replaced = false;
 	const StatusItems items = status_of_installation();
 
 	for (const StatusItem &item : items)
 		for (const Diagnosis &known : diagnoses)
 			if (strcmp(item.item, known.item) == 0 && (known.state == nullptr || strcmp(item.state, known.state) == 0))
-			{
-				is_pulse_replaced |= strcmp(item.state, "slow") == 0;
 				if (sees_all_queues || known.is_for_all)
 					problems->append({known.severity, known.code, known.message, item.detail, item.hint});
-			}
 	for (const StatusItem &item : items)
 	{
 		const bool is_keeper = strcmp(item.item, worker_name(WorkerKind::keeper)) == 0;
 
-		if ((!is_keeper && (is_pulse_replaced || strcmp(item.item, worker_name(WorkerKind::pulse)) != 0)) ||
-			strcmp(item.state, "running") == 0 || has_absent || !sees_all_queues || is_about_to_start())
+		if ((!is_keeper && strcmp(item.item, worker_name(WorkerKind::pulse)) != 0) ||
+			strcmp(item.state, "running") == 0 || strcmp(item.state, "starting") == 0 || has_absent || !sees_all_queues)
 			continue;
 		has_absent = true;
 		problems->append({Severity::critical, "worker_absent", psprintf("The %s of queen does not run", item.item),

@@ -6,6 +6,7 @@
 #include "bgworker/process.h"
 
 #include "server/tables/relations.h"
+#include "bgworker/handover.h"
 
 namespace queen
 {
@@ -28,6 +29,7 @@ has_extension()
 	SetCurrentStatementStartTimestamp();
 	StartTransactionCommand();
 	has = OidIsValid(get_extension_oid("queen", true));
+	agenda_here()->schema = get_namespace_oid("queen", true);
 	CommitTransactionCommand();
 	return has;
 }
@@ -35,7 +37,7 @@ has_extension()
 } // namespace
 
 void
-worker_main(WorkerKind kind, std::span<const Task> tasks, void (*begin)())
+worker_main(WorkerKind kind, std::span<const Task> tasks)
 {
 	Launch launch;
 	uint64 looks;
@@ -61,8 +63,7 @@ worker_main(WorkerKind kind, std::span<const Task> tasks, void (*begin)())
 		leave();
 	}
 	registry_set_state(WorkerState::running);
-	if (begin != nullptr)
-		begin();
+	handover_begin(kind);
 	loop_run(kind, tasks, looks);
 }
 

@@ -9,11 +9,12 @@
 namespace queen
 {
 
-/*
- * A worker's main function: claim its record, connect, check for the extension, run the tasks. begin, unless null, is
- * called once before the first task; an error in it ends the process.
- */
-[[noreturn]] void worker_main(WorkerKind kind, std::span<const Task> tasks, void (*begin)());
+/* A worker's main function: claim its record, connect, check for the extension, run the tasks. */
+[[noreturn]] void worker_main(WorkerKind kind, std::span<const Task> tasks);
+
+/* Tasks of the pulse, which the keeper has too. */
+core::Micros pulse_tick(core::Micros now);
+core::Micros pulse_fire(core::Micros now);
 
 } // namespace queen
 

@@ -1,7 +1,7 @@
 /*
  * pulse.cpp: the tasks of a database's pulse: short work at exact times, which slow work must not delay.
  *
- * Raises in tasks. Locks: see the files that the tasks call. Runs in pulses.
+ * Raises in tasks. Locks: see the files that the tasks call. Runs in pulses, and in keepers that stand in.
  */
 #include "bgworker/process.h"
 #include "consumer/work_notify.h"
@@ -16,15 +16,12 @@
 namespace queen
 {
 
-namespace
-{
-
 /*
  * Send notifications, then handle pending wakes and hot-list deadlines. The order matters: a lock wait in the notifying
  * transaction resets the latch, so the gates must be checked after it.
  */
 core::Micros
-tick(core::Micros)
+pulse_tick(core::Micros)
 {
 	const core::Micros notify_at = notify_tick();
 	const core::Micros wake_at = gates_tick();
@@ -36,7 +33,7 @@ tick(core::Micros)
 
 /* Fire a batch of due timers. */
 core::Micros
-fire(core::Micros)
+pulse_fire(core::Micros)
 {
 	/* Sleeps are bounded, to retry failed steps and to notice clock changes and rows that were not announced. */
 	constexpr int64 unsure_again = 5 * USECS_PER_SEC;
@@ -50,7 +47,7 @@ fire(core::Micros)
 	if (!setting_timers)
 	{
 		/* ask not to be woken */
-		(void) timer_wakeup_sleep(DT_NOBEGIN);
+		(void) timer_wakeup_sleep(DT_NOBEGIN, DT_NOBEGIN);
 		return core::never;
 	}
 	fire_step(PG_INT32_MAX, &step);
@@ -61,7 +58,7 @@ fire(core::Micros)
 	if (step.paused)
 	{
 		/* timers announced meanwhile are seen after the pause */
-		(void) timer_wakeup_sleep(DT_NOBEGIN);
+		(void) timer_wakeup_sleep(DT_NOBEGIN, now + paused_again);
 		return monotonic_now() + paused_again;
 	}
 	if (step.more)
@@ -71,32 +68,21 @@ fire(core::Micros)
 	else
 		until = Min(step.next, now + (step.next == DT_NOEND ? idle_again : look_again));
 	/* a timer was announced since the step began */
-	if (!timer_wakeup_sleep(until))
+	if (!timer_wakeup_sleep(until, step.more || !step.complete ? until : step.next))
 		until = now;
 	return until <= now ? 0 : monotonic_now() + (until - now);
 }
 
-void
-begin()
-{
-	gates_attend();
-	if (!timer_wakeup_attend())
-		ereport(LOG, (errmsg("queen pulse: timers of this database may be up to a minute late"),
-					  errdetail("All shared memory slots for timer wakeups are in use by other databases.")));
-}
-
-constexpr Task tasks[] = {
-	{"wake", TaskNeeds::nothing, false, [] { return true; }, tick},
-	{"timers", TaskNeeds::tables, false, timer_wakeup_exists, fire},
-	{"work queues", TaskNeeds::tables, false, work_notify_take_news, work_notify_step},
+static constexpr Task tasks[] = {
+	{"wake", TaskNeeds::nothing, false, [] { return true; }, pulse_tick, true},
+	{"timers", TaskNeeds::tables, false, timer_wakeup_exists, pulse_fire, true},
+	{"work queues", TaskNeeds::tables, false, work_notify_take_news, work_notify_step, true},
 };
-
-} // namespace
 
 } // namespace queen
 
 void
 queen_pulse_main(Datum)
 {
-	queen::worker_main(queen::WorkerKind::pulse, queen::tasks, queen::begin);
+	queen::worker_main(queen::WorkerKind::pulse, queen::tasks);
 }

@@ -4,16 +4,18 @@
  * Raises only at server start. Locks: its own LWLock, briefly. Latches are set and signals sent under that lock,
  * because it keeps the target's process number and pid from being reused. Runs in every process.
  */
-#include "bgworker/registry.h"
-
+#include <algorithm>
 #include <csignal>
 
+#include "bgworker/registry_memory.h"
 #include "server/clock.h"
 #include "server/memory/shared_memory.h"
-#include "server/processes/keeper_presence.h"
+#include "server/settings.h"
 
 namespace queen
 {
+
+constinit Registry *registry = nullptr;
 
 namespace
 {
@@ -21,24 +23,10 @@ namespace
 /* earlier failures are forgotten once a process has run this long */
 constexpr core::Micros healthy_after = 60 * USECS_PER_SEC;
 
-struct Registry
-{
-	int capacity;
-	LWLockPadded lock;
-	ConditionVariable gone;
-	uint64 launches;
-	ProcessRecord launcher;
-	Oid pokes[max_pokes];
-	int poke_count;
-	bool poke_all;
-	RegistryEntry entries[FLEXIBLE_ARRAY_MEMBER];
-};
-
-constinit Registry *registry = nullptr;
-
 /* null until claimed; the launcher has no entry */
 constinit ProcessRecord *my_record = nullptr;
 constinit RegistryEntry *my_entry = nullptr;
+constinit ProcessSlot *my_slot = nullptr;
 
 void
 lock(LWLockMode mode)
@@ -69,26 +57,17 @@ RegistryEntry *
 find(Oid database)
 {
 	Assert(LWLockHeldByMe(&registry->lock.lock));
-	for (int i = 0; i < registry->capacity; i++)
-		if (registry->entries[i].database == database)
-			return &registry->entries[i];
-	return nullptr;
-}
 
-void
-ring(ProcessRecord *process)
-{
-	Assert(LWLockHeldByMeInMode(&registry->lock.lock, LW_EXCLUSIVE));
-	process->rung++;
-	if (process->pid != 0)
-		SetLatch(&ProcGlobal->allProcs[process->procno].procLatch);
+	const Agenda *agenda = agenda_of(database);
+
+	return agenda != nullptr ? &registry->entries[agenda - agendas().data()] : nullptr;
 }
 
 void
 ring_workers(RegistryEntry *entry)
 {
 	for (ProcessRecord &process : entry->processes)
-		ring(&process);
+		registry_ring(&process);
 }
 
 void
@@ -107,21 +86,26 @@ claim(ProcessRecord *process)
 	Assert(my_record == nullptr);
 	process->pid = MyProcPid;
 	process->procno = my_proc_number();
-	process->task_count = 0;
 	my_record = process;
+	/* every process has a worker slot of the server, so one of these is free */
+	my_slot =
+		std::ranges::min_element(registry->slots, registry->slots + max_worker_processes, {},
+								 [](const ProcessSlot &slot) { return slot.is_taken ? PG_UINT64_MAX : slot.launch; });
+	Assert(!my_slot->is_taken);
+	process->slot = (int) (my_slot - registry->slots);
+	my_slot->is_taken = true;
+	my_slot->launch = process->launch;
+	my_slot->step_began = 0;
+	my_slot->task_count = 0;
 }
 
-/* Change this process's state. Other folders see a keeper as present while it is running. */
 void
 set_own_state(WorkerState state)
 {
 	set_state(my_record, state);
-	if (my_entry == nullptr)
-		return;
-	if (my_record == &my_entry->processes[(int) WorkerKind::keeper])
-		keeper_presence_set((int) (my_entry - registry->entries),
-							state == WorkerState::running ? my_entry->database : InvalidOid);
-	ring(&registry->launcher);
+	my_slot->busy_since = my_record->changed;
+	if (my_entry != nullptr)
+		registry_ring(&registry->launcher);
 }
 
 void
@@ -156,26 +140,26 @@ with_entry(Oid database, LWLockMode mode, Visit visit)
 	return entry != nullptr;
 }
 
-/* Make a keeper ask its tasks whether they have work. */
-void
-ring_keeper(Oid database)
+Size
+size_before_entries()
 {
-	with_entry(database, LW_EXCLUSIVE, [](RegistryEntry *entry) { ring(&entry->processes[(int) WorkerKind::keeper]); });
+	return offsetof(Registry, slots) + sizeof(ProcessSlot) * (Size) max_worker_processes;
 }
 
 Size
 measure()
 {
-	return offsetof(Registry, entries) + sizeof(RegistryEntry) * (Size) max_worker_processes + PG_CACHE_LINE_SIZE;
+	return size_before_entries() + sizeof(RegistryEntry) * (Size) setting_max_databases + PG_CACHE_LINE_SIZE;
 }
 
+/* The entries take no physical memory until they are used. */
 void
 lay_out(void *memory)
 {
 	Registry *r = (Registry *) CACHELINEALIGN(memory);
 
-	memset((void *) r, 0, measure() - PG_CACHE_LINE_SIZE);
-	r->capacity = max_worker_processes;
+	memset((void *) r, 0, size_before_entries());
+	r->entries = (RegistryEntry *) ((char *) r + size_before_entries());
 	LWLockInitialize(&r->lock.lock, LWLockNewTrancheId("queen_workers"));
 	ConditionVariableInit(&r->gone);
 }
@@ -191,23 +175,19 @@ attach(void *memory)
 const char *
 worker_name(WorkerKind kind)
 {
-	static constexpr const char *names[] = {"keeper", "pulse", "launcher"};
+	static constexpr const char *names[] = {"keeper", "pulse", "compactor", "launcher"};
 
 	return names[(int) kind];
 }
 
-const char *
-process_state(const RegistryEntry *entry, const ProcessRecord *process)
+void
+registry_ring(const ProcessRecord *process)
 {
-	static constexpr const char *names[] = {"absent", "starting", "running", "leaving"};
-
-	if (process->state != WorkerState::absent)
-		return names[(int) process->state];
-	if (entry != nullptr && entry->evicted)
-		return "evicted";
-	if (process->no_slot)
-		return "no slot";
-	return process->rest_until > monotonic_now() ? "resting" : "absent";
+	Assert(LWLockHeldByMeInMode(&registry->lock.lock, LW_EXCLUSIVE));
+	if (process->pid == 0)
+		return;
+	registry->slots[process->slot].rung++;
+	SetLatch(&ProcGlobal->allProcs[process->procno].procLatch);
 }
 
 bool
@@ -216,16 +196,10 @@ registry_exists()
 	return registry != nullptr;
 }
 
-int
-registry_capacity()
-{
-	return registry->capacity;
-}
-
 bool
 registry_entry(int index, RegistryEntry *entry)
 {
-	Assert(index >= 0 && index < registry->capacity);
+	Assert(index >= 0 && index < std::ssize(agendas()));
 	*entry = read_locked(registry->entries[index]);
 	return OidIsValid(entry->database);
 }
@@ -242,23 +216,33 @@ registry_launcher(ProcessRecord *process)
 	*process = read_locked(registry->launcher);
 }
 
+int
+registry_tasks(const ProcessRecord *process, TaskRecord *tasks)
+{
+	const ProcessSlot *slot = &registry->slots[process->slot];
+	int count = 0;
+
+	lock(LW_SHARED);
+	if ((process->pid != 0 || process->failures > 0) && slot->launch == process->launch)
+		count = slot->task_count;
+	std::copy_n(slot->tasks, count, tasks);
+	unlock();
+	return count;
+}
+
 /* ---- the launcher ---- */
 
-int
+bool
 registry_admit(Oid database)
 {
-	RegistryEntry *entry;
-
 	lock(LW_EXCLUSIVE);
-	entry = find(database);
-	if (entry == nullptr)
-	{
-		entry = find(InvalidOid);
-		if (entry != nullptr)
-			*entry = {database};
-	}
+
+	const Agenda *agenda = agenda_create(database);
+
+	if (agenda != nullptr)
+		registry->entries[agenda - agendas().data()] = {database};
 	unlock();
-	return entry == nullptr ? -1 : (int) (entry - registry->entries);
+	return agenda != nullptr;
 }
 
 void
@@ -266,6 +250,7 @@ registry_free(int index)
 {
 	lock(LW_EXCLUSIVE);
 	registry->entries[index] = {};
+	agendas()[index].database = InvalidOid;
 	unlock();
 }
 
@@ -277,6 +262,14 @@ registry_dismiss(int index, bool dismissed)
 	lock(LW_EXCLUSIVE);
 	entry->dismissed = dismissed;
 	ring_workers(entry);
+	unlock();
+}
+
+void
+registry_end_eviction(int index)
+{
+	lock(LW_EXCLUSIVE);
+	registry->entries[index].evicted = false;
 	unlock();
 }
 
@@ -292,12 +285,9 @@ registry_launch(int index, WorkerKind kind)
 	Assert(process->state == WorkerState::absent);
 	entry->evicted = false;
 	number = ++registry->launches;
-	if (kind == WorkerKind::keeper)
-		entry->no_extension = false;
 	process->launch = number;
 	process->pid = 0;
-	process->no_slot = false;
-	process->task_count = 0;
+	process->turn_is_over = false;
 	set_state(process, WorkerState::starting);
 	unlock();
 	return number;
@@ -312,13 +302,24 @@ registry_launch_failed(int index, WorkerKind kind, uint64 launch, bool no_slot)
 	if (process->launch == launch && process->state == WorkerState::starting && process->pid == 0)
 	{
 		process->launch = ++registry->launches; /* so that a late worker's claim fails */
-		process->no_slot = no_slot;
-		/* the keeper stands in for a pulse without a slot */
-		ring(&registry->entries[index].processes[(int) WorkerKind::keeper]);
 		set_state(process, WorkerState::absent);
-		count_failure(process);
+		if (!no_slot)
+			count_failure(process);
 	}
 	unlock();
+}
+
+bool
+registry_needs_scan()
+{
+	lock(LW_SHARED);
+
+	bool needs = registry->poke_count > 0 || registry->poke_all;
+
+	for (const RegistryEntry &entry : std::span(registry->entries, agendas().size()))
+		needs |= (entry.dismissed || entry.no_extension) && !entry.has_process();
+	unlock();
+	return needs;
 }
 
 int
@@ -355,6 +356,10 @@ queen_process_exit(int code, Datum)
 	if (code != 0)
 		count_failure(my_record);
 	set_own_state(WorkerState::absent);
+	/* the keeper stands in for a pulse that has gone */
+	if (my_entry != nullptr)
+		registry_ring(&my_entry->processes[(int) WorkerKind::keeper]);
+	my_slot->is_taken = false;
 	my_record = nullptr;
 	unlock();
 	ConditionVariableBroadcast(&registry->gone);
@@ -388,8 +393,9 @@ registry_claim_launcher()
 
 	on_shmem_exit(queen_process_exit, (Datum) 0);
 	lock(LW_EXCLUSIVE);
-	claim(process);
 	process->launch = ++registry->launches;
+	claim(process);
+	agenda_claim_launcher();
 	set_state(process, WorkerState::running);
 	unlock();
 }
@@ -401,6 +407,7 @@ registry_set_state(WorkerState state)
 	/* from starting to running to leaving; only the exit makes it absent */
 	Assert(my_record->pid == MyProcPid && state > my_record->state);
 	set_own_state(state);
+	my_entry->has_extension |= state == WorkerState::running;
 	unlock();
 }
 
@@ -425,6 +432,35 @@ registry_must_leave()
 	return must;
 }
 
+bool
+registry_turn_is_over()
+{
+	return read_locked(my_record->turn_is_over);
+}
+
+void
+registry_pause(WorkerKind kind, core::Micros until)
+{
+	ProcessRecord *process = &my_entry->processes[(int) kind];
+
+	lock(LW_EXCLUSIVE);
+	process->rest_until = Max(process->rest_until, until);
+	unlock();
+}
+
+void
+registry_set_busy(bool busy)
+{
+	if (busy != (my_slot->busy_since != 0))
+		my_slot->busy_since = busy ? monotonic_now() : 0;
+}
+
+void
+registry_set_step(core::Micros step_began)
+{
+	my_slot->step_began = step_began;
+}
+
 uint64
 registry_looks()
 {
@@ -434,7 +470,7 @@ registry_looks()
 uint64
 registry_rung()
 {
-	return read_locked(my_record->rung);
+	return read_locked(my_slot->rung);
 }
 
 void
@@ -442,18 +478,18 @@ registry_name_task(int task, const char *name)
 {
 	Assert(task < max_tasks);
 	lock(LW_EXCLUSIVE);
-	my_record->tasks[task] = {};
-	strlcpy(my_record->tasks[task].name, name, sizeof(my_record->tasks[task].name));
-	my_record->task_count = Max(my_record->task_count, task + 1);
+	my_slot->tasks[task] = {};
+	strlcpy(my_slot->tasks[task].name, name, sizeof(my_slot->tasks[task].name));
+	my_slot->task_count = Max(my_slot->task_count, task + 1);
 	unlock();
 }
 
 void
 registry_task_ran(int task, TimestampTz began, int64 took, core::Micros next_in)
 {
-	TaskRecord *record = &my_record->tasks[task];
+	TaskRecord *record = &my_slot->tasks[task];
 
-	Assert(task < my_record->task_count);
+	Assert(task < my_slot->task_count);
 	lock(LW_EXCLUSIVE);
 	record->runs++;
 	record->last_run = began;
@@ -467,7 +503,7 @@ registry_task_ran(int task, TimestampTz began, int64 took, core::Micros next_in)
 void
 registry_task_failed(int task, TimestampTz began, int64 took, core::Micros next_in, int sqlstate, const char *message)
 {
-	TaskRecord *record = &my_record->tasks[task];
+	TaskRecord *record = &my_slot->tasks[task];
 
 	registry_task_ran(task, began, took, next_in);
 	lock(LW_EXCLUSIVE);
@@ -482,7 +518,7 @@ void
 registry_task_next(int task, core::Micros next_in)
 {
 	lock(LW_EXCLUSIVE);
-	my_record->tasks[task].next_run = time_in(next_in);
+	my_slot->tasks[task].next_run = time_in(next_in);
 	unlock();
 }
 
@@ -500,7 +536,13 @@ registry_poke(Oid database)
 		registry->pokes[registry->poke_count++] = database;
 	else
 		registry->poke_all |= !known;
-	ring(&registry->launcher);
+	/* it may be another database by now, or have other settings */
+	if (Agenda *agenda = agenda_of(database))
+	{
+		agenda_note_change(agenda);
+		agenda_request(agenda, WorkerKind::keeper);
+	}
+	registry_ring(&registry->launcher);
 	unlock();
 }
 
@@ -509,7 +551,7 @@ registry_poke_all()
 {
 	lock(LW_EXCLUSIVE);
 	registry->poke_all = true;
-	ring(&registry->launcher);
+	registry_ring(&registry->launcher);
 	unlock();
 }
 
@@ -559,7 +601,6 @@ registry_init()
 	static constinit const SharedPart part = {"queen workers", 0, lay_out, attach, nullptr, measure};
 
 	shared_memory_join(&part);
-	keeper_presence_set_waker(ring_keeper);
 }
 
 } // namespace queen

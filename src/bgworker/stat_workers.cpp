@@ -41,17 +41,21 @@ valid_message(const char *message)
 
 /* Add a row for each task of a process, or a single row if it has none. */
 void
-put_process(FunctionCallInfo fcinfo, WorkerKind kind, const RegistryEntry *entry, const ProcessRecord *process)
+put_process(FunctionCallInfo fcinfo, WorkerKind kind, const RegistryEntry *entry, const ProcessRecord *process,
+			TimestampTz due)
 {
+	TaskRecord tasks[max_tasks];
+	const int task_count = registry_tasks(process, tasks);
 	const core::Micros rest = process->rest_until - monotonic_now();
 	const Cell database = entry == nullptr ? nullptr : Cell((int64) entry->database);
 	const Cell pid = null_if(process->pid == 0, process->pid);
-	const Cell next_start = null_if(process->state != WorkerState::absent || rest <= 0, GetCurrentTimestamp() + rest);
+	const Cell next_start = null_if(process->state != WorkerState::absent || (rest <= 0 && due == DT_NOEND),
+									rest > 0 ? GetCurrentTimestamp() + rest : Max(due, GetCurrentTimestamp()));
 
-	if (process->task_count == 0)
+	if (task_count == 0)
 		put_row(fcinfo, {database, worker_name(kind), pid, process_state(entry, process), time_cell(process->since),
 						 count_cell(process->failures), next_start});
-	for (const TaskRecord *task = process->tasks; task < process->tasks + process->task_count; task++)
+	for (const TaskRecord *task = tasks; task < tasks + task_count; task++)
 		put_row(fcinfo, {database, worker_name(kind), pid, process_state(entry, process), time_cell(process->since),
 						 count_cell(process->failures), next_start, task->name, count_cell(task->runs),
 						 count_cell(task->errors), time_cell(task->last_run),
@@ -77,11 +81,13 @@ queen_stat_workers(PG_FUNCTION_ARGS)
 	if (!registry_exists())
 		return (Datum) 0;
 	registry_launcher(&launcher);
-	put_process(fcinfo, WorkerKind::launcher, nullptr, &launcher);
-	for (int index = 0; index < registry_capacity(); index++)
+	put_process(fcinfo, WorkerKind::launcher, nullptr, &launcher, DT_NOEND);
+	for (int index = 0; index < std::ssize(agendas()); index++)
 		if (registry_entry(index, &entry))
 			for (int kind = 0; kind < kinds_of_database; kind++)
-				put_process(fcinfo, (WorkerKind) kind, &entry, &entry.processes[kind]);
+				if (kind != (int) WorkerKind::compactor || entry.processes[kind].pid != 0)
+					put_process(fcinfo, (WorkerKind) kind, &entry, &entry.processes[kind],
+								registry_due(index, (WorkerKind) kind));
 	return (Datum) 0;
 }
 

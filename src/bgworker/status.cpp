@@ -17,7 +17,7 @@
 #include "queue/quotas.h"
 #include "server/calls/result_rows.h"
 #include "server/catalog_version.h"
-#include "server/processes/keeper_presence.h"
+#include "server/processes/agenda.h"
 #include "server/processes/loading.h"
 #include "server/settings.h"
 #include "server/tables/relations.h"
@@ -29,8 +29,14 @@ namespace
 {
 
 constexpr const char *preload_hint = "Add queen to shared_preload_libraries and restart the server.";
-constexpr const char *slots_hint =
-	"Increase max_worker_processes: queen needs one, and two for each database that has it.";
+
+const char *
+slots_hint()
+{
+	return worker_slots_taken() >= max_worker_processes
+			   ? "Increase max_worker_processes, on standbys first: queen needs at least two, and works best with four."
+			   : "Increase queen.max_workers, and reload the configuration.";
+}
 
 /* What to do about a worker that is not running. */
 const char *
@@ -39,11 +45,13 @@ worker_hint(const char *state)
 	if (strcmp(state, "running") == 0)
 		return nullptr;
 	if (strcmp(state, "no slot") == 0)
-		return slots_hint;
+		return slots_hint();
 	if (strcmp(state, "evicted") == 0)
 		return "This database is being dropped, copied, renamed or moved. The worker restarts afterwards.";
 	if (strcmp(state, "resting") == 0)
 		return "The worker has failed. See the server's log for the reason, and pg_stat_queen_workers for its restart.";
+	if (agenda_here() == nullptr && std::ssize(agendas()) == setting_max_databases && agenda_of(InvalidOid) == nullptr)
+		return "Increase queen.max_databases, and restart the server.";
 	return "Workers start automatically, except in templates and in databases that queen.databases excludes.";
 }
 
@@ -60,48 +68,37 @@ put_worker(StatusItems *items, WorkerKind kind, const char *detail)
 {
 	const char *state = state_here(kind);
 
+	if (RegistryEntry entry; strcmp(state, "running") == 0 && registry_entry_of(MyDatabaseId, &entry) &&
+							 entry.processes[(int) kind].pid == 0)
+		detail = psprintf("%s It has no process of its own at the moment.", detail);
 	items->append({worker_name(kind), state, detail, worker_hint(state)});
 }
 
-/*
- * What keeps this database's pulse from running. It is only started after the keeper, and neither without the launcher; never_started: the
- * postmaster had no slot for that.
- */
-const char *
-pulse_obstacle(bool never_started)
-{
-	const char *keeper = state_here(WorkerKind::keeper);
-
-	if (never_started)
-		return "no slot";
-	return strcmp(keeper, "running") == 0 ? state_here(WorkerKind::pulse) : keeper;
-}
-
-int
-waiting_for_slots()
-{
-	RegistryEntry entry;
-	int waiting = 0;
-
-	for (int index = 0; index < registry_capacity(); index++)
-		if (registry_entry(index, &entry))
-			for (const ProcessRecord &process : entry.processes)
-				waiting += process.state == WorkerState::absent && process.no_slot;
-	return waiting;
-}
-
 void
-put_slots(StatusItems *items, int waiting)
+put_slots(StatusItems *items, bool has_launcher)
 {
 	const int taken = worker_slots_taken();
+	RegistryEntry entry;
+	int waiting = !has_launcher;
+	int own = has_launcher;
+
+	for (int index = 0; index < std::ssize(agendas()); index++)
+		if (registry_entry(index, &entry))
+			for (const ProcessRecord &process : entry.processes)
+			{
+				own += process.pid != 0;
+				waiting += process.waiting_since != 0 && strcmp(process_state(&entry, &process), "no slot") == 0;
+			}
+
 	const bool enough = waiting == 0 && taken < max_worker_processes;
 
-	items->append({"worker_slots", enough ? "enough" : "exhausted",
-				   psprintf("%d of %d are taken, and %d workers wait for one, in all databases.", taken,
-							max_worker_processes, waiting),
-				   enough ? nullptr
-				   : waiting > 0
-					   ? slots_hint
+	items->append(
+		{"worker_slots", enough ? "enough" : "exhausted",
+		 psprintf(
+			 "%d of %d are taken, and %d workers wait for one, in all databases. queen has %d, and takes at most %d.",
+			 taken, max_worker_processes, waiting, own, registry_budget()),
+		 enough		   ? nullptr
+		 : waiting > 0 ? slots_hint()
 					   : "Increase max_worker_processes: the first pop of a consumer group needs one for a moment."});
 }
 
@@ -111,7 +108,6 @@ put_workers(StatusItems *items)
 	ProcessRecord launcher;
 	const char *obstacle;
 	bool never_started;
-	int waiting;
 
 	if (!registry_exists() || RecoveryInProgress())
 	{
@@ -124,10 +120,9 @@ put_workers(StatusItems *items)
 	}
 	registry_launcher(&launcher);
 	never_started = launcher.since == 0;
-	waiting = waiting_for_slots() + never_started;
 	items->append({worker_name(WorkerKind::launcher), never_started ? "no slot" : process_state(nullptr, &launcher),
 				   "Starts the others, in all databases.",
-				   never_started							? slots_hint
+				   never_started							? slots_hint()
 				   : launcher.state == WorkerState::running ? nullptr
 															: "The postmaster restarts it after a second."});
 	if (loading_now())
@@ -136,12 +131,10 @@ put_workers(StatusItems *items)
 					   "Workers resume when it ends. pg_locks shows its pid at an advisory lock with objsubid 20832."});
 	put_worker(items, WorkerKind::keeper, "Cleans up in this database.");
 	put_worker(items, WorkerKind::pulse, "Wakes consumers and delivers timers in this database.");
-	put_slots(items, waiting);
-	obstacle = pulse_obstacle(never_started);
-	if (setting_timers && strcmp(obstacle, "no slot") == 0 && strcmp(state_here(WorkerKind::keeper), "running") == 0)
-		items->append({"timers", "slow",
-					   "The keeper looks for due timers once a second, because the pulse is not running.", slots_hint});
-	else if (setting_timers && strcmp(obstacle, "running") != 0)
+	put_slots(items, !never_started);
+	obstacle = never_started ? "no slot" : state_here(WorkerKind::pulse);
+	if (setting_timers && strcmp(obstacle, "running") != 0 &&
+		(agenda_here() == nullptr || agenda_here()->attendant == 0))
 		items->append({"timers", "stopped", "No timer fires in this database: its queen pulse is not running.",
 					   worker_hint(obstacle)});
 }

@@ -11,7 +11,7 @@
 #include <tuple>
 
 #include "server/memory/shared_memory.h"
-#include "server/processes/keeper_presence.h"
+#include "server/processes/agenda.h"
 #include "server/settings.h"
 #include "server/tables/relations.h"
 
@@ -139,7 +139,7 @@ at_session_end(int, Datum)
 			entry->gone_at = now;
 		ask_for_sweep(entry, now);
 	});
-	keeper_wake();
+	agenda_request(WorkerKind::keeper);
 }
 
 /* The view shows ids, so it must not be possible to find an id that has the key of another role's. */
@@ -252,7 +252,7 @@ roster_enter(const WorkerNews *news, bool *is_new)
 	if (copy.woken && copy.waiter != 0)
 		ProcSendSignal(copy.waiter - 1);
 	if (sweeps)
-		keeper_wake();
+		agenda_request(WorkerKind::keeper);
 	return copy;
 }
 

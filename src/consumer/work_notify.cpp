@@ -10,6 +10,7 @@
 #include "server/settings.h"
 #include "wakeup/notify_queue.h"
 #include "workqueue/take/take.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -34,6 +35,9 @@ constinit struct
 	hot::Micros next_step;
 	int next_member; /* a step that is cut short goes on there */
 } known = {};
+
+/* Unless this is 0, the process listens, and has nothing to do before then. */
+constinit hot::Micros idle_until = 0;
 
 void
 add_if_notified(const QueueRow *queue, void *arg)
@@ -73,6 +77,7 @@ read_queues(hot::Micros began)
 	if (known.set != nullptr)
 		MemoryContextDelete(known.set->memory);
 	MemoryContextSetParent(set->memory, TopMemoryContext);
+	agenda_here()->notifies = set->members.count > 0;
 	known = {set, count, epoch, began + read_share * (monotonic_now() - began)};
 }
 
@@ -121,6 +126,7 @@ work_notify_take_news()
 	if (!board_told())
 		return false;
 	board_stop();
+	idle_until = 0;
 	return true;
 }
 
@@ -128,6 +134,7 @@ hot::Micros
 work_notify_step(hot::Micros now)
 {
 	board_stop();
+	idle_until = 0;
 	/* one notification stands for all commits of an interval */
 	if (now < known.next_step)
 		return known.next_step;
@@ -142,7 +149,13 @@ work_notify_step(hot::Micros now)
 	queue_set_update(known.set);
 	if (queue_set_has_pending(known.set))
 		return known.next_step;
-	return Min(known.set->until, is_outdated() ? Max(known.next_read, known.next_step) : hot::never);
+	return idle_until = Min(known.set->until, is_outdated() ? Max(known.next_read, known.next_step) : hot::never);
+}
+
+hot::Micros
+work_notify_due()
+{
+	return board_told() ? 0 : idle_until;
 }
 
 } // namespace queen

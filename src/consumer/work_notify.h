@@ -21,6 +21,9 @@ bool work_notify_take_news();
  */
 core::hotlist::Micros work_notify_step(core::hotlist::Micros now);
 
+/* When a successor of this process would have something to notify, if no further news came. Never raises. */
+core::hotlist::Micros work_notify_due();
+
 } // namespace queen
 
 #endif

@@ -14,7 +14,7 @@
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
 #include "server/memory/kept_memory.h"
-#include "server/processes/keeper_presence.h"
+#include "server/processes/agenda.h"
 #include "server/rights/guards.h"
 
 namespace queen
@@ -122,7 +122,7 @@ begin(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno, int options)
 	if (news.id != nullptr)
 		call->worker = roster_enter(&news, &call->is_new);
 	call->pooled = news.backend_pid != 0 && news.backend_pid != MyProcPid;
-	call->lessee = {call->worker.key, 0, news.id != nullptr && keeper_is_present()};
+	call->lessee = {call->worker.key, 0, news.id != nullptr && agenda_is_served()};
 	call->out.begin();
 }
 
@@ -278,7 +278,7 @@ wait_and_take(WorkerCall *call, FunctionCallInfo fcinfo, int64 timeout)
 		guard_take(wait.routine);
 		/* a right may have been revoked, and the keeper started, during the sleep */
 		queue_list_check_rights(fcinfo, call->list);
-		call->lessee.is_watched = keeper_is_present();
+		call->lessee.is_watched = agenda_is_served();
 	}
 }
 

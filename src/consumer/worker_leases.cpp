@@ -14,6 +14,7 @@
 #include "workqueue/counts/in_flight_scan.h"
 #include "workqueue/counts/shard_rows.h"
 #include "workqueue/end/verdicts.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -187,7 +188,11 @@ worker_leases_sweep(core::Micros began)
 	static constinit core::Micros rests_until = 0;
 
 	if (began < rests_until)
+	{
+		if (std::ranges::any_of(roster_read(), &RosterEntry::sweep_at))
+			agenda_foresee(Chore::punctual);
 		return rests_until;
+	}
 
 	const LocalArray<RosterEntry> workers = roster_read();
 	const TimestampTz now = GetCurrentTimestamp();
@@ -221,6 +226,7 @@ worker_leases_sweep(core::Micros began)
 	}
 	/* workers that keep dying get a quarter of the keeper's time */
 	rests_until = began + 4 * (monotonic_now() - began);
+	agenda_foresee(Chore::punctual, next);
 	return monotonic_time(next);
 }
 

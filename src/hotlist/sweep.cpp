@@ -7,7 +7,7 @@
 #include "hotlist/sweep.h"
 
 #include "server/clock.h"
-#include "server/processes/keeper_presence.h"
+#include "server/processes/agenda.h"
 #include "server/settings.h"
 
 namespace queen
@@ -141,7 +141,7 @@ hotlist_floor()
 hot::Micros
 hotlist_serving_floor()
 {
-	return keeper_is_present() ? 0 : hotlist_floor();
+	return agenda_is_served() ? 0 : hotlist_floor();
 }
 
 } // namespace queen

@@ -7,7 +7,7 @@
 
 #include "jobs/walk.h"
 #include "queue/consumers.h"
-#include "server/processes/keeper_presence.h"
+#include "server/processes/agenda.h"
 #include "server/settings.h"
 #include "workqueue/rows/job_notes.h"
 #include "workqueue/rows/leases.h"
@@ -41,7 +41,7 @@ wait_of_timer(const JobReader *reader, const Job *job, const Session *holder)
 				is_due ? DT_NOEND : job->run_at};
 	if (!is_due)
 		return {"scheduled", "Its time has not come.", job->run_at};
-	if (!RecoveryInProgress() && !(setting_timers && keeper_is_present()))
+	if (!RecoveryInProgress() && !(setting_timers && agenda_is_served()))
 		return {
 			"no_timer_worker",
 			"It is due, but no background worker delivers timers. See queen.status(), or call queen.fire_timers()."};

@@ -10,9 +10,9 @@
 
 #include "limits/admission.h"
 #include "limits/overrides.h"
-#include "server/clock_steps.h"
+#include "server/processes/clock_history.h"
 #include "server/memory/kept_array.h"
-#include "server/processes/keeper_presence.h"
+#include "server/processes/agenda.h"
 #include "server/processes/one_shot_worker.h"
 #include "server/tables/expired_rows.h"
 #include "server/transactions/locks.h"
@@ -165,8 +165,8 @@ ask_keeper(const ledger::ScopeId &id, int64 stored)
 
 	find_scope(id, [](Ledger &, Scope &scope) { scope.store_wanted = true; });
 	(void) pg_atomic_fetch_add_u64(&shared_ledger->stores_wanted, 1);
-	keeper_wake();
-	for (int i = 0; i < max_naps && keeper_is_present() && count_stored(id) == stored; i++)
+	agenda_request(WorkerKind::keeper);
+	for (int i = 0; i < max_naps && agenda_is_served() && count_stored(id) == stored; i++)
 	{
 		(void) WaitLatch(nullptr, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, nap_ms, PG_WAIT_EXTENSION);
 		CHECK_FOR_INTERRUPTS();
@@ -307,10 +307,10 @@ rate_rows_expire_step(BlockNumber *next)
 		store_all_copies(false, now - USECS_PER_SEC);
 	return sweep_step(Table::recent_deliveries, next, [&](TupleTableSlot *slot) {
 		const TimestampTz delivered_at = slot_int8(slot, col_delivered_at);
-		const int64 age = least_age(delivered_at, now);
+		const auto is_over = [&](int64 interval) { return has_outlived(delivered_at, interval, now); };
 		QueueRow queue;
 
-		if (age < slot_int8(slot, col_expires_at) - delivered_at)
+		if (!is_over(slot_int8(slot, col_expires_at) - delivered_at))
 			return false;
 		/* the interval may have been lengthened */
 		if (slot_int8(slot, col_queue_id) != queue_id)
@@ -319,13 +319,13 @@ rate_rows_expire_step(BlockNumber *next)
 			limits = queue_find_by_id(queue_id, &queue) ? limits_of(&queue) : ledger::Limits{};
 		}
 
-		if (age < limits.longest_interval() || age >= limits.longest_interval_of_all())
-			return age >= limits.longest_interval();
+		if (!is_over(limits.longest_interval()) || is_over(limits.longest_interval_of_all()))
+			return is_over(limits.longest_interval());
 
 		const ledger::Limit limit =
 			ledger::with_override(limits.per_key, override_find(queue_id, slot_int8(slot, col_key_hash)));
 
-		return limit.rate == 0 || age >= limit.interval;
+		return limit.rate == 0 || is_over(limit.interval);
 	});
 }
 

@@ -9,6 +9,7 @@
 #include "server/calls/uuids.h"
 
 #include "server/clock_steps.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -257,7 +258,10 @@ dead_letters_expire_step(const QueueRow *queue, TimestampTz before, DeadLetterEx
 		if (is_from_future(slot_int8(scan.slot, dead_col_dead_at)))
 			continue;
 		if (slot_int8(scan.slot, dead_col_dead_at) >= before)
+		{
+			agenda_foresee(Chore::clean_up, slot_int8(scan.slot, dead_col_dead_at) + queue->options.dead_retention);
 			break;
+		}
 		if (!delete_row_unless_kept(scan.table, &tid, scan.snapshot, &kept))
 			continue;
 		expired(queue, scan.slot);
@@ -279,7 +283,10 @@ is_expired(QueueTable *queues, TupleTableSlot *slot, TimestampTz now, QueueRow *
 
 	if (!queue_find(queues, tenant, {VARDATA_ANY(name), (int) VARSIZE_ANY_EXHDR(name)}, queue))
 		*queue = {};
-	return queue->options.dead_retention != option_off && dead_at < now - queue->options.dead_retention;
+	if (queue->options.dead_retention == option_off)
+		return false;
+	agenda_foresee(Chore::clean_up, dead_at + queue->options.dead_retention);
+	return dead_at < now - queue->options.dead_retention;
 }
 
 bool

@@ -6,6 +6,8 @@
  */
 #include "monitor/collector.h"
 
+#include <algorithm>
+
 #include "limits/admission.h"
 #include "monitor/limit_view.h"
 #include "monitor/log_states.h"
@@ -16,6 +18,7 @@
 #include "server/clock.h"
 #include "server/settings.h"
 #include "server/tables/relations.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -26,16 +29,7 @@ namespace
 /* The keeper's collections use at most one part in so many of a core. Waits for locks or the disk do not count. */
 constexpr int64 collect_share = 10;
 
-/* Of this process, in microseconds. */
-int64
-processor_time()
-{
-	PGRUsage usage;
-
-	pg_rusage_init(&usage);
-	return (int64) (usage.ru.ru_utime.tv_sec + usage.ru.ru_stime.tv_sec) * USECS_PER_SEC + usage.ru.ru_utime.tv_usec +
-		   usage.ru.ru_stime.tv_usec;
-}
+constinit bool has_collected = false; /* this keeper */
 
 /* Both clocks at the start of a collection. */
 struct CollectionStart
@@ -82,6 +76,34 @@ add_up_priorities(QueueState *queue)
 	}
 }
 
+/* When will another collection show a different trend, although nothing was written? */
+void
+foresee_trend(const QueueState &queue, const Gauges &gauges, const Trend &trend, TimestampTz now)
+{
+	if (trend.waiting_since != gauges.oldest_ready || trend.lapsed != gauges.lapsed ||
+		trend.at_limit != core::ledger::Refusal::none ||
+		std::ranges::any_of(trend.rates, [](float rate) { return rate > 0; }))
+		agenda_foresee(Chore::statistics);
+	else if (queue.limited && gauges.oldest_ready != DT_NOEND && gauges.oldest_ready > now - late_after)
+		agenda_foresee(Chore::statistics, gauges.oldest_ready + late_after);
+}
+
+void
+foresee_changes(const Collection &collection)
+{
+	for (const QueueState &queue : collection.queues)
+	{
+		foresee_trend(queue, queue.total, queue.trend, collection.now);
+		if (queue.new_dead.count > 0)
+			agenda_foresee(Chore::statistics, queue.new_dead.first + news_period);
+		/* only the clean-up knows when the next job expires */
+		if (setting_maintain_interval == 0 && queue.kind == QueueKind::work && queue.total.ready > 0)
+			agenda_foresee(Chore::statistics);
+	}
+	for (const GroupState &group : collection.groups)
+		foresee_trend(collection.queues.items[group.queue], group.gauges, group.trend, collection.now);
+}
+
 /* A session leaves no work for later collections, and the keeper need not rest after it. */
 void
 run(bool in_session, const CollectionStart &start)
@@ -110,6 +132,7 @@ run(bool in_session, const CollectionStart &start)
 		add_up_priorities(&queue);
 	trends_collect(&collection);
 	limit_states_collect(&collection);
+	foresee_changes(collection);
 	publish_collection({own_install_id(), start.at, in_session ? 0 : rest_after(start)}, &collection, collected);
 }
 
@@ -137,6 +160,7 @@ collect()
 		PG_RE_THROW();
 	}
 	PG_END_TRY();
+	has_collected = true;
 }
 
 int64
@@ -158,6 +182,11 @@ collect_due()
 	/* without a slot, the result could not be stored */
 	if (!published_record(own_install_id(), &record))
 		return published_has_slot() ? 0 : interval;
+	/* a database can sleep only on what its keeper has seen */
+	if (!has_collected && !record.failing)
+		return 0;
+	if (!has_collected)
+		agenda_foresee(Chore::statistics);
 	/* also after a failure, and in the next keeper, which has other work too */
 	return Max(record.attempted + Max(interval, record.rest) - monotonic_now(), 0);
 }

@@ -15,6 +15,7 @@
 #include "log/segments/cursors.h"
 #include "log/segments/positions.h"
 #include "upkeep/partition_watch.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -435,6 +436,7 @@ log_states_collect(Collection *collection, Snapshot snapshot)
 		run_pass(&pass, collection);
 		save_results(&pass, collection, inputs);
 	}
+	agenda_foresee(Chore::statistics, cache.valid_until);
 	pass.groups.destroy();
 	pass.logs.destroy();
 }

@@ -229,7 +229,7 @@ plan_replay(SlotReader *reader, Oid install_id, uint64 from, int64 first, int64 
 	each_mark(reader, install_id, from, memory->head, [&](uint64 at, const MinuteMark &mark) {
 		if (replay.until == 0 && mark.is_full)
 			replay = {at, 0, true};
-		if (mark.minute >= first && mark.minute <= last)
+		if (mark.last_minute() >= first && mark.minute <= last)
 			replay.until = at + 1;
 		replay.sampled = mark.sampled;
 	});

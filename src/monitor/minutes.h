@@ -20,13 +20,20 @@ struct MinuteMark
 	uint32 records;
 	int32 minute;
 	int32 next_minute; /* the one that was current when this sample was taken */
-	bool has_counts;
+	bool has_counts : 1;
+	bool is_quiet : 1; /* it stands for all minutes before next_minute, in which the database slept */
 	bool has_gauges;
 	bool is_full;	  /* queues and groups without a record have no backlog; otherwise theirs is unchanged */
 	bool has_groups;  /* the collection left none out */
 	int64 last_queue; /* it left out those with a greater id */
 	TimestampTz collected_at;
 	int64 sampled; /* by monotonic_now(); 0: before the server started */
+
+	int32
+	last_minute() const
+	{
+		return is_quiet ? next_minute - 1 : minute;
+	}
 };
 
 /* The counts of a minute, in the order of the columns of queen.throughput(). */

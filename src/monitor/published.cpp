@@ -10,6 +10,7 @@
 #include "server/memory/shared_memory.h"
 #include "server/settings.h"
 #include "server/sizes.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -272,6 +273,15 @@ copy_queue(const PublishedRows &rows, const QueueState &queue, Collection *copy)
 		copy->groups.append(rows.group(i))->queue = copy->queues.count - 1;
 }
 
+/* A collection stays true while its database sleeps, so it is shown as that much younger. */
+int64
+time_slept(const CollectorRecord &record)
+{
+	const TimestampTz until = agenda_quiet_until();
+
+	return record.collected_at != 0 && until > record.collected_at ? until - record.collected_at : 0;
+}
+
 } // namespace
 
 void
@@ -356,8 +366,13 @@ published_open(Oid install_id)
 
 	if (slot == nullptr || slot->install_id != install_id)
 		return rows;
-	return {slot->record.collected_at, slot->queues.count, slot->groups.count, slot->queues.first,
-			slot->groups.first,		   &queue_rows,		   &group_rows};
+	return {slot->record.collected_at + time_slept(slot->record),
+			slot->queues.count,
+			slot->groups.count,
+			slot->queues.first,
+			slot->groups.first,
+			&queue_rows,
+			&group_rows};
 }
 
 void
@@ -408,6 +423,11 @@ published_record(Oid install_id, CollectorRecord *record)
 		if (slot->install_id == install_id)
 			*record = slot->record;
 	});
+
+	const int64 slept = time_slept(*record);
+
+	record->collected_at += slept;
+	record->collected += slept;
 	return record->attempted != 0;
 }
 

@@ -13,6 +13,7 @@
 #include "queue/event_counts.h"
 #include "server/clock.h"
 #include "server/settings.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -293,6 +294,31 @@ mark_sampled(void *sample)
 		event_counts_mark_sampled(counts);
 }
 
+/* Has the database slept from the last sample into another minute, with no event to count? */
+bool
+has_slept(const MinuteMark &last, TimestampTz quiet_until)
+{
+	return last.sampled != 0 && minute_of(quiet_until) > last.next_minute &&
+		   agenda_here()->quiet_minute == last.next_minute;
+}
+
+/* The database may sleep through the end of a minute only if there is nothing to count for it. */
+void
+foresee_sample(int64 minute)
+{
+	const auto note = [](const core::EventCounts &counts, void *any) {
+		for (Event event : sampled_events)
+			*(bool *) any |= counts.object.scope != EventScope::group && counts.unsampled[(int) event] != 0;
+	};
+	bool has_events = agenda_here()->changed;
+
+	if (!has_events)
+		event_counts_each(own_install_id(), note, &has_events);
+	agenda_here()->quiet_minute = has_events ? 0 : (int32) minute;
+	if (has_events)
+		agenda_foresee(Chore::statistics, (minute + 1) * USECS_PER_MINUTE);
+}
+
 void
 take_sample(const MinuteMark &last)
 {
@@ -342,10 +368,12 @@ sample_gather(const MinuteMark &last, const SampleScope &scope)
 {
 	Sample sample = {{MyDatabaseId, own_install_id()}};
 	MinuteMark *mark = &sample.mark;
+	const TimestampTz quiet_until = agenda_quiet_until();
 
-	mark->sampled = monotonic_now();
-	mark->next_minute = (int32) minute_of(GetCurrentTimestamp());
-	mark->has_counts = last.sampled != 0 && mark->sampled - last.sampled <= longest_minute;
+	mark->is_quiet = has_slept(last, quiet_until);
+	mark->sampled = mark->is_quiet ? monotonic_time(quiet_until) : monotonic_now();
+	mark->next_minute = (int32) minute_of(mark->is_quiet ? quiet_until : GetCurrentTimestamp());
+	mark->has_counts = mark->is_quiet || (last.sampled != 0 && mark->sampled - last.sampled <= longest_minute);
 	/* after a gap, the collection describes the present */
 	mark->minute = mark->has_counts ? last.next_minute : mark->next_minute;
 	sample.series.create("queen sample");
@@ -353,8 +381,21 @@ sample_gather(const MinuteMark &last, const SampleScope &scope)
 	Gathering gathering = {&sample, scope, scope.queue_id < 0 ? record_of(&sample, scope.queue_id, 0) : nullptr};
 
 	gather_gauges(&gathering);
-	gather_counts(&gathering);
+	if (!mark->is_quiet)
+		gather_counts(&gathering);
 	return sample;
+}
+
+void
+sample_quiet_minutes()
+{
+	static constinit bool is_done = false;
+
+	if (is_done || minutes_room() < 0)
+		return;
+	if (const MinuteMark last = minutes_last(own_install_id()); has_slept(last, agenda_quiet_until()))
+		take_sample(last);
+	is_done = true;
 }
 
 int64
@@ -362,12 +403,14 @@ sample_minute()
 {
 	if (setting_collect_interval == 0 || minutes_room() < 0)
 		return -1;
+	sample_quiet_minutes();
 
 	const MinuteMark last = minutes_last(own_install_id());
 	const int64 minute = minute_of(GetCurrentTimestamp());
 
 	if (last.sampled == 0 || last.next_minute != minute || monotonic_now() - last.sampled > longest_minute)
 		take_sample(last);
+	foresee_sample(minute);
 	return Min(Max((minute + 1) * USECS_PER_MINUTE - GetCurrentTimestamp(), 0), USECS_PER_MINUTE);
 }
 

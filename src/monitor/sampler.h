@@ -15,6 +15,9 @@ namespace queen
 /* The keeper's call: take a sample if a minute has ended. Returns the microseconds until the next, or -1 for never. */
 int64 sample_minute();
 
+/* The keeper's call before its first collection: take a sample of the minutes in which the database has slept. */
+void sample_quiet_minutes();
+
 struct SeriesKey
 {
 	int64 queue_id;
@@ -46,7 +49,7 @@ struct SampleScope
 	bool with_groups;
 };
 
-/* What a sample would be now, given this database's last mark. */
+/* What a sample would be now, given this database's last mark. If it is_quiet, another follows it. */
 Sample sample_gather(const MinuteMark &last, const SampleScope &scope);
 
 /* For MinuteRecord.group. */

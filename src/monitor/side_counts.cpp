@@ -8,6 +8,7 @@
 #include "message/dead_letters.h"
 #include "server/tables/relations.h"
 #include "timer_store/timer_rows.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -90,6 +91,9 @@ tally_row(const Counter *counter, TupleTableSlot *slot, SideCounts *counts)
 	else if (const TimestampTz due = Max(at, slot_int8(slot, timer_col_updated_at));
 			 Max(due, slot_int8(slot, timer_col_visible_at)) < counter->counting_from - late_after)
 		add_to_tally(&counts->late_timers, {1, due, due});
+	else
+		agenda_foresee(Chore::statistics,
+					   Min(Max(due, slot_int8(slot, timer_col_visible_at)), END_TIMESTAMP) + late_after);
 }
 
 void

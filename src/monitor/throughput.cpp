@@ -200,18 +200,34 @@ end_sample(void *arg)
 	Throughput *call = (Throughput *) arg;
 	const MinuteMark &mark = call->mark;
 	Totals *totals = &call->totals;
+	TimestampTz oldest = DT_NOEND;
 
-	if (mark.minute < call->first || mark.minute >= call->first + call->count)
+	if (mark.last_minute() < call->first || mark.minute >= call->first + call->count)
 		return;
 	totals->has_gauges = mark.has_gauges && call->has_gauges && call->queue_id <= mark.last_queue &&
 						 (call->group == 0 || mark.has_groups);
 	for (const Summand *queue : call->waiting)
 	{
 		totals->backlog += queue->backlog;
-		if (queue->backlog != 0 && queue->oldest < mark.collected_at)
-			totals->age = Max(totals->age, mark.collected_at - queue->oldest);
+		if (queue->backlog != 0)
+			oldest = Min(oldest, queue->oldest);
 	}
-	call->minutes[mark.minute - call->first] = *totals;
+	for (int64 minute = Max(mark.minute, call->first);
+		 minute <= mark.last_minute() && minute < call->first + call->count; minute++)
+	{
+		const TimestampTz at = mark.is_quiet ? (minute + 1) * USECS_PER_MINUTE : mark.collected_at;
+
+		totals->age = oldest < at ? at - oldest : 0;
+		call->minutes[minute - call->first] = *totals;
+	}
+}
+
+void
+add_sample(Throughput *call, const Sample &sample)
+{
+	begin_sample(sample.mark, call);
+	sample.series.each([&](const Series *series) { add_record(series->record, call); });
+	end_sample(call);
 }
 
 void
@@ -219,7 +235,9 @@ read_samples(Throughput *call)
 {
 	const Oid install_id = own_install_id();
 	const MinuteVisitor visitor = {begin_sample, add_record, end_sample, call};
+	const SampleScope scope = {call->queue_id, call->group_id, call->group != 0};
 	MinuteMark newest;
+	Sample first;
 	Sample open;
 
 	/* a sample that is taken in between would count the same events again */
@@ -227,11 +245,12 @@ read_samples(Throughput *call)
 	{
 		CHECK_FOR_INTERRUPTS();
 		newest = minutes_last(install_id);
-		open = sample_gather(newest, {call->queue_id, call->group_id, call->group != 0});
+		first = sample_gather(newest, scope);
+		open = first.mark.is_quiet ? sample_gather(first.mark, scope) : first;
 	} while (!minutes_read(install_id, newest, call->first, call->first + call->count - 1, call->queue_id, visitor));
-	begin_sample(open.mark, call);
-	open.series.each([&](const Series *series) { add_record(series->record, call); });
-	end_sample(call);
+	if (first.mark.is_quiet)
+		add_sample(call, first);
+	add_sample(call, open);
 	/* the keeper is about to close the last minute, and will count what has happened since for that one */
 	if (open.mark.next_minute == open.mark.minute + 1)
 	{

@@ -47,7 +47,11 @@ continue_events(const TrendPass &pass, Trend old, Trend *trend)
 	const bool turns = pass.before - old.began[1] >= half_window;
 
 	trend->watched_since = old.watched_since;
-	trend->began[0] = old.began[turns];
+	/* the time that a database has slept must not dilute its first rates */
+	trend->began[0] =
+		turns && old.amounts[1][trend_added] + old.amounts[1][trend_completed] + old.amounts[1][trend_failed] == 0
+			? pass.before - half_window
+			: old.began[turns];
 	trend->began[1] = turns ? pass.before : old.began[1];
 	for (int i = 0; i < trend_count; i++)
 	{

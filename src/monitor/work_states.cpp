@@ -13,6 +13,7 @@
 #include "workqueue/counts/shard_rows.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/rows/expiry_scan.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -147,6 +148,7 @@ each_lane(const WorkStatePass *pass, Visit visit)
 void
 note_in_flight(QueueGauges *gauges, TupleTableSlot *slot)
 {
+	agenda_foresee(Chore::statistics, slot_int8(slot, message_col_visible_at));
 	gauges->oldest_in_flight = Min(gauges->oldest_in_flight, slot_int8(slot, message_col_enqueued_at));
 	if (slot_attisnull(slot, message_col_receipt + 1))
 		(slot_attisnull(slot, message_col_delivered_at + 1) ? gauges->postponed : gauges->retrying)++;

@@ -18,6 +18,17 @@ monotonic_now()
 	return (int64) INSTR_TIME_GET_MICROSEC(now);
 }
 
+/* Of this process, in microseconds. */
+inline int64
+processor_time()
+{
+	PGRUsage usage;
+
+	pg_rusage_init(&usage);
+	return (int64) (usage.ru.ru_utime.tv_sec + usage.ru.ru_stime.tv_sec) * USECS_PER_SEC + usage.ru.ru_utime.tv_usec +
+		   usage.ru.ru_stime.tv_usec;
+}
+
 /* What this clock will show at a time of the wall clock; PG_INT64_MAX, the core's "never", if that is out of reach. */
 inline int64
 monotonic_time(TimestampTz at)

@@ -23,6 +23,9 @@ bool setting_log_hotlist = false;
 int setting_log_hotlist_rings = 10;
 int setting_maintain_interval = 60;
 int setting_partition_expiry = 7 * 24 * 60 * 60;
+int setting_max_databases = 8192;
+int setting_max_workers = -1;
+int setting_sleep_after = 30;
 int setting_max_groups = 0;
 int setting_max_new_partitions = 0;
 int setting_max_queues = 0;
@@ -206,11 +209,18 @@ define_bool(const char *name, bool *variable, GucContext context, const char *su
 	DefineCustomBoolVariable(name, summary, detail, variable, *variable, context, 0, nullptr, nullptr, nullptr);
 }
 
+static bool
+check_max_workers(int *value, void **, GucSource)
+{
+	GUC_check_errdetail("The launcher needs one process, and the databases need another.");
+	return *value == -1 || *value >= 2;
+}
+
 static void
 define_int(const char *name, int *variable, int least, int most, GucContext context, int unit, const char *summary,
-		   const char *detail)
+		   const char *detail, GucIntCheckHook check = nullptr)
 {
-	DefineCustomIntVariable(name, summary, detail, variable, *variable, least, most, context, unit, nullptr, nullptr,
+	DefineCustomIntVariable(name, summary, detail, variable, *variable, least, most, context, unit, check, nullptr,
 							nullptr);
 }
 
@@ -274,6 +284,15 @@ settings_init()
 	define_int("queen.maintain_interval", &setting_maintain_interval, 0, INT_MAX / 1000, PGC_SIGHUP, GUC_UNIT_S,
 			   "Sets the interval between clean-ups by background workers.",
 			   "0 disables them; then call queen.maintain().");
+	define_int("queen.max_databases", &setting_max_databases, 1, 1000000, at_start(), 0,
+			   "Sets the maximum number of databases that background workers serve.",
+			   "Each takes about 350 bytes of shared memory. Databases without the extension do not count.");
+	define_int("queen.max_workers", &setting_max_workers, -1, INT_MAX, PGC_SIGHUP, 0,
+			   "Sets the maximum number of background processes, the launcher included.",
+			   "-1 means half of max_worker_processes. The minimum is 2.", check_max_workers);
+	define_int("queen.sleep_after", &setting_sleep_after, -1, INT_MAX / 1000, PGC_SIGHUP, GUC_UNIT_S,
+			   "Sets how long an idle database keeps its background processes.",
+			   "-1 means until another database needs them.");
 	define_int("queen.max_groups", &setting_max_groups, 0, INT_MAX, PGC_SUSET, 0,
 			   "Sets the maximum number of consumer groups of a queue.", "0 means no limit. Can be set for roles.");
 	define_int("queen.max_new_partitions", &setting_max_new_partitions, 0, INT_MAX, PGC_SUSET, 0,

@@ -23,7 +23,10 @@ extern int setting_hotlist_size;				/* kB, 0: off */
 extern int setting_hotlist_window_batch;
 extern bool setting_log_hotlist;
 extern int setting_log_hotlist_rings;
-extern int setting_maintain_interval;	 /* s, 0: off */
+extern int setting_maintain_interval; /* s, 0: off */
+extern int setting_max_databases;
+extern int setting_max_workers;			 /* -1: half of max_worker_processes */
+extern int setting_sleep_after;			 /* s, -1: never */
 extern int setting_max_groups;			 /* per queue, 0: no limit */
 extern int setting_max_new_partitions;	 /* per tenant and hour, 0: no limit */
 extern int setting_max_queues;			 /* per tenant, 0: no limit */

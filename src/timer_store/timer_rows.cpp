@@ -10,7 +10,7 @@
 #include "queue/node.h"
 #include "queue/queues.h"
 #include "server/calls/uuids.h"
-#include "server/processes/keeper_presence.h"
+#include "server/processes/agenda.h"
 #include "server/settings.h"
 #include "timer_store/timer_wakeup.h"
 
@@ -26,7 +26,7 @@ warn_if_unattended()
 {
 	static constinit bool warned = false;
 
-	if (warned || !setting_timers || !keeper_lacks_slot())
+	if (warned || !setting_timers || !agenda_lacks_slot())
 		return;
 	warned = true;
 	ereport(WARNING, (errmsg("no background worker delivers timers in this database"),

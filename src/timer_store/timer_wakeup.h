@@ -15,22 +15,20 @@ namespace queen
 
 extern const TransactionParticipant timer_wakeup_participant;
 
-/* Called once by _PG_init. */
-void timer_wakeup_init();
-
 /* Note that this transaction writes or locks a timer that is due at this time. Raises only for memory. */
 void timer_wakeup_note(TimestampTz at);
 
-/* For the firing process: take this database's slot until exit. False if there is none, or another process has it. */
-bool timer_wakeup_attend();
-bool timer_wakeup_attends(); /* does this process have the slot? */
-bool timer_wakeup_exists();	 /* was a time reported that is before its planned wakeup? */
+/* For the firing process: was a time reported that is before its planned wakeup? */
+bool timer_wakeup_exists();
 
 /* The earliest time reported since the last call, or DT_NOEND. Call it before taking a snapshot. */
 TimestampTz timer_wakeup_heard();
 
-/* Publish the planned wakeup. Returns false, and the caller must not sleep, if an earlier time has been reported. */
-bool timer_wakeup_sleep(TimestampTz until);
+/*
+ * Publish the planned wakeup, and when a successor would have to start. Returns false, and the caller must not sleep, if
+ * an earlier time has been reported.
+ */
+bool timer_wakeup_sleep(TimestampTz until, TimestampTz next);
 
 } // namespace queen
 

@@ -27,6 +27,7 @@
 #include "wakeup/gates.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/put/moves.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -86,7 +87,7 @@ attempt(Firing *firing, TimerSpan part, void (*action)(Firing *, TimerSpan))
 
 	setting_flush_timeout = flush_timeout;
 	/* our lock waits must not delay the wakeups of waiting consumers */
-	if (error != nullptr && timer_wakeup_attends())
+	if (error != nullptr && agenda_attends())
 		(void) gates_tick();
 	/* a cancel is meant for the caller */
 	if (error != nullptr && error->sqlerrcode == ERRCODE_QUERY_CANCELED)
@@ -98,7 +99,7 @@ attempt(Firing *firing, TimerSpan part, void (*action)(Firing *, TimerSpan))
 void
 note_taken(const DueTimer *timer)
 {
-	if (!timer_wakeup_attends())
+	if (!agenda_attends())
 		timer_wakeup_note(timer->mark.at);
 }
 

@@ -7,10 +7,11 @@
 
 #include "hotlist/xact_notes.h"
 #include "log/pop/ack.h"
-#include "server/clock_steps.h"
+#include "server/processes/clock_history.h"
 #include "server/memory/containers.h"
 #include "workqueue/counts/in_flight_scan.h"
 #include "workqueue/rows/message_rows.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -18,48 +19,20 @@ namespace queen
 namespace
 {
 
-constexpr int64 look_interval = 5 * USECS_PER_SEC;
 constexpr int max_changes = 1000;
 
 /* After a pass that changes nothing, pause for this many times its duration, up to a minute. */
 constexpr int64 pass_share = 100;
 
-/* After a smaller step, a row's deadline is trusted unless the row itself shows that it is wrong. */
-constexpr int64 large_step = 10 * USECS_PER_MINUTE;
-
 /* The time that a living consumer gets for its next heartbeat, if the length of its lease is unknown. */
 constexpr int64 heartbeat_grace = 10 * USECS_PER_MINUTE;
 
-/* The last step back, or the start of this process. */
-struct Step
-{
-	int64 noticed;			/* clock_steady_since() */
-	TimestampTz earliest;	/* when it may have taken place, by the new clock */
-	TimestampTz before;		/* the old clock's last reading; DT_NOBEGIN if that is unknown, or the step is small */
-	TransactionId next_xid; /* later transactions know only the new clock */
-	int64 next_pass;		/* by the monotonic clock */
-};
+constinit ClockHistory history = {};
+constexpr const ClockStep &step = history.step;
+constexpr const ClockLook &last_look = history.last_look;
+constexpr const ClockLook &before_jump = history.before_jump;
 
-constinit Step step = {};
-
-struct Look
-{
-	TimestampTz wall;
-	int64 monotonic; /* 0: there was none */
-	TransactionId next_xid;
-
-	/* What the wall clock would show if it had not been set since. */
-	TimestampTz
-	undisturbed() const
-	{
-		return wall + (monotonic_now() - monotonic);
-	}
-};
-
-constinit Look last_look = {};
-
-/* The last look before a large step forward. */
-constinit Look before_jump = {};
+constinit int64 next_pass = 0; /* by the monotonic clock */
 
 struct Pass
 {
@@ -82,7 +55,7 @@ int64
 stranded_rest(const Pass *pass, TupleTableSlot *slot, TimestampTz deadline, TimestampTz anchor)
 {
 	/* a jump that has been undone says nothing about the rows from before it */
-	if (before_jump.monotonic == 0 || before_jump.undisturbed() > pass->now + large_step ||
+	if (before_jump.monotonic == 0 || before_jump.undisturbed() > pass->now + clock_large_step ||
 		!TransactionIdPrecedes(row_inserter(slot), before_jump.next_xid))
 		anchor = Max(anchor, step.before);
 	if (!is_from_future(anchor, pass->now) || deadline <= pass->now / 2 + anchor / 2)
@@ -297,31 +270,10 @@ follow_groups(Pass *pass)
 	});
 }
 
-void
-look_at_clock()
-{
-	const int64 steady_since = clock_steady_since();
-	const TimestampTz now = GetCurrentTimestamp();
-	const Look look = {now, monotonic_now(), ReadNextTransactionId()};
-
-	if (steady_since != step.noticed)
-	{
-		/* a standby that was just promoted may have been started long ago */
-		step = {steady_since, Min(Max(PgStartTime, now - clock_tolerance), now), DT_NOBEGIN, look.next_xid, 0};
-		if (last_look.monotonic != 0)
-			step.earliest = now - (look.monotonic - last_look.monotonic);
-		if (last_look.monotonic != 0 && last_look.wall > now + large_step)
-			step.before = last_look.wall;
-	}
-	else if (now > last_look.undisturbed() + large_step)
-		before_jump = last_look;
-	last_look = look;
-}
-
 int64
 until_next_look()
 {
-	return Min(look_interval, Max(step.next_pass - last_look.monotonic, USECS_PER_SEC));
+	return Min(clock_look_interval, Max(next_pass - last_look.monotonic, USECS_PER_SEC));
 }
 
 } // namespace
@@ -329,8 +281,12 @@ until_next_look()
 int64
 deadlines_follow_clock()
 {
-	look_at_clock();
-	if (last_look.monotonic < step.next_pass)
+	const int64 noticed = step.noticed;
+
+	history = clock_history_update();
+	if (step.noticed != noticed)
+		next_pass = 0;
+	if (last_look.monotonic < next_pass)
 		return until_next_look();
 
 	Pass pass = {register_latest_snapshot(), GetCurrentTimestamp()};
@@ -349,8 +305,9 @@ deadlines_follow_clock()
 		ereport(LOG, (errmsg("queen: the clock was set back; deadlines brought forward: %d", pass.changes)));
 		return 0;
 	}
-	step.next_pass = Max(pass.again, last_look.monotonic +
-										 Min((monotonic_now() - last_look.monotonic) * pass_share, USECS_PER_MINUTE));
+	next_pass = Max(pass.again,
+					last_look.monotonic + Min((monotonic_now() - last_look.monotonic) * pass_share, USECS_PER_MINUTE));
+	agenda_foresee(Chore::punctual, last_look.wall + Min(next_pass - last_look.monotonic, longest_sleep));
 	return until_next_look();
 }
 

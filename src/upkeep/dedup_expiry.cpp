@@ -8,7 +8,7 @@
 #include "log/catalog/partitions.h"
 #include "log/push/dedup_runs.h"
 #include "queue/queues.h"
-#include "server/clock_steps.h"
+#include "server/processes/clock_history.h"
 #include "server/memory/containers.h"
 #include "server/tables/expired_rows.h"
 
@@ -99,7 +99,7 @@ dedup_expire_step(BlockNumber *next)
 		if (partition.window == no_window)
 			return false;
 		/* the step's snapshot still sees an old row that unpacking has replaced */
-		if (least_age(slot_int8(slot, txn_col_pushed_at), now) > partition.window)
+		if (has_outlived(slot_int8(slot, txn_col_pushed_at), partition.window + 1, now))
 			return unpacked == 0 || !row_is_replaced(slot);
 		if (postponed != InvalidBlockNumber || !run_lacks_memory(&partition, slot))
 			return false;

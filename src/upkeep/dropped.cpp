@@ -11,6 +11,7 @@
 #include "log/segments/partition_lock.h"
 #include "server/tables/rewrites.h"
 #include "workqueue/end/cleaner.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -300,6 +301,8 @@ dropped_step(int64 *dropped_id, int64 *next_partition)
 		if (id != *dropped_id)
 			*next_partition = 0;
 		*dropped_id = id;
+		/* it may have to wait for a snapshot, whose end nothing reports */
+		agenda_foresee(Chore::clean_up);
 		done = clean_entry(scan.table, &scan, next_partition);
 		if (!done && ++looks == max_looks)
 		{

@@ -10,6 +10,7 @@
 #include "server/memory/local_cache.h"
 #include "server/tables/step_budget.h"
 #include "workqueue/end/history.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -135,15 +136,18 @@ finished_expire_step(HistoryPosition *at, TimestampTz now)
 			if (!at->begun)
 				at->finished_at = floor->at;
 			at->begun = true;
-			index_scan_start(&jobs, {queue->queue_id,
-									 name_from_cstring(finished_states[at->state]),
-									 {key_from, at->finished_at},
-									 {key_below, before}});
+			index_scan_start(
+				&jobs, {queue->queue_id, name_from_cstring(finished_states[at->state]), {key_from, at->finished_at}});
 			while (index_scan_next(&jobs))
 			{
 				const core::Uuid id = uuid_from_datum(slot_datum(jobs.slot, finished_col_message_id));
 
 				at->finished_at = slot_int8(jobs.slot, finished_col_finished_at);
+				if (at->finished_at >= before)
+				{
+					agenda_foresee(Chore::clean_up, at->finished_at + queue->options.keep_finished);
+					break;
+				}
 				if (!budget.allows_row())
 					return false;
 				if (delete_current(&jobs, &kept))

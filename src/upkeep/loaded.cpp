@@ -16,6 +16,7 @@
 #include "server/tables/relations.h"
 #include "timer_store/timer_wakeup.h"
 #include "workqueue/rows/scan_marks.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -74,6 +75,7 @@ queen_loaded(PG_FUNCTION_ARGS)
 	if (!CALLED_AS_TRIGGER(fcinfo))
 		ereport(ERROR, (errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
 						errmsg("queen.loaded() can only be called by triggers of queen's tables")));
+	agenda_may_change = true;
 	if (TRIGGER_FIRED_FOR_ROW(trigger->tg_event) && TRIGGER_FIRED_BY_UPDATE(trigger->tg_event) && is_on("messages"))
 		return PointerGetDatum(with_expiry_entry(trigger));
 	if (is_on("log_txns"))

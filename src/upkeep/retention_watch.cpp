@@ -10,6 +10,7 @@
 #include "server/settings.h"
 #include "upkeep/partition_watch.h"
 #include "upkeep/retention.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -177,6 +178,9 @@ on_walked(WatchedPartition *entry, TimestampTz used_at)
 		set_due(entry, now);
 	else
 		set_due(entry, retention_due_since(empty, empty ? used_at : entry->first_at, queue_of(entry->queue_id)->age));
+	/* one that is due already will be checked in this round */
+	if (entry->due > GetCurrentTimestamp())
+		agenda_foresee(Chore::punctual, entry->due);
 }
 
 constexpr WatchListener listener = {set_up, on_pushed, on_walked, on_gone};
@@ -239,6 +243,16 @@ check(WatchedPartition *entry, QueueTable *queues, PartitionTable *partitions, T
 	due = retention_due(&partition, age);
 	if (due > now)
 		set_due(entry, due);
+	else
+	{
+		/* unless a consumer goes on, only its age or the expiry of a group can free the partition's first segment */
+		const QueueOptions &options = queue.options;
+
+		due = retention_due(&partition, options.retention == option_off ? PG_INT64_MAX : options.retention);
+		if (options.group_expiry != option_off)
+			due = Min(due, now + options.group_expiry / retry_divisor);
+	}
+	agenda_foresee(due == entry->due ? Chore::punctual : Chore::clean_up, due);
 	return false;
 }
 
@@ -297,6 +311,8 @@ retention_watch_step()
 
 	if (any_is_due(now))
 		return 0;
+	if (const int64 walk_delay = partition_watch_walk_delay(walk_share); walk_delay != 0 && walk_delay != PG_INT64_MAX)
+		agenda_foresee(Chore::statistics);
 	/* the feed is read far more often than a walk falls due */
 	delay = Min(schedule.feed_read_at + schedule.feed_interval, first_due()) - now;
 	return Max(Min(delay, partition_watch_walk_delay(walk_share)), 0);

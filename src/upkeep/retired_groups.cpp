@@ -11,6 +11,8 @@
 #include "log/segments/cursors.h"
 #include "queue/queues.h"
 #include "server/memory/containers.h"
+#include "server/processes/agenda.h"
+#include "log/catalog/group_activity.h"
 
 namespace queen
 {
@@ -172,6 +174,8 @@ groups_expire_step()
 		Expired *found = (Expired *) arg;
 
 		group_save_activity(group, found->now);
+		if (group->expires > 0)
+			agenda_foresee(Chore::clean_up, group->active_at + touch_interval + group->expires);
 		if (found->groups.count < step_groups && group_has_expired(group, found->now))
 			found->groups.append(*group);
 	};
@@ -199,7 +203,10 @@ retired_groups_step()
 	index_scan_open(&scan, Table::log_retired_groups, {col_group_id + 1}, RowExclusiveLock);
 	index_scan_start(&scan);
 	while (!done && index_scan_next(&scan))
+	{
+		agenda_foresee(Chore::clean_up);
 		done = clean_entry(scan.table, &scan);
+	}
 	index_scan_close(&scan);
 	return done;
 }

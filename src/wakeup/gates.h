@@ -101,8 +101,12 @@ void gates_parked();
 
 /* ---- the pulse ---- */
 
-/* Make this process the pulse of its database until it exits. */
+/* Make this process the pulse of its database, until another takes over or it stops. */
 void gates_attend();
+void gates_stop_attending();
+
+/* The next deadline of a parked candidate, unless a pulse watches it. */
+core::hotlist::Micros gates_unattended_deadline();
 
 /* Does the database have a pulse? */
 bool gates_attended();

@@ -47,7 +47,7 @@ struct SharedGate
 	std::atomic<uint64> channel; /* to be notified when candidates become ready at the ring; 0: none */
 };
 
-/* A database that has waiters or a pulse. */
+/* A database that has waiters, a pulse, or channels that wait for one. */
 struct DatabaseSlot
 {
 	std::atomic<uint32> database; /* 0: unused. Changed under databases_lock */
@@ -72,7 +72,7 @@ struct FlaggedChannel
 	Oid database; /* invalid: none */
 };
 
-constexpr uint32 database_slots = 128;
+constexpr uint32 database_slots = 1024;
 
 struct GatesHead
 {
@@ -145,6 +145,9 @@ void database_slot_leave(uint32 slot, bool at_ring);
 
 /* This database's slot, or null. It is not pinned: if it is reassigned, another pulse is woken needlessly. */
 DatabaseSlot *database_slot_find();
+
+/* Drop the channels of a database whose slot is reassigned. */
+void notify_forget(Oid database);
 
 /* Under the gate's lock, hand the gate to its pulse if it has due waiters. Returns the pulse for unlock_and_wake. */
 int32 flag_gate(uint32 gate);

@@ -7,6 +7,7 @@
 #include "wakeup/notify_queue.h"
 
 #include "wakeup/gates_memory.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -50,10 +51,8 @@ put(uint64 channel)
 Flagged
 flag(DatabaseSlot *slot, uint64 channel)
 {
-	const int32 pulse = slot->pulse.load(std::memory_order_relaxed);
-
-	/* no pulse would take it, and one that starts later does not notify for earlier work */
-	if (pulse == 0)
+	/* no pulse would take it */
+	if (slot->pulse == 0 && !agenda_is_served())
 		return Flagged::lost;
 	LWLockAcquire(&memory.head->channels_lock.lock, LW_EXCLUSIVE);
 
@@ -63,9 +62,21 @@ flag(DatabaseSlot *slot, uint64 channel)
 		slot->channels_overrun.store(1, std::memory_order_relaxed);
 	LWLockRelease(&memory.head->channels_lock.lock);
 	/* only the first flag since notify_take wakes the pulse */
-	if (slot->channels_flagged.exchange(1) == 0)
+	if (slot->channels_flagged.exchange(1) != 0)
+		return outcome;
+	if (const int32 pulse = slot->pulse; pulse != 0)
 		wake_process(pulse - 1);
+	else
+		agenda_request(WorkerKind::pulse);
 	return outcome;
+}
+
+DatabaseSlot *
+find_or_create_slot()
+{
+	if (gates_exist() && database_slot_find() == nullptr)
+		database_slot_leave(database_slot_enter(false), false);
+	return database_slot_find();
 }
 
 } // namespace
@@ -73,18 +84,24 @@ flag(DatabaseSlot *slot, uint64 channel)
 void
 notify_flag(uint64 channel)
 {
-	if (DatabaseSlot *slot = database_slot_find())
+	if (DatabaseSlot *slot = find_or_create_slot())
 		(void) flag(slot, channel);
+}
+
+void
+notify_forget(Oid database)
+{
+	LWLockAcquire(&memory.head->channels_lock.lock, LW_EXCLUSIVE);
+	for (FlaggedChannel &flagged : memory.head->channels)
+		if (flagged.database == database)
+			flagged = {};
+	LWLockRelease(&memory.head->channels_lock.lock);
 }
 
 void
 notify_hint(int channel)
 {
-	/* a database that has never had a pulse needs a slot to count its losses in */
-	if (gates_exist() && database_slot_find() == nullptr)
-		database_slot_leave(database_slot_enter(false), false);
-
-	DatabaseSlot *slot = database_slot_find();
+	DatabaseSlot *slot = find_or_create_slot();
 
 	if (slot == nullptr)
 		return;

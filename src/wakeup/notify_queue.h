@@ -12,7 +12,7 @@
 namespace queen
 {
 
-/* Have this database's pulse notify a channel at its next tick. Does nothing without a pulse. */
+/* Have this database's pulse notify a channel at its next tick. Does nothing if the database is not served. */
 void notify_flag(uint64 channel);
 
 /* notify_flag for a node's channel of hints, unless no proxy has asked for one since the last. */

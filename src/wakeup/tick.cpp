@@ -6,6 +6,7 @@
  */
 #include "server/clock.h"
 #include "wakeup/gates_memory.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -46,12 +47,22 @@ database_slot_find_or_create()
 
 		if (is_mine(i))
 			return i;
-		if (unused == 0 && slot->waiting.load(std::memory_order_relaxed) == 0 &&
-			slot->pulse.load(std::memory_order_relaxed) == 0)
+		/* the rest were never used; taking one of them lets a sleeping database keep its counts */
+		if (slot->database == InvalidOid)
+		{
+			unused = i;
+			break;
+		}
+		if (unused == 0 && slot->waiting == 0 && slot->pulse == 0 &&
+			(slot->channels_flagged == 0 || agenda_of(slot->database) == nullptr))
 			unused = i;
 	}
 	if (unused != 0)
 	{
+		if (slot_at(unused)->channels_flagged.exchange(0) != 0)
+			notify_forget(slot_at(unused)->database);
+		for (std::atomic<bool> &hinted : slot_at(unused)->hinted)
+			hinted = false;
 		slot_at(unused)->sleeps_until.store(hot::never, std::memory_order_relaxed);
 		slot_at(unused)->hints_sent = slot_at(unused)->hints_coalesced = slot_at(unused)->hints_dropped = 0;
 		slot_at(unused)->database.store(MyDatabaseId, std::memory_order_relaxed);
@@ -134,7 +145,7 @@ database_slot_find()
 {
 	if (!gates_exist())
 		return nullptr;
-	for (uint32 i = 1; i <= database_slots && !is_mine(my_slot); i++)
+	for (uint32 i = 1; i <= database_slots && !is_mine(my_slot) && slot_at(i)->database != InvalidOid; i++)
 		if (is_mine(i))
 			my_slot = i;
 	return is_mine(my_slot) ? slot_at(my_slot) : nullptr;
@@ -205,31 +216,28 @@ gates_parked()
 		wake_process(pulse - 1);
 }
 
-extern "C"
-{
-static void
-stop_attending(int, Datum slot)
-{
-	int32 me = my_proc_number() + 1;
-
-	/* only if it is still this process */
-	(void) slot_at(DatumGetUInt32(slot))->pulse.compare_exchange_strong(me, 0);
-}
-}
-
 void
 gates_attend()
 {
-	uint32 slot;
-
-	if (!gates_exist())
-		return;
-	slot = with_database_slot([](DatabaseSlot *mine) {
+	(void) with_database_slot([](DatabaseSlot *mine) {
 		mine->sleeps_until.store(hot::never, std::memory_order_relaxed);
 		mine->pulse.store(my_proc_number() + 1);
 	});
-	if (slot != 0)
-		before_shmem_exit(stop_attending, UInt32GetDatum(slot));
+}
+
+void
+gates_stop_attending()
+{
+	int32 me = my_proc_number() + 1;
+
+	if (my_slot != 0)
+		(void) slot_at(my_slot)->pulse.compare_exchange_strong(me, 0);
+}
+
+hot::Micros
+gates_unattended_deadline()
+{
+	return gates_exist() && has_hotlist() && !gates_attended() ? hot::next_deadline(*gates_memory.hotlist) : hot::never;
 }
 
 bool

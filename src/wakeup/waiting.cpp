@@ -6,6 +6,8 @@
  */
 #include "wakeup/waiting.h"
 
+#include <algorithm>
+
 #include "server/clock.h"
 #include "server/settings.h"
 #include "server/tables/relations.h"
@@ -127,10 +129,13 @@ wait_for_work(const WaitCalls *calls, int64 timeout)
 	{
 		const hot::Micros now = monotonic_now();
 		const hot::Micros poll = Max(delay == max_delay ? next_poll(now, delay) : now + delay, rest);
+		/* the deadline may be that of another database, so it must not cause a wakeup each time */
+		const hot::Micros parked =
+			std::max(found.ring.id != 0 ? gates_unattended_deadline() : hot::never, now + min_delay);
 		bool event;
 
 		gates_answer();
-		if (gates_sleep(Min(Min(poll, found.until), deadline), Min(rest, now + max_delay)))
+		if (gates_sleep(std::min({poll, parked, found.until, deadline}), Min(rest, now + max_delay)))
 		{
 			delay = min_delay;
 			if (setting_hotlist_traces(calls->queue.data, calls->queue.size))

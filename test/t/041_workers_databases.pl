@@ -1,5 +1,5 @@
 # Background workers and databases that have to be empty: whoever drops, copies, renames or moves one does not wait for them, and they
-# are back where they belong, commit or abort. And: a standby, its promotion, too few slots.
+# are back where they belong, commit or abort. And: a standby, and its promotion.
 # tier: long
 use strict;
 use warnings;
@@ -130,23 +130,4 @@ quickly($standby, 'postgres', 'DROP DATABASE replayed', 'DROP DATABASE there');
 check_worker_log($standby, qr/FATAL:  .*(?:could not (?:connect|receive|send)|terminating walreceiver)/);
 $standby->stop;
 
-# ---- too few slots: launcher, and two workers ----
-
-my $small = new_node('small', settings => "max_worker_processes = 3\nmax_logical_replication_workers = 0\n");
-come($small, 'postgres', 'there is room for one database');
-$small->safe_psql('postgres', 'CREATE DATABASE second');
-$small->safe_psql('second', 'CREATE EXTENSION queen');
-ok($small->poll_query_until('postgres', "SELECT count(*) = 1 FROM queen.pg_stat_queen_workers WHERE database = 'second' AND worker = 'keeper' AND state = 'no slot' AND next_start IS NOT NULL AND failures >= 2"), 'who has no slot is shown, and tried again');
-ok($small->poll_query_until('second', "SELECT string_agg(item || ' ' || state || ' ' || (hint ~ 'max_worker_processes'), ', ') FROM queen.status() WHERE item IN ('keeper', 'worker_slots')",
-	'keeper no slot true, worker_slots exhausted true'), 'queen.status() says what to do');
-my $lines = () = slurp_file($small->logfile) =~ /no slot for a background worker/g;
-is($lines, 1, 'one line in the log');
-is($small->safe_psql('second', "SELECT count(queen.push('q', '1')); SELECT count(*) FROM queen.pop('q')"), "1\n1", 'the queue works without');
-quickly($small, 'postgres', 'CREATE DATABASE third TEMPLATE second', 'a copy of a database whose workers wait for slots');
-$small->safe_psql('postgres', 'DROP DATABASE third');
-$small->safe_psql('postgres', "ALTER SYSTEM SET queen.databases = second");
-$small->safe_psql('postgres', 'SELECT pg_reload_conf()');
-come($small, 'second', 'room is made');
-check_worker_log($small);
-$small->stop;
 done_testing();

@@ -41,7 +41,7 @@ come($node, 'postgres', 'the workers');
 $says->('launcher running, worker_slots enough, hotlist off queen.hotlist', 'the hot-list has two switches');
 
 # room for the three of them, and for no other
-$node->append_conf('postgresql.conf', "queen.hotlist = on\nmax_worker_processes = 3\nmax_logical_replication_workers = 0\n");
+$node->append_conf('postgresql.conf', "queen.hotlist = on\nmax_worker_processes = 3\nqueen.max_workers = 3\nmax_logical_replication_workers = 0\n");
 $node->restart;
 come($node, 'postgres', 'the workers');
 $says->('launcher running, worker_slots exhausted max_worker_processes', 'all slots are taken');
@@ -49,13 +49,13 @@ $says->('launcher running, worker_slots exhausted max_worker_processes', 'all sl
 # the launcher and a keeper, and no pulse
 $node->append_conf('postgresql.conf', "max_worker_processes = 2\n");
 $node->restart;
-ok($node->poll_query_until('postgres', "SELECT count(*) = 1 FROM queen.status() WHERE item = 'pulse' AND state = 'no slot'"), 'no slot for the pulse');
+ok($node->poll_query_until('postgres', "SELECT count(*) = 1 FROM queen.status() WHERE item = 'pulse' AND detail ~ 'no process'"), 'no slot for the pulse');
 foreach my $n (1, 2)
 {
 	$node->safe_psql('postgres', "SELECT queen.schedule('later', 'k', '1', now() - interval '$n h')");
 	ok($node->poll_query_until('postgres', "SELECT count(*) = 0 FROM queen.log_timers"), "the keeper delivers timer $n");
 }
-ok($node->poll_query_until('postgres', "SELECT state = 'slow' FROM queen.status() WHERE item = 'timers'"), 'and the status says so');
+$says->('launcher running, worker_slots exhausted max_worker_processes', 'and timers are no problem');
 is(($node->psql('postgres', "SELECT queen.push('later', '1', delay => '1 h')"))[2], '', 'no warning while the keeper delivers timers');
 
 $node->append_conf('postgresql.conf', "max_worker_processes = 1\n");

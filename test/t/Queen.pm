@@ -68,7 +68,7 @@ sub new_node
 	$node->append_conf('postgresql.conf', "queen.flush_timeout = ${PostgreSQL::Test::Utils::timeout_default}s");
 	$node->append_conf('postgresql.conf', "shared_preload_libraries = '" . ($options{preload} // 'queen') . "'");
 	# a server that is killed keeps what it has committed: the system's cache survives
-	$node->append_conf('postgresql.conf', "max_connections = 150\nlog_statement = none\nqueen.maintain_interval = 0\nqueen.collect_interval = 0\n" . ($options{settings} // ''));
+	$node->append_conf('postgresql.conf', "max_connections = 150\nlog_statement = none\nqueen.maintain_interval = 0\nqueen.collect_interval = 0\nqueen.sleep_after = -1\n" . ($options{settings} // ''));
 	$node->start;
 	$node->safe_psql('postgres', 'CREATE EXTENSION queen; CREATE EXTENSION queen_test') unless $options{no_extension};
 	return $node;

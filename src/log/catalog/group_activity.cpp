@@ -7,9 +7,10 @@
 
 #include <atomic>
 
-#include "server/clock_steps.h"
+#include "server/processes/clock_history.h"
 #include "server/memory/shared_cache.h"
 #include "server/settings.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -93,6 +94,8 @@ group_activity_note(const GroupRow *group, TimestampTz until)
 	/* what is still unsaved long after it should have been belongs to a group that is gone */
 	if (!Activities::insert(key_of(group->group_id), worth, until - 10 * save_time(), note))
 		lost_at->store(Max(lost_at->load(), until));
+	if (until > group->active_at + save_time() && setting_maintain_interval > 0)
+		agenda_request(WorkerKind::keeper, group->active_at + save_time());
 	return true;
 }
 
@@ -112,6 +115,8 @@ group_activity_unsaved(const GroupRow *group, TimestampTz now)
 			return;
 		entry.value.read = group->active_at;
 		used = Min(entry.value.until, now);
+		if (entry.value.until > now)
+			agenda_foresee(Chore::clean_up, now + save_time() - touch_interval);
 	});
 	return used >= group->active_at + touch_interval ? used : (TimestampTz) DT_NOBEGIN;
 }

@@ -14,6 +14,7 @@
 #include "queue/quotas.h"
 #include "server/memory/containers.h"
 #include "server/settings.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -240,11 +241,18 @@ change_if_idle(int64 group_id, TimestampTz since, Change change)
 void
 write_active_at(const GroupRow *group, TimestampTz at)
 {
-	if (at >= group->active_at + touch_interval)
-		(void) change_if_idle(group->group_id, at - touch_interval, [&](Relation table, LockedGroup *locked) {
-			group_activity_written(group->group_id, at);
-			update_locked(table, locked, col_active_at, TimestampTzGetDatum(at));
-		});
+	if (at < group->active_at + touch_interval)
+		return;
+
+	const bool has_written = agenda_has_written();
+
+	(void) change_if_idle(group->group_id, at - touch_interval, [&](Relation table, LockedGroup *locked) {
+		group_activity_written(group->group_id, at);
+		update_locked(table, locked, col_active_at, TimestampTzGetDatum(at));
+	});
+	/* a consumer that finds nothing must not keep its database awake */
+	if (!has_written)
+		agenda_excuse_writes();
 }
 
 /* Lock each group of a queue, and call change(writer, locked). */

@@ -12,7 +12,7 @@
 #include "queue/notify.h"
 #include "server/clock.h"
 #include "server/memory/local_cache.h"
-#include "server/processes/keeper_presence.h"
+#include "server/processes/agenda.h"
 #include "server/settings.h"
 #include "wakeup/notify_queue.h"
 
@@ -428,7 +428,7 @@ serve(const ClaimRequest *request, const ServeLimits *limits, const PopSink *sin
 	if (serving.partitions == 0)
 		segment_frames_check(&serving.tables.damage);
 	claim_tables_close(&serving.tables);
-	if (!keeper_is_present())
+	if (!agenda_is_served())
 		(void) hotlist_upkeep();
 	if (setting_hotlist_traces(request->queue->name, (int) strlen(request->queue->name)))
 		ereport(

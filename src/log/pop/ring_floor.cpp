@@ -11,6 +11,7 @@
 #include "server/memory/containers.h"
 #include "server/settings.h"
 #include "server/tables/relations.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -28,8 +29,6 @@ constexpr hot::Micros step_time = 10 * 1000;
 
 /* Waking up costs ten times the walk of a small queue, so rings that fall due within so long are walked together. */
 constexpr int64 min_pause = USECS_PER_SEC;
-
-constinit ClockWatch clock_watch = {};
 
 struct DueRing
 {
@@ -89,7 +88,7 @@ ring_floor_step()
 	hot::Micros next;
 
 	/* candidates are parked by the monotonic clock, for delays that end by the other */
-	if (hotlist_exists() && clock_watch.step() > 0)
+	if (Agenda *agenda = agenda_here(); hotlist_exists() && agenda != nullptr && agenda->clock_was_set.exchange(false))
 		xact_notes_owe_all(own_install_id());
 	if (!hotlist_exists() || !setting_hotlist || interval == 0)
 		return USECS_PER_MINUTE;

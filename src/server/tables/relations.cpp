@@ -9,6 +9,7 @@
 
 #include "server/catalog_version.h"
 #include "server/tables/sequences.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -299,6 +300,7 @@ open_table(Table table, LOCKMODE mode)
 			require_oids();
 			check_columns(table, rel);
 			open_to_write[(int) table] = mode >= RowExclusiveLock;
+			agenda_may_change |= mode >= RowExclusiveLock;
 			return rel;
 		}
 		/* dropped between the lookup and the lock; if that invalidated the cache, it may have been recreated */
@@ -311,6 +313,22 @@ bool
 is_table(Relation rel, Table table)
 {
 	return RelationGetRelid(rel) == oids[(int) table];
+}
+
+bool
+tables_are_subscribed()
+{
+	bool any = false;
+
+	require_oids();
+	for (const Oid table : oids)
+	{
+		CatCList *subscriptions = SearchSysCacheList1(SUBSCRIPTIONRELMAP, ObjectIdGetDatum(table));
+
+		any |= subscriptions->n_members > 0;
+		ReleaseSysCacheList(subscriptions);
+	}
+	return any;
 }
 
 bool

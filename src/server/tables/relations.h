@@ -179,6 +179,9 @@ Relation open_partial_index(Relation table, std::initializer_list<AttrNumber> ke
 /* The next id of a sequence; raises 2200H when it is used up. */
 int64 next_id(Sequence sequence);
 
+/* Does logical replication write any of them? */
+bool tables_are_subscribed();
+
 } // namespace queen
 
 #endif

@@ -54,6 +54,7 @@ enum class TransactionStage : int
 	workers,
 	rollup,			/* the last to write: only its row locks are held through the fsync */
 	altered_tables, /* fires users' triggers on what the others have written */
+	agenda,
 	count,
 };
 

@@ -10,7 +10,7 @@
 
 #include "server/calls/result_rows.h"
 #include "server/memory/shared_cache.h"
-#include "server/processes/keeper_presence.h"
+#include "server/processes/agenda.h"
 #include "workqueue/counts/recount.h"
 #include "workqueue/counts/shard_rows.h"
 
@@ -165,7 +165,7 @@ repair_request_add(Oid install_id, int64 log_id, DriftFinder finder)
 			entry.value.finder = finder;
 			entry.value.reported = ++shared->clock;
 		});
-	keeper_wake();
+	agenda_request(WorkerKind::keeper);
 }
 
 bool

@@ -16,6 +16,7 @@
 #include "server/transactions/subtransaction.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/rows/expiry_scan.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -298,7 +299,9 @@ expire_by_id(ExpiryStep *step)
 	const core::Uuid from = pass.from_id;
 
 	/* look ahead to the next pass, and no further, since the ids of the last days are mostly those of finished jobs */
-	expiry_id_scan_start(&scan, &from, pass.now + Min(setting_maintain_interval * USECS_PER_SEC, ttl_default / 2));
+	expiry_id_scan_start(
+		&scan, &from,
+		pass.now + std::clamp<int64>(setting_maintain_interval * USECS_PER_SEC, longest_sleep, ttl_default / 2));
 	while (index_scan_next(&scan))
 	{
 		MessageRow row;
@@ -360,6 +363,8 @@ settle_attempts(MessageTable *messages, const QueueRow *queue, const IndexScan *
 	const bool must_store =
 		aborted > 0 && (MyBgworkerEntry == nullptr || std::abs(now - not_before) > unattended_after);
 
+	if (aborted > 0)
+		agenda_foresee(Chore::clean_up);
 	if (message_is_leased(row, now) || !(is_exhausted || must_store) ||
 		(aborted > 0 && !failed_delivery_message_is_settled(messages->install_id, row->log_id, row->order,
 															row_is_own(scan->slot), aborted)) ||

@@ -10,7 +10,7 @@
 
 #include "message/dead_letters.h"
 #include "server/calls/uuids.h"
-#include "server/clock_steps.h"
+#include "server/processes/clock_history.h"
 #include "server/tables/expired_rows.h"
 #include "server/transactions/timed_wait.h"
 #include "workqueue/end/cleaner.h"
@@ -307,7 +307,7 @@ work_dedup_expire_step(BlockNumber *next)
 		const bool by_window = queue.options.dedup_until == DedupUntil::window;
 		const bool is_note = job_note_is_row(slot);
 
-		if ((by_window || is_note) && least_age(key.enqueued_at, GetCurrentTimestamp()) < queue.options.dedup_window)
+		if ((by_window || is_note) && !has_outlived(key.enqueued_at, queue.options.dedup_window, GetCurrentTimestamp()))
 			return false;
 		if (by_window && !is_note)
 			return true;
