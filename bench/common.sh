@@ -11,7 +11,8 @@ set -euo pipefail
 
 each=${SECONDS_EACH:-5} reps=${REPS:-3} syncs=${SYNC:-on off}
 dir=$(mktemp -d)
-trap 'jobs -pr | xargs -r kill 2>/dev/null || true; rm -rf "$dir"' EXIT
+clean_up() { jobs -pr | xargs -r kill 2>/dev/null || true; rm -rf "$dir"; }
+trap clean_up EXIT
 
 die() { printf '%s: %s\n' "${0##*/}" "$*" >&2; exit 1; }
 [ -n "${QUEEN_SERVER_PID:-}" ] || die "no server of its own: run it by \"make bench\""
@@ -30,10 +31,26 @@ use_database() {
 	execute 'CREATE EXTENSION queen'
 }
 
+as_user=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../tools/as_user.sh")
+
+# as_server PROGRAM ARGUMENT…: one of the server's programs, as the server's user
+as_server() { (cd / && "$as_user" "$(command -v "$1")" "${@:2}" -D "$QUEEN_SERVER_DATA"); }
+
+# restart_server: with SHUTDOWN=immediate, as after a crash
 restart_server() {
-	local as_user
-	as_user=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../tools/as_user.sh")
-	(cd / && "$as_user" "$(command -v pg_ctl)" -D "$QUEEN_SERVER_DATA" -l "$QUEEN_SERVER_LOG" -m fast -w -t 600 restart >/dev/null) || die "no restart"
+	as_server pg_ctl -l "$QUEEN_SERVER_LOG" -m "${SHUTDOWN:-fast}" -w -t 600 restart >/dev/null || die "no restart"
+	QUEEN_SERVER_PID=$(head -n 1 "$QUEEN_SERVER_DATA/postmaster.pid")
+}
+
+# use_stock_server: from here on, a new server with the settings of initdb and the one line that preloads queen
+use_stock_server() {
+	export PGHOST=$dir/stock PGDATABASE=postgres QUEEN_SERVER_DATA=$dir/stock/data QUEEN_SERVER_LOG=$dir/stock/log
+	chmod 755 "$dir"
+	install -d -o "$("$as_user" --name)" "$PGHOST"
+	as_server initdb -U postgres --auth=trust --no-locale --encoding=UTF8 --no-sync >/dev/null
+	echo "shared_preload_libraries = 'queen'" >>"$QUEEN_SERVER_DATA/postgresql.conf"
+	trap 'as_server pg_ctl -m immediate stop >/dev/null; clean_up' EXIT
+	as_server pg_ctl -l "$QUEEN_SERVER_LOG" -o "-k $PGHOST -h ''" -w start >/dev/null
 	QUEEN_SERVER_PID=$(head -n 1 "$QUEEN_SERVER_DATA/postmaster.pid")
 }
 
@@ -102,6 +119,24 @@ server_cpu() {
 			$2 == server { sum += $12 + $13 }
 			END { printf "%.0f\n", sum * 1e6 / ticks; exit moved }'); do :; done
 	printf '%s\n' "$us"
+}
+
+# server_ns: nanoseconds that the server's processes have run, and, of those that have ended, what server_cpu counts. Its steps of 10 ms a process would
+# hide what a hundred that sleep do.
+server_ns() {
+	local pid
+	for pid in "$QUEEN_SERVER_PID" $(cat /proc/[0-9]*/stat 2>/dev/null | awk -v server="$QUEEN_SERVER_PID" '{ id = $1; sub(/^.*\) /, "") } $2 == server { print id }'); do
+		cat "/proc/$pid/schedstat" 2>/dev/null || true
+	done | awk -v ended="$(awk -v ticks="$(getconf CLK_TCK)" '{ sub(/^.*\) /, ""); print ($14 + $15) * 1e9 / ticks }' "/proc/$QUEEN_SERVER_PID/stat")" \
+		'{ sum += $1 } END { printf "%.0f\n", sum + ended }'
+}
+
+# server_load SECONDS: per cent of a core in that time
+server_load() {
+	local before
+	before=$(server_ns)
+	sleep "$1"
+	awk -v ns="$(($(server_ns) - before))" -v s="$1" 'BEGIN { printf "%.2f %%\n", ns / s / 1e7 }'
 }
 
 # run SCRIPT CLIENTS SYNC OPTION…: pgbench; what it reports is then in dir/report

@@ -29,24 +29,6 @@ VACUUM ANALYZE;
 CHECKPOINT;
 SQL
 
-# server_ns: nanoseconds that the server's processes have run, and, of those that have ended, what common.sh counts. Its steps of 10 ms a process would
-# hide what a hundred that sleep do.
-server_ns() {
-	local pid
-	for pid in "$QUEEN_SERVER_PID" $(cat /proc/[0-9]*/stat 2>/dev/null | awk -v server="$QUEEN_SERVER_PID" '{ id = $1; sub(/^.*\) /, "") } $2 == server { print id }'); do
-		cat "/proc/$pid/schedstat" 2>/dev/null || true
-	done | awk -v ended="$(awk -v ticks="$(getconf CLK_TCK)" '{ sub(/^.*\) /, ""); print ($14 + $15) * 1e9 / ticks }' "/proc/$QUEEN_SERVER_PID/stat")" \
-		'{ sum += $1 } END { printf "%.0f\n", sum + ended }'
-}
-
-# cost: per cent of a core in the next $idle seconds
-cost() {
-	local before
-	before=$(server_ns)
-	sleep "$idle"
-	awk -v ns="$(($(server_ns) - before))" -v s="$idle" 'BEGIN { printf "%.2f %%\n", ns / s / 1e7 }'
-}
-
 # wait_all STATEMENT: with %s for the queue
 wait_all() {
 	local pids=() i
@@ -57,7 +39,7 @@ wait_all() {
 	done
 	sleep "$settle"
 	[ "$(answer "SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend' AND wait_event_type = 'Extension'")" = "$waiters" ] || die "not all of them wait"
-	cost
+	server_load "$idle"
 	answer "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND query LIKE '%queen.%' AND backend_type = 'client backend'" >/dev/null
 	wait "${pids[@]}" 2>/dev/null || true
 }
@@ -66,7 +48,7 @@ wait_all() {
 sleep "${WARM_UP:-120}"
 
 head_row "who waits" "server, of a core"
-row nobody "$(cost)"
+row nobody "$(server_load "$idle")"
 row "$waiters × CALL queen.wait" "$(wait_all "CALL queen.wait('%s', 'g', '1 h')")"
 row "$waiters × queen.pop(wait)" "$(wait_all "SELECT FROM queen.pop('%s', 'g', wait => '1 h')")"
 row "$waiters × CALL queen.wait_any, $list logs" \

@@ -41,6 +41,7 @@
 #include "workqueue/put/put.h"
 #include "workqueue/rows/scan_marks.h"
 #include "server/processes/clock_history.h"
+#include "upkeep/space.h"
 
 extern "C"
 {
@@ -50,6 +51,7 @@ PG_MODULE_MAGIC;
 void
 _PG_init(void)
 {
+	queen::space_init();
 	queen::settings_init();
 	queen::relations_init();
 	queen::rights_init();

@@ -55,8 +55,9 @@ at_exit(int, Datum)
 	}
 	if (stop_attending())
 		agenda_request(agenda, WorkerKind::pulse);
+	/* the keeper decides whether another is needed */
 	if (my_kind == WorkerKind::compactor)
-		agenda_request(agenda, WorkerKind::keeper, agenda_next_visit(agenda));
+		agenda_request(agenda, WorkerKind::keeper);
 	else if (!has_ended)
 		agenda_request(agenda, my_kind);
 }

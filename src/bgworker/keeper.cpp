@@ -236,6 +236,7 @@ constexpr Task tasks[] = {
 	{"state", TaskNeeds::tables, true, nullptr, collect_state},
 	{"throughput", TaskNeeds::tables, false, nullptr, sample_throughput},
 	{"leases", TaskNeeds::tables, false, roster_take_news, worker_leases_sweep},
+	{"space", TaskNeeds::tables, false, compactor_has_news, compactor_plan},
 	{"clock", TaskNeeds::tables, false, nullptr, [](core::Micros) { return after(deadlines_follow_clock()); }},
 };
 

@@ -14,6 +14,7 @@
 #include "server/clock.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
+#include "monitor/space_problems.h"
 
 namespace queen
 {
@@ -207,6 +208,7 @@ queen_list_problems(PG_FUNCTION_ARGS)
 	{
 		add_horizon(&problems, sees_all_statistics(fcinfo));
 		add_hotlist(&problems);
+		space_problems_find(&problems);
 	}
 
 	const int64 of_installation = problems.count;

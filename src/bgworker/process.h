@@ -16,6 +16,10 @@ namespace queen
 core::Micros pulse_tick(core::Micros now);
 core::Micros pulse_fire(core::Micros now);
 
+/* The keeper's task that has the compactor started when there is space to return. */
+bool compactor_has_news();
+core::Micros compactor_plan(core::Micros now);
+
 } // namespace queen
 
 /* Entry points for the postmaster. */
@@ -24,6 +28,7 @@ extern "C"
 extern PGDLLEXPORT void queen_launcher_main(Datum arg);
 extern PGDLLEXPORT void queen_keeper_main(Datum arg);
 extern PGDLLEXPORT void queen_pulse_main(Datum arg);
+extern PGDLLEXPORT void queen_compactor_main(Datum arg);
 }
 
 #endif

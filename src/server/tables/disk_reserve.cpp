@@ -8,7 +8,7 @@
 
 #include "server/clock.h"
 #include "server/memory/shared_cache.h"
-#include "server/processes/keeper_presence.h"
+#include "server/processes/agenda.h"
 
 namespace queen
 {
@@ -97,7 +97,7 @@ sound_alarm()
 		return;
 	quiet_until = now + USECS_PER_SEC;
 	Alarms::insert({}, [](Alarms::Entry &, uint64) {});
-	keeper_wake();
+	agenda_request(WorkerKind::keeper);
 }
 
 /* By a sample of the free space map: has VACUUM freed a quarter of the file, or as much as the reserve? */
