@@ -153,45 +153,6 @@ measure(Table table, TableUsage *usage)
 	return measured;
 }
 
-/* Call visit(heap) for the table and its TOAST table. */
-template <typename Visit>
-void
-each_heap(const TableUsage &usage, Visit visit)
-{
-	in_transaction([&] {
-		for (const Oid id : {usage.heap.id, usage.toast.id})
-			if (Relation heap = try_open_to_measure(id))
-			{
-				visit(heap);
-				relation_close(heap, NoLock);
-			}
-	});
-}
-
-/* VACUUM fails if it cannot extend the visibility map. Do that first, before consumers take what the reserve frees. */
-void
-extend_visibility_map(Relation heap)
-{
-	const BlockNumber blocks = RelationGetNumberOfBlocks(heap);
-	const BlockNumber blocks_per_page = (BLCKSZ - MAXALIGN(SizeOfPageHeaderData)) * BITS_PER_BYTE / BITS_PER_HEAPBLOCK;
-	Buffer buffer = InvalidBuffer;
-
-	if (blocks == 0 || (smgrexists(RelationGetSmgr(heap), VISIBILITYMAP_FORKNUM) &&
-						smgrnblocks(RelationGetSmgr(heap), VISIBILITYMAP_FORKNUM) > (blocks - 1) / blocks_per_page))
-		return;
-	disk_reserve_rescue();
-	visibilitymap_pin(heap, blocks - 1, &buffer);
-	ReleaseBuffer(buffer);
-}
-
-void
-vacuum_table(const TableUsage &usage)
-{
-	if (usage.disk.is_low())
-		each_heap(usage, extend_visibility_map);
-	run_command("VACUUM (TRUNCATE off, INDEX_CLEANUP on)", usage.heap.name);
-}
-
 SpaceObstacle
 move_stragglers(Table table, const TableUsage &usage)
 {
@@ -223,7 +184,11 @@ SpaceObstacle
 truncate_table(Table table, const TableUsage &usage)
 {
 	/* A session inserts near the page that it used last. Make all ask the free space map, which now offers the front. */
-	each_heap(usage, CacheInvalidateRelcache);
+	in_transaction([&] {
+		for (const Oid id : {usage.heap.id, usage.toast.id})
+			if (OidIsValid(id))
+				CacheInvalidateRelcacheByRelid(id);
+	});
 
 	const SpaceObstacle obstacle = await_snapshots(table) ? move_stragglers(table, usage) : SpaceObstacle::snapshot;
 
@@ -261,7 +226,9 @@ work_on(Table table, SpaceWork work)
 
 	if (!measure(table, &before))
 		return SpaceObstacle::lock;
-	vacuum_table(before);
+	/* VACUUM may have to extend the free space and visibility maps */
+	disk_reserve_rescue();
+	run_command("VACUUM (TRUNCATE off, INDEX_CLEANUP on)", before.heap.name);
 	if (work == SpaceWork::vacuum)
 		return obstacle;
 	if (before.heap.is_sparse || before.toast.is_sparse)
@@ -301,8 +268,6 @@ attempt(Table table, SpaceWork work)
 		HOLD_INTERRUPTS();
 		if (geterrcode() == ERRCODE_LOCK_NOT_AVAILABLE)
 			obstacle = SpaceObstacle::lock;
-		else if (geterrcode() == ERRCODE_DISK_FULL)
-			disk_reserve_rescue();
 		EmitErrorReport();
 		AbortOutOfAnyTransaction();
 		MemoryContextSwitchTo(caller);

@@ -20,6 +20,9 @@ namespace
 constexpr int64 last_part = megabyte;
 constexpr int64 piece = 256 * kilobyte;
 
+/* If rows took this, too, VACUUM could not make room for more, nor an index split a page. */
+constexpr int64 left_by_rows = 2 * piece;
+
 /* Smaller queues have no file, so that many little databases cost nothing. */
 constexpr int64 min_queue_bytes = 128 * kilobyte;
 
@@ -211,13 +214,30 @@ disk_before_write(Relation table)
 	if (!is_low(table->rd_rel->reltablespace, &space))
 		return;
 	/* in steps, since whatever has filled the disk may take it, too */
-	if (space.free < space.reserve / 4 && !OidIsValid(table->rd_rel->reltablespace))
+	if (space.free < left_by_rows + space.reserve / 4 && !OidIsValid(table->rd_rel->reltablespace))
 	{
 		const ReserveFile file;
 
-		(void) file.shrink_to(Max(file.size - space.reserve / 4, last_part));
+		(void) file.shrink_to(Max(file.size - left_by_rows - space.reserve / 4, last_part));
 	}
 	sound_alarm();
+}
+
+void
+disk_before_growth(Relation table)
+{
+	DiskSpace space;
+
+	if (!is_low(table->rd_rel->reltablespace, &space) || space.free >= left_by_rows)
+		return;
+	disk_before_write(table);
+	if (disk_space(table->rd_rel->reltablespace).free < left_by_rows &&
+		RelationGetNumberOfBlocks(table) >= megabyte / BLCKSZ &&
+		GetPageWithFreeSpace(table, BLCKSZ / 4) == InvalidBlockNumber)
+		ereport(ERROR,
+				(errcode(ERRCODE_DISK_FULL),
+				 errmsg("could not extend table \"%s\": %s", RelationGetRelationName(table), strerror(ENOSPC)),
+				 errhint("Try again after a vacuum has freed the space of completed messages, or add disk space.")));
 }
 
 bool

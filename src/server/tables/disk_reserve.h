@@ -37,6 +37,9 @@ void disk_admit(Table table);
 /* Call before each change of a table. On a full disk, this frees some of the file and wakes the keeper. */
 void disk_before_write(Relation table);
 
+/* Call before adding a row version. Raises 53100 if a large table would take the very last of the disk. */
+void disk_before_growth(Relation table);
+
 /* Has a process of this database met a full disk since the last call? Never raises. */
 bool disk_take_alarm();
 

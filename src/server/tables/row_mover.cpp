@@ -5,6 +5,7 @@
  */
 #include "server/tables/row_mover.h"
 
+#include "server/tables/disk_reserve.h"
 #include "server/tables/index_writer.h"
 
 namespace queen
@@ -50,6 +51,7 @@ row_mover_flush(RowMover *mover, TableWriter *writer)
 	if (batch->count == 0)
 		return;
 	Assert(HaveRegisteredOrActiveSnapshot());
+	disk_before_growth(writer->table);
 	table_multi_insert(writer->table, batch->slots, batch->count, GetCurrentCommandId(true), 0, nullptr);
 	for (int i = 0; i < batch->count; i++)
 	{

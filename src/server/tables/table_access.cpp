@@ -247,6 +247,7 @@ insert_index_entries(TableWriter *writer, TupleTableSlot *slot)
 void
 table_writer_insert(TableWriter *writer, const Datum *values, const bool *nulls)
 {
+	disk_before_growth(writer->table);
 	fill_slot(writer, writer->slot, values, nulls);
 	if (writer->altered == nullptr || altered_before_insert(writer->altered, writer->slot))
 	{
@@ -259,6 +260,8 @@ table_writer_insert(TableWriter *writer, const Datum *values, const bool *nulls)
 static void
 insert_batch(TableWriter *writer, RowBatch *batch)
 {
+	if (batch->count > 0)
+		disk_before_growth(writer->table);
 	if (batch->count == 1)
 		write_heap(writer->table, [&] { simple_table_tuple_insert(writer->table, batch->slots[0]); });
 	else if (batch->count > 1)
@@ -347,6 +350,9 @@ update_locked(TableWriter *writer, ItemPointer tid)
 {
 	TU_UpdateIndexes which = TU_None;
 
+	/* in other tables, most updates stay in their page */
+	if (is_table(writer->table, Table::messages))
+		disk_before_growth(writer->table);
 	if (writer->altered != nullptr && !altered_before_update(writer->altered, tid, writer->slot))
 		return;
 	write_heap(writer->table,

@@ -1,0 +1,85 @@
+# Returning space cancels no query of a standby, makes no caller wait for an open transaction, and moves no published row.
+# tier: long
+use strict;
+use warnings;
+
+use FindBin;
+use lib $FindBin::RealBin;
+use PostgreSQL::Test::Cluster;
+use PostgreSQL::Test::Utils;
+use Queen;
+use Test::More;
+
+my $node = new_node('primary', streaming => 'logical', settings => "autovacuum = off\nautovacuum_naptime = 1\nshared_buffers = 64MB\n"
+	  . "queen.maintain_interval = 1\nhot_standby_feedback = on\nwal_receiver_status_interval = 1\nmax_standby_streaming_delay = 0\n");
+my $standby = PostgreSQL::Test::Cluster->new('standby');
+my $is_small = q{SELECT pg_relation_size('queen.messages') < 2e6};
+
+sub sql { return $node->safe_psql('postgres', $_[0]) }
+sub reclaim { sql("ALTER SYSTEM SET queen.reclaim_space = $_[0]; SELECT pg_reload_conf()") }
+sub bloat_says { return "EXISTS (SELECT FROM queen.list_problems() WHERE code = 'bloat' AND detail ~ '$_[0]')" }
+
+# Leave 25 MB of dead rows, followed by what the statement adds.
+sub bloat
+{
+	reclaim('off');
+	sql(q{SELECT queen.enqueue_array('backlog', array_fill(to_json(repeat('x', 1700))::text, ARRAY[1000])) IS NULL FROM generate_series(1, 12);}
+		  . "$_[0]; SELECT queen.drop_queue('backlog')");
+	wait_for_sql($node, 'SELECT count(*) = 0 FROM queen.log_dropped', 'the clean-up');
+	wait_for_sql($node, 'SELECT ' . bloat_says('reclaim_space'), 'bloat');
+}
+
+sub is_kept
+{
+	my ($reason, $what) = @_;
+
+	reclaim('on');
+	wait_for_sql($node, "$is_small OR " . bloat_says($reason), $what);
+	is(sql($is_small), 'f', $what);
+}
+
+bloat('');
+$node->backup('backup');
+ok(glob($node->data_dir . '/base/*/*queen_reserve') && !glob($node->backup_dir . '/backup/base/*/*queen_reserve'),
+	'a base backup leaves out the reserve file');
+$standby->init_from_backup($node, 'backup', has_streaming => 1);
+$standby->start;
+$node->wait_for_catchup($standby);
+
+my $report = background($standby);
+$report->query_safe('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM queen.messages');
+wait_for_sql($node, 'SELECT backend_xmin IS NOT NULL FROM pg_stat_replication', 'feedback');
+is_kept('standby', 'a table is not truncated under a query of a standby');
+$node->wait_for_catchup($standby);
+is($report->query_safe('SELECT count(*) FROM queen.messages'), '0', '... which goes on, as does replay');
+$report->quit;
+wait_for_sql($node, $is_small, 'the truncation');
+$node->wait_for_catchup($standby);
+is($standby->safe_psql('postgres', $is_small), 't', 'after the query, both servers get the space back');
+$standby->stop;
+
+bloat(q{SELECT queen.enqueue('last', '1')});
+sql('CREATE PUBLICATION jobs FOR TABLE queen.messages');
+is_kept('published', 'a published row is not moved');
+
+my $reader = background($node);
+$reader->query_safe('BEGIN; LOCK queen.messages IN ACCESS SHARE MODE');
+sql('DROP PUBLICATION jobs');
+my $waits = 0;
+wait_until(sub {
+	$waits += sql(q{SELECT count(*) FROM pg_locks WHERE mode = 'AccessExclusiveLock' AND NOT granted});
+	return sql('SELECT ' . bloat_says('using it')) eq 't';
+}, 'the attempt to end');
+is($waits, 0, 'no request for a lock queues up behind an open transaction');
+
+reclaim('off');
+$reader->quit;
+$node->stop('immediate');
+$node->start;
+reclaim('on');
+wait_for_sql($node, $is_small, 'the truncation');
+is(sql(q{SELECT message FROM queen.dequeue('last')}), '1', 'the space comes back after a crash, which resets the statistics');
+
+$node->stop;
+check_log($_) foreach $node, $standby;
+done_testing;
