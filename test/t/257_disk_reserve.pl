@@ -34,6 +34,7 @@ $node->safe_psql('postgres', "CREATE TABLESPACE small LOCATION '$disk'; CREATE D
 sub sql { return $node->safe_psql('app', $_[0]) }
 sub error_of { return ($node->psql('app', "\\set VERBOSITY verbose\n$_[0]"))[2] }
 sub await { $node->poll_query_until('app', $_[0]) or die "timed out: $_[0]" }
+sub reclaim { sql("ALTER SYSTEM SET queen.reclaim_space = $_[0]; SELECT pg_reload_conf()") }
 sub reserve { return -s ((glob("$disk/*/*/*queen_reserve"))[0] // '') || 0 }
 
 sub fill_disk
@@ -67,6 +68,7 @@ is(error_of('INSERT INTO orders VALUES (1)'), '', '... so the application can st
 is(sql(q{SELECT severity FROM queen.list_problems() WHERE code = 'disk_full'}), 'critical', '... and it is a problem');
 drains('workers drain a backlog that has filled the disk');
 await(q{SELECT pg_relation_size('queen.messages') < 12e6 AND NOT EXISTS (SELECT FROM queen.list_problems() WHERE code = 'disk_full')});
+reclaim('off');
 sql('VACUUM FULL queen.messages');
 wait_until(sub { reserve() == 0 }, 'an empty database to give up its reserve file');
 
@@ -81,14 +83,22 @@ rename((glob("$disk/*/*/pg_internal.init"))[0], "$disk/init") or die $!;
 wait_until(sub { error_of('SELECT') eq '' }, 'a connection');
 like(slurp_file($node->logfile), qr/FATAL: +could not write init file/, 'a process that cannot start makes room for the next');
 
+reclaim('on');
 fill_disk();
 drains('workers drain a queue after something else has filled the disk');
 
 unlike(slurp_file($node->logfile), qr/could not extend file/, 'consumers leave enough for VACUUM and the indexes');
 
+reclaim('off');
 unlink("$disk/filler");
 sql("SELECT $enqueue IS NULL FROM generate_series(1, 20)");
 wait_until(sub { reserve() == 3 * 2**20 }, 'the reserve file to be written again');
+sql('DELETE FROM queen.messages');
+fill_disk();
+truncate("$disk/filler", (-s "$disk/filler") - 1.75 * 2**20) or die $!;
+wait_until(sub { error_of("VACUUM queen.messages; SELECT $enqueue") eq '' }, 'a producer to be admitted');
+pass('producers may use the room within a table');
+
 sql('DROP EXTENSION queen');
 is(reserve(), 0, 'DROP EXTENSION removes the reserve file');
 
