@@ -98,7 +98,7 @@ spill()
 		std::min({at_once, memory->reserved - from % memory->reserved, memory->capacity - from % memory->capacity});
 
 	for (; memory->recent < from + count; memory->recent += 1 + in_memory(memory->recent).mark.records)
-		memory->last_spilled_minute = Max(memory->last_spilled_minute, in_memory(memory->recent).mark.minute);
+		memory->last_spilled_minute = Max(memory->last_spilled_minute, in_memory(memory->recent).mark.last_minute());
 	write_spilled(from, &in_memory(from), count);
 	memory->spilled = Max(memory->spilled, from + count);
 }
