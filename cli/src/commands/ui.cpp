@@ -20,7 +20,6 @@ namespace
 
 using namespace std::chrono_literals;
 
-constexpr int ui_port = 8432;
 constexpr size_t least_token_bytes = 16;
 
 /* Returns the origin as a browser writes it, and sets the prefix of all links. */
@@ -66,25 +65,10 @@ given_token(const Arguments &arguments)
 	return token;
 }
 
-std::unique_ptr<ui::HttpServer>
-listen_at(const ui::Endpoint &endpoint, bool or_any_port)
-{
-	try
-	{
-		return std::make_unique<ui::HttpServer>(endpoint.host, endpoint.port);
-	}
-	catch (const Error &)
-	{
-		if (!or_any_port)
-			throw;
-	}
-	return std::make_unique<ui::HttpServer>(endpoint.host, 0);
-}
-
 ExitStatus
 run_ui(const Arguments &arguments)
 {
-	const ui::Endpoint endpoint = ui::endpoint_of(arguments.text("listen").value_or("localhost"), ui_port);
+	const ui::Endpoint endpoint = ui::endpoint_of(arguments.text("listen").value_or("localhost"), ui::pages_port);
 	const std::string origin = arguments.has("public-url") ? adopt_public_url(*arguments.text("public-url")) : "";
 	const bool is_public = !origin.empty() && !ui::is_loopback(ui::host_of(origin.substr(origin.find("//") + 2)));
 	const bool by_role = arguments.has("login") || is_public || !ui::is_loopback(endpoint.host);
@@ -117,7 +101,7 @@ run_ui(const Arguments &arguments)
 	options.connection.application_name = "queen ui";
 	options.connection.spans_cluster = true;
 
-	const auto server = listen_at(endpoint, !arguments.has("listen") && origin.empty());
+	const auto server = ui::listen_at(endpoint, !arguments.has("listen") && origin.empty());
 	const std::string local = ui::origin_of({endpoint.host, server->port()});
 
 	options.port = server->port();

@@ -427,4 +427,19 @@ HttpServer::serve(const std::function<Response(const HttpRequest &)> &answer, co
 		client.thread.join();
 }
 
+std::unique_ptr<HttpServer>
+listen_at(const Endpoint &endpoint, bool or_any_port)
+{
+	try
+	{
+		return std::make_unique<HttpServer>(endpoint.host, endpoint.port);
+	}
+	catch (const Error &)
+	{
+		if (!or_any_port)
+			throw;
+	}
+	return std::make_unique<HttpServer>(endpoint.host, 0);
+}
+
 } // namespace queen::cli::ui

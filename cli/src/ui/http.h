@@ -5,6 +5,7 @@
 #define QUEEN_CLI_UI_HTTP_H
 
 #include "base/signals.h"
+#include "ui/endpoint.h"
 #include "ui/page.h"
 
 namespace queen::cli::ui
@@ -55,6 +56,9 @@ class HttpServer
 
 	std::unique_ptr<Engine> engine_;
 };
+
+/* Throws Error, unless or_any_port lets it take a free port instead. */
+std::unique_ptr<HttpServer> listen_at(const Endpoint &endpoint, bool or_any_port);
 
 } // namespace queen::cli::ui
 

@@ -10,6 +10,8 @@
 namespace queen::cli::ui
 {
 
+inline constexpr int pages_port = 8432;
+
 struct SiteOptions
 {
 	ConnectionOptions connection;
