@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# deb.sh: makes the Debian packages postgresql-NN-queen of the files as they are here, one for each PostgreSQL from 15 on
+# deb.sh [NN…]: makes the Debian packages postgresql-NN-queen of the files as they are here, one for each PostgreSQL from 15 on
 # whose server headers are installed, and queen-cli, and leaves them in build/deb. What the build needs is installed with apt first.
+# Arguments choose among the versions. DEB_BUILD_OPTIONS=noopt saves time.
 . "$(dirname "$0")/env.sh"
 cd "$TOP"
 
@@ -8,7 +9,7 @@ out=$TOP/build/deb
 work=$out/built/queen
 rm -rf "$out"
 mkdir -p "$work"
-tar -c --exclude=./build --exclude=./.git . | tar -x -C "$work" # a copy, because the build writes into debian/
+tar -c --exclude=./build --exclude=./.git --exclude=./.queen . | tar -x -C "$work" # a copy, because the build writes into debian/
 
 # ---- what it needs: debian/control says it ----
 
@@ -35,9 +36,10 @@ fi
 versions=()
 for config in /usr/lib/postgresql/*/bin/pg_config; do
 	v=${config#/usr/lib/postgresql/} v=${v%%/*}
+	[ $# = 0 ] || [[ " $* " == *" $v "* ]] || continue
 	if [ -x "$config" ] && [ "$v" -ge 15 ] && [ -f "$("$config" --includedir-server)/postgres.h" ]; then versions+=("$v"); fi
 done
-[ ${#versions[@]} -gt 0 ] || die "no server headers of PostgreSQL 15 or newer: install postgresql-server-dev-NN"
+[ ${#versions[@]} -gt 0 ] || die "no server headers of PostgreSQL ${*:-15 or newer}: install postgresql-server-dev-NN"
 
 say "deb.sh: building for PostgreSQL ${versions[*]}"
 (
@@ -56,4 +58,4 @@ for v in "${versions[@]}"; do
 done
 say "and the program, on any machine:"
 for f in build/deb/queen-cli_*.deb; do say "  apt install ./$f"; done
-say "Then: docs/installation.md"
+say "Then try it with \"queen dev\", or see docs/installation.md"

@@ -32,3 +32,17 @@ preload() { echo "shared_preload_libraries = 'queen'" >>"/etc/postgresql/$major/
 no_preload() { sed -i "/^shared_preload_libraries = 'queen'\$/d" "/etc/postgresql/$major/main/postgresql.conf"; }
 # main_job DATABASE: shown as it runs, from a place without a checkout
 main_job() { as_postgres "$here/main_job.sh" "$1"; }
+# eventually COMMAND…: until it succeeds. The limit only ends a hang.
+eventually() {
+	local end=$((SECONDS + 600))
+	until "$@"; do [ "$SECONDS" -lt "$end" ] && sleep 0.2 || return; done
+}
+# check_dev: queen dev as a new user, beside the system's server
+# shellcheck disable=SC2016 # expanded by that user's shell
+check_dev() {
+	useradd -m ann
+	as_user ann 'PATH=/usr/bin:/bin queen dev || touch failed' &
+	eventually test -e ~ann/.queen/url -o -e ~ann/failed
+	check "queen dev runs from the packages alone" as_user ann 'url=$(cat .queen/url)
+		psql "$url" -c "SELECT queen.enqueue(\$\$mail\$\$, to_jsonb(4711))" && queen ls mail -d "$url" | grep 4711'
+}

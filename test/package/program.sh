@@ -19,3 +19,4 @@ check "the server starts with queen preloaded" restart
 sql postgres "CREATE EXTENSION queen; SELECT queen.create_queue('mail', 'work')" >/dev/null
 check "the program sends a job" as_postgres sh -c "echo '{\"to\": \"ann\"}' | queen send mail"
 check "and finds it" as_postgres sh -c "queen ls mail | grep ann"
+check_dev

@@ -6,9 +6,10 @@
 #   archive   the PGXN archive, by pgxnclient
 #   git       git clone, make, sudo make install
 #   program   the program queen without a server: as a Debian package, and from a git URL
-#   all       these five
+#   image     the steps of the Dockerfile, without Docker
+#   all       these six
 #
-# SUITE=trixie and the like: another Debian than this machine's, for archive and git. The output is that of tools/parts.sh.
+# SUITE=trixie and the like: another Debian than this machine's, for archive, git and image. The output is that of tools/parts.sh.
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP"
 . tools/parts.sh
@@ -17,8 +18,8 @@ unset PG_MAJOR PG_CONFIG # this machine's
 declare -A commit_of
 while read -r version commit; do commit_of[$version]=$commit; done <sql/released/COMMITS
 
-case ${1:-} in '') set -- package ;; all) set -- package upgrade archive git program ;; esac
-for name; do [[ $name =~ ^(package|upgrade|archive|git|program)$ ]] || die "no such part: $name"; done
+case ${1:-} in '') set -- package ;; all) set -- package upgrade archive git program image ;; esac
+for name; do [[ $name =~ ^(package|upgrade|archive|git|program|image)$ ]] || die "no such part: $name"; done
 suite=${SUITE:-$(. /etc/os-release && echo "${VERSION_CODENAME:-bookworm}")}
 tools/fresh.sh --possible --suite="$suite"
 
@@ -83,6 +84,11 @@ test_program() {
 		on_fresh_system "--download-only $deb /srv/queen-cli.deb" "/srv/test/program.sh package /srv/queen-cli.deb $deb" &&
 		on_fresh_system "make git && git config --global safe.directory '*' && git clone -q file:///srv/queen.git /root/queen &&
 			make -C /root/queen install-cli && rm -r /root/queen" "/srv/test/program.sh git"
+}
+
+test_image() {
+	local -A major_of=([bookworm]=15 [trixie]=17 [sid]=18)
+	copy_checkout "$work/context" && /usr/bin/python3 -B test/package/dockerfile.py "$work/context" "$suite" "${major_of[$suite]}"
 }
 
 test_git() {

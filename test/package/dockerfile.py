@@ -1,0 +1,85 @@
+"""dockerfile.py CONTEXT SUITE MAJOR: runs the steps of the Dockerfile without Docker, then "image.sh test" on the result.
+
+Each stage is a fresh system (tools/fresh.sh), in which "image.sh base" stands in for PostgreSQL's image. An instruction that
+is not known here is an error. DEB_BUILD_OPTIONS is passed as a build argument.
+"""
+import contextlib
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from string import Template
+
+HERE = Path(__file__).resolve().parent
+context, suite, major = Path(sys.argv[1]), sys.argv[2], sys.argv[3]
+arguments = {"PG_MAJOR": major, "SUITE": suite, "DEB_BUILD_OPTIONS": os.environ.get("DEB_BUILD_OPTIONS", "")}
+cleanup = contextlib.ExitStack()
+
+
+def run(steps: list[str], files: Path, *options: str) -> Path:
+    """Runs the steps on a fresh system that has the files in /srv, and returns that system."""
+    script = "; ".join(["set -e", "cd /", f"export PG_MAJOR={major} PATH=$PATH:/usr/lib/postgresql/{major}/bin", *steps])
+    command = [str(HERE / "../../tools/fresh.sh"), f"--suite={suite}", f"--srv={files}", "--keep", "--limit=7200", *options, script]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as fresh:
+        for line in fresh.stdout or []:
+            if line.startswith("kept: "):
+                system = Path(line.removeprefix("kept: ").strip())
+            else:
+                print(line, end="", flush=True)
+    cleanup.callback(subprocess.run, ["rm", "-rf", "--one-file-system", system])
+    if fresh.returncode != 0:
+        sys.exit("a step has failed")
+    return system
+
+
+def copy(words: list[str], stages: dict[str, Path], files: Path) -> str:
+    """Puts the sources of a COPY among the files, and returns the step that takes them to their place."""
+    source = stages[words.pop(0).removeprefix("--from=")] if words[0].startswith("--") else context
+    folder = Path(tempfile.mkdtemp(dir=files))
+    for pattern in words[:-1]:
+        if pattern == ".":
+            shutil.copytree(source, folder, symlinks=True, dirs_exist_ok=True)
+        else:
+            subprocess.run(["cp", "-t", folder, *source.glob(pattern.lstrip("/"))], check=True)
+    return f"mv -T /srv/{folder.name} {shlex.quote(words[-1])}"
+
+
+def main() -> None:
+    for pattern in (context / ".dockerignore").read_text().split():
+        subprocess.run(["rm", "-rf", *context.glob(pattern)], check=True)
+    text = re.sub(r"^#.*\n|\\\n", "", (context / "Dockerfile").read_text(), flags=re.M)
+    head, *sections = re.split(r"^FROM ", text, flags=re.M)
+    declared = {name: arguments[name] for name in re.findall(r"^ARG (\w+)", head, re.M)}
+    base = run(["/srv/image.sh base"], HERE)
+    stages: dict[str, Path] = {}
+
+    for section in sections:
+        first, *lines = filter(None, section.splitlines())
+        image, _, name = Template(first).substitute(declared).partition(" AS ")
+        assert image == f"postgres:{major}-{suite}", f"there is no stand-in for {image}"
+        files = Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
+        steps, command = [], ["postgres"]
+        for line in lines:
+            match line.split(" ", 1):
+                case "ARG", variable:
+                    steps.append(f"export {variable}={shlex.quote(arguments[variable])}")
+                case "COPY", words:
+                    steps.append(copy(words.split(), stages, files))
+                case "RUN", script:
+                    steps.append(f"/bin/sh -c {shlex.quote(script)}")
+                case "CMD", array:
+                    command = json.loads(array)
+                case _:
+                    sys.exit(f"unknown instruction: {line}")
+        stages[name] = run(steps, files, f"--base={base}")
+        print(f"ok the steps of stage {len(stages)} run", flush=True)
+    run([shlex.join(["/srv/image.sh", "test", *command])], HERE, f"--base={stages[name]}", "--online=true")
+
+
+with cleanup:
+    main()
