@@ -11,6 +11,7 @@
 #   make check-assert          regression, isolation and TAP tests on a server with assertions, which it builds once; VALGRIND=1
 #   make check-release         all versions of PostgreSQL, fresh systems, packages and upgrades; root only, takes hours
 #   make check-versions        check on PostgreSQL 15 to 19, each on a fresh system; root only (see tools/versions.sh)
+#   make check-cross           build for ARM and macOS, and run the regression tests on an emulated ARM (see tools/cross.sh)
 #   make deb dist              Debian packages for each PostgreSQL that is here, and for the program; an archive for PGXN
 #   make bench-core            what the calls of src/core/hotlist cost, in pairs of taking and releasing a lock; no server
 #   make lint tidy format unit the parts
@@ -24,7 +25,7 @@
 # for soak: MINUTES=5 or SECONDS=300, SEED=1, KILL_EVERY=60 (see tools/soak.sh),
 # and for bench: BENCHES="push hotlist wake idle held_snapshot retention timers workqueue state keys rights peers", PGMQ=dir with pgmq's sources, REPS, SECONDS_EACH, SYNC, … (see bench/*.sh).
 
-script_goals := cli install-cli demo psql check check-all check-assert check-release check-versions deb dist bench bench-core soak lint tidy format unit reference help
+script_goals := cli install-cli demo psql check check-all check-assert check-cross check-release check-versions deb dist bench bench-core soak lint tidy format unit reference help
 
 ifneq ($(filter $(script_goals),$(MAKECMDGOALS)),)
 
@@ -41,6 +42,9 @@ check-all:
 
 check-assert:
 	@tools/check_assert.sh
+
+check-cross:
+	@tools/cross.sh
 
 check-release:
 	@tools/release.sh

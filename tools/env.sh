@@ -76,12 +76,13 @@ copy_checkout() {
 }
 
 # unpack_from SUITE DIR PATTERN PACKAGE…: unpacks packages of any release of Debian, and those of their dependencies that
-# match. apt gets lists of its own, so the machine's stay as they are, and root is not needed.
+# match. apt gets lists of its own, so the machine's stay as they are, and root is not needed. DEBIAN_ARCH names another architecture.
 unpack_from() (
 	suite=$1 dir=$2 pattern=$3
 	shift 3
 	own=(-q -o Dir::Etc::SourceList="$dir/apt/sources.list" -o Dir::Etc::SourceParts=- -o Dir::State::Lists="$dir/apt/lists"
 		-o Dir::State::status=/dev/null -o Dir::Cache="$dir/apt/cache" -o Acquire::Languages=none -o APT::Sandbox::User="$(id -un)")
+	[ -z "${DEBIAN_ARCH:-}" ] || own+=(-o APT::Architecture="$DEBIAN_ARCH" -o APT::Architectures="$DEBIAN_ARCH")
 	mkdir -p "$dir"/apt/{lists,cache/archives}/partial && cd "$dir/apt" &&
 		say "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $DEBIAN_MIRROR $suite main" >sources.list &&
 		apt-get "${own[@]}" update || return

@@ -17,6 +17,7 @@
 #   bench-core   compiler, Google Benchmark
 #   server-sources   what it takes to build PostgreSQL itself, and valgrind
 #   versions     debootstrap
+#   cross        build + a compiler and an emulator for ARM, and a linker for macOS
 #   lintian      Debian's checker of packages
 #   network      ip and nft, to split a cluster, and openssl for its certificates
 #
@@ -28,7 +29,7 @@
 # cluster is made for a server that is installed, and none that is there is touched.
 . "$(dirname "$0")/env.sh"
 
-usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|bench|soak|docs|examples|python|celery|gem|bench-core|server-sources|versions|lintian|network …"
+usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|bench|soak|docs|examples|python|celery|gem|bench-core|server-sources|versions|cross|lintian|network …"
 [ $# -gt 0 ] || die "$usage"
 
 build=(make compiler server client headers zstd xxhash libpq)
@@ -58,6 +59,7 @@ for set in "$@"; do
 		bench-core) parts+=(make compiler benchmark) ;;
 		server-sources) parts+=(make compiler bison flex pkgconf bzip2 zlib lz4 tap valgrind) ;;
 		versions) parts+=(debootstrap) ;;
+		cross) parts+=("${build[@]}" g++-aarch64-linux-gnu qemu-user lld) ;;
 		lintian | network) parts+=("$set") ;;
 		*) die "no such set: $set; $usage" ;;
 	esac
@@ -107,6 +109,9 @@ works() {
 	case $1 in
 		make | clang-format | clang-tidy | perl | git | shellcheck | lintian | bison | flex | pkgconf | bzip2 | valgrind | pkg-config | node) runs "$1" ;;
 		chromium-headless-shell) runs "$1" || { [ ! -e /etc/debian_version ] && runs chromium; } ;;
+		g++-aarch64-linux-gnu) runs aarch64-linux-gnu-g++ ;;
+		qemu-user) runs qemu-aarch64 ;;
+		lld) runs ld.lld ;;
 		npm) runs node npm ;;
 		compiler) includes ranges && links ;;
 		server) runs "$(pg --bindir)"/{postgres,initdb,pg_ctl,pgbench} ;;

@@ -7,7 +7,8 @@
 #   repeats          the suites that CI leaves out, because they repeat others in another setting
 #   assert           make check-assert
 #   states           half-equipped machines (tools/states.sh)
-#   packages         the packages, upgrades, the archive and git (test/package/run.sh)
+#   packages         the packages, upgrades, the archive, git and the Dockerfile (test/package/run.sh)
+#   cross            ARM and macOS (tools/cross.sh)
 #   readme           README.md typed on a fresh system (test/docs/typed.sh)
 #
 # The output is that of tools/parts.sh. A part that cannot run here has failed.
@@ -17,7 +18,7 @@ cd "$TOP"
 . tools/beside.sh
 . tools/check/suites.sh
 
-versions="15 16 17 18 19" others="assert packages readme states tidy repeats"
+versions="15 16 17 18 19" others="assert packages cross readme states tidy repeats"
 known="$versions $others"
 for name in ${PARTS:-}; do [[ " $known " == *" $name "* ]] || die "no such part: $name; there are: $known"; done
 chosen=${PARTS:-$known}
@@ -27,7 +28,7 @@ unset PARTS SUITES TESTS WITHOUT MAKEFLAGS MFLAGS MAKELEVEL PG_CONFIG PG_MAJOR
 dumps=build/versions/dumps
 rm -rf "$dumps"
 mkdir -p build
-[ "$(id -u)" != 0 ] || tools/need.sh versions all python lintian || true # now, so that the parts do not compete for apt
+[ "$(id -u)" != 0 ] || tools/need.sh versions all python lintian cross || true # now, so that the parts do not compete for apt
 
 # These take long and hardly depend on the server. They run on Debian 12, in CI or as repeats, and on Debian 13, which has PostgreSQL 17.
 once="unit pages clients_more clients_package conformance_more conformance_pooled conformance_all bad_day compatibility_more compatibility_all monitoring"
@@ -51,7 +52,8 @@ run_chosen() {
 			repeats) part "what CI leaves out" env CI=true WERROR=1 SUITES="build $repeated_suites" tools/check.sh ;;
 			assert) part "a server with assertions" make --no-print-directory check-assert ;;
 			states) part "half-equipped machines" tools/states.sh ;;
-			packages) part "packages, upgrades, archive, git" test/package/run.sh all ;;
+			packages) part "packages, upgrades, source, image" test/package/run.sh all ;;
+			cross) part "ARM and macOS" tools/cross.sh ;;
 			readme) part "the README, typed" test/docs/typed.sh ;;
 			*) part "PostgreSQL $name" on_version "$name" ;;
 		esac

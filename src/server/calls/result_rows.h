@@ -24,7 +24,11 @@ struct Cell
 	Cell(std::nullptr_t) : null(true)
 	{
 	}
-	Cell(int64 value) : is_integer(true), integer(value)
+	/* On macOS, int64 and std::int64_t may be one each. */
+	Cell(long value) : is_integer(true), integer(value)
+	{
+	}
+	Cell(long long value) : is_integer(true), integer(value)
 	{
 	}
 	Cell(int32 value) : Cell((int64) value)
