@@ -155,7 +155,6 @@ $node->safe_psql('old', 'ALTER EXTENSION queen UPDATE');
 is($channel->(), $computed, 'the update keeps it');
 $node->safe_psql('old', q{SELECT setval('queen.channel_secret', ('x' || md5(gen_random_uuid()::text))::bit(63)::bigint) IS NOT NULL});
 $node->restart;
-wait_for_sql($node, "SELECT bool_or(runs > 0) FROM queen.pg_stat_queen_workers WHERE database = 'old' AND worker = 'pulse'", 'the pulse');
 my $listener = background($node, database => 'old');
 my $heard;
 $listener->query_safe("LISTEN $computed; LISTEN " . $channel->());

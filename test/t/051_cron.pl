@@ -13,7 +13,7 @@ use Pulse;
 use Queen;
 use Test::More;
 
-my $node = with_clock(sub { new_node('cron', settings => clock_settings() . "restart_after_crash = on\nqueen.flush_timeout = 0\n") });
+my $node = with_clock(sub { new_node('cron', settings => clock_settings() . "restart_after_crash = on\nqueen.max_workers = 8\nqueen.flush_timeout = 0\n") });
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 # so that what is read by several snapshots is one state
 my $stop_firing = sub { set_timers($node, 'off') };

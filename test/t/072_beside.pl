@@ -90,12 +90,12 @@ with_clock(sub { $node->restart });
 
 # ---- a library that is preloaded after queen raises max_worker_processes ----
 
-my $sizes = q{SELECT string_agg(name || ' ' || size, ', ' ORDER BY name) FROM pg_shmem_allocations WHERE name IN ('queen workers', 'queen keeper presence')};
+my $sizes = q{SELECT string_agg(name || ' ' || size, ', ' ORDER BY name) FROM pg_shmem_allocations WHERE name IN ('queen workers', 'queen roster')};
 
 $node->append_conf('postgresql.conf', 'max_worker_processes = 1000');
 $node->restart;
 my $wanted = $sql->($sizes);
-like($wanted, qr/^queen keeper presence \d+, queen workers \d+$/, 'two areas depend on max_worker_processes');
+like($wanted, qr/^queen roster \d+, queen workers \d+$/, 'two areas depend on max_worker_processes');
 $node->append_conf('postgresql.conf', "max_worker_processes = 8\nqueen_test.max_worker_processes = 1000\nshared_preload_libraries = 'queen, queen_test'");
 $node->restart;
 is($sql->("SELECT count(*) FROM pg_settings WHERE name = 'max_worker_processes' AND setting = '1000'"), '1', 'another library has raised max_worker_processes');

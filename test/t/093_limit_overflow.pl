@@ -214,9 +214,9 @@ $session->quit;
 # The launcher, the keeper and the pulse take all slots.
 $database = 'postgres';
 sql('DROP DATABASE restored WITH (FORCE); DROP DATABASE older WITH (FORCE)');
-$node->append_conf('postgresql.conf', "max_worker_processes = 3\nmax_logical_replication_workers = 0");
+$node->append_conf('postgresql.conf', "max_worker_processes = 3\nqueen.max_workers = 3\nmax_logical_replication_workers = 0");
 restart();
-wait_for_sql($node, "SELECT count(*) = 2 FROM queen.status() WHERE item IN ('keeper', 'pulse') AND state = 'running'", 'the workers run');
+wait_for_sql($node, "SELECT count(*) = 2 FROM pg_stat_activity WHERE backend_type IN ('queen keeper', 'queen pulse')", 'the workers run');
 sql("SELECT fill('no_slot', ${\daily(1)}, 2)");
 is(sql("BEGIN; SELECT take('no_slot'); ROLLBACK; SELECT take('no_slot')"), "$keys\n0", 'without a free worker slot, the keeper stores deliveries');
 
