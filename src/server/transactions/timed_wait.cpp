@@ -9,9 +9,93 @@
 namespace queen
 {
 
-bool
-run_with_timeout(int timeout_ms, bool respect_lock_timeout, void (*fn)(void *), void *arg)
+namespace
 {
+
+/*
+ * A commit keeps its locks while it waits for a synchronous standby. Those behind it must not time out, since a commit
+ * without queen would not. A lock wait cannot be resumed after its error, so a periodic timeout postpones the server's.
+ */
+struct StandbyWatch
+{
+	TimestampTz limit; /* to which the timeout may be postponed; 0: not at all */
+	TimestampTz checked_at;
+	XLogRecPtr awaited; /* at that time */
+	bool is_first_check;
+};
+
+constinit volatile StandbyWatch watch = {};
+constinit TimeoutId watch_timeout = MAX_TIMEOUTS;
+
+/* The oldest commit of this database that waits for a standby. Without a lock: a wrong answer costs one interval. */
+XLogRecPtr
+oldest_awaited_commit()
+{
+	XLogRecPtr oldest = InvalidXLogRecPtr;
+
+	for (const volatile PGPROC &process : std::span(ProcGlobal->allProcs, (Size) MaxBackends))
+		if (const XLogRecPtr commit = process.waitLSN;
+			commit != InvalidXLogRecPtr && process.pid != 0 && process.databaseId == MyDatabaseId)
+			oldest = oldest == InvalidXLogRecPtr ? commit : Min(oldest, commit);
+	return oldest;
+}
+
+/* Runs in the handler of SIGALRM, which calls it only while the list of timeouts is consistent. */
+void
+postpone_if_stalled()
+{
+	const TimestampTz now = GetCurrentTimestamp();
+	const XLogRecPtr awaited = oldest_awaited_commit();
+
+	if (awaited != InvalidXLogRecPtr && (watch.is_first_check || awaited == watch.awaited) &&
+		get_timeout_active(LOCK_TIMEOUT))
+	{
+		const TimestampTz end = get_timeout_finish_time(LOCK_TIMEOUT);
+		const TimestampTz later = Min(end + (now - watch.checked_at), watch.limit);
+
+		if (later > end)
+			enable_timeout_at(LOCK_TIMEOUT, later);
+	}
+	watch.checked_at = now;
+	watch.awaited = awaited;
+	watch.is_first_check = false;
+}
+
+/* Our own workers commit asynchronously, and have other queues to serve. */
+bool
+may_wait_for_standby()
+{
+	const char *standbys = GetConfigOption("synchronous_standby_names", false, false);
+
+	return standbys != nullptr && standbys[0] != '\0' &&
+		   (MyBgworkerEntry == nullptr || strcmp(MyBgworkerEntry->bgw_library_name, "queen") != 0);
+}
+
+void
+set_watch_limit(TimestampTz limit)
+{
+	constexpr int max_interval_ms = 250;
+	const bool was_on = watch.limit != 0;
+
+	if (limit != 0 && watch_timeout == MAX_TIMEOUTS)
+		watch_timeout = RegisterTimeout(USER_TIMEOUT, postpone_if_stalled);
+	watch.limit = limit;
+	if (limit == 0 && was_on)
+		disable_timeout(watch_timeout, false);
+	else if (limit != 0 && !was_on)
+	{
+		const int interval_ms = Min(setting_flush_timeout / 4 + 1, max_interval_ms);
+
+		watch.checked_at = GetCurrentTimestamp();
+		watch.is_first_check = true;
+		enable_timeout_every(watch_timeout, TimestampTzPlusMilliseconds(watch.checked_at, interval_ms), interval_ms);
+	}
+}
+
+bool
+run_timed(int timeout_ms, bool respect_lock_timeout, TimestampTz stall_limit, void (*fn)(void *), void *arg)
+{
+	const TimestampTz saved_limit = watch.limit;
 	const int saved_timeout = LockTimeout;
 	MemoryContext context = CurrentMemoryContext;
 	const bool theirs_is_less =
@@ -19,6 +103,7 @@ run_with_timeout(int timeout_ms, bool respect_lock_timeout, void (*fn)(void *), 
 	volatile bool in_time = true;
 
 	Assert(timeout_ms >= 0 && INTERRUPTS_CAN_BE_PROCESSED());
+	set_watch_limit(theirs_is_less ? 0 : stall_limit);
 	if (!theirs_is_less)
 		LockTimeout = timeout_ms;
 	PG_TRY();
@@ -28,6 +113,7 @@ run_with_timeout(int timeout_ms, bool respect_lock_timeout, void (*fn)(void *), 
 	PG_CATCH();
 	{
 		LockTimeout = saved_timeout;
+		set_watch_limit(saved_limit);
 		if (theirs_is_less || geterrcode() != ERRCODE_LOCK_NOT_AVAILABLE)
 			PG_RE_THROW();
 		MemoryContextSwitchTo(context);
@@ -36,7 +122,30 @@ run_with_timeout(int timeout_ms, bool respect_lock_timeout, void (*fn)(void *), 
 	}
 	PG_END_TRY();
 	LockTimeout = saved_timeout;
+	set_watch_limit(saved_limit);
 	return in_time;
+}
+
+} // namespace
+
+bool
+run_with_timeout(int timeout_ms, bool respect_lock_timeout, void (*fn)(void *), void *arg)
+{
+	return run_timed(timeout_ms, respect_lock_timeout, 0, fn, arg);
+}
+
+bool
+within_flush_timeout(void (*fn)(void *), void *arg)
+{
+	const bool respect_lock_timeout = !transaction_flushing();
+	/* in a nested call, LockTimeout is not the user's */
+	TimestampTz stall_limit = watch.limit;
+
+	if (stall_limit == 0 && setting_flush_timeout > 0 && may_wait_for_standby())
+		stall_limit = respect_lock_timeout && LockTimeout > 0
+						  ? TimestampTzPlusMilliseconds(GetCurrentTimestamp(), LockTimeout)
+						  : DT_NOEND;
+	return run_timed(setting_flush_timeout, respect_lock_timeout, stall_limit, fn, arg);
 }
 
 void

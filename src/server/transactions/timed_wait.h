@@ -29,12 +29,17 @@ run_with_timeout(int timeout_ms, bool respect_lock_timeout, Fn fn)
 	return run_with_timeout(timeout_ms, respect_lock_timeout, call, &fn);
 }
 
-/* A shorter lock_timeout applies, too, except in a commit: failing that would cost all the work of the transaction. */
+/*
+ * The same with queen.flush_timeout, which does not run while a synchronous standby stalls the database's commits.
+ * lock_timeout applies, too, except in a commit: failing that would cost all the work of the transaction.
+ */
+bool within_flush_timeout(void (*fn)(void *), void *arg);
+
 template <typename Fn>
 bool
 within_flush_timeout(Fn fn)
 {
-	return run_with_timeout(setting_flush_timeout, !transaction_flushing(), fn);
+	return within_flush_timeout([](void *arg) { (*(Fn *) arg)(); }, &fn);
 }
 
 /*

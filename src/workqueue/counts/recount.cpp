@@ -126,7 +126,7 @@ lock_for_repair(int64 log_id, LOCKMODE mode, bool wait)
 		return true;
 	if (!wait)
 		return false;
-	if (!run_with_timeout(setting_flush_timeout, true, [&] { lock_wait(tag, mode); }))
+	if (!within_flush_timeout([&] { lock_wait(tag, mode); }))
 		ereport(ERROR,
 				(errcode(errcode_flush_timeout), errmsg("another session is repairing the counts"),
 				 errdetail("Waited %d ms (queen.flush_timeout).", setting_flush_timeout), errhint("Try again.")));
