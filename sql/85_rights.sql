@@ -486,7 +486,10 @@ BEGIN
 	-- a role is limited as long as it may call anything
 	IF NOT give AND NOT EXISTS (SELECT FROM pg_proc p, aclexplode(p.proacl || '{}'::aclitem[]) a WHERE p.oid = ANY (members) AND a.grantee = grantee_id) THEN
 		EXECUTE format('REVOKE USAGE ON TYPE queen.queue_grant FROM %I', role);
-		EXECUTE format('REVOKE USAGE ON SCHEMA queen FROM %I', role);
+		-- it needs that to dump the schema
+		IF role <> 'pg_database_owner' THEN
+			EXECUTE format('REVOKE USAGE ON SCHEMA queen FROM %I', role);
+		END IF;
 	END IF;
 END
 $$;

@@ -92,7 +92,7 @@ BEGIN
 					serve_value, claim_tokens, accept_outbox, erase, delete_copies, watch, count_hints}')
 				ELSE p.proname !~ '^(grant|revoke)_' AND p.proname <> ALL (
 					'{add_node, remove_node, repair_node, give_up_nodes, rebalance, forward_outbox, forward_batch, send_batch,
-					listener_connections, change_rights_everywhere, settle_rights, flush_wal, options_of}') END
+					listener_connections, change_rights_everywhere, settle_rights, flush_wal, options_of, audit_outbox}') END
 			FROM pg_proc p JOIN schemas s ON s.oid = p.pronamespace)
 		-- a sequence of a column can change its owner only with its table
 		SELECT * FROM objects WHERE oid <> ALL (known) ORDER BY kind = 'SEQUENCE', oid
@@ -139,3 +139,8 @@ SELECT queen_proxy.settle_rights('{}');
 GRANT USAGE ON SCHEMA queen_cluster, queen_proxy, queen_node TO pg_monitor;
 GRANT SELECT ON queen_proxy.nodes TO pg_monitor;
 GRANT SELECT (id, role, tenant, queue, partition, created_at, retry_at, last_error, holds_up) ON queen_cluster.outbox TO pg_monitor;
+
+-- For the owner's dump of the schema, as in queen's 90_grants.sql. Updates run this, too.
+CREATE FUNCTION queen_proxy.run_outside_extension(statement text) RETURNS void LANGUAGE C STRICT AS '$libdir/queen', 'queen_run_outside_extension';
+SELECT queen_proxy.run_outside_extension('GRANT USAGE ON SCHEMA queen_cluster TO pg_database_owner; GRANT SELECT ON queen_cluster.outbox_id_seq TO pg_database_owner');
+DROP FUNCTION queen_proxy.run_outside_extension(text);

@@ -6,6 +6,7 @@ SET LOCAL search_path = pg_catalog, pg_temp;
 -- as installed: list_rights
 -- as installed: name_rights
 -- as installed: change_statistics_right
+-- as installed: change_rights
 
 -- All that this script has created belongs to the owner of the extension, not to the superuser that updates it, and is neither for PUBLIC
 -- nor for the roles that ALTER DEFAULT PRIVILEGES names. pg_monitor keeps the statistics.
@@ -47,4 +48,5 @@ $$;
 -- Roles get the functions that queen.list_rights() has added to their rights. pg_dump would leave out grants that an update makes.
 CREATE FUNCTION pg_temp.run_outside_extension(statement text) RETURNS void LANGUAGE C STRICT AS 'MODULE_PATHNAME', 'queen_run_outside_extension';
 SELECT pg_temp.run_outside_extension('SELECT queen.update_grants()');
+SELECT pg_temp.run_outside_extension('GRANT USAGE ON SCHEMA queen TO pg_database_owner; GRANT SELECT ON ALL SEQUENCES IN SCHEMA queen TO pg_database_owner');
 DROP FUNCTION pg_temp.run_outside_extension(text);

@@ -113,7 +113,7 @@ queen_lock_grants(PG_FUNCTION_ARGS)
 }
 
 /*
- * pg_temp.run_outside_extension(statement) returns void; strict. For update scripts: the server takes all that they
+ * run_outside_extension(statement) returns void; strict. For install and update scripts: the server takes all that they
  * create or grant for a part of the extension, which pg_dump omits. The rights of roles are not.
  */
 Datum
