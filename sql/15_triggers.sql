@@ -75,3 +75,18 @@ COMMENT ON FUNCTION queen.leave_subscription() IS
 'Event trigger: takes the extension''s tables out of subscriptions to all of them that are created or altered.';
 CREATE EVENT TRIGGER queen_leave_subscription ON ddl_command_end WHEN TAG IN ('CREATE SUBSCRIPTION', 'ALTER SUBSCRIPTION')
 	EXECUTE FUNCTION queen.leave_subscription();
+
+-- The publisher's side of it. src/admin/statements.cpp warns of publications that are created later.
+DO $$
+DECLARE
+	publication name;
+BEGIN
+	FOR publication IN
+		SELECT pubname FROM pg_publication WHERE puballtables OR oid IN (SELECT pnpubid FROM pg_publication_namespace WHERE pnnspid = 'queen'::regnamespace) ORDER BY 1
+	LOOP
+		RAISE WARNING 'publication "%" includes the tables of queen', publication
+			USING DETAIL = 'A subscriber that lacks them stops for all tables at the first message, and its slot retains WAL.',
+				HINT = 'Create the extension on each subscriber, or publish only your own tables or schemas.';
+	END LOOP;
+END
+$$;

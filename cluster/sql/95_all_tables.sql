@@ -15,3 +15,18 @@ END
 $$;
 
 ALTER TABLE queen_cluster.outbox ALTER message SET STATISTICS 0, ALTER headers SET STATISTICS 0, ALTER last_error SET STATISTICS 0, ALTER job SET STATISTICS 0;
+
+-- As in queen's 15_triggers.sql.
+DO $$
+DECLARE
+	publication name;
+BEGIN
+	FOR publication IN
+		SELECT pubname FROM pg_publication WHERE puballtables ORDER BY 1
+	LOOP
+		RAISE WARNING 'publication "%" includes the tables of queen_cluster', publication
+			USING DETAIL = 'A subscriber that lacks them stops for all tables at the first change, and its slot retains WAL.',
+				HINT = 'Create the extension on each subscriber, or publish only your own tables or schemas.';
+	END LOOP;
+END
+$$;
