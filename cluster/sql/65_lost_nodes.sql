@@ -93,6 +93,7 @@ BEGIN
 	END IF;
 	PERFORM FROM unnest(survivors) n, queen_proxy.change_peers(n, '{}', numbers);
 	PERFORM queen_proxy.forget_node(n, true) FROM unnest(numbers) n;
+	RAISE LOG 'queen: role % gave up nodes % with all their messages in database %', to_json(queen_proxy.caller()), numbers, to_json(current_database());
 	RETURN inherited;
 END
 $$;

@@ -140,12 +140,16 @@ $$;
 COMMENT ON FUNCTION queen_cluster.list_outbox(text, bigint, integer) IS
 'Returns the messages of a queue that wait in the outbox, the oldest first, with the reason in last_error. For admins of the queue.';
 
+-- RAISE LOG would log the statement, too, with the criteria of an erasure.
+CREATE FUNCTION queen_proxy.audit_outbox(queue text, deleted bigint)
+RETURNS bigint LANGUAGE C STRICT AS '$libdir/queen', 'queen_audit_outbox';
+
 CREATE FUNCTION queen_cluster.discard_outbox(queue text, ids bigint[])
 RETURNS bigint LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 	SELECT queen_proxy.check_manages($1);
 	SELECT queen_proxy.raise_failure('{22004, ids must not be null}') WHERE ids IS NULL;
 	WITH gone AS (DELETE FROM queen_cluster.outbox WHERE id = ANY (ids) AND tenant = (SELECT queen_proxy.tenant(true)) AND queue = $1 RETURNING 1)
-	SELECT count(*) FROM gone
+	SELECT queen_proxy.audit_outbox($1, count(*)) FROM gone
 $$;
 COMMENT ON FUNCTION queen_cluster.discard_outbox(text, bigint[]) IS
 'Deletes these messages of a queue from the outbox, and returns their number. For admins of the queue. One whose node has failed during the call may have arrived all the same.';

@@ -16,7 +16,7 @@ RETURNS bigint LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_te
 			AND ($4 IS NULL OR o.message @> $4) AND ($5 IS NULL OR o.headers @> $5)
 			AND ($6 IS NULL OR jsonb_path_match(o.message, $6, coalesce($7, '{}'), true))
 		RETURNING 1)
-	SELECT count(*) FROM gone
+	SELECT queen_proxy.audit_outbox(coalesce($1, ''), count(*)) FROM gone
 $$;
 
 -- The epochs of all nodes, once no buckets are moving.

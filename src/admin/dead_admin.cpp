@@ -11,6 +11,7 @@
 #include "server/calls/call_site.h"
 #include "server/calls/result_rows.h"
 #include "server/rights/guards.h"
+#include "server/transactions/audit.h"
 #include "workqueue/end/cleaner.h"
 #include "workqueue/end/ending.h"
 
@@ -215,6 +216,8 @@ delete_letters(DeadSelection *selection, int64 most)
 	}
 	scan_close(&scan);
 	CommandCounterIncrement();
+	if (count > 0)
+		audit_queue("deleted dead letters of", selection->choice.queue, count);
 	return count;
 }
 

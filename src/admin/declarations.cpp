@@ -9,6 +9,7 @@
 
 #include "hotlist/xact_notes.h"
 #include "server/calls/json.h"
+#include "server/transactions/audit.h"
 #include "timer_store/timer_wakeup.h"
 
 namespace queen
@@ -109,6 +110,25 @@ report_denied(const QueueRow *row, const char *name, const char *in_force)
 			 errmsg("option \"%s\" of queue \"%s\" stays %s", name, row->name, in_force),
 			 errdetail("The option can delete data, and the queue was not created by a declaration of this role."),
 			 errhint("Have an admin of the queue set it.")));
+}
+
+/* The clean-up then deletes what the queue would have kept. */
+void
+audit_shorter_retention(const QueueRow *before, const QueueRow *after)
+{
+	const auto compare = [&](const char *name, int64 QueueOptions::*option) {
+		const int64 was = before->options.*option;
+		const int64 is = after->options.*option;
+
+		if (is != option_off && (was == option_off || is < was))
+			audit_queue(psprintf("lowered %s to %s for", name, interval_text(is)), name_from_cstring(after->name));
+	};
+
+	compare("message_ttl", &QueueOptions::message_ttl);
+	compare("retention", &QueueOptions::retention);
+	compare("completed_retention", &QueueOptions::completed_retention);
+	compare("dead_retention", &QueueOptions::dead_retention);
+	compare("group_expiry", &QueueOptions::group_expiry);
 }
 
 } // namespace
@@ -229,7 +249,13 @@ declaration_source(const QueueRow *row, const char *name)
 void
 queue_write_options(QueueTable *queues, QueueRow *row)
 {
+	QueueRow before;
+	const bool found = queue_find_by_id(queues, row->queue_id, &before);
+
 	queue_write_locked(queues, row);
+	/* a new queue has nothing to lose */
+	if (found && !(before.own && before.created_at >= GetCurrentTransactionStartTimestamp()))
+		audit_shorter_retention(&before, row);
 	xact_notes_set_changed();
 	xact_notes_owe_queue(own_install_id(), row->queue_id);
 	/* the option may just have been turned on */

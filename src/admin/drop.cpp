@@ -24,6 +24,7 @@
 #include "server/rights/rights.h"
 #include "server/settings.h"
 #include "server/tables/rewrites.h"
+#include "server/transactions/audit.h"
 #include "server/transactions/timed_wait.h"
 #include "timer_store/timer_rules.h"
 #include "upkeep/dropped.h"
@@ -251,6 +252,8 @@ queen_drop_queue(PG_FUNCTION_ARGS)
 	/* even a missing queue may have dead timers, and pushes in our buffer */
 	waiting += dead_letters_delete_of_no_queue(setting_tenant(), name);
 	push_buffer_void(setting_tenant(), name);
+	if (found || waiting > 0)
+		audit_queue("dropped", name);
 	return BoolGetDatum(found || waiting > 0);
 }
 
@@ -278,6 +281,7 @@ queen_purge_queue(PG_FUNCTION_ARGS)
 		continue_offsets(&queue);
 		group_renew_all(queue.queue_id);
 		dropped_file_log(&queue, false);
+		audit_queue("purged", name);
 		xact_notes_set_changed();
 		xact_notes_forget_queue(own_install_id(), queue.queue_id);
 	}

@@ -7,6 +7,7 @@
 #include "server/rights/guards.h"
 #include "server/tables/relations.h"
 #include "server/tables/table_access.h"
+#include "server/transactions/audit.h"
 #include "timer_store/timer_wakeup.h"
 
 namespace queen
@@ -16,6 +17,7 @@ QUEEN_FUNCTION(queen_node_changed)
 QUEEN_FUNCTION(queen_node_insert_row)
 QUEEN_FUNCTION(queen_node_wait_for_lockers)
 QUEEN_FUNCTION(queen_node_is_locked)
+QUEEN_FUNCTION(queen_audit_outbox)
 
 /* queen_node.changed(): the trigger of the tables that queue/node.cpp caches */
 Datum
@@ -77,6 +79,15 @@ queen_node_is_locked(PG_FUNCTION_ARGS)
 		PG_RETURN_BOOL(true);
 	UnlockRelationOid(PG_GETARG_OID(0), RowExclusiveLock);
 	PG_RETURN_BOOL(false);
+}
+
+/* queen_proxy.audit_outbox(queue, deleted bigint) returns bigint, its second argument */
+Datum
+queen_audit_outbox(PG_FUNCTION_ARGS)
+{
+	if (PG_GETARG_INT64(1) > 0)
+		audit_queue("deleted messages from the outbox of", name_argument(fcinfo, 0, "queue"), PG_GETARG_INT64(1));
+	return PG_GETARG_DATUM(1);
 }
 
 } // namespace queen

@@ -13,6 +13,7 @@
 #include "server/calls/errors.h"
 #include "server/rights/guards.h"
 #include "server/tables/era_batch.h"
+#include "server/transactions/audit.h"
 
 namespace queen
 {
@@ -33,6 +34,7 @@ struct Seek
 	int64 offset;
 	TimestampTz at;
 	CursorMoves moves;
+	bool moved_forward;
 	bool counts_skipped;
 	int64 skipped; /* messages */
 	int64 skipped_partitions;
@@ -59,6 +61,7 @@ lock_against_retention(const Seek *seek, const PartitionRow *partition)
 void
 count_skipped(Seek *seek, int64 partition_id, int64 from, int64 to)
 {
+	seek->moved_forward |= to > from;
 	if (seek->counts_skipped && to > from)
 	{
 		const int64 skipped = log_count_messages(&seek->moves.segments, partition_id, from + 1, to);
@@ -85,7 +88,7 @@ move_cursor(Seek *seek, const PartitionRow *partition)
 	/* take the snapshot after the waits, to see the current end */
 	snapshot = register_latest_snapshot();
 	log_ends(positions, partition_id, snapshot, &ends);
-	if (is_new && seek->counts_skipped)
+	if (is_new)
 		from = group_start_in(positions, partition_id, &seek->moves.group, &ends, snapshot, false);
 	target = wanted_offset(seek, partition_id, &ends, snapshot);
 	cursor_move(&cursor, log_settled(positions, partition_id, &ends, target, snapshot));
@@ -213,6 +216,9 @@ run(FunctionCallInfo fcinfo, int partition_argno, Seek *seek)
 		count = move_all_cursors(seek, snapshot);
 	UnregisterSnapshot(snapshot);
 	cursor_moves_close(&seek->moves);
+	if (seek->moved_forward)
+		audit_queue(psprintf("moved consumer group %s past messages of", audit_quote(seek->moves.group.name)),
+					name_from_cstring(queue->name));
 	if (seek->skipped > 0)
 		warn_of_skipped(seek);
 	return Int64GetDatum(count);

@@ -10,6 +10,7 @@
 #include "server/calls/call_site.h"
 #include "server/calls/errors.h"
 #include "server/rights/guards.h"
+#include "server/transactions/audit.h"
 
 namespace queen
 {
@@ -115,6 +116,8 @@ bury_head(CursorMoves *moves, const PartitionRow *partition, int64 offset)
 		log_bury(&letter, &reader);
 		cursor_advance(&cursor, offset);
 		cursor.leased = false;
+		audit_queue(psprintf("skipped messages for consumer group %s of", audit_quote(moves->group.name)),
+					name_from_cstring(moves->queue.name), 1);
 		event_note_group(own_install_id(), moves->queue.queue_id, moves->group.group_id, Event::dead, 1);
 	}
 	log_reader_close(&reader);

@@ -16,6 +16,7 @@
 #include "server/settings.h"
 #include "server/tables/era_batch.h"
 #include "server/tables/rewrites.h"
+#include "server/transactions/audit.h"
 #include "upkeep/retired_groups.h"
 
 namespace queen
@@ -175,11 +176,14 @@ bool
 unsubscribe(int64 queue_id, Name name)
 {
 	GroupRow group;
-	const bool found = group_delete(queue_id, name, &group);
+	QueueRow queue;
 
-	if (found)
-		group_retire(&group);
-	return found;
+	if (!group_delete(queue_id, name, &group))
+		return false;
+	group_retire(&group);
+	if (queue_find_by_id(queue_id, &queue))
+		audit_queue(psprintf("removed consumer group %s of", audit_quote(group.name)), name_from_cstring(queue.name));
+	return true;
 }
 
 bool

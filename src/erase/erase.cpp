@@ -202,6 +202,8 @@ queen_erase(PG_FUNCTION_ARGS)
 	check_kind(&erasure);
 	erase_under_lock(&erasure);
 	leftovers_raise(erasure.leftovers, erasure.erased);
+	if (erasure.erased > 0)
+		audit_queue("erased messages of", erasure.queue, erasure.erased);
 	SPI_finish();
 	return result_row(erasure.erased, fcinfo);
 }

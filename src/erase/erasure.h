@@ -9,6 +9,7 @@
 #include "server/calls/errors.h"
 #include "server/rights/guards.h"
 #include "server/tables/table_access.h"
+#include "server/transactions/audit.h"
 
 namespace queen
 {
@@ -60,6 +61,7 @@ erase_in_steps(Erasure *erasure, Work work)
 	for (bool more = true; more;)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(erasure->per_step);
+		const int64 erased_before = erasure->erased;
 		EraseStep step = {};
 
 		CHECK_FOR_INTERRUPTS();
@@ -67,6 +69,9 @@ erase_in_steps(Erasure *erasure, Work work)
 		/* for TOAST */
 		PushActiveSnapshot(GetTransactionSnapshot());
 		more = work(&step);
+		/* the call may fail before it logs its total */
+		if (erased_before == 0 && erasure->erased > 0)
+			audit_queue("began to erase messages of", erasure->queue);
 		PopActiveSnapshot();
 		MemoryContextSwitchTo(caller);
 		SPI_commit();

@@ -8,6 +8,7 @@
 #include "jobs/steering.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
+#include "server/transactions/audit.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/end/history.h"
 #include "workqueue/put/key_holder.h"
@@ -214,7 +215,12 @@ queen_cancel_jobs(PG_FUNCTION_ARGS)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("cannot cancel jobs that have finished"),
 						errhint("Valid states are scheduled, ready, running, retrying, and dead.")));
 	choice.states &= unfinished;
-	return Int64GetDatum(cancel_chosen(queue, &choice, force_argument(fcinfo, arg_after_job_choice)));
+
+	const int64 count = cancel_chosen(queue, &choice, force_argument(fcinfo, arg_after_job_choice));
+
+	if (count > 0)
+		audit_queue("cancelled jobs of", queue, count);
+	return Int64GetDatum(count);
 }
 
 } // namespace queen

@@ -12,6 +12,7 @@
 #include "server/rights/guards.h"
 #include "server/settings.h"
 #include "server/tables/disk_reserve.h"
+#include "server/transactions/audit.h"
 #include "timer_store/delayed.h"
 #include "timer_store/timer_rules.h"
 #include "timers/timers.h"
@@ -306,6 +307,9 @@ queen_cancel_prefix(PG_FUNCTION_ARGS)
 	UnregisterSnapshot(snapshot);
 	timer_table_close(&timers);
 	MemoryContextDelete(per_row);
+	/* a single one is routine, like queen.cancel */
+	if (count > 1)
+		audit_queue("cancelled timers of", queue, count);
 	return Int64GetDatum(count);
 }
 

@@ -55,13 +55,15 @@ enum class TransactionStage : int
 	rollup,			/* the last to write: only its row locks are held through the fsync */
 	altered_tables, /* fires users' triggers on what the others have written */
 	agenda,
+	timer_outage,	/* these two log, once nothing of ours can fail any more */
+	audit,
 	count,
 };
 
 /* Called once by _PG_init: registers the callbacks. */
 void transaction_init();
 
-/* Called by _PG_init for each folder. */
+/* Called by _PG_init for each folder, or by a participant that few processes need when it is first used. */
 void transaction_join(TransactionStage stage, const TransactionParticipant *participant);
 
 /* Flush before other libraries' PRE_COMMIT callbacks, so that a failure precedes their remote commits. */
