@@ -145,6 +145,11 @@ timer_failed(TimerTable *timers, const DueTimer *timer, const ErrorData *error)
 	/* rescheduled meanwhile: this is not the message that failed */
 	if (memcmp(DatumGetUUIDP(row.values[timer_col_message_id]), &timer->mark.id, UUID_LEN) != 0)
 		return false;
+	/* such a timer never becomes a dead letter, so nothing else would log it */
+	if (!permanent && row.nulls[timer_col_last_error])
+		ereport(LOG, (errmsg("queen: timer \"%s\" of queue \"%s\" could not be delivered, and will be tried again",
+							 shown_key(timer), timer->queue.data),
+					  errdetail("%s: %s", sqlstate, error->message)));
 	attempts = DatumGetInt32(row.values[timer_col_attempts]) + permanent;
 	row.values[timer_col_attempts] = Int32GetDatum(attempts);
 	keyed_row_put(&row, timer_col_last_error, CStringGetTextDatum(psprintf("%s: %s", sqlstate, error->message)));

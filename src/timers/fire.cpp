@@ -24,6 +24,7 @@
 #include "timers/failures.h"
 #include "timers/locked_queues.h"
 #include "timers/occurrences.h"
+#include "timers/outage.h"
 #include "wakeup/gates.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/put/moves.h"
@@ -270,6 +271,7 @@ postpone(Firing *firing, DueTimer *timer, const ErrorData *error)
 	if (again == nullptr)
 		return;
 	firing->step->paused = true;
+	timer_outage_note(again);
 	due_lower(timer->mark.at);
 	ereport(WARNING,
 			(errmsg("queen: timer \"%s\" of queue \"%s\" could not be postponed", shown_key(timer), timer->queue.data),
@@ -281,6 +283,7 @@ void
 pause_at(Firing *firing, TimerSpan part, const ErrorData *error)
 {
 	give_back(part);
+	timer_outage_note(error);
 	if (!firing->step->paused)
 		ereport(WARNING, (errmsg("queen: could not deliver timers; they will be tried again"),
 						  errdetail("%s: %s", unpack_sql_state(error->sqlerrcode), error->message)));
@@ -526,10 +529,8 @@ drop_overdue(Firing *firing, TimestampTz before)
 	CommandCounterIncrement();
 }
 
-} // namespace
-
 void
-fire_step(int64 most, FireStep *step)
+run_step(int64 most, FireStep *step)
 {
 	const int rows = (int) Min(most, (int64) setting_timer_batch);
 	const TimestampTz now = GetCurrentTimestamp();
@@ -579,6 +580,27 @@ fire_step(int64 most, FireStep *step)
 	timer_table_close(&firing.timers);
 }
 
+} // namespace
+
+void
+fire_step(int64 most, FireStep *step)
+{
+	const MemoryContext caller = CurrentMemoryContext;
+
+	timer_outage_watch();
+	PG_TRY();
+	{
+		run_step(most, step);
+	}
+	PG_CATCH();
+	{
+		MemoryContextSwitchTo(caller);
+		timer_outage_note(CopyErrorData());
+		PG_RE_THROW();
+	}
+	PG_END_TRY();
+}
+
 QUEEN_FUNCTION(queen_fire_timers)
 
 /* queen.fire_timers(max_rows) returns bigint */
@@ -607,7 +629,7 @@ queen_fire_timers(PG_FUNCTION_ARGS)
 	{
 		CHECK_FOR_INTERRUPTS();
 		MemoryContextReset(per_step);
-		fire_step(left, &step);
+		run_step(left, &step);
 		fired += step.fired;
 		left -= step.fired;
 	} while (step.more && !step.paused && left > 0);
