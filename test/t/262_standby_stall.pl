@@ -1,5 +1,5 @@
 # While a synchronous standby is away, calls and commits wait for those that wait for it, beyond queen.flush_timeout.
-# tier: quick
+# tier: more
 use strict;
 use warnings;
 
