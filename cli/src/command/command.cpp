@@ -99,7 +99,8 @@ takes_next_word(const std::vector<Option> &options, const std::string &word)
 }
 
 Arguments::Arguments(const Command &command, std::vector<std::string> words)
-	: spans_cluster_(command.section == Section::look || command.section == Section::steer)
+	: spans_cluster_(command.section == Section::look || command.section == Section::steer),
+	  needs_extension_(command.needs_extension)
 {
 	const std::string see_help = std::string("Try \"queen ") + command.name + " --help\".";
 	std::vector<Option> options = command.options;
@@ -256,6 +257,7 @@ Arguments::connection_options() const
 
 	options.is_local = has("local");
 	options.spans_cluster = spans_cluster_;
+	options.needs_extension = needs_extension_;
 	return options;
 }
 

@@ -55,6 +55,7 @@ struct Command
 	std::vector<Example> examples;
 	ExitStatus (*run)(const Arguments &);
 	bool takes_program = false; /* what follows "--" is a program, and no operands */
+	bool needs_extension = true;
 };
 
 /* Each command's file has one of these as a constant. */
@@ -108,6 +109,7 @@ class Arguments
 	std::map<std::string, std::vector<std::string>> given_; /* has every option of the command */
 	mutable OptionalText password_;
 	bool spans_cluster_;
+	bool needs_extension_;
 };
 
 } // namespace queen::cli

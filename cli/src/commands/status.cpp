@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <set>
 
-#include "base/text.h"
+#include "output/problems.h"
 #include "output/rows.h"
 #include "output/shell.h"
 #include "output/terminal.h"
@@ -19,13 +19,6 @@ namespace
 {
 
 constexpr std::int64_t problems_on_terminal = 20;
-
-/* The worst is 0. What a later version may add counts least. */
-int
-rank_of(std::string_view severity)
-{
-	return severity == "critical" ? 0 : severity == "warning" ? 1 : 2;
-}
 
 Statement
 problems_of(const std::set<std::string> &queues)
@@ -97,25 +90,9 @@ command_for(const Row &problem)
 std::string
 paragraph(const Row &problem)
 {
-	constexpr Colour colours[] = {Colour::red, Colour::yellow, Colour::blue};
-	const std::string indent(10, ' ');
-	std::string severity = for_terminal(problem["severity"].view());
-	const std::string command = command_for(problem);
-	const auto line = [&](const char *column, Colour colour) {
-		std::string text = problem[column].text();
-
-		/* as libpq continues its messages about a node */
-		for (size_t at = 0; (at = text.find("\n\t", at)) != std::string::npos;)
-			text.replace(at, 2, ". ");
-		return problem[column].is_null() ? "" : indent + coloured(for_terminal(text), colour) + "\n";
-	};
-
-	severity.resize(std::max(indent.size(), severity.size() + 1), ' ');
-	return coloured(severity, colours[rank_of(problem["severity"].view())]) +
-		   coloured(for_terminal(problem["message"].view()), Colour::bold) +
-		   (problem["_is_foreign"].boolean() ? " (tenant " + problem["tenant"].text() + ")\n" : "\n") +
-		   line("detail", Colour::none) + line("hint", Colour::faint) +
-		   (command.empty() ? "" : indent + "See: " + for_terminal(command) + "\n");
+	return problem_paragraph(problem,
+							 problem["_is_foreign"].boolean() ? " (tenant " + problem["tenant"].text() + ")" : "",
+							 command_for(problem));
 }
 
 struct ClusterList
@@ -206,7 +183,7 @@ ExitStatus
 run_status(const Arguments &arguments)
 {
 	const RowFormat format = row_format(arguments);
-	const std::string fail_on = arguments.choice("fail-on", {"warning", "critical", "notice", "never"});
+	const std::string fail_on = fail_on_choice(arguments);
 	const std::int64_t limit = arguments.integer(
 		"limit", output_is_terminal() && !arguments.has("all") ? problems_on_terminal : INT64_MAX, 1, INT64_MAX);
 	std::vector<Row> shown;
@@ -240,9 +217,6 @@ run_status(const Arguments &arguments)
 	for (int i = 0; i < problems.size() && i < limit; i++)
 		shown.push_back(problems[i]);
 
-	const bool fails =
-		!problems.empty() && fail_on != "never" && rank_of(problems[0]["severity"].view()) <= rank_of(fail_on);
-
 	try
 	{
 		if (connection->is_proxy() && !wants_list && format == RowFormat::table && arguments.operands.empty())
@@ -263,7 +237,7 @@ run_status(const Arguments &arguments)
 	{
 		/* the exit status must still tell */
 	}
-	return fails ? ExitStatus::needs_attention : ExitStatus::ok;
+	return exit_status_for(problems, fail_on);
 }
 
 const CommandEntry status_entry({
@@ -280,8 +254,7 @@ const CommandEntry status_entry({
 		"membership in pg_monitor, which sees all tenants.\n\n"
 		"On a proxy, it lists the problems of the cluster and of all nodes. A table begins with the nodes, the moves of "
 		"buckets and the outbox.",
-	.options = {{"fail-on", 0, "SEVERITY",
-				 "the least severity for exit status 4: critical, warning (the default), notice or never"},
+	.options = {fail_on_option,
 				{"limit", 'n', "N", "at most so many problems; by default 20 on a terminal, and all elsewhere"},
 				{"all", 'a', nullptr, "all problems, on a terminal too"},
 				{"nodes", 0, nullptr, "on a proxy: print its nodes in place of the problems"},

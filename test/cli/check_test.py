@@ -1,0 +1,92 @@
+"""queen check, on a server that has yet to get queen."""
+# tier: more
+import os
+import re
+
+from harness import Database, Postgres, contains, equal, main, test
+
+server = Postgres()
+os.environ["PGPORT"] = str(server.port)
+
+ATTENTION = 4
+STEPS = ["memory", "not_preloaded", "not_installed"]
+
+
+def restart(*settings: str) -> None:
+    server.settings = ("fsync=off", "wal_level=logical", "max_worker_processes=8", "autovacuum=on", *settings)
+    server.stop()
+    server.start()
+
+
+def uninstall(db: Database, *settings: str) -> None:
+    db.sql("DROP EXTENSION queen CASCADE; DROP SCHEMA queen")
+    db.sql("ALTER SYSTEM SET shared_preload_libraries = auto_explain, '$libdir/pg_stat_statements'")
+    restart(*settings)
+
+
+def findings(db: Database, *arguments: str, status: int = 0) -> dict[str, str]:
+    return {row["code"]: "{severity}: {message}. {detail} {hint}".format(**row)
+            for row in db.rows("check", *arguments, status=status)}
+
+
+@test
+def steps(db: Database) -> None:
+    """its steps install queen, and keep the other libraries"""
+    uninstall(db, "shared_buffers=128MB")
+    contains(db.queen("check", "--format", "table").stdout.decode(), "Nothing stands in the way", "at most 64 MB")
+    found = findings(db, "--fail-on", "notice", status=ATTENTION)
+    equal(list(found), STEPS)
+    db.sql(re.findall("ALTER SYSTEM.*;", found["not_preloaded"])[0])
+    contains(findings(db)["not_preloaded"], "already: restart")
+    restart()
+    equal(db.value("SHOW shared_preload_libraries"), 'auto_explain, "$libdir/pg_stat_statements", queen')
+    db.sql("CREATE EXTENSION queen")
+    equal(findings(db), {})
+
+
+@test
+def obstacles(db: Database) -> None:
+    """it finds obstacles, the worst first, even as a role without rights"""
+    uninstall(db, "max_worker_processes=2", "autovacuum=off", "shared_preload_libraries=auto_explain")
+    db.sql("SELECT pg_create_physical_replication_slot('standby'), "
+           "pg_create_logical_replication_slot('cdc', 'test_decoding')")
+    db.sql(f"CREATE ROLE app LOGIN; ALTER DATABASE {db.name} OWNER TO app; CREATE SCHEMA queen AUTHORIZATION app;"
+           'CREATE PUBLICATION "all\033" FOR ALL TABLES')
+    expected = ["no_worker_slots", "schema_taken", "published_tables", "decoded_tables", "autovacuum_off", "memory",
+                "standbys", "not_preloaded", "not_installed", "owner_dump"]
+    found = findings(db, status=ATTENTION)
+    equal(list(found), expected)
+    contains(found["no_worker_slots"], "is 2, of which others use 1", "standbys first")
+    contains(found["not_preloaded"], "-c shared_preload_libraries='auto_explain,queen'")
+    found = findings(db, "-U", "app", status=ATTENTION)
+    equal(list(found), expected + ["partly_checked"])
+    contains(found["not_preloaded"], "Add queen to the libraries")
+    contains(db.queen("check", "--format", "table", status=ATTENTION).stdout.decode(), r'"all\x1b"')
+    db.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")
+
+
+@test
+def few_slots(db: Database) -> None:
+    """it warns if no worker slot would be left, and foresees what CREATE EXTENSION refuses"""
+    uninstall(db, "max_worker_processes=3")
+    equal(list(findings(db, "--fail-on", "critical")), ["few_worker_slots", *STEPS])
+    db.sql("ALTER DEFAULT PRIVILEGES GRANT CREATE ON SCHEMAS TO PUBLIC; DROP EXTENSION plpgsql;"
+           "CREATE SCHEMA queen_roles CREATE TABLE t ()")
+    equal(list(findings(db, status=ATTENTION))[:3], ["schema_taken", "default_privileges", "no_plpgsql"])
+
+
+@test
+def no_files(db: Database) -> None:
+    """without the files it names the package, or says that the service will not take it"""
+    uninstall(db)
+    # the files may be shared with other servers, so hide them in this database only
+    db.sql("SET allow_system_table_mods = on; CREATE OR REPLACE VIEW pg_catalog.pg_available_extensions AS "
+           + db.value("SELECT rtrim(pg_get_viewdef('pg_available_extensions'), ';')") + " WHERE e.name <> 'queen'")
+    found = findings(db, status=ATTENTION)
+    assert re.match(r"critical: .*postgresql-\d\d-queen", found["files_missing"])
+    contains(found["not_preloaded"], "Install the files first")
+    db.sql("CREATE ROLE rds_superuser")
+    equal(list(findings(db, status=ATTENTION))[0], "managed_service")
+
+
+main()
