@@ -32,8 +32,8 @@ def findings(db: Database, *arguments: str, status: int = 0) -> dict[str, str]:
 @test
 def steps(db: Database) -> None:
     """its steps install queen, and keep the other libraries"""
-    uninstall(db, "shared_buffers=128MB")
-    contains(db.queen("check", "--format", "table").stdout.decode(), "Nothing stands in the way", "at most 64 MB")
+    uninstall(db, "shared_buffers=128MB", "max_connections=100")
+    contains(db.queen("check", "--format", "table").stdout.decode(), "Nothing stands in the way", "about 60 MB")
     found = findings(db, "--fail-on", "notice", status=ATTENTION)
     equal(list(found), STEPS)
     db.sql(re.findall("ALTER SYSTEM.*;", found["not_preloaded"])[0])

@@ -10,7 +10,7 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my $node = new_node('main', streaming => 'logical', settings => "autovacuum_naptime = 1\nqueen.timers = off\n");
+my $node = new_node('main', streaming => 'logical', settings => "autovacuum_naptime = 1\nqueen.sleep_after = 1\nqueen.timers = off\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 my $problem = "FROM queen.list_problems() WHERE code = 'timers_stopped'";
 my $logged = sub { return scalar(() = slurp_file($node->logfile) =~ /timers of database "postgres" $_[0]/g) };

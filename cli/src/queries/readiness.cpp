@@ -24,7 +24,7 @@ constexpr Sql server_facts = R"sql(
 			'neon_superuser')) AS is_managed,
 		pg_size_bytes(current_setting('shared_buffers')) >> 20 AS buffers_mb,
 		current_setting('max_worker_processes')::int AS slots,
-		coalesce((SELECT setting::int FROM pg_settings WHERE name = 'queen.max_workers' AND setting::int > 0),
+		coalesce(substring(current_setting('queen.max_workers', true), '^[0-9]{1,9}$')::int,
 			greatest(current_setting('max_worker_processes')::int / 2, 2)) AS budget,
 		greatest(
 			(SELECT count(*) FROM pg_stat_activity WHERE backend_type !~ '^(queen|client backend|autovacuum|parallel worker|wal(sender|receiver|writer|summarizer))'
@@ -59,7 +59,7 @@ constexpr Sql readiness_rules[] = {
 	R"sql('warning', 'few_worker_slots', 'queen could take the last background worker slots',
 		format('max_worker_processes is %s, of which others use %s. queen takes up to %s, which leaves none for parallel queries or a new subscription.',
 			slots, used_slots, budget),
-		CASE WHEN slots - used_slots > 2 THEN format('Set queen.max_workers = %s, or raise', greatest(2, slots - used_slots - 2)) ELSE 'Raise' END
+		CASE WHEN slots - used_slots > 2 THEN format('Set queen.max_workers = %s in postgresql.conf, or raise', greatest(2, slots - used_slots - 2)) ELSE 'Raise' END
 			|| ' max_worker_processes, on the standbys first.'
 	FROM server WHERE slots - used_slots BETWEEN 2 AND budget)sql",
 
@@ -107,8 +107,10 @@ constexpr Sql readiness_rules[] = {
 		WHERE datname = current_database() AND backend_type = 'client backend' AND num_nonnulls(backend_xid, backend_xmin) > 0
 			AND xact_start < now() - interval '1 hour') h (holder, remedy))sql",
 
+	/* by the figures of docs/memory.md */
 	R"sql(CASE WHEN is_strict THEN 'warning' ELSE 'notice' END, 'memory',
-		format('queen will reserve %s MB of shared memory', CASE WHEN buffers_mb <= 128 THEN 'at most 64' WHEN buffers_mb < 1024 THEN 'less than 390' ELSE 'about 390' END),
+		format('queen will reserve about %s MB of shared memory',
+			round(greatest(55, 5 + 375 * least(buffers_mb, 1024) / 1024) + 0.03 * (current_setting('max_connections')::int - 100), -1)),
 		format('That follows from shared_buffers (%s). The server has %s now.', current_setting('shared_buffers'), current_setting('shared_memory_size')),
 		CASE WHEN is_strict THEN 'huge_pages is on: raise vm.nr_hugepages first, or the server may not start.' END
 	FROM server, (SELECT current_setting('huge_pages') = 'on') h (is_strict) WHERE NOT is_preloaded)sql",
