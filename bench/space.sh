@@ -7,16 +7,7 @@
 . "$(dirname "$0")/common.sh"
 
 batches=$((${SPACE_JOBS:-2000000} / 1000)) limit=${SPACE_SECONDS:-600}
-tools=$(realpath "$(dirname "$0")/../tools")
-server() { (cd / && "$tools/as_user.sh" "$(command -v "$1")" -D "$dir/server/data" "${@:2}" >/dev/null); }
-
-chmod 755 "$dir"
-mkdir "$dir/server"
-[ "$(id -u)" != 0 ] || chown "$("$tools/as_user.sh" --name)" "$dir/server"
-export PGHOST=$dir/server PGPORT=5432 PGUSER=postgres
-server initdb --no-sync --no-locale --encoding=UTF8 --auth=trust -U postgres
-trap 'server pg_ctl -m immediate stop || true; rm -rf "$dir"' EXIT
-server pg_ctl -l "$PGHOST/log" -w -o "-k $PGHOST -p $PGPORT -h '' -c shared_preload_libraries=queen" start
+use_stock_server
 use_database space
 
 # the database's size includes the reserve file
