@@ -8,6 +8,7 @@
 
 queues=${QUEUES:-10000} minutes=${MINUTES:-3}
 export PGOPTIONS='-c synchronous_commit=off -c client_min_messages=error'
+execute 'ALTER SYSTEM SET queen.sleep_after = -1' 'SELECT pg_reload_conf()' # to see what the keeper's samples cost
 use_database activity
 add_jobs="SELECT count(queen.enqueue('q' || i, '1')) FROM generate_series(1, $queues) i"
 next_minute='SELECT pg_sleep(61 - extract(second FROM now()))'
@@ -45,3 +46,4 @@ sleep 60
 row 'idle: the whole server' "$(quotient $(($(server_cpu) - cpu_before)) 600000 2) % of a core"
 row 'idle: one sample' "$(answer "SELECT round(($sampling) - $before)") ms"
 exec 4>&-
+execute 'ALTER SYSTEM RESET queen.sleep_after' 'SELECT pg_reload_conf()'

@@ -209,6 +209,7 @@ def settings_text() -> str:
               short_desc, coalesce(extra_desc, ''), vartype
             FROM pg_settings WHERE name LIKE 'queen.%' ORDER BY name"""):
         span = f"{low} to {high} {unit}" if kind == "integer" else ""
+        unit = "" if value == "-1" else unit
         lines.append([f"`{name}`", f"{value} {unit}".strip() if value else "empty", span, who[context],
                       f"{short} {extra}".strip()])
     return table(["setting", "default", "range", "set by", "meaning"], lines)

@@ -4,9 +4,8 @@
  * Raises. Locks: those of status.cpp and monitor/queue_problems.cpp. Runs in backends, also on a standby.
  */
 #include "bgworker/registry.h"
+#include "bgworker/shortages.h"
 #include "bgworker/status.h"
-#include "hotlist/pool.h"
-#include "log/catalog/groups.h"
 #include "monitor/published.h"
 #include "monitor/queue_problems.h"
 #include "server/calls/call_site.h"
@@ -151,41 +150,6 @@ add_horizon(LocalArray<Problem> *problems, bool sees_holder)
 					  "End the transaction, or drop the replication slot. pg_stat_queen_storage names it."});
 }
 
-/* A full pool alone is no problem: it keeps the rings of dropped and idle groups until their room is needed. */
-bool
-lacks_hotlist_room()
-{
-	namespace hot = core::hotlist;
-	hot::PoolStatistics pool;
-
-	if (!hotlist_exists())
-		return false;
-	hot::pool_statistics(hotlist(), &pool);
-	if (pool.refused_slots == 0 || pool.slots_used * 5 < pool.slots * 4)
-		return false;
-	for (uint32 i = 0; i < hot::ring_places(hotlist()); i++)
-	{
-		hot::RingStatistics ring;
-		GroupRow group;
-
-		if (hot::ring_statistics(hotlist(), i, &ring) && ring.key.queue.database == MyDatabaseId &&
-			ring.key.queue.install_id == own_install_id() &&
-			(ring.owes == hot::Owes::incomplete || ring.owes == hot::Owes::full) &&
-			group_find_by_id(ring.key.group_id, &group))
-			return true;
-	}
-	return false;
-}
-
-void
-add_hotlist(LocalArray<Problem> *problems)
-{
-	if (lacks_hotlist_room())
-		problems->append({Severity::warning, "hotlist_full", "The hot-list is full",
-						  "Not all partitions with work fit into it, so pops take longer. Nothing is lost.",
-						  "Increase queen.hotlist_size, and restart the server."});
-}
-
 } // namespace
 
 QUEEN_FUNCTION(queen_list_problems)
@@ -207,7 +171,7 @@ queen_list_problems(PG_FUNCTION_ARGS)
 	if (sees_all_queues)
 	{
 		add_horizon(&problems, sees_all_statistics(fcinfo));
-		add_hotlist(&problems);
+		shortages_add_problems(&problems);
 		space_problems_find(&problems);
 	}
 

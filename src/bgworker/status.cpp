@@ -8,11 +8,11 @@
 #include <algorithm>
 
 #include "bgworker/registry.h"
+#include "bgworker/shortages.h"
 #include "hotlist/pool.h"
 #include "limits/shared_ledger.h"
 #include "log/push/dedup_memory.h"
 #include "monitor/attendance.h"
-#include "monitor/minutes.h"
 #include "monitor/published.h"
 #include "queue/quotas.h"
 #include "server/calls/result_rows.h"
@@ -173,14 +173,13 @@ put_state(StatusItems *items)
 		items->append(
 			{"state", "failing", detail, "pg_stat_queen_collector and the server's log say why, and since when."});
 	else if (!published_has_slot())
-		items->append({"state", "no room",
-					   psprintf("Statistics are kept for at most %d databases.", published_max_databases),
-					   "Drop the extension where it is not used, or leave such a database out of queen.databases."});
+		items->append({"state", "no room", "The system has refused dynamic shared memory for this database.",
+					   "Make room in /dev/shm."});
 	else if (left_out > 0)
 		items->append({"state", "incomplete",
 					   psprintf("%lld queues and %lld groups are left out.", (long long) record.left_out_queues,
 								(long long) record.left_out_groups),
-					   "Increase queen.state_queues and queen.state_groups, and restart the server."});
+					   shortage_state_hint()});
 	else if (!setting_preloaded())
 		items->append({"state", "by hand", "queen.collect() collects it for the session that calls it.", preload_hint});
 	else if (RecoveryInProgress())
@@ -197,7 +196,6 @@ void
 put_consumers(StatusItems *items)
 {
 	Collection state = published_collection(own_install_id());
-	const int incomplete = attendance_count(&state);
 	const char *first = nullptr;
 	int count = 0;
 	const auto has_waited = [&](const QueueState &queue, const Gauges &gauges) {
@@ -205,6 +203,7 @@ put_consumers(StatusItems *items)
 			   memcmp(&queue.tenant, setting_tenant(false), UUID_LEN) == 0;
 	};
 
+	attendance_count(&state);
 	for (const QueueState &queue : state.queues)
 		if (queue.kind == QueueKind::work && queue.consumers == 0 &&
 			std::ranges::any_of(queue.gauges, [&](const Gauges &gauges) { return has_waited(queue, gauges); }) &&
@@ -219,25 +218,9 @@ put_consumers(StatusItems *items)
 			{"consumers", "missing",
 			 psprintf("Work queues and groups with waiting messages and no consumer: %d, such as %s.", count, first),
 			 "Start their workers. See the column consumers of pg_stat_queen_queues and pg_stat_queen_groups."});
-	if (incomplete > 0)
-		items->append({"consumers", "incomplete",
-					   psprintf("Sessions of which pg_stat_queen_consumers does not show every queue: %d.", incomplete),
-					   "Increase queen.state_consumers, and restart the server."});
 }
 
 /* Only when there is something to say. */
-void
-put_throughput(StatusItems *items)
-{
-	const TimestampTz cut_at = minutes_cut_at();
-
-	if (cut_at > GetCurrentTimestamp() - USECS_PER_DAY)
-		items->append({"throughput", "short",
-					   psprintf("There is no room for the minutes before %s.", timestamptz_to_str(cut_at)),
-					   "Increase queen.throughput_size, and restart the server."});
-}
-
-/* The same. */
 void
 put_limits(StatusItems *items)
 {
@@ -333,7 +316,7 @@ queen_status(PG_FUNCTION_ARGS)
 	StatusItems items = status_of_installation();
 
 	put_consumers(&items);
-	put_throughput(&items);
+	shortages_put_status(&items);
 	for (const StatusItem &item : items)
 		put_row(fcinfo, {item.item, item.state, item.detail, item.hint});
 	put_row(fcinfo, {"tenant", DatumGetCString(DirectFunctionCall1(uuid_out, UUIDPGetDatum(setting_tenant(false)))),

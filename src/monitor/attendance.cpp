@@ -86,7 +86,7 @@ attendance_read(int64 queue_id)
 	return attendance;
 }
 
-int
+void
 attendance_count(Collection *collection)
 {
 	Attendance attendance = attendance_read();
@@ -99,7 +99,6 @@ attendance_count(Collection *collection)
 	for (GroupState &group : groups)
 		group.consumers = attendance.of_group(collection->queues.items[group.queue], group);
 	attendance.places.destroy();
-	return attendance.consumers.incomplete;
 }
 
 } // namespace queen

@@ -40,8 +40,8 @@ struct Attendance
 /* With a queue_id, only that queue's. Raises for memory only. */
 Attendance attendance_read(int64 queue_id = 0);
 
-/* Set the members `consumers`. Returns how many sessions may be missing from them. Raises for memory only. */
-int attendance_count(Collection *collection);
+/* Set the members `consumers`. Raises for memory only. */
+void attendance_count(Collection *collection);
 
 } // namespace queen
 

@@ -210,9 +210,8 @@ queen_collect(PG_FUNCTION_ARGS)
 	if (!published_has_slot())
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED), errmsg("too many databases with queue statistics"),
-				 errdetail("Statistics are kept for up to %d databases.", published_max_databases),
-				 errhint("Drop the extension where it is not used, or leave such a database out of "
-						 "queen.databases.")));
+				 errdetail("The system has refused dynamic shared memory for more."),
+				 errhint("Make room in /dev/shm.")));
 	/* nothing keeps a session's caches up to date, and a failed call may have left some */
 	log_states_forget();
 	side_counts_forget();

@@ -10,12 +10,10 @@
 
 #include "hotlist/pool.h"
 #include "monitor/collection.h"
-#include "server/memory/growing_array.h"
+#include "server/processes/growing_array.h"
 
 namespace queen
 {
-
-inline constexpr int published_max_databases = PG_INT32_MAX;
 
 /*
  * The history of a database's collections. Durations are microseconds, and a time of 0 means never. The wall clock may

@@ -83,7 +83,7 @@ queen_stat_queues(PG_FUNCTION_ARGS)
 	const EventCountsState counting = event_counts_state();
 	Collection state = published_collection(install_id);
 
-	(void) attendance_count(&state);
+	attendance_count(&state);
 	InitMaterializedSRF(fcinfo, 0);
 	for (const QueueState &queue : state.queues)
 	{
@@ -153,7 +153,7 @@ queen_stat_groups(PG_FUNCTION_ARGS)
 
 	Collection state = published_collection(install_id, only.queue_id);
 
-	(void) attendance_count(&state);
+	attendance_count(&state);
 	InitMaterializedSRF(fcinfo, 0);
 	for (const GroupState &group : state.groups)
 	{

@@ -9,7 +9,7 @@
 
 #include <atomic>
 
-#include "server/memory/growing_array.h"
+#include "server/processes/growing_array.h"
 #include "server/memory/kept_array.h"
 #include "server/memory/shared_memory.h"
 #include "server/settings.h"

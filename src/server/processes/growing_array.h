@@ -5,8 +5,8 @@
  * Items never move, but their addresses differ between processes. They are not initialized, and the caller locks them.
  * Segments are unmapped before the callbacks of on_shmem_exit run.
  */
-#ifndef QUEEN_SERVER_MEMORY_GROWING_ARRAY_H
-#define QUEEN_SERVER_MEMORY_GROWING_ARRAY_H
+#ifndef QUEEN_SERVER_PROCESSES_GROWING_ARRAY_H
+#define QUEEN_SERVER_PROCESSES_GROWING_ARRAY_H
 
 #include <atomic>
 #include <bit>

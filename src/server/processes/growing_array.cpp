@@ -5,7 +5,7 @@
  *
  * Raises as the header says. Locks: those of dsm.c. Laid out in the postmaster, which never maps a segment.
  */
-#include "server/memory/growing_array.h"
+#include "server/processes/growing_array.h"
 
 #include "server/clock.h"
 #include "server/transactions/subtransaction.h"
