@@ -6,7 +6,6 @@
 #include "bgworker/databases.h"
 
 #include <algorithm>
-#include <array>
 
 #include "bgworker/evict.h"
 #include "bgworker/registry.h"
@@ -126,10 +125,16 @@ review_entry(int index, const RegistryEntry &entry, bool is_wanted)
 void
 follow_settings()
 {
-	static constinit std::array<int, 4> before = {};
-	const std::array<int, 4> now = {setting_collect_interval, setting_maintain_interval, setting_partition_expiry,
-									setting_timers};
+	static constinit uint64 before = 0;
+	uint64 now = 0;
 
+	for (const char *name : {"queen.collect_interval", "queen.hotlist_reseed_interval", "queen.maintain_interval",
+							 "queen.partition_expiry", "queen.reclaim_space", "queen.timers"})
+	{
+		const char *value = GetConfigOption(name, false, false);
+
+		now = hash_bytes_extended((const unsigned char *) value, (int) strlen(value), now);
+	}
 	if (now != before)
 		for (Agenda &agenda : agendas())
 			agenda_request(&agenda, WorkerKind::keeper);

@@ -246,6 +246,7 @@ queen_utility(PlannedStmt *planned, const char *query, bool read_only_tree, Proc
 {
 	const bool commits_prepared = IsA(planned->utilityStmt, TransactionStmt) &&
 								  ((TransactionStmt *) planned->utilityStmt)->kind == TRANS_STMT_COMMIT_PREPARED;
+	const CopyStmt *copy = IsA(planned->utilityStmt, CopyStmt) ? (CopyStmt *) planned->utilityStmt : nullptr;
 
 	note_statement(planned->utilityStmt);
 	before_statement(planned->utilityStmt, context == PROCESS_UTILITY_TOPLEVEL);
@@ -253,6 +254,9 @@ queen_utility(PlannedStmt *planned, const char *query, bool read_only_tree, Proc
 		next_utility_hook(planned, query, read_only_tree, context, params, environment, dest, completion);
 	else
 		standard_ProcessUtility(planned, query, read_only_tree, context, params, environment, dest, completion);
+	/* it bypasses the executor, and not every table has a trigger, or has it enabled */
+	if (copy != nullptr && copy->is_from)
+		note_write(get_rel_namespace(RangeVarGetRelid(copy->relation, NoLock, true)));
 	/* nothing says whether a prepared transaction has pushed */
 	if (commits_prepared && agenda_here() != nullptr)
 		agenda_note_change(agenda_here());

@@ -158,6 +158,12 @@ handover_leave_task()
 		agenda->standing_in = false;
 }
 
+bool
+handover_is_notifying()
+{
+	return notify_pending() || work_notify_due() == 0;
+}
+
 void
 handover_end(Leftovers left)
 {
@@ -166,11 +172,11 @@ handover_end(Leftovers left)
 	has_ended = true;
 	if (stop_attending())
 	{
-		const core::Micros due = left.is_troubled || notify_pending() ? now : work_notify_due();
+		const core::Micros due = left.pulse_is_troubled || notify_pending() ? now : work_notify_due();
 
 		if (due != core::never)
 			agenda_request(agenda, WorkerKind::pulse, GetCurrentTimestamp() + Min(due - now, longest_sleep));
-		if (left.is_troubled)
+		if (left.pulse_is_troubled)
 			registry_pause(WorkerKind::pulse, now + core::min_back_off);
 	}
 	if (left.is_troubled)

@@ -21,11 +21,15 @@ bool handover_stand_in();
 bool handover_enter_task();
 void handover_leave_task();
 
+/* Does the attendant owe notifications that wait for queen.wake_interval? A successor would start over. */
+bool handover_is_notifying();
+
 /* What a worker has not done when its turn ends. */
 struct Leftovers
 {
-	bool is_busy;	  /* some of its own tasks are due */
-	bool is_troubled; /* a task has failed or was deferred */
+	bool is_busy;			/* some of its own tasks are due */
+	bool is_troubled;		/* one of them has failed or was deferred */
+	bool pulse_is_troubled; /* likewise, a task of the pulse */
 };
 void handover_end(Leftovers left);
 

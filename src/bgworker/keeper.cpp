@@ -187,7 +187,7 @@ collect_state(core::Micros)
 	if (ahead == 0)
 		return 0;
 	if (collect_due() == 0)
-		collect();
+		collect(loop_is_making_way);
 	return after(Min(ahead, collect_due()));
 }
 

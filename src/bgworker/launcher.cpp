@@ -193,6 +193,13 @@ take_turns(core::Micros now)
 
 	const core::TurnMove move = core::turns_next(databases, room, exiting, now, &history);
 
+	/* the database that found no slot may be gone, and no other may need one for an hour */
+	if (move.action == core::TurnMove::none && room > 0 && refusal.is_logged)
+	{
+		refusal.is_logged = false;
+		registry_set_starved(false);
+		return 0;
+	}
 	if (move.action == core::TurnMove::none)
 		return room == 0 ? next : Min(next, move.again);
 	if (move.action == core::TurnMove::start)

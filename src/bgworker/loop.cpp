@@ -37,6 +37,8 @@ struct Loop
 	uint32 wait_event;
 	uint32 troubled; /* a bit for each task whose last run failed or was deferred */
 	bool has_rested;
+	bool has_written; /* the last step */
+	int64 work_time;  /* the processor time of the first round that the next keeper will not spend again */
 };
 
 constinit Loop loop = {};
@@ -44,7 +46,7 @@ constinit Loop loop = {};
 enum class TaskOutcome
 {
 	done,
-	deferred, /* a session may be dropping the extension, or is loading its tables */
+	deferred, /* a session may be dropping the extension, or is loading its tables; or the turn is over */
 	gone,	  /* there is no extension */
 	failed,
 };
@@ -107,13 +109,14 @@ run_step(const Task *task, core::Micros *next)
 	}
 	MemoryContextSwitchTo(loop.per_run);
 	*next = task->run(now);
+	loop.has_written = TransactionIdIsValid(GetTopTransactionIdIfAny());
 	if (task->needs != TaskNeeds::nothing)
 		CommitTransactionCommand();
 	return TaskOutcome::done;
 }
 
 /* Log and record a task's error, and release everything that the task held. */
-void
+TaskOutcome
 recover(TaskResult *result)
 {
 	constexpr Size size = sizeof(TaskResult::message);
@@ -126,8 +129,12 @@ recover(TaskResult *result)
 	result->sqlstate = error->sqlerrcode;
 	strlcpy(message, error->message != nullptr ? error->message : "", size);
 	message[pg_mbcliplen(message, (int) strlen(message), (int) size - 2)] = '\0';
+
+	const bool makes_way = loop_is_making_way(error);
+
 	FreeErrorData(error);
-	EmitErrorReport();
+	if (!makes_way)
+		EmitErrorReport();
 	AbortCurrentTransaction();
 	LWLockReleaseAll();
 	(void) ConditionVariableCancelSleep();
@@ -135,6 +142,7 @@ recover(TaskResult *result)
 	MemoryContextSwitchTo(loop.own);
 	FlushErrorState();
 	RESUME_INTERRUPTS();
+	return makes_way ? TaskOutcome::deferred : TaskOutcome::failed;
 }
 
 /* CONTEXT of what a task logs. */
@@ -164,8 +172,7 @@ attempt(const Task *task, TaskResult *result)
 	}
 	PG_CATCH();
 	{
-		recover(result);
-		outcome = TaskOutcome::failed;
+		outcome = recover(result);
 	}
 	PG_END_TRY();
 	registry_set_step(0);
@@ -182,10 +189,13 @@ run_task(uint32 number)
 	const TimestampTz began = GetCurrentTimestamp();
 	const core::Micros began_at = monotonic_now();
 	const uint64 looks = registry_looks();
+	const int64 used = loop.has_rested ? 0 : processor_time();
 	TaskResult result = {};
 	const TaskOutcome outcome = attempt(&loop.tasks[number], &result);
 	const core::Micros now = monotonic_now();
 
+	if (!loop.has_rested && (loop.has_written || loop.tasks[number].attends))
+		loop.work_time += processor_time() - used;
 	switch (outcome)
 	{
 		case TaskOutcome::done:
@@ -213,7 +223,7 @@ run_task(uint32 number)
 		agenda_here()->used_at = Max(loop.scheduled[number].due, agenda_here()->used_at.load());
 	}
 	pgstat_report_stat(false);
-	if (outcome == TaskOutcome::failed && loop.tasks[number].ends && !registry_turn_is_over())
+	if (outcome == TaskOutcome::failed && loop.tasks[number].ends)
 	{
 		ereport(LOG, (errmsg("queen %s is exiting after an error in task \"%s\"", worker_name(loop.kind),
 							 loop.tasks[number].name),
@@ -288,7 +298,16 @@ is_busy()
 	for (uint32 i = 0; i < loop.tasks.size(); i++)
 		if (loop.tasks[i].attends == is_pulse && loop.scheduled[i].due <= until)
 			return true;
-	return is_pulse && MyLatch->is_set;
+	return is_pulse && (MyLatch->is_set || (loop.troubled == 0 && handover_is_notifying()));
+}
+
+bool
+is_troubled(bool in_pulse_task)
+{
+	for (uint32 i = 0; i < loop.tasks.size(); i++)
+		if (loop.tasks[i].attends == in_pulse_task && (loop.troubled & (1U << i)) != 0)
+			return true;
+	return false;
 }
 
 /* The launcher waits for the end of the first round, and finds out about later ones by itself. */
@@ -302,7 +321,7 @@ report_pace()
 		return;
 	loop.has_rested = true;
 	if (loop.kind == WorkerKind::keeper)
-		agenda_here()->round_cost = processor_time();
+		agenda_here()->round_cost = processor_time() - loop.work_time;
 	agenda_wake_launcher();
 }
 
@@ -327,9 +346,9 @@ handle_messages()
 	if (!registry_turn_is_over())
 		return;
 	/* however short the turn was, it gets something done */
-	if (loop.troubled == 0)
+	if (!is_troubled(true))
 		attend();
-	handover_end({is_busy(), loop.troubled != 0});
+	handover_end({is_busy(), is_troubled(loop.kind == WorkerKind::pulse), is_troubled(true)});
 	leave();
 }
 
@@ -407,6 +426,12 @@ loop_run(WorkerKind kind, std::span<const Task> tasks, uint64 looks)
 		report_pace();
 		sleep_until_due();
 	}
+}
+
+bool
+loop_is_making_way(const ErrorData *error)
+{
+	return error->sqlerrcode == ERRCODE_QUERY_CANCELED && registry_turn_is_over();
 }
 
 void

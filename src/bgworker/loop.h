@@ -40,6 +40,9 @@ struct Task
  */
 [[noreturn]] void loop_run(WorkerKind kind, std::span<const Task> tasks, uint64 looks);
 
+/* Is this error the launcher's cancel, because another database needs the process? */
+bool loop_is_making_way(const ErrorData *error);
+
 /* Override the settings that a background process must not inherit from the database or the role. */
 void loop_pin_settings();
 

@@ -19,6 +19,9 @@ namespace
 /* A worker that waits so long for its turn is shown as having no slot. */
 constexpr core::Micros starved_after = 90 * USECS_PER_SEC;
 
+/* A worker that has failed, and is neither due nor started so long after its rest, is not needed. */
+constexpr core::Micros unneeded_after = 10 * USECS_PER_SEC;
+
 /* A keeper whose step takes longer cannot stand in for the pulse. */
 constexpr core::Micros slow_step = 250 * 1000;
 
@@ -83,10 +86,11 @@ survey(int index, core::TurnDatabase *database, TimestampTz wall, core::Micros n
 	database->is_guess = !database->is_known && next_timer(agenda) > wall;
 	database->keeper_is_slow = is_in_long_step && !agenda.standing_in;
 	database->keeper_is_blocked = is_in_long_step && is_at_lock(&keeper);
-	database->used_until =
-		setting_sleep_after < 0
-			? agenda.used_at + core::never / 2
-			: agenda.used_at + std::max<int64>(setting_sleep_after * USECS_PER_SEC, agenda.round_cost * awake_share);
+	/* the last change may be a second later than used_at */
+	database->used_until = setting_sleep_after < 0 ? agenda.used_at + core::never / 2
+												   : agenda.used_at + USECS_PER_SEC +
+														 std::max<int64>(setting_sleep_after * USECS_PER_SEC,
+																		 agenda.round_cost * awake_share);
 	for (int kind = 0; kind < kinds_of_database; kind++)
 	{
 		ProcessRecord &process = entry.processes[kind];
@@ -136,6 +140,8 @@ process_state(const RegistryEntry *entry, const ProcessRecord *process)
 	if (process->pid == 0 &&
 		(registry->is_starved || (process->waiting_since != 0 && now - process->waiting_since > starved_after)))
 		return "no slot";
+	if (is_absent && entry->has_extension && process->waiting_since == 0 && now > process->rest_until + unneeded_after)
+		return "running";
 	/* the starts and exits of turns are nothing to report */
 	return process->state == WorkerState::running || (process->failures == 0 && entry->has_extension) ? "running"
 																									  : "starting";

@@ -197,7 +197,7 @@ sleep_for_news(QueueSet *set, const WaitCalls *calls, hot::Micros until, hot::Mi
 	{
 		/* otherwise each poll would visit the members of the last look again */
 		set->pending.count = 0;
-		sleep_until(Min(until, set->until));
+		sleep_until(std::min({until, set->until, set->has_rings ? gates_unattended_deadline() : hot::never}));
 	}
 	board_stop();
 	/* messages taken for a disconnected client would be stuck until their lease expires */

@@ -139,7 +139,7 @@ run(bool in_session, const CollectionStart &start)
 } // namespace
 
 void
-collect()
+collect(bool (*is_expected)(const ErrorData *error))
 {
 	const CollectionStart start = {};
 	const MemoryContext caller = CurrentMemoryContext;
@@ -155,7 +155,8 @@ collect()
 
 		MemoryContextSwitchTo(caller);
 		error = CopyErrorData();
-		published_failure({install_id, start.at, rest_after(start)}, error);
+		if (!is_expected(error))
+			published_failure({install_id, start.at, rest_after(start)}, error);
 		FreeErrorData(error);
 		PG_RE_THROW();
 	}

@@ -9,8 +9,11 @@
 namespace queen
 {
 
-/* Collect, in a transaction that has written nothing. Raises (QN004 for wrong counts), after recording the failure. */
-void collect();
+/*
+ * Collect, in a transaction that has written nothing. Raises (QN004 for wrong counts), after recording the failure
+ * unless is_expected says that it is none.
+ */
+void collect(bool (*is_expected)(const ErrorData *error));
 
 /*
  * One bounded step of the work that can be done between collections. Returns the microseconds until the next step; 0

@@ -12,6 +12,7 @@
 
 #include "server/memory/containers.h"
 #include "server/memory/shared_memory.h"
+#include "server/processes/agenda.h"
 #include "server/settings.h"
 #include "server/sizes.h"
 
@@ -238,6 +239,30 @@ plan_replay(SlotReader *reader, Oid install_id, uint64 from, int64 first, int64 
 
 /* ---- across a restart ---- */
 
+/* No keeper has sampled the last minutes of a sleeping database. They had no events; their backlog is not known here. */
+bool
+save_quiet_minutes(SlotReader *reader, FILE *file)
+{
+	const TimestampTz now = GetCurrentTimestamp();
+
+	for (uint64 at = memory->tail; at < memory->head; at = reader->next_mark(at))
+	{
+		const MinuteMark last = reader->at(at).mark;
+		const bool is_recent = last.sampled != 0 && (last.next_minute + 2) * USECS_PER_MINUTE >= now - longest_sleep;
+		const Agenda *agenda = is_recent ? agenda_of(last.database) : nullptr;
+
+		if (agenda == nullptr || agenda->quiet_minute != last.next_minute)
+			continue;
+
+		const int64 until = std::min<TimestampTz>(agenda->quiet_until, now) / USECS_PER_MINUTE;
+		const MinuteSlot quiet = {{last.database, last.install_id, 0, last.next_minute, (int32) until, true, true}};
+
+		if (until > last.next_minute && fwrite(&quiet, sizeof(quiet), 1, file) != 1)
+			return false;
+	}
+	return true;
+}
+
 void
 save(int code, Datum)
 {
@@ -252,6 +277,7 @@ save(int code, Datum)
 	written = file != nullptr && fwrite(&file_magic, sizeof(file_magic), 1, file) == 1;
 	for (uint64 at = memory->tail; written && at < memory->head; at++)
 		written = fwrite(&reader.at(at), sizeof(MinuteSlot), 1, file) == 1 && !reader.has_failed;
+	written = written && save_quiet_minutes(&reader, file);
 	reader.close();
 	(void) remove(spill_name);
 	if (file != nullptr && FreeFile(file) != 0)

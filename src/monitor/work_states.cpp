@@ -419,7 +419,9 @@ void
 probe(WorkStatePass *pass)
 {
 	const int count = pass->queues.count;
-	int at = first_from(pass->queues, next_probed);
+	/* a keeper may live for one collection only */
+	int at = next_probed == 0 && !pass->afresh ? (int) pg_prng_uint64_range(&pg_global_prng_state, 0, (uint64) count)
+											   : first_from(pass->queues, next_probed);
 
 	for (int n = Min(count, max_probed); n > 0; n--)
 	{

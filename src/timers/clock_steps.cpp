@@ -5,7 +5,8 @@
  */
 #include "timers/clock_steps.h"
 
-#include "server/clock.h"
+#include "server/processes/agenda.h"
+#include "server/processes/clock_history.h"
 #include "timers/occurrences.h"
 #include "timers/recurrence.h"
 #include "timers/timers.h"
@@ -86,12 +87,23 @@ rules_follow_clock(TimerTable *timers)
 	MemoryContext per_row;
 	Snapshot snapshot;
 	RuleTable rules;
+	const bool is_first = clock_watch.offset == 0;
 	bool all = true;
 
 	if (clock_watch.step() < 0)
 		due_at = 0;
 	if (monotonic_now() < due_at)
 		return earliest;
+
+	Agenda *agenda = agenda_attends() ? agenda_here() : nullptr;
+	const int64 step = clock_history_update().step.noticed;
+
+	/* a process may be started for each timer, which must not wait for a pass over all rules */
+	if (agenda != nullptr && is_first && agenda->rules_followed == step)
+	{
+		due_at = PG_INT64_MAX;
+		return earliest;
+	}
 	per_row = AllocSetContextCreate(CurrentMemoryContext, "queen rule", ALLOCSET_DEFAULT_SIZES);
 	rule_table_open(&rules, RowExclusiveLock);
 	snapshot = register_latest_snapshot();
@@ -116,6 +128,10 @@ rules_follow_clock(TimerTable *timers)
 	rule_table_close(&rules);
 	MemoryContextDelete(per_row);
 	due_at = all ? PG_INT64_MAX : monotonic_now() + locked_again;
+	if (agenda != nullptr)
+		agenda->rules_followed = all && !changed ? step : 0;
+	if (!all)
+		agenda_request(WorkerKind::pulse, GetCurrentTimestamp() + locked_again);
 	return earliest;
 }
 

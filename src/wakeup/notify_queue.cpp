@@ -51,8 +51,8 @@ put(uint64 channel)
 Flagged
 flag(DatabaseSlot *slot, uint64 channel)
 {
-	/* no pulse would take it */
-	if (slot->pulse == 0 && !agenda_is_served())
+	/* no pulse will ever take it */
+	if (slot->pulse == 0 && agenda_here() == nullptr)
 		return Flagged::lost;
 	LWLockAcquire(&memory.head->channels_lock.lock, LW_EXCLUSIVE);
 

@@ -4,6 +4,8 @@
  * Never raises. Locks: databases_lock, to enter a slot; one gate's at a time; the pool's, in the core. gates_attend
  * and gates_tick run in pulses, the rest in every process.
  */
+#include <algorithm>
+
 #include "server/clock.h"
 #include "wakeup/gates_memory.h"
 #include "server/processes/agenda.h"
@@ -237,7 +239,12 @@ gates_stop_attending()
 hot::Micros
 gates_unattended_deadline()
 {
-	return gates_exist() && has_hotlist() && !gates_attended() ? hot::next_deadline(*gates_memory.hotlist) : hot::never;
+	/* the deadlines may be those of other databases, so not each of them may cause a wakeup */
+	constexpr hot::Micros least = 100 * 1000;
+
+	if (!gates_exist() || !has_hotlist() || gates_attended())
+		return hot::never;
+	return std::max<hot::Micros>(hot::next_deadline(*gates_memory.hotlist), monotonic_now() + least);
 }
 
 bool

@@ -129,9 +129,7 @@ wait_for_work(const WaitCalls *calls, int64 timeout)
 	{
 		const hot::Micros now = monotonic_now();
 		const hot::Micros poll = Max(delay == max_delay ? next_poll(now, delay) : now + delay, rest);
-		/* the deadline may be that of another database, so it must not cause a wakeup each time */
-		const hot::Micros parked =
-			std::max(found.ring.id != 0 ? gates_unattended_deadline() : hot::never, now + min_delay);
+		const hot::Micros parked = found.ring.id != 0 ? gates_unattended_deadline() : hot::never;
 		bool event;
 
 		gates_answer();

@@ -94,8 +94,9 @@ group_activity_note(const GroupRow *group, TimestampTz until)
 	/* what is still unsaved long after it should have been belongs to a group that is gone */
 	if (!Activities::insert(key_of(group->group_id), worth, until - 10 * save_time(), note))
 		lost_at->store(Max(lost_at->load(), until));
+	/* not at once: while the row is locked, each poll would start a keeper */
 	if (until > group->active_at + save_time() && setting_maintain_interval > 0)
-		agenda_request(WorkerKind::keeper, group->active_at + save_time());
+		agenda_request(WorkerKind::keeper, GetCurrentTimestamp() + touch_interval);
 	return true;
 }
 

@@ -77,6 +77,17 @@ walk_for(const ServedRing *served)
 		hot::forget_ring(hotlist(), served->key);
 }
 
+/* The last change may have bypassed the rings, so a keeper comes once more when their walks are due, jitter included. */
+void
+foresee_walks(hot::Micros interval, hot::Micros now)
+{
+	const Agenda *agenda = agenda_here();
+	const hot::Micros left = agenda != nullptr ? agenda->used_at + USECS_PER_SEC + interval * 5 / 4 - now : 0;
+
+	if (left > 0)
+		agenda_foresee(Chore::punctual, GetCurrentTimestamp() + left);
+}
+
 } // namespace
 
 int64
@@ -93,6 +104,8 @@ ring_floor_step()
 	if (!hotlist_exists() || !setting_hotlist || interval == 0)
 		return USECS_PER_MINUTE;
 	next = list_due(own_install_id(), interval, began, &due);
+	if (due.count > 0 || next != hot::never)
+		foresee_walks(interval, began);
 	/* a ring created from now on is due no sooner than one interval from now */
 	if (due.count == 0)
 		return next == hot::never ? interval : Min(next - began, interval);

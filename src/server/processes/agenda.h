@@ -35,12 +35,15 @@ struct Agenda
 	std::atomic<int32> attendant; /* does the pulse's tasks: the pulse, or else the keeper */
 	std::atomic<TimestampTz> due[kinds_of_database];
 	std::atomic<core::Micros> used_at;	  /* the last change, to a second */
-	std::atomic<core::Micros> round_cost; /* the processor time of the last keeper's first round */
+	std::atomic<core::Micros> round_cost; /* the processor time that the last keeper's first round spent looking */
 
 	/* for timer_store/timer_wakeup */
 	std::atomic<TimestampTz> timer_told;
 	std::atomic<TimestampTz> timer_sleeps_to;
 	std::atomic<TimestampTz> timer_next; /* the first that the attendant has seen */
+
+	/* for timers/clock_steps: ClockStep.noticed of the step that all rules have followed */
+	std::atomic<int64> rules_followed;
 
 	/* for src/monitor */
 	std::atomic<TimestampTz> quiet_until; /* the last collection stays true until then */
