@@ -67,6 +67,7 @@ async function playAnHour(t) {
   const isSampled = () => t.sql(`SELECT pg_reload_conf() AND last_run > date_trunc('minute', now())
     FROM queen.pg_stat_queen_workers WHERE task = 'throughput' AND database = current_database()`) === 't';
 
+  t.sql('ALTER SYSTEM SET queen.sleep_after = -1');
   await until(isSampled);
   advance(0);
   advance(Number(t.sql('SELECT 70 - extract(second FROM now())::int')));
