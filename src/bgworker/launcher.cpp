@@ -24,7 +24,9 @@ namespace
 /* for a launch of the previous launcher, whose handle was lost */
 constexpr core::Micros launch_timeout = 10 * USECS_PER_SEC;
 /* after the postmaster has refused a worker */
-constexpr core::Micros slot_retry_interval = 250 * 1000;
+constexpr core::Micros slot_retry_interval = 100 * 1000;
+/* Once others have taken every slot, one is kept for so long. It covers parallel queries that run each night. */
+constexpr core::Micros slot_hold_time = 25 * USECS_PER_HOUR;
 /* while a worker is leaving */
 constexpr core::Micros hurry_interval = 100 * 1000;
 
@@ -185,6 +187,8 @@ take_turns(core::Micros now)
 				taken++;
 				next = std::min(next, watch_worker(index, (WorkerKind) kind, now));
 			}
+	if (taken <= 1 && (now < refusal.until || worker_slots_taken() >= max_worker_processes))
+		history.holds_until = now + slot_hold_time;
 	if (now < refusal.until)
 	{
 		room = Min(room, refusal.room);

@@ -100,15 +100,15 @@ add_collector(LocalArray<Problem> *problems, bool sees_errors)
 
 	if (!record.failing && age <= Max(stale_after, 2 * Max(interval, record.rest + record.last_took)))
 		return;
-	problems->append({Severity::warning, "stale_statistics",
-					  record.collected_at == 0 ? "The state of the queues is not collected"
-											   : psprintf("The state of the queues is %s old", duration_in_words(age)),
-					  !record.failing ? "The keeper does not run, or waits for a lock."
-					  /* it may name the queue of another tenant */
-					  : sees_errors ? psprintf("The last collection failed: %s.", record.last_message)
-									: "The last collection failed.",
-					  "pg_stat_queen_collector, pg_stat_queen_workers and the server's log say more.",
-					  record.collected_at});
+	problems->append(
+		{Severity::warning, "stale_statistics",
+		 record.collected_at == 0 ? "The state of the queues is not collected"
+								  : psprintf("The state of the queues is %s old", duration_in_words(age)),
+		 !record.failing ? "The keeper does not run, waits for a lock, or gets too few turns under queen.max_workers."
+		 /* it may name the queue of another tenant */
+		 : sees_errors ? psprintf("The last collection failed: %s.", record.last_message)
+					   : "The last collection failed.",
+		 "pg_stat_queen_collector, pg_stat_queen_workers and the server's log say more.", record.collected_at});
 }
 
 /* Null unless the caller may read the view that knows it. */

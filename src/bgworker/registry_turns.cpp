@@ -41,7 +41,7 @@ is_resting_after_failure(const ProcessRecord *process, core::Micros now)
 bool
 is_at_lock(const ProcessRecord *process)
 {
-	return (ProcGlobal->allProcs[process->procno].wait_event_info & 0xFF000000) == PG_WAIT_LOCK;
+	return process->pid != 0 && (ProcGlobal->allProcs[process->procno].wait_event_info & 0xFF000000) == PG_WAIT_LOCK;
 }
 
 core::TurnWorker
@@ -54,9 +54,9 @@ describe_process(const ProcessRecord &process, bool is_barred, core::Micros now)
 	if (process.state == WorkerState::leaving || process.turn_is_over)
 		return {Activity::leaving, process.changed};
 
-	/* the start is no part of its turn */
-	const core::Micros since =
-		process.state == WorkerState::starting ? now : registry->slots[process.slot].busy_since.load();
+	/* the start is no part of its turn, unless a catalog is locked */
+	const core::Micros since = process.state == WorkerState::starting ? (is_at_lock(&process) ? process.changed : now)
+																	  : registry->slots[process.slot].busy_since.load();
 
 	return {since != 0 ? Activity::busy : Activity::resting, since};
 }
@@ -85,7 +85,9 @@ survey(int index, core::TurnDatabase *database, TimestampTz wall, core::Micros n
 	database->is_known = !is_barred && entry.has_extension;
 	database->is_guess = !database->is_known && next_timer(agenda) > wall;
 	database->keeper_is_slow = is_in_long_step && !agenda.standing_in;
-	database->keeper_is_blocked = is_in_long_step && is_at_lock(&keeper);
+	database->keeper_is_blocked =
+		(is_in_long_step || (keeper.state == WorkerState::starting && now - keeper.changed > slow_step)) &&
+		is_at_lock(&keeper);
 	/* the last change may be a second later than used_at */
 	database->used_until = setting_sleep_after < 0 ? agenda.used_at + core::never / 2
 												   : agenda.used_at + USECS_PER_SEC +
@@ -192,7 +194,7 @@ registry_hurry(int index, WorkerKind kind, core::Micros now)
 	const ProcessRecord *process = &registry->entries[index].processes[(int) kind];
 
 	LWLockAcquire(&registry->lock.lock, LW_SHARED);
-	if (process->state == WorkerState::running && process->turn_is_over &&
+	if ((process->state == WorkerState::running || is_at_lock(process)) && process->turn_is_over &&
 		now - process->changed >=
 			(is_at_lock(process) || kind == WorkerKind::compactor ? leave_time_at_lock : leave_time))
 		(void) kill(process->pid, SIGINT);

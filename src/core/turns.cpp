@@ -289,7 +289,7 @@ turns_next(std::span<const TurnDatabase> databases, int room, int exiting, Micro
 	const auto index_of = [&](const Choice &choice) { return (std::uint32_t)(choice.database - databases.data()); };
 	Choice victim;
 
-	if (census.unneeded)
+	if (census.unneeded && (census.staying > 1 || census.unneeded.kind == compactor || now >= history->holds_until))
 		return {TurnMove::stop, index_of(census.unneeded), census.unneeded.kind, now};
 	if (next && census.taken < room)
 	{

@@ -76,6 +76,8 @@ struct TurnHistory
 {
 	WorkerKind last_started = WorkerKind::pulse;
 	Micros crowded_until = 0; /* a process had to make way not long before this time */
+	Micros holds_until =
+		0; /* set by the caller: until then the last process stays, so that others cannot take its slot */
 };
 
 struct TurnMove

@@ -45,9 +45,14 @@ is($sql->(q{SELECT count(*) FROM queen.list_problems() WHERE code IN ('worker_ab
 
 my @lockers = map { background($node, database => $_) } @databases[ 0 .. 3 ];
 
-$_->query_safe(q{SELECT queen.enqueue('locked', '1', delay => '100 ms'); BEGIN; LOCK queen.log_timers}) foreach @lockers;
-wait_for_sql($node, q{SELECT count(*) > 0 FROM pg_stat_activity WHERE backend_type LIKE 'queen%' AND wait_event_type = 'Lock'}, 'a worker to wait');
-all_are_served('locked tables in four databases do not stop the others', @databases[ 4 .. 6 ]);
+# a worker reads the catalog when it starts
+foreach my $table ('queen.log_timers', 'pg_extension')
+{
+	$_->query_safe("SELECT queen.enqueue('locked', '1', delay => '100 ms'); BEGIN; LOCK $table") foreach @lockers;
+	wait_for_sql($node, q{SELECT count(*) > 0 FROM pg_stat_activity WHERE backend_type LIKE 'queen%' AND wait_event_type = 'Lock'}, 'a worker to wait');
+	all_are_served("a lock on $table in four databases does not stop the others", @databases[ 4 .. 6 ]);
+	$_->query_safe('COMMIT') foreach @lockers;
+}
 $_->quit foreach @lockers;
 
 like(($node->psql('postgres', 'ALTER SYSTEM SET queen.max_workers = 1'))[2], qr/The launcher needs one process/, 'a budget without a worker is refused');

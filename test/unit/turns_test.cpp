@@ -125,6 +125,20 @@ TEST(Turns, IdleDatabasesAreVisitedAndLeft)
 	EXPECT_EQ(server.processes(), 0);
 }
 
+TEST(Turns, AHeldSlotPassesFromOneIdleDatabaseToTheNext)
+{
+	Server server(2, 1);
+
+	server.history.holds_until = 10 * second;
+	server.work(0, keeper).due = 0;
+	server.work(1, pulse).due = second;
+	server.run(5 * second);
+	EXPECT_EQ(server.work(1, pulse).finished, 1);
+	EXPECT_EQ(server.processes(), 1);
+	server.run(6 * second);
+	EXPECT_EQ(server.processes(), 0);
+}
+
 TEST(Turns, AsManyBusyDatabasesAsProcessesKeepThem)
 {
 	for (std::size_t count : {1U, 2U, 3U})
