@@ -1,6 +1,7 @@
 /*
  * module.cpp: the library's entry point. Runs once in each process that loads it. Raises if a setting's name is taken.
  */
+#include "admin/statements.h"
 #include "bgworker/events.h"
 #include "bgworker/launcher.h"
 #include "bgworker/registry.h"
@@ -22,6 +23,7 @@
 #include "queue/node.h"
 #include "queue/quotas.h"
 #include "server/processes/agenda.h"
+#include "server/processes/clock_history.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
 #include "server/tables/altered_tables.h"
@@ -30,7 +32,9 @@
 #include "timer_store/timer_wakeup.h"
 #include "timers/counts.h"
 #include "timers/due.h"
+#include "timers/outage.h"
 #include "transfer/import.h"
+#include "upkeep/space.h"
 #include "wakeup/gates.h"
 #include "workqueue/counts/repair_requests.h"
 #include "workqueue/counts/rollup.h"
@@ -40,8 +44,6 @@
 #include "workqueue/put/dedup.h"
 #include "workqueue/put/put.h"
 #include "workqueue/rows/scan_marks.h"
-#include "server/processes/clock_history.h"
-#include "upkeep/space.h"
 
 extern "C"
 {
@@ -76,6 +78,8 @@ _PG_init(void)
 	queen::ledger_init();
 	queen::clock_history_init();
 	queen::timer_counts_init();
+	queen::timer_outage_init();
+	queen::statements_init();
 	queen::agenda_init();
 	queen::registry_init();
 	queen::transaction_init();

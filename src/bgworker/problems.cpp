@@ -6,14 +6,15 @@
 #include "bgworker/registry.h"
 #include "bgworker/shortages.h"
 #include "bgworker/status.h"
+#include "monitor/database_problems.h"
 #include "monitor/published.h"
 #include "monitor/queue_problems.h"
+#include "monitor/space_problems.h"
 #include "server/calls/call_site.h"
 #include "server/calls/result_rows.h"
 #include "server/clock.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
-#include "monitor/space_problems.h"
 
 namespace queen
 {
@@ -170,6 +171,7 @@ queen_list_problems(PG_FUNCTION_ARGS)
 	add_collector(&problems, sees_all_statistics(fcinfo));
 	if (sees_all_queues)
 	{
+		database_problems_find(&problems, sees_all_statistics(fcinfo));
 		add_horizon(&problems, sees_all_statistics(fcinfo));
 		shortages_add_problems(&problems);
 		space_problems_find(&problems);

@@ -55,7 +55,7 @@ enum class TransactionStage : int
 	rollup,			/* the last to write: only its row locks are held through the fsync */
 	altered_tables, /* fires users' triggers on what the others have written */
 	agenda,
-	timer_outage,	/* these two log, once nothing of ours can fail any more */
+	timer_outage, /* these two log, once nothing of ours can fail any more */
 	audit,
 	count,
 };
