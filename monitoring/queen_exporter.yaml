@@ -160,7 +160,7 @@ queen_worker:
   metrics:
     - datname: { usage: "LABEL", description: "Database" }
     - worker: { usage: "LABEL", description: "keeper or pulse" }
-    - running: { usage: "GAUGE", description: "1 when the background worker runs" }
+    - running: { usage: "GAUGE", description: "1 when the background worker runs, or will start when it is needed" }
     - failures_in_a_row: { usage: "GAUGE", description: "Ends of the background worker that were not meant; 0 when it has run for a minute" }
 
 queen_task:

@@ -5,6 +5,7 @@
  */
 #include "bgworker/process.h"
 #include "consumer/roster.h"
+#include "consumer/work_notify.h"
 #include "consumer/worker_leases.h"
 #include "hotlist/sweep.h"
 #include "limits/rate_rows.h"
@@ -17,7 +18,6 @@
 #include "server/settings.h"
 #include "server/tables/expired_rows.h"
 #include "timer_store/timer_wakeup.h"
-#include "consumer/work_notify.h"
 #include "upkeep/clock_steps.h"
 #include "upkeep/maintain.h"
 #include "upkeep/retention_watch.h"

@@ -5,8 +5,8 @@
  */
 #include "bgworker/process.h"
 
-#include "server/tables/relations.h"
 #include "bgworker/handover.h"
+#include "server/tables/relations.h"
 
 namespace queen
 {

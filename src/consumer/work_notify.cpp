@@ -7,10 +7,10 @@
 
 #include "consumer/queue_set.h"
 #include "queue/notify.h"
+#include "server/processes/agenda.h"
 #include "server/settings.h"
 #include "wakeup/notify_queue.h"
 #include "workqueue/take/take.h"
-#include "server/processes/agenda.h"
 
 namespace queen
 {

@@ -10,11 +10,11 @@
 #include "consumer/roster.h"
 #include "log/pop/ack.h"
 #include "server/clock.h"
+#include "server/processes/agenda.h"
 #include "server/transactions/timed_wait.h"
 #include "workqueue/counts/in_flight_scan.h"
 #include "workqueue/counts/shard_rows.h"
 #include "workqueue/end/verdicts.h"
-#include "server/processes/agenda.h"
 
 namespace queen
 {

@@ -10,9 +10,9 @@
 
 #include "limits/admission.h"
 #include "limits/overrides.h"
-#include "server/processes/clock_history.h"
 #include "server/memory/kept_array.h"
 #include "server/processes/agenda.h"
+#include "server/processes/clock_history.h"
 #include "server/processes/one_shot_worker.h"
 #include "server/tables/expired_rows.h"
 #include "server/transactions/locks.h"

@@ -16,9 +16,9 @@
 #include "monitor/trends.h"
 #include "monitor/work_states.h"
 #include "server/clock.h"
+#include "server/processes/agenda.h"
 #include "server/settings.h"
 #include "server/tables/relations.h"
-#include "server/processes/agenda.h"
 
 namespace queen
 {

@@ -14,8 +14,8 @@
 #include "log/catalog/push_feed.h"
 #include "log/segments/cursors.h"
 #include "log/segments/positions.h"
-#include "upkeep/partition_watch.h"
 #include "server/processes/agenda.h"
+#include "upkeep/partition_watch.h"
 
 namespace queen
 {

@@ -8,9 +8,9 @@
 
 #include "server/clock.h"
 #include "server/memory/shared_memory.h"
+#include "server/processes/agenda.h"
 #include "server/settings.h"
 #include "server/sizes.h"
-#include "server/processes/agenda.h"
 
 namespace queen
 {

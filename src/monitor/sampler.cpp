@@ -12,8 +12,8 @@
 #include "monitor/published.h"
 #include "queue/event_counts.h"
 #include "server/clock.h"
-#include "server/settings.h"
 #include "server/processes/agenda.h"
+#include "server/settings.h"
 
 namespace queen
 {

@@ -6,9 +6,9 @@
 #include "monitor/side_counts.h"
 
 #include "message/dead_letters.h"
+#include "server/processes/agenda.h"
 #include "server/tables/relations.h"
 #include "timer_store/timer_rows.h"
-#include "server/processes/agenda.h"
 
 namespace queen
 {

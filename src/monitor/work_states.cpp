@@ -9,11 +9,11 @@
 
 #include <algorithm>
 
+#include "server/processes/agenda.h"
 #include "workqueue/counts/repair_requests.h"
 #include "workqueue/counts/shard_rows.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/rows/expiry_scan.h"
-#include "server/processes/agenda.h"
 
 namespace queen
 {

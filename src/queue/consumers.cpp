@@ -9,9 +9,9 @@
 
 #include <atomic>
 
-#include "server/processes/growing_array.h"
 #include "server/memory/kept_array.h"
 #include "server/memory/shared_memory.h"
+#include "server/processes/growing_array.h"
 #include "server/settings.h"
 #include "server/sizes.h"
 #include "server/tables/relations.h"

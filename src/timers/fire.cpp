@@ -14,6 +14,7 @@
 #include "server/calls/uuids.h"
 #include "server/clock.h"
 #include "server/memory/containers.h"
+#include "server/processes/agenda.h"
 #include "server/processes/loading.h"
 #include "server/rights/guards.h"
 #include "server/settings.h"
@@ -28,7 +29,6 @@
 #include "wakeup/gates.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/put/moves.h"
-#include "server/processes/agenda.h"
 
 namespace queen
 {

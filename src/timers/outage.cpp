@@ -96,6 +96,10 @@ timer_outage_note(const ErrorData *error)
 {
 	const char *message = error->message != nullptr ? error->message : "unknown error";
 
+	/* the launcher cancels a step that holds up other databases, which the server calls a user's request */
+	if (error->sqlerrcode == ERRCODE_QUERY_CANCELED)
+		message = "the attempt was cancelled, probably while it waited for a lock";
+
 	strlcpy(noted_error, message, (Size) pg_mbcliplen(message, (int) strlen(message), sizeof(noted_error) - 1) + 1);
 }
 

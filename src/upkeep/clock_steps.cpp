@@ -7,11 +7,11 @@
 
 #include "hotlist/xact_notes.h"
 #include "log/pop/ack.h"
-#include "server/processes/clock_history.h"
 #include "server/memory/containers.h"
+#include "server/processes/agenda.h"
+#include "server/processes/clock_history.h"
 #include "workqueue/counts/in_flight_scan.h"
 #include "workqueue/rows/message_rows.h"
-#include "server/processes/agenda.h"
 
 namespace queen
 {

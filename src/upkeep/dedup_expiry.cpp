@@ -8,8 +8,8 @@
 #include "log/catalog/partitions.h"
 #include "log/push/dedup_runs.h"
 #include "queue/queues.h"
-#include "server/processes/clock_history.h"
 #include "server/memory/containers.h"
+#include "server/processes/clock_history.h"
 #include "server/tables/expired_rows.h"
 
 namespace queen

@@ -9,9 +9,9 @@
 #include "log/push/append.h"
 #include "log/push/dedup_memory.h"
 #include "log/segments/partition_lock.h"
+#include "server/processes/agenda.h"
 #include "server/tables/rewrites.h"
 #include "workqueue/end/cleaner.h"
-#include "server/processes/agenda.h"
 
 namespace queen
 {

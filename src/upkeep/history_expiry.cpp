@@ -8,9 +8,9 @@
 #include "message/dead_letters.h"
 #include "server/calls/uuids.h"
 #include "server/memory/local_cache.h"
+#include "server/processes/agenda.h"
 #include "server/tables/step_budget.h"
 #include "workqueue/end/history.h"
-#include "server/processes/agenda.h"
 
 namespace queen
 {

@@ -12,11 +12,11 @@
 #include "log/catalog/push_feed.h"
 #include "log/push/dedup_memory.h"
 #include "log/segments/tail_cache.h"
+#include "server/processes/agenda.h"
 #include "server/processes/loading.h"
 #include "server/tables/relations.h"
 #include "timer_store/timer_wakeup.h"
 #include "workqueue/rows/scan_marks.h"
-#include "server/processes/agenda.h"
 
 namespace queen
 {

@@ -7,10 +7,10 @@
 
 #include "log/catalog/push_feed.h"
 #include "server/clock_steps.h"
+#include "server/processes/agenda.h"
 #include "server/settings.h"
 #include "upkeep/partition_watch.h"
 #include "upkeep/retention.h"
-#include "server/processes/agenda.h"
 
 namespace queen
 {

@@ -7,12 +7,12 @@
 #include "upkeep/retired_groups.h"
 
 #include "hotlist/xact_notes.h"
+#include "log/catalog/group_activity.h"
 #include "log/catalog/partition_walk.h"
 #include "log/segments/cursors.h"
 #include "queue/queues.h"
 #include "server/memory/containers.h"
 #include "server/processes/agenda.h"
-#include "log/catalog/group_activity.h"
 
 namespace queen
 {

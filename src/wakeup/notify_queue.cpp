@@ -6,8 +6,8 @@
  */
 #include "wakeup/notify_queue.h"
 
-#include "wakeup/gates_memory.h"
 #include "server/processes/agenda.h"
+#include "wakeup/gates_memory.h"
 
 namespace queen
 {

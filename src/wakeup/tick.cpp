@@ -7,8 +7,8 @@
 #include <algorithm>
 
 #include "server/clock.h"
-#include "wakeup/gates_memory.h"
 #include "server/processes/agenda.h"
+#include "wakeup/gates_memory.h"
 
 namespace queen
 {

@@ -7,10 +7,10 @@
 
 #include <atomic>
 
-#include "server/processes/clock_history.h"
 #include "server/memory/shared_cache.h"
-#include "server/settings.h"
 #include "server/processes/agenda.h"
+#include "server/processes/clock_history.h"
+#include "server/settings.h"
 
 namespace queen
 {

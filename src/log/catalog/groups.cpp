@@ -13,8 +13,8 @@
 #include "queue/queues.h"
 #include "queue/quotas.h"
 #include "server/memory/containers.h"
-#include "server/settings.h"
 #include "server/processes/agenda.h"
+#include "server/settings.h"
 
 namespace queen
 {

@@ -9,9 +9,9 @@
 #include "log/pop/ring_walk.h"
 #include "server/clock.h"
 #include "server/memory/containers.h"
+#include "server/processes/agenda.h"
 #include "server/settings.h"
 #include "server/tables/relations.h"
-#include "server/processes/agenda.h"
 
 namespace queen
 {

@@ -8,8 +8,8 @@
 #include <array>
 
 #include "server/catalog_version.h"
-#include "server/tables/sequences.h"
 #include "server/processes/agenda.h"
+#include "server/tables/sequences.h"
 
 namespace queen
 {

@@ -12,11 +12,11 @@
 #include "message/failed_deliveries.h"
 #include "server/calls/uuids.h"
 #include "server/memory/row_context.h"
+#include "server/processes/agenda.h"
 #include "server/settings.h"
 #include "server/transactions/subtransaction.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/rows/expiry_scan.h"
-#include "server/processes/agenda.h"
 
 namespace queen
 {
