@@ -197,7 +197,7 @@ grow(bool may_enlarge)
 
 	own.chunks.reserve(own.chunks.count + 1);
 	while ((chunk = take_chunk()) == nullptr)
-		if (!(may_enlarge || chunks.is_behind()) || !chunks.grow(pause_after_refusal))
+		if (!may_enlarge || !chunks.grow(pause_after_refusal))
 			return false;
 	add_chunk(chunk);
 	return true;

@@ -50,7 +50,12 @@ chmod(0700, $segments) or die $!;
 is($sql->($collect), '2113|1100', 'all queues and groups are shown');
 is($last->query_safe($shown), '2113|1100', '... also to an older session');
 advance_clock(301);
+my %older = map { $_ => 1 } glob("$segments/*");
 $last->query_safe("SELECT count(*) FROM queen.dequeue_any($queues)");
+my @added = grep { !$older{$_} } glob("$segments/*");
+chmod(0, @added) or die 'no segment was added';
+is($sql->($ask), 0, 'a consumer that cannot map the memory does without');
+chmod(0600, @added) or die $!;
 $_->query_safe($ask) foreach @sessions;
 is($sql->($consumers), 6 * 2112, 'so are all consumers');
 is($hint->('incomplete_statistics') . $hint->('incomplete_consumers'), '', 'the problems have ended');
@@ -74,4 +79,8 @@ $standby->stop;
 
 check_log($node);
 $node->stop;
+
+IPC::Run::run([ 'postgres', '--single', '-D', $node->data_dir, 'postgres' ], \"$collect\n", \my $alone);
+like($alone, qr/"2113".*"1100"/s, 'so does a server in single-user mode');
+
 done_testing;

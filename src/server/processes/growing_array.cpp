@@ -22,17 +22,33 @@ next_extent_items(const ArrayMapping *array)
 	return Min(array->capacity, array->shared->most - array->capacity);
 }
 
-/* Of two processes that do this at once, one succeeds for both. */
 void
-create_extent(const ArrayMapping *array)
+keep_extent(ArrayMapping *array, dsm_segment *segment)
+{
+	dsm_pin_mapping(segment);
+	array->starts[array->mapped++] = (char *) dsm_segment_address(segment);
+	array->capacity += next_extent_items(array);
+}
+
+/*
+ * Of two processes that do this at once, one succeeds for both. It keeps its mapping, because dsm_attach is not allowed
+ * in single-user mode.
+ */
+void
+create_extent(ArrayMapping *array)
 {
 	dsm_segment *segment = dsm_create(array->shared->item_size * (Size) next_extent_items(array), 0);
 	dsm_handle none = DSM_HANDLE_INVALID;
 
 	dsm_pin_segment(segment);
-	if (!array->shared->handles[array->mapped].compare_exchange_strong(none, dsm_segment_handle(segment)))
+	array->shared->refused_at = 0;
+	if (array->shared->handles[array->mapped].compare_exchange_strong(none, dsm_segment_handle(segment)))
+		keep_extent(array, segment);
+	else
+	{
 		dsm_unpin_segment(dsm_segment_handle(segment));
-	dsm_detach(segment);
+		dsm_detach(segment);
+	}
 }
 
 } // namespace
@@ -64,34 +80,32 @@ ArrayMapping::catch_up()
 		if (segment == nullptr)
 			ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 							errmsg("could not map dynamic shared memory segment")));
-		dsm_pin_mapping(segment);
-		starts[mapped++] = (char *) dsm_segment_address(segment);
-		capacity += next_extent_items(this);
+		keep_extent(this, segment);
 	}
 }
 
 bool
 ArrayMapping::grow(int64 pause)
 {
-	if (!is_behind())
-	{
-		if (capacity == shared->most || !IsTransactionState() || IsInParallelMode() ||
-			(was_refused() && monotonic_now() - shared->refused_at < pause))
-			return false;
-		if (ErrorData *error = try_in_subtransaction([&] { create_extent(this); }))
-		{
-			if (error->sqlerrcode == ERRCODE_QUERY_CANCELED)
-				ReThrowError(error);
-			if (shared->refused_at.exchange(monotonic_now()) == 0)
-				ereport(LOG, (errcode(error->sqlerrcode),
-							  errmsg("could not enlarge the statistics of queen: %s", error->message)));
-			FreeErrorData(error);
-			return false;
-		}
-		shared->refused_at = 0;
-	}
-	catch_up();
-	return true;
+	if (capacity == shared->most || !IsTransactionState() || IsInParallelMode() ||
+		(!is_behind() && was_refused() && monotonic_now() - shared->refused_at < pause))
+		return false;
+
+	ErrorData *error = try_in_subtransaction([&] {
+		if (!is_behind())
+			create_extent(this);
+		catch_up();
+	});
+
+	if (error == nullptr)
+		return true;
+	if (error->sqlerrcode == ERRCODE_QUERY_CANCELED)
+		ReThrowError(error);
+	if (shared->refused_at.exchange(monotonic_now()) == 0)
+		ereport(LOG,
+				(errcode(error->sqlerrcode), errmsg("could not enlarge the statistics of queen: %s", error->message)));
+	FreeErrorData(error);
+	return false;
 }
 
 } // namespace queen

@@ -25,7 +25,7 @@ struct ArrayExtents
 	Size item_size;
 	int reserved;
 	int most;
-	std::atomic<int64> refused_at;				  /* by monotonic_now(); 0 unless the last attempt to grow failed */
+	std::atomic<int64> refused_at; /* by monotonic_now(); 0 unless growing failed since the last extent */
 	std::atomic<dsm_handle> handles[max_extents]; /* the first is unused */
 
 	/* In zeroed memory. `at` has room for reserved_items, which is at least 1. Returns the end of that. */
@@ -54,7 +54,7 @@ struct ArrayMapping
 
 	/*
 	 * Increase the capacity. Returns false at the maximum, where no subtransaction can start, and if the system refuses
-	 * the memory, or did within the last `pause` microseconds. Raises for a cancel, and like catch_up.
+	 * the memory, or did within the last `pause` microseconds. Raises for a cancel.
 	 */
 	bool grow(int64 pause = 0);
 
