@@ -198,6 +198,8 @@ queen_stat_timers(PG_FUNCTION_ARGS)
 	if (shared == nullptr)
 		return (Datum) 0;
 	install_id = own_install_id();
+	/* commits wait for this lock, so do not allocate under it */
+	copy.reserve((int) slot_count());
 	LWLockAcquire(&shared->lock.lock, LW_SHARED);
 	for (const core::TimerCounts &counts : table().slots)
 		if (counts.queue.database == MyDatabaseId && counts.queue.install_id == install_id)
@@ -211,6 +213,7 @@ queen_stat_timers(PG_FUNCTION_ARGS)
 				 count_cell(counts.dropped), lateness(counts, core::time_histogram_quantile(counts.lateness, 0.5)),
 				 lateness(counts, core::time_histogram_quantile(counts.lateness, 0.99)),
 				 lateness(counts, counts.longest), counts.since, evicted});
+	pfree(copy.items);
 	return (Datum) 0;
 }
 
