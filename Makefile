@@ -229,8 +229,10 @@ $(pch): FORCE
 	@text=$$({ $(pch_text); printf '// '; { $(CXX) --version; $(pch_text) | $(compile_server) -E -P -dD -x c++ -; } | cksum; }); \
 		printf '%s\n' "$$text" | cmp -s - $@ || printf '%s\n' "$$text" >$@
 
+# g++ 12 for ARM sometimes writes one that it crashes on. It ignores an empty one.
 $(pch).gch: $(pch) $(pch_inputs)
 	$(compile_server) $(if $(queen_cxx_is_clang),-fpch-instantiate-templates) -x c++-header -c -o $@ $<
+	@$(compile_server) -include $< -fsyntax-only -x c++ /dev/null || : >$@
 
 build/obj/%.o: $(here)/src/%.cpp $(pch_inputs) | $(pch).gch
 	@mkdir -p $(@D)
@@ -253,8 +255,9 @@ build/obj/cluster/%.o: $(here)/cluster/src/%.cpp $(pch_inputs) | $(pch).gch
 
 -include $(cluster_objs:.o=.d)
 
+# BE_DLLLIBS: on macOS, the linker must be shown the server.
 $(cluster_library): $(cluster_objs) build/obj/server/calls/call_site.o build/obj/server/processes/client.o build/obj/server/calls/errors.o $(version_object)
-	$(LINK.shared) -o $@ $^ $(LDFLAGS) $(LDFLAGS_SL) $(libpq)
+	$(LINK.shared) -o $@ $^ $(LDFLAGS) $(LDFLAGS_SL) $(libpq) $(BE_DLLLIBS)
 
 $(cluster_script): $(cluster_sql)
 	@mkdir -p $(@D)

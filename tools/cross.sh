@@ -51,7 +51,7 @@ arm() {
 	get_server "$PG_MAJOR" || return
 	bin=$root/usr/lib/postgresql/$PG_MAJOR/bin
 	cross=("PG_CONFIG=$bin/pg_config" CC=aarch64-linux-gnu-gcc CXX=aarch64-linux-gnu-g++ "DESTDIR=$work")
-	cp -a --parents "$root"/usr/{lib,share}/postgresql "$work" && cp -R test expected "$work" || return
+	(cd / && cp -a --parents "${root#/}"/usr/{lib,share}/postgresql "$work") && cp -R test expected "$work" || return
 	build "${cross[@]}" install-for-tests && mk -s -B -C "$work/test/modules/queen_test" "${cross[@]}" install || return
 	say "ok queen and queen_cluster build for ARM"
 
@@ -88,7 +88,9 @@ make_sdk() {
 		-D_LIBCPP_{REMOVE_TRANSITIVE_INCLUDES,ABI_VERSION=1,ABI_NAMESPACE=__1,PSTL_CPU_BACKEND_SERIAL,HARDENING_MODE=_LIBCPP_HARDENING_MODE_NONE}
 		-B"$sdk" -fuse-ld=lld -nostdlib++ -L"$sdk/lib")
 	script "$sdk/c++" "${compiler[*]@Q}"
-	stub "$root/usr/lib/postgresql/$1/bin/postgres.arm64" -o "$sdk/postgres" &&
+	# std::sort of numbers is all that we take from the library libc++
+	"$sdk/c++" -std=c++20 -fno-exceptions -D_LIBCPP_BUILDING_LIBRARY "$lib/libcxx/src/algorithm.cpp" -dynamiclib -o "$sdk/lib/libc++.dylib" &&
+		stub "$root/usr/lib/postgresql/$1/bin/postgres.arm64" -o "$sdk/postgres" &&
 		stub "$root/usr/lib/aarch64-linux-gnu/libpq.so" -dynamiclib -o "$sdk/lib/libpq.dylib" &&
 		stub "$root/usr/lib/aarch64-linux-gnu/libzstd.so" -dynamiclib -o "$sdk/lib/libzstd.dylib"
 }
@@ -98,7 +100,7 @@ macos() {
 	local root sdk=$TOP/build/cross/$target/sdk suffix=.dylib
 	[ "$1" -ge 16 ] || suffix=.so
 	get_server "$1" && make_sdk "$1" || return
-	build CXX=sdk/c++ PORTNAME=darwin DLSUFFIX=$suffix BE_DLLLIBS='-bundle_loader sdk/postgres' CPPFLAGS= LDFLAGS= libdir=sdk/lib \
+	build CXX=sdk/c++ PORTNAME=darwin DLSUFFIX=$suffix BE_DLLLIBS='-bundle_loader sdk/postgres' CPPFLAGS= LDFLAGS=-lc++ libdir=sdk/lib \
 		includedir=sdk/include includedir_{server,internal}=sdk/include/server queen{,_cluster}$suffix &&
 		say "ok queen and queen_cluster compile and link for PostgreSQL $1 on macOS"
 }

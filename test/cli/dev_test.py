@@ -93,7 +93,8 @@ def mock_installation(version: str, has_queen: bool) -> str:
 @test
 def first_start(db: Database) -> None:
     """the server fires timers, the pages show its queues, and a second start has the same URL and data"""
-    with Dev(PGSERVICE="none", PGSSLMODE="require", PGOPTIONS="-c default_transaction_read_only=on", LC_ALL="xx_YY") as dev:
+    with Dev(PGSERVICE="none", PGSSLMODE="require", PGOPTIONS="-c default_transaction_read_only=on",
+             LC_ALL="xx_YY") as dev:
         dev.ready().value("SELECT queen.enqueue('invoices', '17', delay => '10 ms')")
         assert until(lambda: dev.value("SELECT count(*) FROM queen.list_jobs('invoices') WHERE state = 'ready'") == 1)
         browser = urllib.request.build_opener(urllib.request.HTTPCookieProcessor(), urllib.request.ProxyHandler({}))

@@ -1,7 +1,7 @@
-"""dockerfile.py CONTEXT SUITE MAJOR: runs the steps of the Dockerfile without Docker, then "image.sh test" on the result.
+"""dockerfile.py CONTEXT SUITE MAJOR: runs the steps of the Dockerfile without Docker, then "image.sh test".
 
-Each stage is a fresh system (tools/fresh.sh), in which "image.sh base" stands in for PostgreSQL's image. An instruction that
-is not known here is an error. DEB_BUILD_OPTIONS is passed as a build argument.
+Each stage is a fresh system (tools/fresh.sh), in which "image.sh base" stands in for PostgreSQL's image. An unknown
+instruction is an error. DEB_BUILD_OPTIONS is passed as a build argument.
 """
 import contextlib
 import json
@@ -23,8 +23,9 @@ cleanup = contextlib.ExitStack()
 
 def run(steps: list[str], files: Path, *options: str) -> Path:
     """Runs the steps on a fresh system that has the files in /srv, and returns that system."""
-    script = "; ".join(["set -e", "cd /", f"export PG_MAJOR={major} PATH=$PATH:/usr/lib/postgresql/{major}/bin", *steps])
-    command = [str(HERE / "../../tools/fresh.sh"), f"--suite={suite}", f"--srv={files}", "--keep", "--limit=7200", *options, script]
+    variables = f"export PG_MAJOR={major} PATH=$PATH:/usr/lib/postgresql/{major}/bin"
+    command = [str(HERE / "../../tools/fresh.sh"), f"--suite={suite}", f"--srv={files}", "--keep", "--limit=7200",
+               *options, "; ".join(["set -e", "cd /", variables, *steps])]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as fresh:
         for line in fresh.stdout or []:
             if line.startswith("kept: "):
