@@ -200,6 +200,9 @@ EXTRA_CLEAN = build $(cluster_library)
 override with_llvm = no
 include $(PGXS)
 include $(here)/mk/cxx.mk
+# A build in another folder must not find what has been built in the checkout.
+VPATH =
+vpath %.control $(here)
 # PGXS would link with CC
 override COMPILER = $(CXX) $(CXXFLAGS)
 
