@@ -25,7 +25,7 @@ using ledger::Override;
 struct KeyOption
 {
 	const char *name;
-	int64 Override::*value;
+	std::int64_t Override::*value;
 };
 
 constexpr KeyOption key_options[] = {{"max_in_flight_per_key", &Override::in_flight},

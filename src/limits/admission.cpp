@@ -489,8 +489,15 @@ admission_begin(Admission *admission, int64 id, int64 key, int64 *messages)
 		admission->charge = {deliveries.end()[-1].key, admission->next_serial, deliveries.end()[-1].serial};
 	kept_array_reserve(&notes, 1);
 	why = decide(admission, [&](Ledger &data, Scope &scope, Now now) {
+		ledger::Int admitted = *messages;
+
 		admission->interval = scope.limits.longest_interval();
-		return ledger::admit(data, scope, admission->asker, admission->pin, admission->charge, messages, now);
+
+		const auto verdict =
+			ledger::admit(data, scope, admission->asker, admission->pin, admission->charge, &admitted, now);
+
+		*messages = admitted;
+		return verdict;
 	});
 	admission->messages = *messages;
 	note_pin(admission->scope, admission->pin, 0);

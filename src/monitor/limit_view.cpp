@@ -127,7 +127,7 @@ next_key(LimitReport *report, const QueueRow *queue, const Admission *admission,
 	/* a small server looks up the keys that a large one has in memory */
 	const int max_looked_up = size_for_server(60000, 10000);
 	const ledger::Limits &limits = admission->limits;
-	int64 next = ledger::no_key;
+	ledger::Int next = ledger::no_key;
 	bool complete = true;
 
 	if (limits.per_key.in_flight > 0 || limits.per_key.rate > 0 || limits.overrides.in_flight || limits.overrides.rate)

@@ -25,8 +25,8 @@ namespace
 struct TimerCountsShared
 {
 	LWLockPadded lock;
-	uint64 clock;
-	uint64 evicted;
+	std::uint64_t clock;
+	std::uint64_t evicted;
 };
 
 constinit TimerCountsShared *shared = nullptr;

@@ -106,7 +106,7 @@ struct Unknown
 
 /* Add the partitions of a queue's pushes from a position on, or from the oldest that is left. */
 Unknown
-read_queue(uint64 position, int64 queue_id, LocalArray<int64> *partition_ids)
+read_queue(std::uint64_t position, int64 queue_id, LocalArray<int64> *partition_ids)
 {
 	const Oid install_id = own_install_id();
 	const core::Feed *feed = feed_of(head);
@@ -186,13 +186,15 @@ bool
 push_feed_read(Oid install_id, uint64 *position, core::Change *out, uint32 room, uint32 *count)
 {
 	core::FeedRead read = {};
+	std::uint64_t next = *position;
 
-	if (*position != push_feed_end())
+	if (next != push_feed_end())
 	{
 		LWLockAcquire(&head->lock.lock, LW_SHARED);
-		read = core::feed_read(*feed_of(head), MyDatabaseId, install_id, *position, {out, room});
+		read = core::feed_read(*feed_of(head), MyDatabaseId, install_id, next, {out, room});
 		LWLockRelease(&head->lock.lock);
 	}
+	*position = next;
 	*count = read.count;
 	return !read.overrun;
 }

@@ -338,7 +338,7 @@ find_candidates(const Entry *entry, std::span<SoughtKey> keys, TimestampTz cutof
 		LocalArray<RunCandidate> *candidates;
 		SoughtKey *key;
 	} search = {candidates, nullptr};
-	const auto visit = [](uint64 run, void *arg) {
+	const auto visit = [](std::uint64_t run, void *arg) {
 		((Search *) arg)->candidates->append({run, ((Search *) arg)->key});
 	};
 

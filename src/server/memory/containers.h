@@ -117,10 +117,10 @@ struct LocalArray
 		return &items[count++];
 	}
 
-	/* A stable sort by one member. Items may be large, so it sorts their keys and then copies each item once. */
-	template <typename Item>
+	/* A stable sort by an integer member. Items may be large, so it sorts their keys and then copies each item once. */
+	template <typename Item, typename Key>
 	void
-	sort_by(int64 Item::*member)
+	sort_by(Key Item::*member)
 	{
 		struct Rank
 		{

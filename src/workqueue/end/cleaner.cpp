@@ -399,7 +399,7 @@ bury_in_stretch(Burials *step, MessageTable *messages, const QueueRow *queue, Sn
 	bool done = true;
 	IndexScan scan;
 
-	at->from = std::max({at->from, mark, key.index == MarkedIndex::keyed ? keyed_orders : core::mark_bottom});
+	at->from = std::max<int64>({at->from, mark, key.index == MarkedIndex::keyed ? keyed_orders : core::mark_bottom});
 	if (at->from > last || at->from == core::mark_nothing)
 		return true;
 

@@ -94,14 +94,14 @@ audit(KeyRotation *rotation)
 }
 
 /* Without the ledger each session has its own cursor, which starts anywhere in case sessions are short. */
-int64 &
+std::int64_t &
 local_cursor(const KeyRotation *rotation)
 {
-	static constinit LocalCache<int64[priority_count], 64> cursors = {};
+	static constinit LocalCache<std::int64_t[priority_count], 64> cursors = {};
 	const int64 log_id = rotation->any.key.log_id;
 
 	if (cursors.find(log_id) == nullptr)
-		for (int64 &cursor : cursors.enter(log_id))
+		for (std::int64_t &cursor : cursors.enter(log_id))
 			cursor = (int64) (pg_prng_uint64(&pg_global_prng_state) >> 2);
 	return cursors.enter(log_id)[lane_of(rotation)];
 }
@@ -123,7 +123,7 @@ position(const KeyRotation *rotation, int64 cursor)
 
 /* Advance a search's cursor even if the caller takes nothing. */
 void
-advance(const KeyRotation *rotation, int64 &cursor, int64 after, int64 key)
+advance(const KeyRotation *rotation, std::int64_t &cursor, int64 after, int64 key)
 {
 	if ((rotation->takes || rotation->searching) && cursor == after)
 		cursor = key;
@@ -249,7 +249,7 @@ next_by_ledger(KeyRotation *rotation)
 		return false;
 	choose(rotation, turn, true, next);
 	if (!advanced)
-		with_cursor(rotation, [&](int64 &cursor) { advance(rotation, cursor, after, rotation->turn.key); });
+		with_cursor(rotation, [&](std::int64_t &cursor) { advance(rotation, cursor, after, rotation->turn.key); });
 	return true;
 }
 
@@ -267,7 +267,7 @@ next_by_index(KeyRotation *rotation)
 	rotation->no_keys = key == no_key && after == no_key;
 	choose(rotation, {key, rotation->visited.enter(key)->left, 0, rotation->no_keys || !rotation->has_keys}, false,
 		   private_key_after(rotation, after));
-	with_cursor(rotation, [&](int64 &cursor) { advance(rotation, cursor, after, rotation->turn.key); });
+	with_cursor(rotation, [&](std::int64_t &cursor) { advance(rotation, cursor, after, rotation->turn.key); });
 }
 
 /* Returns false if there is no room for the queue. */
@@ -392,13 +392,13 @@ key_rotation_close(KeyRotation *rotation, bool refused)
 
 	/* the key keeps its turn; otherwise the same keys would meet the limit each time */
 	if (refused && rotation->takes)
-		with_cursor(rotation, [&](int64 &cursor) {
+		with_cursor(rotation, [&](std::int64_t &cursor) {
 			if (cursor == rotation->turn.key)
 				cursor = cursor == no_key ? last_key_hash : cursor - 1;
 		});
 	if (!rotation->by_index && (change > 0 || rotation->searching || rotation->patience < max_patience))
 		(void) with_keys(rotation, [&](Ledger &, Scope &scope) {
-			int64 &impatience = scope.lanes[lane_of(rotation)].impatience;
+			std::int64_t &impatience = scope.lanes[lane_of(rotation)].impatience;
 
 			impatience = std::clamp<int64>(impatience + change, 0, max_patience);
 		});
