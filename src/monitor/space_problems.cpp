@@ -41,7 +41,7 @@ advice_for(SpaceObstacle obstacle)
 			return {"It could not be shrunk, because transactions were using it all the time.", nullptr};
 		case SpaceObstacle::fixed_rows:
 			return {"The rows at its end are not moved, because the table is published or altered, or they are too "
-					"large or too many.",
+					"large, too many, or dated in the future.",
 					nullptr};
 		case SpaceObstacle::error:
 			return {"The last attempt to shrink it failed; the server's log says why.", nullptr};

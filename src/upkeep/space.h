@@ -24,7 +24,7 @@ bool space_is_urgent();
 
 /*
  * Do what is due. Call it in a background worker, outside a transaction. It may take minutes, and may be terminated at
- * any time. The error of one table is logged, and does not stop the others.
+ * any time. The error of one table is logged, and does not stop the others. A cancel is raised.
  */
 void space_reclaim();
 

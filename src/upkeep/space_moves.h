@@ -12,13 +12,16 @@ namespace queen
 struct Straggler
 {
 	ItemPointerData tid;
+	TransactionId inserter;
+	bool for_heap;	/* it is at the end of the table */
 	bool for_toast; /* one of its values is at the end of the TOAST table */
 };
 
 struct Stragglers
 {
-	LocalArray<Straggler> rows; /* in the order of the file */
+	LocalArray<Straggler> rows; /* from the end of the file to its front */
 	bool has_fixed;				/* there are others, which cannot be moved */
+	TimestampTz last_push;		/* of the segments among them, or 0 */
 };
 
 /* The rows beyond what the table and its TOAST table need. */

@@ -4,6 +4,7 @@
  * Locks: those of VACUUM and REINDEX CONCURRENTLY. It never waits for an exclusive lock on a table, because all callers
  * would wait behind it. Runs in the compactor.
  */
+#include "log/browse/moment.h"
 #include "server/clock.h"
 #include "server/processes/loading.h"
 #include "server/settings.h"
@@ -159,6 +160,13 @@ move_stragglers(Table table, const TableUsage &usage)
 	Stragglers stragglers = {};
 
 	in_transaction([&] { stragglers = stragglers_find(table, usage); });
+
+	/* let followers get past the segments first */
+	const int64 age = Max(GetCurrentTimestamp() - stragglers.last_push, 0);
+	const int64 begin = monotonic_now() + Min(setting_maintain_interval * USECS_PER_SEC, 2 * follower_absence) - age;
+
+	while (stragglers.rows.count > 0 && monotonic_now() < begin)
+		nap(100);
 	while (stragglers.rows.count > 0)
 	{
 		/* check again now and then for queries that have begun since */
@@ -265,8 +273,11 @@ attempt(Table table, SpaceWork work)
 	}
 	PG_CATCH();
 	{
+		/* the launcher needs our slot, or an administrator wants us to stop */
+		if (geterrcode() == ERRCODE_QUERY_CANCELED)
+			PG_RE_THROW();
 		HOLD_INTERRUPTS();
-		if (geterrcode() == ERRCODE_LOCK_NOT_AVAILABLE)
+		if (geterrcode() == ERRCODE_LOCK_NOT_AVAILABLE || geterrcode() == ERRCODE_T_R_DEADLOCK_DETECTED)
 			obstacle = SpaceObstacle::lock;
 		EmitErrorReport();
 		AbortOutOfAnyTransaction();
@@ -286,6 +297,9 @@ space_reclaim()
 	const MemoryContext caller = CurrentMemoryContext;
 
 	SetConfigOption("lock_timeout", psprintf("%ds", patience_seconds()), PGC_SUSET, PGC_S_OVERRIDE);
+	/* a rebuild waits for the snapshot of DDL that waits for the rebuild, and the first to notice that fails */
+	SetConfigOption("deadlock_timeout", "1ms", PGC_SUSET, PGC_S_OVERRIDE);
+	SetConfigOption("log_lock_waits", "off", PGC_SUSET, PGC_S_OVERRIDE);
 	/* parallel workers would exceed queen.max_workers */
 	SetConfigOption("max_parallel_maintenance_workers", "0", PGC_SUSET, PGC_S_OVERRIDE);
 	/* commands that commit keep their state there */

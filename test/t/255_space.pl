@@ -34,6 +34,11 @@ sql(q{
 	SELECT queen.push_bytes('old log', bytes, n::text) FROM noise, generate_series(1, 200) n;
 	SELECT queen.push_bytes('log', bytes) FROM noise;
 });
+sql(q{
+	SELECT queen.enqueue('retries', to_jsonb(n)) FROM generate_series(1, 5) n;
+	SELECT count(*) FROM queen.dequeue('retries', 5, '1 s');
+});
+my $position = sql(q{SELECT resume_after FROM queen.follow('log', after => 'now')});
 my $worker = background($node);
 my $delivery = $worker->query_safe(q{SELECT format('%L, %L', message_id, receipt) FROM queen.dequeue('jobs', visibility => '1 h')});
 my $rows = q{SELECT (SELECT md5(string_agg(m::text, '' ORDER BY message_id)) FROM queen.messages m), md5(s::text) FROM queen.log_segments s};
@@ -72,6 +77,8 @@ wait_for_sql($node, 'SELECT count(*) = 0 FROM pg_index WHERE NOT indisvalid', 't
 is(sql($rows), $before, 'the rows that were moved are unchanged');
 is($worker->query_safe("SELECT queen.acknowledge($delivery)"), 't', 'a receipt is still valid in the session that knew its row');
 is(sql(q{SELECT string_agg(message::text, '') FROM queen.dequeue('jobs', 10)}), '2345', 'jobs keep their order');
+is(sql(q{SELECT string_agg(message::text, '') FROM queen.dequeue('retries', 10)}), '12345', '... also those that are due at the same time');
+is(sql("SELECT count(payload) FROM queen.follow('log', after => '$position')"), '0', 'a follower does not get a moved message again');
 is(sql(q{SELECT payload = bytes FROM queen.pop('log'), noise}), 't', 'the log delivers its message');
 is(sql('SELECT count(*) FROM queen.verify()'), '0', 'verify finds nothing');
 sql(q{SELECT bt_index_check(indexrelid, true) FROM pg_index WHERE indrelid IN ('queen.messages'::regclass, 'queen.log_segments'::regclass)});

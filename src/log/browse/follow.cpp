@@ -223,7 +223,12 @@ find_range(Following *following, const PartitionRow *partition, int64 *from, int
 	const bool is_held = held != position->held.end() && held->partition_id == partition->partition_id;
 	IndexScan *scan = &following->segment_scan;
 	const auto has_segment = [&](const Moment *moment) {
-		return moment_has_segment(moment, &following->now, &following->segments, scan->slot);
+		bool in_doubt = false;
+		const bool has = moment_has_segment(moment, &following->now, &following->segments, scan->slot, &in_doubt);
+
+		if (in_doubt && moment == &position->done)
+			note_missed(following, psprintf("Partition \"%s\" has been rewritten at its position.", partition->name));
+		return has;
 	};
 	LogStart start;
 

@@ -23,6 +23,9 @@ constexpr int64 min_wraparound = 6 * USECS_PER_HOUR;
 /* Commits are not replayed exactly in the order of their times. */
 constexpr int64 max_commit_disorder = USECS_PER_SEC;
 
+/* From the time in a segment to its commit. */
+constexpr int64 usual_commit_time = USECS_PER_SEC;
+
 /* The latest 64-bit id up to `newest` that has these lower bits. */
 int64
 widen(TransactionId xid, int64 newest)
@@ -70,7 +73,7 @@ raw_xmin(TupleTableSlot *slot)
 	return xmin;
 }
 
-/* The transaction that pushed a segment which queen.erase has rewritten. Invalid once that version has been pruned. */
+/* The transaction that pushed a segment which was erased from or moved. Invalid once that version has been pruned. */
 TransactionId
 pusher_of(const SegmentTable *segments, TupleTableSlot *slot)
 {
@@ -175,7 +178,8 @@ flush_commit_of(TupleTableSlot *slot)
 }
 
 bool
-moment_has_segment(const Moment *moment, const Moment *now, const SegmentTable *segments, TupleTableSlot *slot)
+moment_has_segment(const Moment *moment, const Moment *now, const SegmentTable *segments, TupleTableSlot *slot,
+				   bool *in_doubt)
 {
 	const TimestampTz created_at = slot_int8(slot, segment_col_created_at);
 	TransactionId xmin = raw_xmin(slot);
@@ -194,7 +198,13 @@ moment_has_segment(const Moment *moment, const Moment *now, const SegmentTable *
 	if ((infomask & HEAP_UPDATED) == 0)
 		return false;
 	xmin = pusher_of(segments, slot);
-	return TransactionIdIsValid(xmin) ? had_ended(moment, widen(xmin, now->xmax - 1)) : created_at <= moment->at;
+	if (TransactionIdIsValid(xmin))
+		return had_ended(moment, widen(xmin, now->xmax - 1));
+	if (created_at > moment->at)
+		return false;
+	*in_doubt = moment->at < now->at - follower_absence &&
+				(moment->running.count > 0 || created_at > moment->at - usual_commit_time);
+	return true;
 }
 
 bool

@@ -40,8 +40,15 @@ void moment_forget_ids(Moment *moment, const Moment *now);
 /* Make sure that no crash undoes the committed segment in the slot. Writes only if its commit was asynchronous. */
 void flush_commit_of(TupleTableSlot *slot);
 
-/* Had the push of the segment in the slot been committed at that moment? now's snapshot must see the segment. */
-bool moment_has_segment(const Moment *moment, const Moment *now, const SegmentTable *segments, TupleTableSlot *slot);
+/* A follower that has not called for so long is told about a doubt. The compactor moves only older segments. */
+inline constexpr int64 follower_absence = 30 * USECS_PER_SEC;
+
+/*
+ * Had the push of the segment in the slot been committed at that moment? now's snapshot must see the segment. Sets
+ * *in_doubt if only its time says so, and its commit may have been under way.
+ */
+bool moment_has_segment(const Moment *moment, const Moment *now, const SegmentTable *segments, TupleTableSlot *slot,
+						bool *in_doubt);
 
 /*
  * Add a queue's partitions that were pushed to between two moments, and perhaps others. Returns false if the push feed
