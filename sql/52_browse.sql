@@ -47,7 +47,7 @@ Arguments:
   max_rows: the maximum number of messages; the next call returns the rest
   max_examined: the maximum number of messages that are tested, and of partitions that are looked at in vain; the next call does the rest
 
-A follower does not keep messages from being deleted. If it may have missed some, because of retention, a purge, a failover that has lost commits, a restore or damage, the call goes on with a WARNING, and "missed" is true. A position survives a crash, because the call flushes the WAL. A position from a server that is ahead of this standby is an error (55000).';
+A follower does not keep messages from being deleted. If it may have missed some, because of retention, a purge, a failover that has lost commits, a restore, damage, or rows that were erased from or moved during a long absence, the call goes on with a WARNING, and "missed" is true. A position survives a crash, because the call flushes the WAL. A position from a server that is ahead of this standby is an error (55000).';
 
 CREATE FUNCTION queen.list_partitions(queue text, max_rows integer DEFAULT 100, prefix text DEFAULT NULL,
 	consumer_group text DEFAULT NULL, after text DEFAULT NULL,

@@ -34,6 +34,11 @@ advice_for(SpaceObstacle obstacle)
 		case SpaceObstacle::standby:
 			return {"Shrinking it could cancel a query on a standby.",
 					"The space is returned after that query has ended. pg_stat_queen_storage names the standby."};
+		case SpaceObstacle::no_feedback:
+			return {
+				"Shrinking it could stall the queries of a standby, which does not report them.",
+				"Set hot_standby_feedback = on there. If no standby runs long queries on queen's tables, you can set "
+				"queen.reclaim_space = always instead."};
 		case SpaceObstacle::snapshot:
 			return {"A long transaction keeps it from being shrunk.",
 					"The space is returned after that transaction has ended. pg_stat_queen_storage names it."};

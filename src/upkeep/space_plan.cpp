@@ -25,7 +25,18 @@ constexpr int64 never = PG_INT64_MAX;
 constexpr int64 usual_row_size = 500;
 constexpr int64 chunk_size = BLCKSZ / 4;
 
-constinit bool setting_reclaim_space = true;
+enum ReclaimSpace : int
+{
+	reclaim_off,
+	reclaim_on,
+	reclaim_always,
+};
+
+constexpr config_enum_entry reclaim_options[] = {{"off", reclaim_off},		 {"on", reclaim_on},
+												 {"always", reclaim_always}, {"false", reclaim_off, true},
+												 {"true", reclaim_on, true}, {}};
+
+constinit int setting_reclaim_space = reclaim_on;
 
 CacheKey
 key_of(Table table)
@@ -114,9 +125,11 @@ plan(TableWatch *watch, const TableUsage &usage, TransactionId oldest, int64 now
 void
 space_init()
 {
-	DefineCustomBoolVariable("queen.reclaim_space", "Returns unused space of queen's tables to the operating system.",
-							 "A background worker truncates tables and rebuilds indexes that are mostly empty.",
-							 &setting_reclaim_space, true, PGC_SIGHUP, 0, nullptr, nullptr, nullptr);
+	DefineCustomEnumVariable("queen.reclaim_space", "Returns unused space of queen's tables to the operating system.",
+							 "A background worker truncates tables and rebuilds indexes that are mostly empty. "
+							 "With \"always\", it also does so beside a standby without hot_standby_feedback.",
+							 &setting_reclaim_space, reclaim_on, reclaim_options, PGC_SIGHUP, 0, nullptr, nullptr,
+							 nullptr);
 	Watches::init("queen space");
 	disk_reserve_init();
 }
@@ -124,7 +137,13 @@ space_init()
 bool
 space_is_reclaimed()
 {
-	return setting_reclaim_space && setting_maintain_interval > 0 && Watches::exists();
+	return setting_reclaim_space != reclaim_off && setting_maintain_interval > 0 && Watches::exists();
+}
+
+bool
+space_is_always_reclaimed()
+{
+	return setting_reclaim_space == reclaim_always;
 }
 
 bool
@@ -169,7 +188,7 @@ space_work_due()
 
 			if (counts)
 				count_writes(watch, usage, now);
-			if (!setting_reclaim_space)
+			if (setting_reclaim_space == reclaim_off)
 				watch->work = SpaceWork::none;
 			else if (counts || watch->work == SpaceWork::none)
 			{

@@ -22,6 +22,7 @@ enum class SpaceObstacle : uint8
 {
 	none,
 	standby,
+	no_feedback,
 	snapshot,
 	lock,
 	fixed_rows,
@@ -58,6 +59,9 @@ void space_work_ended(Table table, SpaceWork work, SpaceObstacle obstacle);
 
 /* Do the settings allow it? */
 bool space_is_reclaimed();
+
+/* Also beside a standby that does not report its queries? */
+bool space_is_always_reclaimed();
 
 } // namespace queen
 

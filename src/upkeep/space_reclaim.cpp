@@ -103,20 +103,31 @@ mark_the_present()
 	return mark;
 }
 
+/* Is there no standby for which the condition holds? Other receivers of WAL replay nothing, or have a logical slot. */
 bool
-standbys_are_past(TransactionId mark)
+no_standby(const char *condition)
 {
-	const char *query =
-		psprintf("SELECT FROM pg_stat_replication r LEFT JOIN pg_replication_slots s ON s.active_pid = r.pid "
-				 "WHERE age(coalesce(r.backend_xmin, s.xmin)) >= age('%u'::xid)",
-				 mark);
+	const char *query = psprintf(
+		"SELECT FROM pg_stat_replication r LEFT JOIN pg_replication_slots s ON s.active_pid = r.pid, "
+		"coalesce(r.backend_xmin, s.xmin) AS reported WHERE r.replay_lsn IS NOT NULL AND s.plugin IS NULL AND %s",
+		condition);
 
 	(void) SPI_connect();
 
-	const bool past = SPI_execute(query, true, 1) == SPI_OK_SELECT && SPI_processed == 0;
+	const bool none = SPI_execute(query, true, 1) == SPI_OK_SELECT && SPI_processed == 0;
 
 	(void) SPI_finish();
-	return past;
+	return none;
+}
+
+/* Without feedback, any lock may hit a query. On a full disk, that is the lesser harm. */
+bool
+may_lock_on_standbys(const TableUsage &usage)
+{
+	bool may = space_is_always_reclaimed() || usage.disk.is_low();
+
+	in_transaction([&] { may = may || no_standby("reported IS NULL"); });
+	return may;
 }
 
 /* A standby replays exclusive locks, and cancels the queries that are in their way. Wait for those that run now. */
@@ -125,7 +136,7 @@ await_standbys()
 {
 	const TransactionId mark = mark_the_present();
 
-	return keep_trying(100, [&] { return standbys_are_past(mark); });
+	return keep_trying(100, [&] { return no_standby(psprintf("age(reported) >= age('%u'::xid)", mark)); });
 }
 
 /* Wait until VACUUM can remove all rows that are deleted now. That includes the wait for standbys. */
@@ -234,6 +245,8 @@ work_on(Table table, SpaceWork work)
 
 	if (!measure(table, &before))
 		return SpaceObstacle::lock;
+	if (work == SpaceWork::shrink && !may_lock_on_standbys(before))
+		return SpaceObstacle::no_feedback;
 	/* VACUUM may have to extend the free space and visibility maps */
 	disk_reserve_rescue();
 	run_command("VACUUM (TRUNCATE off, INDEX_CLEANUP on)", before.heap.name);

@@ -56,6 +56,13 @@ $report->quit;
 wait_for_sql($node, $is_small, 'the truncation');
 $node->wait_for_catchup($standby);
 is($standby->safe_psql('postgres', $is_small), 't', 'after the query, both servers get the space back');
+
+$standby->safe_psql('postgres', 'ALTER SYSTEM SET hot_standby_feedback = off; SELECT pg_reload_conf()');
+wait_for_sql($node, 'SELECT backend_xmin IS NULL FROM pg_stat_replication', 'the end of the feedback');
+bloat('');
+is_kept('does not report', 'nothing is truncated beside a standby without feedback');
+reclaim('always');
+ok($node->poll_query_until('postgres', $is_small), '... unless the setting allows it');
 $standby->stop;
 
 bloat(q{SELECT queen.enqueue('last', '1')});
