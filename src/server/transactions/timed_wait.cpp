@@ -20,24 +20,31 @@ struct StandbyWatch
 {
 	TimestampTz limit; /* to which the timeout may be postponed; 0: not at all */
 	TimestampTz checked_at;
-	XLogRecPtr awaited; /* at that time */
-	bool is_first_check;
+	XLogRecPtr newest_awaited; /* at that time; before the first check, any commit counts */
 };
 
 constinit volatile StandbyWatch watch = {};
 constinit TimeoutId watch_timeout = MAX_TIMEOUTS;
 
-/* The oldest commit of this database that waits for a standby. Without a lock: a wrong answer costs one interval. */
-XLogRecPtr
-oldest_awaited_commit()
+/*
+ * Has a commit of this database waited for a standby since the last check? It need not be the oldest of that time, which
+ * its client may have cancelled. Without a lock: a wrong answer costs one interval.
+ */
+bool
+check_for_stall()
 {
-	XLogRecPtr oldest = InvalidXLogRecPtr;
+	XLogRecPtr newest = InvalidXLogRecPtr;
+	bool is_stalled = false;
 
 	for (const volatile PGPROC &process : std::span(ProcGlobal->allProcs, (Size) MaxBackends))
 		if (const XLogRecPtr commit = process.waitLSN;
 			commit != InvalidXLogRecPtr && process.pid != 0 && process.databaseId == MyDatabaseId)
-			oldest = oldest == InvalidXLogRecPtr ? commit : Min(oldest, commit);
-	return oldest;
+		{
+			is_stalled |= commit <= watch.newest_awaited;
+			newest = Max(newest, commit);
+		}
+	watch.newest_awaited = newest;
+	return is_stalled;
 }
 
 /* Runs in the handler of SIGALRM, which calls it only while the list of timeouts is consistent. */
@@ -45,10 +52,8 @@ void
 postpone_if_stalled()
 {
 	const TimestampTz now = GetCurrentTimestamp();
-	const XLogRecPtr awaited = oldest_awaited_commit();
 
-	if (awaited != InvalidXLogRecPtr && (watch.is_first_check || awaited == watch.awaited) &&
-		get_timeout_active(LOCK_TIMEOUT))
+	if (check_for_stall() && get_timeout_active(LOCK_TIMEOUT))
 	{
 		const TimestampTz end = get_timeout_finish_time(LOCK_TIMEOUT);
 		const TimestampTz later = Min(end + (now - watch.checked_at), watch.limit);
@@ -57,8 +62,6 @@ postpone_if_stalled()
 			enable_timeout_at(LOCK_TIMEOUT, later);
 	}
 	watch.checked_at = now;
-	watch.awaited = awaited;
-	watch.is_first_check = false;
 }
 
 /* Our own workers commit asynchronously, and have other queues to serve. */
@@ -87,7 +90,7 @@ set_watch_limit(TimestampTz limit)
 		const int interval_ms = Min(setting_flush_timeout / 4 + 1, max_interval_ms);
 
 		watch.checked_at = GetCurrentTimestamp();
-		watch.is_first_check = true;
+		watch.newest_awaited = PG_UINT64_MAX;
 		enable_timeout_every(watch_timeout, TimestampTzPlusMilliseconds(watch.checked_at, interval_ms), interval_ms);
 	}
 }
