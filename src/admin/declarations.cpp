@@ -129,6 +129,11 @@ audit_shorter_retention(const QueueRow *before, const QueueRow *after)
 	compare("completed_retention", &QueueOptions::completed_retention);
 	compare("dead_retention", &QueueOptions::dead_retention);
 	compare("group_expiry", &QueueOptions::group_expiry);
+	/* here, off keeps nothing */
+	if (const int64 kept = Max(after->options.keep_finished, 0); kept < before->options.keep_finished)
+		audit_queue(psprintf("lowered keep_finished to %s for", interval_text(kept)), name_from_cstring(after->name));
+	if (before->options.on_expiry != OnExpiry::remove && after->options.on_expiry == OnExpiry::remove)
+		audit_queue("stopped keeping expired jobs of", name_from_cstring(after->name));
 }
 
 } // namespace

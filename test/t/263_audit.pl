@@ -33,7 +33,7 @@ is(logged(q{
 	SELECT queen.fail(message_id, receipt) FROM queen.dequeue('w', 4);
 	SELECT queen.cancel_job('w', queen.enqueue('w', '0')), queen.cancel('l', 't1'), queen.cancel_prefix('l', 't2');
 	SELECT count(*) FROM queen.pop('l', 'g', auto_ack => true);
-	SELECT queen.seek('l', 'g', 0), queen.configure('w', '{"message_ttl": "2 h"}'), queen.purge_dead('l'), queen.drop_queue('none');
+	SELECT queen.seek('l', 'g', 0), queen.configure('w', '{"message_ttl": "2 h", "keep_finished": "1 h", "on_expiry": "dead"}'), queen.purge_dead('l'), queen.drop_queue('none');
 	CREATE TABLE mine (); TRUNCATE mine}), '', 'routine calls, and those that destroy nothing');
 is(logged("BEGIN; SELECT queen.drop_queue('w'); ROLLBACK"), '', 'a rollback');
 is(logged("BEGIN; SELECT queen.skip('l', 'g', 'Default'); SAVEPOINT a; SAVEPOINT b; SELECT queen.drop_queue('w'); RELEASE b; ROLLBACK TO a; COMMIT"),
@@ -48,6 +48,8 @@ foreach my $case (
 	[ "SELECT queen.seek('l', 'h', 3, 'Default')", 'moved consumer group "h" past messages of queue "l"' ],
 	[ "SELECT queen.unsubscribe(NULL, 'h')", 'removed consumer group "h" of queue "l"' ],
 	[ q{SELECT queen.configure('l', '{}'), queen.configure('l', '{"retention": "1 h"}')}, 'lowered retention to 01:00:00 for queue "l"' ],
+	[ q{SELECT queen.configure('w', '{"keep_finished": null}')}, 'lowered keep_finished to 00:00:00 for queue "w"' ],
+	[ q{SELECT queen.configure('w', '{"on_expiry": "delete"}')}, 'stopped keeping expired jobs of queue "w"' ],
 	[ "SELECT queen.purge_queue('w')", 'purged queue "w"' ],
 	[ "SELECT queen.drop_queue('w')", 'dropped queue "w"' ],
 	[ 'TRUNCATE queen.dead_letters', 'truncated table "queen.dead_letters" of all queues' ])
