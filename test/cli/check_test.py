@@ -76,6 +76,18 @@ def few_slots(db: Database) -> None:
 
 
 @test
+def old_version(db: Database) -> None:
+    """before an update, it names a publication that would stop the queues; with Patroni, it avoids ALTER SYSTEM"""
+    uninstall(db)
+    db.sql("CREATE EXTENSION queen VERSION '1.2'; CREATE PUBLICATION p FOR TABLE queen.messages WHERE (priority = 2)")
+    found = findings(db, "-d", f"dbname={db.name} application_name=Patroni", status=ATTENTION)
+    equal(list(found), ["filtered_publication", "not_preloaded", "memory", "update_needed"])
+    contains(found["not_preloaded"], "patronictl edit-config")
+    db.sql("ALTER PUBLICATION p SET (publish = 'insert')")
+    assert "filtered_publication" not in findings(db, status=ATTENTION)
+
+
+@test
 def no_files(db: Database) -> None:
     """without the files it names the package, or says that the service will not take it"""
     uninstall(db)

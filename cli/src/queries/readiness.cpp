@@ -88,6 +88,14 @@ constexpr Sql readiness_rules[] = {
 		'Create the extension on each subscriber first, or publish only your own tables or schemas.'
 	FROM pg_publication WHERE puballtables OR oid IN (SELECT pnpubid FROM pg_publication_namespace WHERE pnnspid = to_regnamespace('queen')))sql",
 
+	/* from 1.3 on, queen.list_problems() tells for certain */
+	R"sql('warning', 'filtered_publication', format('Publication "%s" has a row filter or column list for table %s', pubname, prrelid::regclass),
+		'Unless that suits the table''s replica identity, updates and deletes fail once the server runs the library of version 1.3.',
+		'Publish only inserts, or remove the row filter or column list.'
+	FROM server, pg_publication p JOIN pg_publication_rel ON prpubid = p.oid JOIN pg_class c ON c.oid = prrelid
+	WHERE installed IN ('1.0', '1.1', '1.2') AND relnamespace = to_regnamespace('queen') AND (pubupdate OR pubdelete)
+		AND (prqual IS NOT NULL AND relreplident <> 'f' OR prattrs IS NOT NULL))sql",
+
 	R"sql('warning', 'decoded_tables', format('Replication slot "%s" may receive the tables of queen', slot_name),
 		format('Its plugin %s uses no publication, so its reader may get every message.', plugin), 'Make the reader leave out the schema queen.'
 	FROM pg_replication_slots WHERE database = current_database() AND plugin <> 'pgoutput')sql",
@@ -129,6 +137,7 @@ constexpr Sql readiness_rules[] = {
 			WHEN libraries IS NULL THEN 'Add queen to the libraries in shared_preload_libraries, and restart the server.'
 			WHEN is_on_command_line THEN format('Restart the server with -c shared_preload_libraries=%L on its command line.', plain)
 			WHEN has_patroni THEN format('Set shared_preload_libraries to %L with "patronictl edit-config", and restart the members.', plain)
+			WHEN current_setting('allow_alter_system', true) = 'off' THEN format('Set shared_preload_libraries = %L in the server''s configuration, and restart it.', plain)
 			ELSE format('Run ALTER SYSTEM SET shared_preload_libraries = %s; and restart the server.', quoted) END
 	FROM server, LATERAL (SELECT string_agg(l, ',' ORDER BY n), string_agg(quote_literal(l), ', ' ORDER BY n)
 		FROM unnest(library_list || '{queen}') WITH ORDINALITY u (l, n)) wanted (plain, quoted)
