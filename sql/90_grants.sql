@@ -84,5 +84,7 @@ GRANT EXECUTE ON FUNCTION queen.stat_queue_states(), queen.stat_group_states(tex
 -- pg_dump reads an extension's sequences even with --schema-only. The tables stay closed, so a dump with their data fails rather than
 -- omits it. These are ordinary grants, as after an update, where one of the extension's own would hide earlier grants from pg_dump.
 CREATE FUNCTION queen.run_outside_extension(statement text) RETURNS void LANGUAGE C STRICT AS 'MODULE_PATHNAME', 'queen_run_outside_extension';
-SELECT queen.run_outside_extension('GRANT USAGE ON SCHEMA queen TO pg_database_owner; GRANT SELECT ON ALL SEQUENCES IN SCHEMA queen TO pg_database_owner');
+SELECT queen.run_outside_extension('GRANT USAGE ON SCHEMA queen TO pg_database_owner;
+	GRANT SELECT ON queen.queue_ids, queen.partition_ids, queen.group_ids, queen.dead_ids, queen.dropped_ids, queen.message_orders, queen.channel_secret
+	TO pg_database_owner');
 DROP FUNCTION queen.run_outside_extension(text);

@@ -48,5 +48,7 @@ $$;
 -- Roles get the functions that queen.list_rights() has added to their rights. pg_dump would leave out grants that an update makes.
 CREATE FUNCTION pg_temp.run_outside_extension(statement text) RETURNS void LANGUAGE C STRICT AS 'MODULE_PATHNAME', 'queen_run_outside_extension';
 SELECT pg_temp.run_outside_extension('SELECT queen.update_grants()');
-SELECT pg_temp.run_outside_extension('GRANT USAGE ON SCHEMA queen TO pg_database_owner; GRANT SELECT ON ALL SEQUENCES IN SCHEMA queen TO pg_database_owner');
+SELECT pg_temp.run_outside_extension('GRANT USAGE ON SCHEMA queen TO pg_database_owner;
+	GRANT SELECT ON queen.queue_ids, queen.partition_ids, queen.group_ids, queen.dead_ids, queen.dropped_ids, queen.message_orders, queen.channel_secret
+	TO pg_database_owner');
 DROP FUNCTION pg_temp.run_outside_extension(text);
