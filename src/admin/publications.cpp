@@ -5,7 +5,6 @@
  */
 #include "admin/publications.h"
 
-#include "server/tables/table_access.h"
 #include "server/transactions/subtransaction.h"
 
 namespace queen
@@ -19,7 +18,7 @@ enum PublishedColumn : int
 	col_publication = 1,
 	col_table,
 	col_is_implied,
-	col_may_block,
+	col_may_lose,
 	col_idle_slot,
 };
 
@@ -52,7 +51,7 @@ has_publications()
 	return found;
 }
 
-/* Why the server refuses to change the table's rows, or null. */
+/* Why the executor would refuse to change the table's rows, or null. Our own writes go on, or the queues would stop. */
 const char *
 refusal_of(Oid table_id)
 {
@@ -62,7 +61,8 @@ refusal_of(Oid table_id)
 
 		if (table == nullptr)
 			return;
-		check_replica_identity(table);
+		CheckCmdReplicaIdentity(table, CMD_UPDATE);
+		CheckCmdReplicaIdentity(table, CMD_DELETE);
 		table_close(table, AccessShareLock);
 	});
 
@@ -89,11 +89,11 @@ implied_tables(const char *publication, const char *idle_slot)
 }
 
 PublicationHazard
-blocked_table(const char *publication, Oid table, const char *refusal)
+filtered_table(const char *publication, Oid table, const char *refusal)
 {
 	const char *name = quote_qualified_identifier(get_namespace_name(get_rel_namespace(table)), get_rel_name(table));
 
-	return {publication, psprintf("blocks updates and deletes in table %s", name), refusal,
+	return {publication, psprintf("can lose updates and deletes of table %s", name), refusal,
 			"Publish only inserts, remove the row filter or column list, or change the table's REPLICA IDENTITY.",
 			true};
 }
@@ -133,8 +133,8 @@ publication_hazards(const char *publication)
 			hazards.append(implied_tables(name, value(col_idle_slot)));
 			last_implied = name;
 		}
-		if (const char *refusal = *value(col_may_block) == 't' ? refusal_of(table) : nullptr)
-			hazards.append(blocked_table(name, table, refusal));
+		if (const char *refusal = *value(col_may_lose) == 't' ? refusal_of(table) : nullptr)
+			hazards.append(filtered_table(name, table, refusal));
 	}
 	(void) SPI_finish();
 	AtEOXact_GUC(true, settings);

@@ -1,5 +1,5 @@
 /*
- * publications.h: publications of the extension's tables that can stop a subscriber, or the queues.
+ * publications.h: publications of the extension's tables that can stop a subscriber, or keep changes from it.
  */
 #ifndef QUEEN_ADMIN_PUBLICATIONS_H
 #define QUEEN_ADMIN_PUBLICATIONS_H
@@ -15,8 +15,8 @@ struct PublicationHazard
 	const char *predicate; /* of a sentence about it */
 	const char *detail;
 	const char *hint;
-	bool blocks_changes; /* otherwise it has the tables without naming them */
-	bool has_idle_slot;	 /* a subscriber of this database is not connected */
+	bool loses_changes; /* otherwise it has the tables without naming them */
+	bool has_idle_slot; /* a subscriber of this database is not connected */
 };
 
 /* Those of one publication, or of all if it is null. Raises. */

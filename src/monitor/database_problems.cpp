@@ -28,8 +28,8 @@ database_problems_find(LocalArray<Problem> *problems, bool sees_errors)
 		/* subscribers that have the tables take no harm, and stay connected */
 		const Severity of_implied = hazard.has_idle_slot ? Severity::warning : Severity::notice;
 
-		problems->append({hazard.blocks_changes ? Severity::critical : of_implied,
-						  hazard.blocks_changes ? "blocking_publication" : "published_tables",
+		problems->append({hazard.loses_changes ? Severity::critical : of_implied,
+						  hazard.loses_changes ? "filtered_publication" : "published_tables",
 						  psprintf("Publication \"%s\" %s", hazard.publication, hazard.predicate), hazard.detail,
 						  hazard.hint});
 	}

@@ -77,7 +77,7 @@ def few_slots(db: Database) -> None:
 
 @test
 def old_version(db: Database) -> None:
-    """before an update, it names a publication that would stop the queues; with Patroni, it avoids ALTER SYSTEM"""
+    """before an update, it names a publication that can lose changes; with Patroni, it avoids ALTER SYSTEM"""
     uninstall(db)
     db.sql("CREATE EXTENSION queen VERSION '1.2'; CREATE PUBLICATION p FOR TABLE queen.messages WHERE (priority = 2)")
     found = findings(db, "-d", f"dbname={db.name} application_name=Patroni", status=ATTENTION)

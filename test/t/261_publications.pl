@@ -40,14 +40,13 @@ like($said->('ALTER PUBLICATION p SET TABLES IN SCHEMA queen'), $warning, 'but o
 
 foreach my $limit ('(priority)', 'WHERE (priority = 2)')
 {
-	like($said->("ALTER PUBLICATION p SET TABLE queen.messages $limit"), qr/WARNING:  publication "p" blocks updates and deletes in table queen.messages/,
+	like($said->("ALTER PUBLICATION p SET TABLE queen.messages $limit"), qr/WARNING:  publication "p" can lose updates and deletes of table queen.messages/,
 		"$limit: a publication that would lose changes warns");
-	like($problems->(), qr/^critical\|blocking_publication\|Publication "p"/, '… is a problem');
-	like($said->($job), qr/ERROR:  cannot update table "messages"/, '… and the change is refused');
+	like($problems->(), qr/^critical\|filtered_publication\|Publication "p"/, '… is a problem');
+	is($said->($job), '', '… and the queues go on');
 }
 $said->("ALTER PUBLICATION p SET (publish = 'insert, delete')");
-like($said->("SELECT queen.dequeue('q')"), qr/cannot delete from table/, 'no job is delivered that could not be completed');
-like($said->("SELECT queen.cancel_jobs('q', state => 'ready')"), qr/cannot delete from table/, 'a plain deletion is refused, too');
+like($problems->(), qr/filtered_publication/, 'a filter on deletes alone is a problem, too');
 is($said->("ALTER PUBLICATION p SET (publish = 'insert'); $job") . $problems->(), '', 'inserts may be filtered');
 $sql->("ALTER TABLE queen.messages REPLICA IDENTITY FULL; ALTER PUBLICATION p SET (publish = 'insert, update, delete'); $slot; $job");
 is($changes->() . $problems->(), 'IUD', 'with a full replica identity, all changes are published');

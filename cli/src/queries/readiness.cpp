@@ -90,7 +90,7 @@ constexpr Sql readiness_rules[] = {
 
 	/* from 1.3 on, queen.list_problems() tells for certain */
 	R"sql('warning', 'filtered_publication', format('Publication "%s" has a row filter or column list for table %s', pubname, prrelid::regclass),
-		'Unless that suits the table''s replica identity, updates and deletes fail once the server runs the library of version 1.3.',
+		'Unless that suits the table''s replica identity, its subscribers miss updates and deletes.',
 		'Publish only inserts, or remove the row filter or column list.'
 	FROM server, pg_publication p JOIN pg_publication_rel ON prpubid = p.oid JOIN pg_class c ON c.oid = prrelid
 	WHERE installed IN ('1.0', '1.1', '1.2') AND relnamespace = to_regnamespace('queen') AND (pubupdate OR pubdelete)

@@ -234,15 +234,6 @@ write_heap(Relation table, Write write)
 		PopActiveSnapshot();
 }
 
-void
-check_replica_identity(Relation table)
-{
-	if (!XLogLogicalInfoActive())
-		return;
-	CheckCmdReplicaIdentity(table, CMD_UPDATE);
-	CheckCmdReplicaIdentity(table, CMD_DELETE);
-}
-
 /* After an insertion. */
 static void
 insert_index_entries(TableWriter *writer, TupleTableSlot *slot)
@@ -362,7 +353,6 @@ update_locked(TableWriter *writer, ItemPointer tid)
 	/* in other tables, most updates stay in their page */
 	if (is_table(writer->table, Table::messages))
 		disk_before_growth(writer->table);
-	check_replica_identity(writer->table);
 	if (writer->altered != nullptr && !altered_before_update(writer->altered, tid, writer->slot))
 		return;
 	write_heap(writer->table,
@@ -455,7 +445,6 @@ delete_from_altered(Relation table, ItemPointer tid, Snapshot snapshot, bool wai
 void
 delete_row_seen(Relation table, ItemPointer tid, Snapshot snapshot)
 {
-	check_replica_identity(table);
 	if (table_is_altered(table))
 		(void) delete_from_altered(table, tid, snapshot, true);
 	else
@@ -475,7 +464,6 @@ try_delete(Relation table, ItemPointer tid, Snapshot snapshot, bool wait)
 	TM_FailureData failure;
 	TM_Result result;
 
-	check_replica_identity(table);
 	if (table_is_altered(table))
 		return delete_from_altered(table, tid, snapshot, wait);
 

@@ -170,12 +170,6 @@ void wait_for_row_owner(IndexScan *scan);
 /* Copy the first columns of a row into the current memory context. */
 void copy_columns(TupleTableSlot *slot, int columns, Datum *values, bool *nulls);
 
-/*
- * Raise, as the executor does, if a publication would lose updates or deletes of the table. Either kind of change checks
- * for both, so that no message is delivered that could not be completed.
- */
-void check_replica_identity(Relation table);
-
 } // namespace queen
 
 #endif
