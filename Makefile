@@ -11,7 +11,7 @@
 #   make check-assert          regression, isolation and TAP tests on a server with assertions, which it builds once; VALGRIND=1
 #   make check-release         all versions of PostgreSQL, fresh systems, packages and upgrades; root only, takes hours
 #   make check-versions        check on PostgreSQL 15 to 19, each on a fresh system; root only (see tools/versions.sh)
-#   make check-cross           build for ARM and macOS, and run the regression tests on an emulated ARM (see tools/cross.sh)
+#   make check-cross           build for ARM and macOS, and run some regression tests on an emulated ARM (see tools/cross.sh)
 #   make deb dist              Debian packages for each PostgreSQL that is here, and for the program; an archive for PGXN
 #   make bench-core            what the calls of src/core/hotlist cost, in pairs of taking and releasing a lock; no server
 #   make lint tidy format unit the parts

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # cross.sh [TARGET…]: builds queen and queen_cluster for other machines, with the Makefile, unoptimised, in build/cross.
 #
-#   arm                  Linux on 64-bit ARM, for Debian's server of that architecture. The regression tests, or TESTS, then run
+#   arm                  Linux on 64-bit ARM, for Debian's server of that architecture. Four regression tests, or TESTS, then run
 #                        on it under QEMU, which shows an unsigned char, but not ARM's weaker ordering of memory accesses.
 #   macos-15, macos-18   Apple silicon. There, int64 is long up to PostgreSQL 17, and long long from 18 on. Nothing is run. The
 #                        system's headers are zig's, and the server's are Debian's, adjusted. Needs micromamba.
@@ -47,7 +47,7 @@ get_server() {
 build() { mkdir -p "build/cross/$target" && mk -s -k -C "build/cross/$target" -f ../../../Makefile "${unoptimized[@]}" "$@"; }
 
 arm() {
-	local root bin cross tests=("--schedule=$work/test/regress.schedule")
+	local root bin cross tests
 	get_server "$PG_MAJOR" || return
 	bin=$root/usr/lib/postgresql/$PG_MAJOR/bin
 	cross=("PG_CONFIG=$bin/pg_config" CC=aarch64-linux-gnu-gcc CXX=aarch64-linux-gnu-g++ "DESTDIR=$work")
@@ -55,13 +55,14 @@ arm() {
 	build "${cross[@]}" install-for-tests && mk -s -B -C "$work/test/modules/queen_test" "${cross[@]}" install || return
 	say "ok queen and queen_cluster build for ARM"
 
-	[ -z "${TESTS:-}" ] || read -ra tests <<<"$TESTS"
+	# emulation is slow; these use both kinds of queue, and text beyond ASCII
+	read -ra tests <<<"${TESTS:-pop odd_names cron workqueue}"
 	ln -sf "$(pg --bindir)"/{psql,pg_ctl,pg_dump} "$work$bin"
 	install -d -o "$(tools/as_user.sh --name)" "$work/out" && cd "$work/out" || return
 	"$TOP/tools/as_user.sh" "$(dirname "$(pg --pgxs)")/../test/regress/pg_regress" --bindir="$work$bin" --inputdir=../test \
 		--temp-instance="$PWD/instance" --temp-config=../test/{regress,hotlist}.conf --no-locale --encoding=UTF8 "${tests[@]}" ||
 		{ head -n 300 regression.diffs && tail log/*.log; return 1; }
-	say "ok the regression tests pass on an emulated ARM"
+	say "ok the regression tests ${tests[*]} pass on an emulated ARM"
 }
 
 # stub ELF_FILE OPTION…: a Mach-O file that exports the same names, so that the linker notices any other that we need
@@ -80,6 +81,7 @@ make_sdk() {
 	cp -p "$sdk"/include/server/{port/darwin.h,pg_config_os.h}
 	sed -i -E '/define (ENABLE_NLS|ENABLE_GSS|USE_OPENSSL|USE_ICU|USE_LIBURING|HAVE_POSIX_FA[A-Z]*|HAVE_SYNC_FILE_RANGE|HAVE_SYNCFS) /d
 		s/(HAVE_DECL_STRL(CAT|CPY)) 0/\1 1/; s/(PG_[CX_]*PRINTF_ATTRIBUTE) gnu_printf/\1 printf/' "$sdk/include/server/pg_config.h"
+	touch -r "$sdk"/include/server/{postgres,pg_config}.h # or clang would refuse the precompiled header of the last run
 	cp "$lib"/libc/darwin/libSystem.tbd "$sdk/lib"
 	ln -sf "$(command -v ld.lld)" "$sdk/ld64.lld"
 	# "zig c++" would choose the linker's options itself, and knows no -bundle
