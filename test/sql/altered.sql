@@ -152,8 +152,8 @@ ALTER DEFAULT PRIVILEGES GRANT ALL ON ROUTINES TO regress_schema_owner;
 ALTER DEFAULT PRIVILEGES GRANT ALL ON TYPES TO regress_schema_owner;
 ALTER DEFAULT PRIVILEGES GRANT USAGE ON SCHEMAS TO regress_schema_owner;
 CREATE EXTENSION queen;
-SELECT nspname, a FROM pg_namespace, aclexplode(nspacl) a WHERE nspname = 'queen' AND a.grantee NOT IN (nspowner, 'pg_monitor'::regrole);
-SELECT c.oid::regclass, a FROM pg_class c, aclexplode(relacl) a WHERE relnamespace = 'queen'::regnamespace AND a.grantee NOT IN (relowner, 'pg_monitor'::regrole);
+SELECT nspname, a.grantee::regrole, a.privilege_type FROM pg_namespace, aclexplode(nspacl) a WHERE nspname = 'queen' AND a.grantee NOT IN (nspowner, 'pg_monitor'::regrole);
+SELECT c.oid::regclass, a.grantee::regrole, a.privilege_type FROM pg_class c, aclexplode(relacl) a WHERE relnamespace = 'queen'::regnamespace AND a.grantee NOT IN (relowner, 'pg_monitor'::regrole) ORDER BY relname;
 SELECT p.oid::regprocedure, a.grantee FROM pg_proc p, aclexplode(proacl) a WHERE pronamespace = 'queen'::regnamespace AND a.grantee NOT IN (proowner, 'pg_monitor'::regrole) ORDER BY proname;
 SELECT t.oid::regtype, a FROM pg_type t, aclexplode(typacl) a WHERE t.oid = 'queen.message'::regtype AND a.grantee <> typowner;
 -- Even so a dump is made without a warning of rights that it cannot carry: none is recorded on a table's row type.
