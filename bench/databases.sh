@@ -23,17 +23,18 @@ spread() {
 
 # timers TITLE [SHUTDOWN]
 timers() {
-	local first up=-infinity
-	first=$(answer "SELECT now() + '50 s'")
+	local first up=-infinity title=$1
+	first=$(answer "SELECT now() + '40 s'")
 	in_each "$count" "SELECT queen.enqueue('timers', to_jsonb(at), deliver_at => at) FROM (SELECT timestamptz '$first' + :n * interval '50 ms') t(at)" >/dev/null
 	if [ -n "${2:-}" ]; then
 		execute CHECKPOINT
 		sleep_until "$first" -0.5
 		SHUTDOWN=$2 restart_server
 		up=$(sed -n 's/ \[.*ready to accept connections//p' "$QUEEN_SERVER_LOG" | tail -n 1)
+		title+=", with $(answer "SELECT count(*) FROM generate_series(1, $count) n WHERE timestamptz '$first' + n * interval '50 ms' < '$up'") due at the start"
 	fi
 	sleep_until "$first" $((count / 20 + 10))
-	row "$1, median / worst" "$(in_each "$count" "SELECT extract(epoch FROM enqueued_at - greatest((message #>> '{}')::timestamptz, '$up'))
+	row "$title, median / worst" "$(in_each "$count" "SELECT extract(epoch FROM enqueued_at - greatest((message #>> '{}')::timestamptz, '$up'))
 		FROM queen.dequeue('timers') WHERE queen.complete(message_id, receipt)" | spread "$count")" '≤ 1 s'
 }
 
@@ -57,7 +58,7 @@ timers 'lateness of a timer in each'
 timers 'after a restart' fast
 timers 'after a crash' immediate
 
-in_each "$busy" "SELECT queen.create_queue('ticks', 'work'); SELECT queen.declare_cron('ticks', 'tick', '@every 1 second', '1', misfire => 'all')" >/dev/null
+in_each "$busy" "SELECT queen.create_queue('ticks', 'work'); SELECT queen.declare_cron('ticks', 'tick', '@every 1 second', '1')" >/dev/null
 for _ in {1..60}; do
 	note parallel "$(answer 'EXPLAIN (ANALYZE, TIMING OFF) SELECT count(*) FROM big' | sed -n 's/.*Workers Launched: //p')"
 	note processes "$(processes)"

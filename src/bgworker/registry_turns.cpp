@@ -1,5 +1,5 @@
 /*
- * registry_turns.cpp: what the registry and the agendas say about who needs a process, and who may keep one.
+ * registry_turns.cpp: what the registry and the agendas say about which databases need a process, and which may keep one.
  *
  * Never raises. Locks: the registry's. Runs in the launcher, and for the views in backends.
  */

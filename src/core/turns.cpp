@@ -21,7 +21,7 @@ constexpr Micros pulse_turn = 100'000;
 constexpr Micros keeper_turn = 5'000'000;
 constexpr Micros long_turn = 60'000'000;
 
-/* Timers that have waited so long displace a keeper, and slow work that has waited so long goes before timers. */
+/* Timers that have waited so long displace a keeper, and slow work that has waited so long goes before a mere guess. */
 constexpr Micros pulse_patience = 250'000;
 constexpr Micros slow_patience = 1'000'000;
 
@@ -166,8 +166,9 @@ find_needs(std::span<const TurnDatabase> databases, const Census &census, int ro
 	if (!slow || !slow_may_start)
 		return needs;
 	needs.count += !is_waiting(*slow.database, pulse);
-	if (!needs.first || (history.last_started == pulse &&
-						 now - slow.worker().waiting_since >= (census.busy_keepers == 0 ? slow_patience : keeper_turn)))
+	if (!needs.first ||
+		(history.last_started == pulse &&
+		 now - slow.worker().waiting_since >= (needs.first.database->is_guess ? slow_patience : keeper_turn)))
 		needs.first = slow;
 	/* one process can do both */
 	else if (needs.count <= room && is_waiting(*needs.first.database, keeper))

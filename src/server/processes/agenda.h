@@ -66,7 +66,7 @@ bool agenda_lacks_slot();
 /* Background workers that run, of all kinds. */
 int worker_slots_taken();
 
-/* Have a worker started by that time. A keeper that runs already is woken if the request is for now. */
+/* Have a worker started by that time. A keeper that runs already is woken unless a time is given. */
 void agenda_request(Agenda *agenda, WorkerKind kind, TimestampTz at = DT_NOBEGIN);
 void agenda_request(WorkerKind kind, TimestampTz at = DT_NOBEGIN);
 
