@@ -58,7 +58,7 @@ timers 'lateness of a timer in each'
 timers 'after a restart' fast
 timers 'after a crash' immediate
 
-in_each "$busy" "SELECT queen.create_queue('ticks', 'work'); SELECT queen.declare_cron('ticks', 'tick', '@every 1 second', '1')" >/dev/null
+in_each "$busy" "SELECT queen.create_queue('ticks', 'work'); SELECT queen.declare_cron('ticks', 'tick', '@every 1s', '1')" >/dev/null
 for _ in {1..60}; do
 	note parallel "$(answer 'EXPLAIN (ANALYZE, TIMING OFF) SELECT count(*) FROM big' | sed -n 's/.*Workers Launched: //p')"
 	note processes "$(processes)"

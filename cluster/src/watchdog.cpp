@@ -5,8 +5,6 @@
  */
 #include "watchdog.h"
 
-#include <unistd.h>
-
 #include "node_list.h"
 #include "server/clock.h"
 #include "shared_news.h"
