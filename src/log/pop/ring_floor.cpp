@@ -5,6 +5,8 @@
  */
 #include "log/pop/ring_floor.h"
 
+#include <utility>
+
 #include "hotlist/sweep.h"
 #include "log/pop/ring_walk.h"
 #include "server/clock.h"
@@ -77,15 +79,19 @@ walk_for(const ServedRing *served)
 		hot::forget_ring(hotlist(), served->key);
 }
 
-/* The last change may have bypassed the rings, so a keeper comes once more when their walks are due, jitter included. */
-void
+/*
+ * The last change may have bypassed the rings, so a keeper comes once more when their walks are due, jitter included.
+ * Returns that time.
+ */
+hot::Micros
 foresee_walks(hot::Micros interval, hot::Micros now)
 {
 	const Agenda *agenda = agenda_here();
-	const hot::Micros left = agenda != nullptr ? agenda->used_at + USECS_PER_SEC + interval * 5 / 4 - now : 0;
+	const hot::Micros at = agenda != nullptr ? agenda->used_at + USECS_PER_SEC + interval * 5 / 4 : 0;
 
-	if (left > 0)
-		agenda_foresee(Chore::punctual, GetCurrentTimestamp() + left);
+	if (at > now)
+		agenda_foresee(Chore::punctual, GetCurrentTimestamp() + (at - now));
+	return at;
 }
 
 } // namespace
@@ -93,6 +99,8 @@ foresee_walks(hot::Micros interval, hot::Micros now)
 int64
 ring_floor_step()
 {
+	static constinit bool has_paused = false;
+	const bool is_first = !std::exchange(has_paused, true);
 	const hot::Micros interval = hotlist_floor();
 	const hot::Micros began = hotlist_exists() ? monotonic_now() : 0;
 	LocalArray<DueRing> due = {};
@@ -104,8 +112,11 @@ ring_floor_step()
 	if (!hotlist_exists() || !setting_hotlist || interval == 0)
 		return USECS_PER_MINUTE;
 	next = list_due(own_install_id(), interval, began, &due);
-	if (due.count > 0 || next != hot::never)
-		foresee_walks(interval, began);
+
+	const hot::Micros last_visit = due.count > 0 || next != hot::never ? foresee_walks(interval, began) : 0;
+	/* that keeper leaves at its first pause, so it must not pause before those walks are done */
+	const bool is_last_visit = is_first && MyBgworkerEntry != nullptr && began >= last_visit;
+
 	/* a ring created from now on is due no sooner than one interval from now */
 	if (due.count == 0)
 		return next == hot::never ? interval : Min(next - began, interval);
@@ -115,8 +126,13 @@ ring_floor_step()
 		if (hot::floor_due(hotlist(), ring.served.ring, interval) <= began)
 			walk_for(&ring.served);
 		if (monotonic_now() - began >= step_time)
+		{
+			has_paused = !is_last_visit || ring.at > last_visit;
 			break;
+		}
 	}
+	if (!has_paused)
+		return 0;
 	return Max((monotonic_now() - began) * walk_share, Min(min_pause, interval / 10));
 }
 
