@@ -218,21 +218,42 @@ truncate_table(Table table, const TableUsage &usage)
 	return obstacle;
 }
 
+/*
+ * A command waits for its lock with a snapshot, for which an administrator's rebuild would wait in turn, and fail. So get
+ * the lock first, without one. An error releases it.
+ */
+void
+lock_for_rebuild(LockRelId *table)
+{
+	const MemoryContext caller = CurrentMemoryContext;
+
+	StartTransactionCommand();
+	InvalidateCatalogSnapshot();
+	LockRelationIdForSession(table, ShareUpdateExclusiveLock);
+	CommitTransactionCommand();
+	MemoryContextSwitchTo(caller);
+}
+
 /* These commands wait for older transactions, and leave an invalid index if they give up. So wait before they start. */
 bool
 rebuild_indexes(Table table, const TableUsage &usage)
 {
 	LocalArray<const char *> sparse = {};
+	LockRelId id = {usage.heap.id, MyDatabaseId};
 
 	for (const FileUsage &index : usage.indexes)
 		if (index.is_sparse && 2 * index.used < usage.disk.free - usage.disk.reserve / 2)
 			sparse.append(index.name);
-	if (sparse.count + usage.leftovers.count > 0 && !await_snapshots(table))
+	if (sparse.count + usage.leftovers.count == 0)
+		return true;
+	if (!await_snapshots(table))
 		return false;
+	lock_for_rebuild(&id);
 	for (const char *name : usage.leftovers)
 		run_command("DROP INDEX CONCURRENTLY IF EXISTS", name);
 	for (const char *name : sparse)
 		run_command("REINDEX INDEX CONCURRENTLY", name);
+	UnlockRelationIdForSession(&id, ShareUpdateExclusiveLock);
 	return true;
 }
 
@@ -290,9 +311,11 @@ attempt(Table table, SpaceWork work)
 		if (geterrcode() == ERRCODE_QUERY_CANCELED)
 			PG_RE_THROW();
 		HOLD_INTERRUPTS();
+		/* giving way is no error, and queen.list_problems() reports it if it lasts */
 		if (geterrcode() == ERRCODE_LOCK_NOT_AVAILABLE || geterrcode() == ERRCODE_T_R_DEADLOCK_DETECTED)
 			obstacle = SpaceObstacle::lock;
-		EmitErrorReport();
+		else
+			EmitErrorReport();
 		AbortOutOfAnyTransaction();
 		MemoryContextSwitchTo(caller);
 		FlushErrorState();

@@ -74,10 +74,10 @@ class Maintenance(Actor):
         self.pause(0.2)
 
     def drop_invalid(self):
-        """A crash leaves what REINDEX CONCURRENTLY had begun."""
-        for (index,) in self.rows("""SELECT indexrelid::regclass FROM pg_index JOIN pg_class t ON t.oid = indrelid
+        """A crash leaves what REINDEX CONCURRENTLY had begun. The compactor may drop it first."""
+        for (index,) in self.rows("""SELECT relname FROM pg_index JOIN pg_class i ON i.oid = indexrelid
                 WHERE relnamespace = 'queen'::regnamespace AND NOT indisvalid"""):
-            self.do(f"DROP INDEX CONCURRENTLY {index}")
+            self.do(f"DROP INDEX CONCURRENTLY IF EXISTS queen.{index}")
 
 
 class Snapshot(Actor):
