@@ -75,9 +75,10 @@ $$;
 
 CREATE FUNCTION queen_node.read_departure(OUT move uuid, OUT target integer, OUT abandoned boolean)
 RETURNS SETOF record LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
-	-- a step that is still running has locked the row
-	SELECT d.move, d.target, EXISTS (SELECT FROM queen_node.departure WHERE touched_at < clock_timestamp() - interval '10 s' FOR UPDATE SKIP LOCKED)
-	FROM queen_node.departure d
+	-- A step that is still running has locked the row. Open buckets hold up nobody, so their parcels may travel longer.
+	SELECT d.move, d.target, EXISTS (SELECT FROM queen_node.departure
+		WHERE touched_at < clock_timestamp() - CASE b.state WHEN 'open' THEN interval '1 min' ELSE '10 s' END FOR UPDATE SKIP LOCKED)
+	FROM queen_node.departure d LEFT JOIN queen_node.buckets b ON b.bucket = d.buckets[1]
 $$;
 
 -- Begins each step, and ends the long ones. Returns the buckets.
@@ -163,7 +164,9 @@ BEGIN
 		WHERE partition_id = part.partition_id;
 		EXIT WHEN room <= 0;
 	END LOOP;
-	RETURN coalesce(parcel, queen_node.send_tokens());
+	parcel := coalesce(parcel, queen_node.send_tokens());
+	PERFORM queen_node.touch_departure(move);
+	RETURN parcel;
 END
 $$;
 

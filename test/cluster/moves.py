@@ -60,6 +60,21 @@ def interruptions(p: Session, nodes: list[Server], state: list[str]) -> None:
             "SELECT queen_proxy.receive_state({target}, {move}, {buckets}, NULL)".format(**names)), "55006")
 
 
+def slow_parcels(node: Session) -> None:
+    move = str(uuid.uuid4())
+    age = "UPDATE queen_node.departure SET touched_at = clock_timestamp() - interval '11 s'"
+    abandoned = "SELECT abandoned FROM queen_node.read_departure()"
+    node.rows("""BEGIN; SELECT queen_node.begin_departure(%s, 9, ARRAY(SELECT bucket FROM queen_node.buckets));
+        SELECT queen_node.note_ends(buckets) FROM queen_node.departure""", move)
+    check("a parcel may travel long while nobody waits for it", node.value(f"{age}; {abandoned}"), False)
+    node.rows("SELECT queen_node.set_state(%s, 'frozen')", move)
+    check("but not while pushes wait", node.value(f"{age}; {abandoned}"), True)
+    node.rows(f"""CREATE RULE slow AS ON UPDATE TO queen_node.departing_partitions DO ALSO {age};
+        SELECT FROM queen_node.send_segments(%s)""", move)
+    check("the time for packing it does not count", node.value(abandoned), False)
+    node.rows("ROLLBACK")
+
+
 def leases_and_transactions(proxy: Server, p: Session, nodes: list[Server]) -> None:
     bucket = p.value("SELECT queen.bucket('l')")
     [source] = owner(nodes, bucket)
@@ -152,6 +167,7 @@ def test(site: Site) -> None:
         check(f"a proxy that lacks a node refuses {call}", stale.sqlstate("SELECT queen_cluster." + call), "55000")
     join(stale, nodes)
     interruptions(p, nodes, state)
+    slow_parcels(nodes[1].session())
     check("a proxy with an old map finds everything", stale.column(STATE), state)
     leases_and_transactions(proxy, p, nodes)
     passwords(proxy, nodes[1])
