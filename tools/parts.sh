@@ -2,7 +2,7 @@
 #
 #   part NAME COMMAND…   shows its output and counts its last line "N passed, N failed". A part without that line has failed.
 #                        PART_SECONDS replaces the time, for a part that has run in the background
-#   parts_report         prints the failures, a table of the parts and their suites, the skips and the total, and returns the verdict
+#   parts_report         prints a table of the parts and their suites, the skips, the failures and the total, and returns the verdict
 #   counted COMMAND…     for a command that prints "ok …" and "not ok …" lines: adds the last line
 #
 # The only skip that is no failure is a line with "SKIPPED, not available: WHAT", for what this machine cannot get.
@@ -42,11 +42,11 @@ part() {
 
 parts_report() {
 	echo
-	[ -z "$parts_faults" ] || printf 'Failed:\n%s\n' "$parts_faults"
 	printf '%s' "$parts_table"
 	echo "$((SECONDS / 60)) minutes in all"
 	printf '%s' "$parts_skips" | sort -u
 	echo
+	[ -z "$parts_faults" ] || printf 'Failed:\n%s\n' "$parts_faults"
 	echo "$parts_passed passed, $parts_failed failed"
 	[ "$parts_failed" = 0 ] && [ "$parts_passed$parts_optional" != 0 ] # a job that did nothing has not passed
 }
