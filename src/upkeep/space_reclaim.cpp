@@ -11,6 +11,7 @@
 #include "upkeep/space.h"
 #include "upkeep/space_moves.h"
 #include "upkeep/space_plan.h"
+#include "upkeep/space_truncation.h"
 
 namespace queen
 {
@@ -18,8 +19,10 @@ namespace queen
 namespace
 {
 
-/* Callers have the table for so long between two steps of moving rows. */
-constexpr long pause_between_moves_ms = 40;
+constexpr const char *plain_vacuum = "VACUUM (TRUNCATE off, INDEX_CLEANUP on)";
+
+/* Callers have the table for so long between two steps that lock it. */
+constexpr long pause_between_steps_ms = 40;
 
 /* How long to wait for other transactions. A standby, which probably has our settings, must get to report its snapshots. */
 int
@@ -165,6 +168,22 @@ measure(Table table, TableUsage *usage)
 	return measured;
 }
 
+/* Repeat a step that locks a table. Returns after ten seconds, so that the caller can check for queries that have begun since. */
+template <typename Step>
+ShrinkStep
+take_steps(Step step)
+{
+	ShrinkStep last = ShrinkStep::more;
+
+	for (const int64 end = monotonic_now() + 10 * USECS_PER_SEC; last == ShrinkStep::more && monotonic_now() < end;
+		 nap(pause_between_steps_ms))
+		(void) keep_trying(5, [&] {
+			last = try_lock_extension() == ExtensionLock::locked && loading_hold_off() ? step() : ShrinkStep::no_lock;
+			return last != ShrinkStep::no_lock;
+		});
+	return last;
+}
+
 SpaceObstacle
 move_stragglers(Table table, const TableUsage &usage)
 {
@@ -180,23 +199,30 @@ move_stragglers(Table table, const TableUsage &usage)
 		nap(100);
 	while (stragglers.rows.count > 0)
 	{
-		/* check again now and then for queries that have begun since */
-		const int64 until = monotonic_now() + 10 * USECS_PER_SEC;
 		const auto step = [&] {
-			if (try_lock_extension() != ExtensionLock::locked || !loading_hold_off() ||
-				!ConditionalLockRelationOid(table_oid(table), AccessExclusiveLock))
-				return false;
+			if (!ConditionalLockRelationOid(table_oid(table), AccessExclusiveLock))
+				return ShrinkStep::no_lock;
 			stragglers_move(table, &stragglers);
-			return true;
+			return stragglers.rows.count > 0 ? ShrinkStep::more : ShrinkStep::done;
 		};
 
-		for (; stragglers.rows.count > 0 && monotonic_now() < until; nap(pause_between_moves_ms))
-			if (!keep_trying(5, step))
-				return SpaceObstacle::lock;
+		if (take_steps(step) == ShrinkStep::no_lock)
+			return SpaceObstacle::lock;
 		if (!await_snapshots(table))
 			return SpaceObstacle::snapshot;
 	}
 	return stragglers.has_fixed ? SpaceObstacle::fixed_rows : SpaceObstacle::none;
+}
+
+SpaceObstacle
+truncate_file(const FileUsage &file)
+{
+	ShrinkStep last = ShrinkStep::done;
+
+	while (file.is_sparse && (last = take_steps([&] { return truncation_step(file.id); })) == ShrinkStep::more)
+		if (!await_standbys())
+			return SpaceObstacle::standby;
+	return last == ShrinkStep::done ? SpaceObstacle::none : SpaceObstacle::lock;
 }
 
 SpaceObstacle
@@ -214,7 +240,12 @@ truncate_table(Table table, const TableUsage &usage)
 	/* the end may be empty in spite of an obstacle */
 	if (obstacle != SpaceObstacle::none && !await_standbys())
 		return SpaceObstacle::standby;
-	run_command("VACUUM (TRUNCATE on, INDEX_CLEANUP on)", usage.heap.name);
+	run_command(plain_vacuum, usage.heap.name);
+	for (const FileUsage *file : {&usage.heap, &usage.toast})
+		if (const SpaceObstacle other = truncate_file(*file); other != SpaceObstacle::none)
+			return other;
+	/* or the planner would go on expecting few rows in each page */
+	run_command("VACUUM (TRUNCATE off, INDEX_CLEANUP off)", usage.heap.name);
 	return obstacle;
 }
 
@@ -270,7 +301,7 @@ work_on(Table table, SpaceWork work)
 		return SpaceObstacle::no_feedback;
 	/* VACUUM may have to extend the free space and visibility maps */
 	disk_reserve_rescue();
-	run_command("VACUUM (TRUNCATE off, INDEX_CLEANUP on)", before.heap.name);
+	run_command(plain_vacuum, before.heap.name);
 	if (work == SpaceWork::vacuum)
 		return obstacle;
 	if (before.heap.is_sparse || before.toast.is_sparse)
@@ -285,7 +316,7 @@ work_on(Table table, SpaceWork work)
 	if (usage.size < before.size)
 		ereport(LOG, (errmsg("table %s was shrunk from %s to %s", usage.heap.name, size_in_words(before.size),
 							 size_in_words(usage.size))));
-	/* VACUUM does not say that it got no lock */
+	/* callers have written at the end again */
 	return obstacle == SpaceObstacle::none && usage.is_bloated() && usage.waste > before.waste / 2 ? SpaceObstacle::lock
 																								   : obstacle;
 }

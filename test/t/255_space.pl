@@ -10,7 +10,7 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my $node = new_node('space', settings => "autovacuum = off\nautovacuum_naptime = 1\nshared_buffers = 64MB\n"
+my $node = new_node('space', settings => "autovacuum = off\nautovacuum_naptime = 1\nshared_buffers = 64MB\nwal_keep_size = 1GB\n"
 	  . "queen.maintain_interval = 1\nqueen.reclaim_space = off\nwal_receiver_status_interval = 1\n");
 
 sub sql { return $node->safe_psql('postgres', $_[0]) }
@@ -58,6 +58,8 @@ $dump->query_safe('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
 $node->psql('postgres', 'SET lock_timeout = 200; REINDEX INDEX CONCURRENTLY queen.messages_ready_idx');
 is(sql('SELECT count(*) FROM pg_index WHERE NOT indisvalid'), '1', 'an interrupted rebuild leaves an index');
 
+my ($start, $file, $blocks) = split /\|/,
+  sql(q{SELECT pg_current_wal_flush_lsn(), pg_relation_filepath('queen.messages'), pg_relation_size('queen.messages') / 8192});
 set('queen.reclaim_space = on');
 wait_for_sql($node, 'SELECT ' . problems('bloat') . q{ ~ 'A long transaction'}, 'the obstacle');
 is($dump->query_safe($rows), $before, 'a long transaction is named as the obstacle, and sees all rows');
@@ -74,6 +76,8 @@ finish_load($load, 'no call fails meanwhile');
 sql(q{SELECT queen.acknowledge(message_id, receipt) FROM queen.dequeue('light', 100)});
 wait_for_sql($node, 'SELECT count(*) = 0 FROM pg_index WHERE NOT indisvalid', 'the invalid index to be dropped');
 
+my ($wal) = run_command([ 'pg_waldump', '--rmgr=Storage', "--start=$start", '--path=' . $node->data_dir ]);
+cmp_ok($blocks - ($wal =~ /TRUNCATE $file to (\d+) blocks/)[0], '<=', 1024, 'a file is shortened in small steps');
 is(sql($rows), $before, 'the rows that were moved are unchanged');
 is($worker->query_safe("SELECT queen.acknowledge($delivery)"), 't', 'a receipt is still valid in the session that knew its row');
 is(sql(q{SELECT string_agg(message::text, '') FROM queen.dequeue('jobs', 10)}), '2345', 'jobs keep their order');
