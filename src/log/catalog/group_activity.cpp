@@ -94,10 +94,21 @@ group_activity_note(const GroupRow *group, TimestampTz until)
 	/* what is still unsaved long after it should have been belongs to a group that is gone */
 	if (!Activities::insert(key_of(group->group_id), worth, until - 10 * save_time(), note))
 		lost_at->store(Max(lost_at->load(), until));
-	/* not at once: while the row is locked, each poll would start a keeper */
-	if (until > group->active_at + save_time() && setting_maintain_interval > 0)
-		agenda_request(WorkerKind::keeper, GetCurrentTimestamp() + touch_interval);
 	return true;
+}
+
+void
+group_activity_request_save(const GroupRow *group, TimestampTz until)
+{
+	TimestampTz written = 0;
+
+	if (until <= group->active_at + save_time() || setting_maintain_interval == 0)
+		return;
+	/* if that write is rolled back, the rollback brings a keeper */
+	Activities::find(key_of(group->group_id), [&](const Activities::Entry &entry) { written = entry.value.written; });
+	/* not at once: while the row is locked, each poll would start a keeper */
+	if (until > written + save_time())
+		agenda_request(WorkerKind::keeper, GetCurrentTimestamp() + touch_interval);
 }
 
 void
@@ -116,8 +127,6 @@ group_activity_unsaved(const GroupRow *group, TimestampTz now)
 			return;
 		entry.value.read = group->active_at;
 		used = Min(entry.value.until, now);
-		if (entry.value.until > now)
-			agenda_foresee(Chore::clean_up, now + save_time() - touch_interval);
 	});
 	return used >= group->active_at + touch_interval ? used : (TimestampTz) DT_NOBEGIN;
 }
