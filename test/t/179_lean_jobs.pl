@@ -19,6 +19,11 @@ sub pass_days { advance_clock($_[0] * $day, 'wall'); }
 sub left { return sql("CALL queen.maintain(); SELECT string_agg(coalesce(message::text, message_text::text), ' ' ORDER BY message_id) FROM queen.messages"); }
 sub fill { sql("SELECT cardinality(queen.enqueue_array('$_[0]', array_fill('0'::text, '{$_[1]}')" . ($_[2] // '') . '))'); }
 
+sub put_back
+{
+	sql('ALTER TABLE queen.messages DISABLE TRIGGER loaded; INSERT INTO queen.messages TABLE saved; ALTER TABLE queen.messages ENABLE ALWAYS TRIGGER loaded');
+}
+
 sub expiry_entries
 {
 	return sql("REINDEX INDEX queen.messages_expires_at_idx; SELECT reltuples FROM pg_class WHERE relname = 'messages_expires_at_idx'");
@@ -72,12 +77,19 @@ is(sql("SELECT count(*) FROM queen.dead_letters WHERE queue = 'many'"), 2500, 'j
 cmp_ok(id_reads('SELECT FROM queen.collect()'), '<', 100, 'a collection does not read those again');
 pass_days(1);
 cmp_ok(id_reads('CALL queen.maintain()'), '<', 11000, 'and a cleanup only some');
+
+sql(q{SELECT queen.enqueue('q', '"unnoticed"'); CREATE TABLE saved AS SELECT * FROM queen.messages WHERE message = '"unnoticed"'});
+pass_days(8);
+sql('CALL queen.maintain(); CALL queen.maintain()');
+put_back();
+pass_days(1), sql('CALL queen.maintain()') foreach 1 .. 4;
+is(sql('SELECT count(*) FROM queen.messages JOIN saved USING (message_id); DROP TABLE saved'), 0, 'the next process goes on with the others');
 sql("SELECT queen.drop_queue('forever'), queen.drop_queue('q'); CALL queen.maintain()");
 
 sql("SELECT queen.enqueue('q', '1'); CREATE TABLE saved AS TABLE queen.messages");
 pass_days(8);
 sql('CALL queen.maintain(); CALL queen.maintain()');
-sql('ALTER TABLE queen.messages DISABLE TRIGGER loaded; INSERT INTO queen.messages TABLE saved; ALTER TABLE queen.messages ENABLE ALWAYS TRIGGER loaded');
+put_back();
 pass_days(1);
 is(left(), '', 'a job expires that was put back unnoticed');
 sql("UPDATE saved SET message_id = 'ff000000-0000-7000-8000-000000000000'; INSERT INTO queen.messages TABLE saved");

@@ -45,6 +45,9 @@ struct Agenda
 	/* for timers/clock_steps: ClockStep.noticed of the step that all rules have followed */
 	std::atomic<int64> rules_followed;
 
+	/* for workqueue/end/cleaner: the message id at which its audit goes on */
+	std::atomic<uint64> audited[2];
+
 	/* for src/monitor */
 	std::atomic<TimestampTz> quiet_until; /* the last collection stays true until then */
 	std::atomic<int32> quiet_minute;	  /* the open minute of the throughput, if it has no events; else 0 */

@@ -6,7 +6,8 @@
 #include "workqueue/end/cleaner.h"
 
 #include <algorithm>
-#include <utility>
+#include <array>
+#include <bit>
 
 #include "message/dead_letters.h"
 #include "message/failed_deliveries.h"
@@ -252,6 +253,18 @@ expire_by_index(ExpiryStep *step)
 	return !more;
 }
 
+/* The position must outlast a keeper, which may make a single pass. Any id will do, so a torn one is harmless. */
+core::Uuid
+exchange_audit_position(const core::Uuid &id)
+{
+	static constinit std::atomic<uint64> without_agenda[2] = {};
+	Agenda *agenda = agenda_here();
+	std::atomic<uint64> *position = agenda != nullptr ? agenda->audited : without_agenda;
+	const auto halves = std::bit_cast<std::array<uint64, 2>>(id);
+
+	return std::bit_cast<core::Uuid>(std::array{position[0].exchange(halves[0]), position[1].exchange(halves[1])});
+}
+
 /*
  * Rows that nobody has reported, such as those of a restore with disabled triggers, may lie below the mark. But so may
  * millions of jobs with a longer life. In place of a scan from the bottom, read the next few.
@@ -259,8 +272,7 @@ expire_by_index(ExpiryStep *step)
 void
 audit_below_mark(IndexScan *scan, Oid install_id)
 {
-	static constinit core::Uuid audited = {};
-	const core::Uuid from = std::exchange(audited, {});
+	const core::Uuid from = exchange_audit_position({});
 	const MarkKey key = id_expiry_mark(install_id);
 
 	index_scan_start(scan, {{key_from, &from}, {key_below, &pass.from_id}});
@@ -277,7 +289,7 @@ audit_below_mark(IndexScan *scan, Oid install_id)
 		}
 		if (looks == max_looks)
 		{
-			audited = uuid_from_datum(row.values[message_col_id]);
+			(void) exchange_audit_position(uuid_from_datum(row.values[message_col_id]));
 			break;
 		}
 	}
