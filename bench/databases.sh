@@ -21,21 +21,22 @@ spread() {
 	sort -g | awk -v least="$1" '{ v[NR] = $1 } END { printf "%.2f s / %.2f s%s\n", v[int((NR + 1) / 2)], v[NR], NR < least ? ", and " least - NR " missing" : "" }'
 }
 
-# timers TITLE [SHUTDOWN]
+# timers TITLE [SHUTDOWN [EVERY]]: in each database whose number is a multiple of EVERY
 timers() {
-	local first up=-infinity title=$1
+	local first up=-infinity title=$1 every=${3:-1}
 	first=$(answer "SELECT now() + '40 s'")
-	in_each "$count" "SELECT queen.enqueue('timers', to_jsonb(at), deliver_at => at) FROM (SELECT timestamptz '$first' + :n * interval '50 ms') t(at)" >/dev/null
+	in_each "$count" "SELECT queen.enqueue('timers', to_jsonb(at), deliver_at => at) FROM (SELECT timestamptz '$first' + :n * interval '50 ms') t(at)
+		WHERE :n % $every = 0" >/dev/null
 	if [ -n "${2:-}" ]; then
 		execute CHECKPOINT
 		sleep_until "$first" -0.5
 		SHUTDOWN=$2 restart_server
 		up=$(sed -n 's/ \[.*ready to accept connections//p' "$QUEEN_SERVER_LOG" | tail -n 1)
-		title+=", with $(answer "SELECT count(*) FROM generate_series(1, $count) n WHERE timestamptz '$first' + n * interval '50 ms' < '$up'") due at the start"
+		title+=", with $(answer "SELECT count(*) FROM generate_series($every, $count, $every) n WHERE timestamptz '$first' + n * interval '50 ms' < '$up'") due at the start"
 	fi
 	sleep_until "$first" $((count / 20 + 10))
 	row "$title, median / worst" "$(in_each "$count" "SELECT extract(epoch FROM enqueued_at - greatest((message #>> '{}')::timestamptz, '$up'))
-		FROM queen.dequeue('timers') WHERE queen.complete(message_id, receipt)" | spread "$count")" '≤ 1 s'
+		FROM queen.dequeue('timers') WHERE queen.complete(message_id, receipt)" | spread $((count / every)))" '≤ 1 s'
 }
 
 execute 'CREATE EXTENSION queen' 'CREATE DATABASE blank TEMPLATE postgres IS_TEMPLATE true' 'CREATE TABLE big AS SELECT generate_series(1, 1000000) i' 'ANALYZE big'
@@ -57,6 +58,7 @@ row 'databases with current statistics and no problem' "$(in_each "$count" "SELE
 timers 'lateness of a timer in each'
 timers 'after a restart' fast
 timers 'after a crash' immediate
+timers 'in every tenth, after a crash' immediate 10
 
 in_each "$busy" "SELECT queen.create_queue('ticks', 'work'); SELECT queen.declare_cron('ticks', 'tick', '@every 1s', '1')" >/dev/null
 for _ in {1..60}; do
