@@ -178,6 +178,39 @@ def crash(db: Database) -> None:
 
 
 @test
+def after_reboot(db: Database) -> None:
+    """neither a reused process id nor chmod prevents a start, but a process that works in the data directory does"""
+    data = HOME / ".queen/data"
+
+    @contextlib.contextmanager
+    def named_in_pid_file(directory: Path) -> Iterator[None]:
+        script = 'cd "$1" && echo $$ >"$2" && echo && exec cat'
+        with subprocess.Popen([AS_USER, "sh", "-c", script, "sh", directory, data / "postmaster.pid"],
+                              stdin=subprocess.PIPE, stdout=subprocess.PIPE) as other:
+            assert other.stdout and other.stdout.readline()
+            yield
+
+    with named_in_pid_file(data):
+        contains(refusal(), "postmaster.pid")
+    data.chmod(0o777)
+    with named_in_pid_file(HOME), Dev() as dev:
+        dev.ready()
+
+
+@test
+def changed_by_sql(db: Database) -> None:
+    """the server still starts if database app or the preloading needs a repair, and says so"""
+    with Dev() as dev:
+        dev.ready().value("ALTER DATABASE app SET default_transaction_read_only = on")
+    with Dev() as dev:
+        assert "not set up" not in dev.ready().said() and "preload" not in dev.said(), dev.said()
+        dev.value("ALTER DATABASE app RESET ALL; ALTER DATABASE app ALLOW_CONNECTIONS false", dbname="postgres")
+    with replaced("data/postgresql.auto.conf", "shared_preload_libraries = plpgsql"), Dev() as dev:
+        dev.ready().value("ALTER DATABASE app ALLOW_CONNECTIONS true", dbname="postgres")
+        contains(dev.said(), '"app" was not set up', "add queen to shared_preload_libraries")
+
+
+@test
 def older_queen(db: Database) -> None:
     """the data of an older queen is updated"""
     version = "SELECT extversion FROM pg_extension WHERE extname = 'queen'"

@@ -42,6 +42,46 @@ update_extension(const Server &server, const std::string &database)
 	connection.run("ALTER EXTENSION queen UPDATE");
 }
 
+void
+create_app(const Server &server, Connection &postgres)
+{
+	if (postgres.run("SELECT FROM pg_database WHERE datname = 'app'").empty())
+		postgres.run("CREATE DATABASE app");
+
+	Connection app = connect_to(server, "app");
+
+	/* IF NOT EXISTS would fail in a read-only database */
+	if (app.run("SELECT FROM pg_extension WHERE extname = 'queen'").empty())
+		app.run("CREATE EXTENSION queen");
+}
+
+/* The instructions of other extensions replace the setting. */
+void
+warn_unless_preloaded(Connection &connection)
+{
+	if (connection.run(R"(SELECT WHERE current_setting('shared_preload_libraries') ~ '\mqueen\M')").empty())
+		note(
+			"queen: warning: timers and the clean-up do not run; add queen to shared_preload_libraries, and start again");
+}
+
+/* The user needs a running server to remove an obstacle. */
+void
+try_or_warn(const std::string &warning, const auto &step)
+{
+	try
+	{
+		step();
+	}
+	catch (const Interrupted &)
+	{
+		throw;
+	}
+	catch (const Error &error)
+	{
+		note(fmt::format("queen: warning: {}: {}", warning, error.what()));
+	}
+}
+
 } // namespace
 
 std::string
@@ -51,24 +91,10 @@ prepare_databases(const Server &server)
 	const Result databases = connection.run("SELECT datname FROM pg_database WHERE datallowconn ORDER BY 1");
 
 	for (const Row database : databases)
-	{
-		try
-		{
-			update_extension(server, database[0].text());
-		}
-		catch (const Interrupted &)
-		{
-			throw;
-		}
-		catch (const Error &error)
-		{
-			/* the user needs a running server to remove the obstacle */
-			note(fmt::format("queen: warning: database \"{}\" was not updated: {}", database[0].view(), error.what()));
-		}
-	}
-	if (connection.run("SELECT FROM pg_database WHERE datname = 'app'").empty())
-		connection.run("CREATE DATABASE app");
-	connect_to(server, "app").run("CREATE EXTENSION IF NOT EXISTS queen");
+		try_or_warn(fmt::format("database \"{}\" was not updated", database[0].view()),
+					[&] { update_extension(server, database[0].text()); });
+	try_or_warn("database \"app\" was not set up", [&] { create_app(server, connection); });
+	warn_unless_preloaded(connection);
 	return server.url("app");
 }
 

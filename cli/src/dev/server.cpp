@@ -7,6 +7,7 @@
 
 #include <fcntl.h>
 #include <netinet/in.h>
+#include <sys/stat.h>
 
 #include <charconv>
 #include <cstring>
@@ -50,6 +51,23 @@ last_port(const Folder &folder)
 	return port;
 }
 
+/*
+ * PostgreSQL takes any process of this user with the id in postmaster.pid for its server. After a reboot, or in a new
+ * container, that is often another program. A server that was started by hand is told by its working directory.
+ */
+void
+remove_stale_pid_file(const fs::path &data)
+{
+	const fs::path pid_file = data / "postmaster.pid";
+	const std::string directory = fmt::format("/proc/{}/cwd", first_line_of(pid_file));
+	struct stat theirs = {};
+	struct stat ours = {};
+
+	if (stat(directory.c_str(), &theirs) == 0 && stat(data.c_str(), &ours) == 0 &&
+		(theirs.st_dev != ours.st_dev || theirs.st_ino != ours.st_ino))
+		fs::remove(pid_file);
+}
+
 } // namespace
 
 Server::Server(const Folder &folder, fs::path bindir, int port)
@@ -62,6 +80,9 @@ Server::Server(const Folder &folder, fs::path bindir, int port)
 	log_.reset(checked(open(log_path_.c_str(), O_WRONLY | O_CREAT | O_APPEND, 0600), "could not create the log"));
 	if (!fs::exists(folder.path / "data"))
 		create_data();
+	/* PostgreSQL refuses what "chmod -R" on the project leaves */
+	fs::permissions(folder.path / "data", fs::perms::group_write | fs::perms::others_all, fs::perm_options::remove);
+	remove_stale_pid_file(folder.path / "data");
 	if (port == 0)
 		port_ = last != 0 ? last : first_port;
 	for (;; port_++)
