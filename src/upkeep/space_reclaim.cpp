@@ -168,19 +168,41 @@ measure(Table table, TableUsage *usage)
 	return measured;
 }
 
+/*
+ * A command waits for its lock with a snapshot, for which an administrator's rebuild would wait in turn, and fail. So get
+ * the lock first, without one. An error releases it.
+ */
+void
+lock_for_maintenance(LockRelId *table)
+{
+	const MemoryContext caller = CurrentMemoryContext;
+
+	StartTransactionCommand();
+	InvalidateCatalogSnapshot();
+	LockRelationIdForSession(table, ShareUpdateExclusiveLock);
+	CommitTransactionCommand();
+	MemoryContextSwitchTo(caller);
+}
+
 /* Repeat a step that locks a table. Returns after ten seconds, so that the caller can check for queries that have begun since. */
 template <typename Step>
 ShrinkStep
-take_steps(Step step)
+take_steps(Oid table, Step step)
 {
+	const int64 end = monotonic_now() + 10 * USECS_PER_SEC;
+	LockRelId id = {table, MyDatabaseId};
 	ShrinkStep last = ShrinkStep::more;
 
-	for (const int64 end = monotonic_now() + 10 * USECS_PER_SEC; last == ShrinkStep::more && monotonic_now() < end;
-		 nap(pause_between_steps_ms))
+	for (; last == ShrinkStep::more && monotonic_now() < end; nap(pause_between_steps_ms))
+	{
+		/* autovacuum gives way only to a process that waits for its lock */
+		lock_for_maintenance(&id);
+		UnlockRelationIdForSession(&id, ShareUpdateExclusiveLock);
 		(void) keep_trying(5, [&] {
 			last = try_lock_extension() == ExtensionLock::locked && loading_hold_off() ? step() : ShrinkStep::no_lock;
 			return last != ShrinkStep::no_lock;
 		});
+	}
 	return last;
 }
 
@@ -206,7 +228,7 @@ move_stragglers(Table table, const TableUsage &usage)
 			return stragglers.rows.count > 0 ? ShrinkStep::more : ShrinkStep::done;
 		};
 
-		if (take_steps(step) == ShrinkStep::no_lock)
+		if (take_steps(usage.heap.id, step) == ShrinkStep::no_lock)
 			return SpaceObstacle::lock;
 		if (!await_snapshots(table))
 			return SpaceObstacle::snapshot;
@@ -217,11 +239,15 @@ move_stragglers(Table table, const TableUsage &usage)
 SpaceObstacle
 truncate_file(const FileUsage &file)
 {
-	ShrinkStep last = ShrinkStep::done;
+	Truncation truncation = {file.id, InvalidBlockNumber};
+	ShrinkStep last = file.is_sparse ? ShrinkStep::more : ShrinkStep::done;
 
-	while (file.is_sparse && (last = take_steps([&] { return truncation_step(file.id); })) == ShrinkStep::more)
+	while (last == ShrinkStep::more)
+	{
 		if (!await_standbys())
 			return SpaceObstacle::standby;
+		last = take_steps(file.id, [&] { return truncation_step(&truncation); });
+	}
 	return last == ShrinkStep::done ? SpaceObstacle::none : SpaceObstacle::lock;
 }
 
@@ -238,31 +264,15 @@ truncate_table(Table table, const TableUsage &usage)
 	const SpaceObstacle obstacle = await_snapshots(table) ? move_stragglers(table, usage) : SpaceObstacle::snapshot;
 
 	/* the end may be empty in spite of an obstacle */
-	if (obstacle != SpaceObstacle::none && !await_standbys())
-		return SpaceObstacle::standby;
 	run_command(plain_vacuum, usage.heap.name);
-	for (const FileUsage *file : {&usage.heap, &usage.toast})
-		if (const SpaceObstacle other = truncate_file(*file); other != SpaceObstacle::none)
-			return other;
+
+	SpaceObstacle other = truncate_file(usage.heap);
+
+	if (other == SpaceObstacle::none)
+		other = truncate_file(usage.toast);
 	/* or the planner would go on expecting few rows in each page */
-	run_command("VACUUM (TRUNCATE off, INDEX_CLEANUP off)", usage.heap.name);
-	return obstacle;
-}
-
-/*
- * A command waits for its lock with a snapshot, for which an administrator's rebuild would wait in turn, and fail. So get
- * the lock first, without one. An error releases it.
- */
-void
-lock_for_rebuild(LockRelId *table)
-{
-	const MemoryContext caller = CurrentMemoryContext;
-
-	StartTransactionCommand();
-	InvalidateCatalogSnapshot();
-	LockRelationIdForSession(table, ShareUpdateExclusiveLock);
-	CommitTransactionCommand();
-	MemoryContextSwitchTo(caller);
+	run_command("ANALYZE (SKIP_LOCKED)", usage.heap.name);
+	return other != SpaceObstacle::none ? other : obstacle;
 }
 
 /* These commands wait for older transactions, and leave an invalid index if they give up. So wait before they start. */
@@ -279,7 +289,7 @@ rebuild_indexes(Table table, const TableUsage &usage)
 		return true;
 	if (!await_snapshots(table))
 		return false;
-	lock_for_rebuild(&id);
+	lock_for_maintenance(&id);
 	for (const char *name : usage.leftovers)
 		run_command("DROP INDEX CONCURRENTLY IF EXISTS", name);
 	for (const char *name : sparse)

@@ -57,29 +57,36 @@ snapshots_grow_old()
 }
 
 ShrinkStep
-truncate_piece(Relation heap)
+truncate_piece(Relation heap, Truncation *truncation)
 {
+	const BlockNumber size = RelationGetNumberOfBlocks(heap);
+
 	/* first without the lock, so that nobody waits for the disk */
-	if (snapshots_grow_old() || count_empty_blocks(heap) == 0)
+	if (snapshots_grow_old() || (size != truncation->read_ahead_at && count_empty_blocks(heap) == 0))
 		return ShrinkStep::done;
+	truncation->read_ahead_at = size;
 	if (!ConditionalLockRelation(heap, AccessExclusiveLock))
 		return ShrinkStep::no_lock;
-	if (const BlockNumber empty = count_empty_blocks(heap); empty > 0)
-		RelationTruncate(heap, RelationGetNumberOfBlocks(heap) - empty);
+
+	const BlockNumber empty = count_empty_blocks(heap);
+
+	if (empty == 0)
+		return ShrinkStep::done;
+	RelationTruncate(heap, RelationGetNumberOfBlocks(heap) - empty);
 	return ShrinkStep::more;
 }
 
 } // namespace
 
 ShrinkStep
-truncation_step(Oid heap_id)
+truncation_step(Truncation *truncation)
 {
-	Relation heap = try_open_to_measure(heap_id);
+	Relation heap = try_open_to_measure(truncation->heap);
 
 	if (heap == nullptr)
 		return ShrinkStep::no_lock;
 
-	const ShrinkStep step = truncate_piece(heap);
+	const ShrinkStep step = truncate_piece(heap, truncation);
 
 	relation_close(heap, NoLock);
 	return step;

@@ -16,8 +16,14 @@ enum class ShrinkStep : uint8
 	done,
 };
 
+struct Truncation
+{
+	Oid heap;
+	BlockNumber read_ahead_at; /* the heap's size when its last piece was read without a lock */
+};
+
 /* Locks the heap exclusively if it is free, so the caller commits at once. Raises. */
-ShrinkStep truncation_step(Oid heap_id);
+ShrinkStep truncation_step(Truncation *truncation);
 
 } // namespace queen
 
