@@ -171,10 +171,9 @@ is_ready_by_tables(const ListWait *wait, SetMember *member)
 		found = look_at_log(wait, &consumer, &state);
 	if (state.find == ConsumerFind::there)
 	{
-		group_touch(&state.group);
-
 		const hot::Micros next = next_look_at_group(&state);
 
+		group_touch(&state.group);
 		found.until = Min(found.until, next);
 	}
 	if (found.ready && state.find == ConsumerFind::no_group && wait->timeout > 0)

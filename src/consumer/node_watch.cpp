@@ -9,6 +9,7 @@
 #include "consumer/queue_list.h"
 #include "consumer/wait_any.h"
 #include "hotlist/pool.h"
+#include "log/catalog/group_activity.h"
 #include "log/pop/consumer.h"
 #include "server/calls/result_rows.h"
 #include "server/settings.h"
@@ -79,6 +80,8 @@ watch_partition(const SetMember *member, Name partition, Watch *watch)
 	const hot::Micros due = consumer_will_sleep(&state, watch->until);
 
 	watch->until = Min(watch->until, Min(found.until, due));
+	if (state.find == ConsumerFind::there)
+		group_activity_request_save(&state.group);
 	return !found.ready;
 }
 

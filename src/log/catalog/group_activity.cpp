@@ -98,17 +98,13 @@ group_activity_note(const GroupRow *group, TimestampTz until)
 }
 
 void
-group_activity_request_save(const GroupRow *group, TimestampTz until)
+group_activity_request_save(const GroupRow *group)
 {
-	TimestampTz written = 0;
-
-	if (until <= group->active_at + save_time() || setting_maintain_interval == 0)
-		return;
-	/* if that write is rolled back, the rollback brings a keeper */
-	Activities::find(key_of(group->group_id), [&](const Activities::Entry &entry) { written = entry.value.written; });
 	/* not at once: while the row is locked, each poll would start a keeper */
-	if (until > written + save_time())
-		agenda_request(WorkerKind::keeper, GetCurrentTimestamp() + touch_interval);
+	const TimestampTz soon = GetCurrentTimestamp() + touch_interval;
+
+	if (soon > group->active_at + save_time() && setting_maintain_interval > 0)
+		agenda_request(WorkerKind::keeper, soon);
 }
 
 void

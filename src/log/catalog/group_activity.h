@@ -21,8 +21,11 @@ void group_activity_init();
 /* The group is in use until this time, whether or not the transaction commits. Returns false without preload. */
 bool group_activity_note(const GroupRow *group, TimestampTz until);
 
-/* Have a keeper save such a use, if the row is far behind it. A sleeping database gets no clean-up otherwise. */
-void group_activity_request_save(const GroupRow *group, TimestampTz until);
+/*
+ * For a consumer that sleeps without having written the row: a sleeping database would get no clean-up. A write that is
+ * rolled back needs no request, since the rollback brings a keeper.
+ */
+void group_activity_request_save(const GroupRow *group);
 
 /* This transaction writes a new active_at. */
 void group_activity_written(int64 group_id, TimestampTz active_at);

@@ -360,7 +360,6 @@ group_touch(const GroupRow *group)
 
 	(void) group_activity_note(group, now);
 	write_active_at(group, now);
-	group_activity_request_save(group, now);
 }
 
 void

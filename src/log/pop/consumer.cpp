@@ -197,14 +197,11 @@ consumer_will_sleep(const ConsumerState *state, hot::Micros deadline)
 	const int64 expiry = state->queue.options.group_expiry;
 	const int64 interval = expiry == option_off ? touch_interval : Min(Max(expiry, USECS_PER_SEC), touch_interval);
 	const hot::Micros now = monotonic_now();
-	const TimestampTz until = GetCurrentTimestamp() + Max(Min(interval, deadline - now), 0);
 
 	if (state->find != ConsumerFind::there)
 		return hot::never;
 	/* writing the row would keep it locked while a pop sleeps, so that is the last resort */
-	if (group_activity_note(&state->group, until))
-		group_activity_request_save(&state->group, until);
-	else
+	if (!group_activity_note(&state->group, GetCurrentTimestamp() + Max(Min(interval, deadline - now), 0)))
 		group_touch(&state->group);
 	return Min(now + interval, state->at_limit ? monotonic_time(admission_retry_at(&state->admission)) : hot::never);
 }

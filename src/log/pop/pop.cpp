@@ -4,6 +4,7 @@
  * Raises. Locks: cursor rows, without waiting (pop); none (peek). pop runs in backends, peek on a standby too.
  */
 #include "hotlist/ring_news.h"
+#include "log/catalog/group_activity.h"
 #include "log/pop/ack.h"
 #include "log/pop/consumer.h"
 #include "log/pop/dispatch.h"
@@ -110,6 +111,8 @@ look(void *arg)
 		const core::hotlist::Micros due = consumer_will_sleep(&pop->state, pop->deadline);
 
 		found.until = Min(found.until, due);
+		if (pop->state.find == ConsumerFind::there)
+			group_activity_request_save(&pop->state.group);
 	}
 	/* another consumer took the last permit: check again at once, which then waits for a permit */
 	if (!found.ready && !pop->state.at_limit && admission_check(&pop->state.admission) != Refusal::none)
