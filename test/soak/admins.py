@@ -110,13 +110,16 @@ class Dropper(Pusher):
         if self.rng.random() < 0.7:
             self.do(SOMEBODY_LINGERS)
         self.transaction(self.drop, end=end)
-        self.do("UPDATE soak.drops SET known = clock_timestamp() WHERE tx = %s", self.number << 32 | self.transactions)
+        # a commit is stamped before it is visible, so a drop may miss a queue whose creation seems to precede it
+        self.do("UPDATE soak.drops SET known = clock_timestamp() WHERE tx = %s AND existed",
+                self.number << 32 | self.transactions)
         self.pause(0.4)
 
     def drop(self, tx: int):
         self.seq = 0
         kind = self.rng.choice(("drop", "purge"))
-        self.do("INSERT INTO soak.drops (tx, queue, kind) VALUES (%s, %s, %s)", tx, self.queue, kind)
+        self.do("INSERT INTO soak.drops VALUES (%s, %s, %s, %s IN (SELECT name FROM queen.queues))",
+                tx, self.queue, kind, self.queue)
         self.do(f"SELECT queen.{kind}_queue(%s)", self.queue)
         if self.rng.random() < 0.3:
             time.sleep(self.rng.random() * 0.05)

@@ -62,8 +62,9 @@ CREATE TABLE soak.drops (
 	tx         bigint      NOT NULL PRIMARY KEY,
 	queue      text        NOT NULL,
 	kind       text        NOT NULL,
+	existed    boolean     NOT NULL,                                -- the queue was visible
 	began      timestamptz NOT NULL DEFAULT clock_timestamp(),
-	known      timestamptz                                          -- when the client had learned of the commit
+	known      timestamptz                                          -- when the client had learned of the commit, if it existed
 );
 
 -- What happened to a timer's key. id is drawn behind the call, under the lock of its row, which is kept to the end.
