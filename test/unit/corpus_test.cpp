@@ -1,7 +1,7 @@
 /*
  * corpus_test.cpp: every input of the fuzz corpus, and what fuzzing found before, goes through the fuzz target's body.
  */
-// tier: quick
+// tier: more
 #include <algorithm>
 #include <cstdlib>
 #include <filesystem>

@@ -1,7 +1,7 @@
 /*
  * cron_parse_test.cpp: texts of recurring timers' rules: what they mean, what is wrong with them, and any text at all.
  */
-// tier: quick
+// tier: more
 #include "gtest/gtest.h"
 
 #include "cron_support.h"

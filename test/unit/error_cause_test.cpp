@@ -1,7 +1,7 @@
 /*
  * error_cause_test.cpp: errors as the usual languages report them, and their causes.
  */
-// tier: quick
+// tier: more
 #include "core/error_cause.h"
 
 #include <random>

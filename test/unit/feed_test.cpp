@@ -1,7 +1,7 @@
 /*
  * feed_test.cpp: the change feed: who reads what, who is told that something is lost, and many at once.
  */
-// tier: quick
+// tier: more
 #include "core/feed.h"
 
 #include <shared_mutex>

@@ -1,7 +1,7 @@
 /*
  * gate_test.cpp: how many of those who wait are woken, and when: the rules one by one, and a crowd that draws what it does.
  */
-// tier: quick
+// tier: more
 #include "core/gate.h"
 
 #include <random>

@@ -1,7 +1,7 @@
 /*
  * hotlist_marks_test.cpp: what news does to a partition in each state: the first table of src/core/hotlist/README.md, cell by cell.
  */
-// tier: quick
+// tier: more
 #include "hotlist_fixture.h"
 
 namespace queen::test

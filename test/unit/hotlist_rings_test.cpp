@@ -1,7 +1,7 @@
 /*
  * hotlist_rings_test.cpp: rings that come and go, what refers to them for too long, and what they leave behind.
  */
-// tier: quick
+// tier: more
 #include "hotlist_fixture.h"
 
 #include <functional>

@@ -1,7 +1,7 @@
 /*
  * key_hash_test.cpp: what stands for a dedup_key is stored, so it must never change.
  */
-// tier: quick
+// tier: more
 #include "core/key_hash.h"
 
 #include <cstring>

@@ -1,7 +1,7 @@
 /*
  * segment_skip_test.cpp: skip lands where it should, reads no more than it must, and agrees with a plain vector.
  */
-// tier: quick
+// tier: more
 #include <gtest/gtest.h>
 
 #include "core/segment_format.h"

@@ -1,7 +1,7 @@
 /*
  * task_schedule_test.cpp: tasks of a background process against a clock that the test moves.
  */
-// tier: quick
+// tier: more
 #include "core/task_schedule.h"
 
 #include <vector>

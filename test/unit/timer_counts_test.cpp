@@ -1,7 +1,7 @@
 /*
  * timer_counts_test.cpp: histograms of times, and a table of queues that is too small.
  */
-// tier: quick
+// tier: more
 #include "core/timer_counts.h"
 
 #include <cstring>

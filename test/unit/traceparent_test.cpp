@@ -1,7 +1,7 @@
 /*
  * traceparent_test.cpp: what is sent on of a request's trace context.
  */
-// tier: quick
+// tier: more
 #include "core/traceparent.h"
 
 #include <string>

@@ -1,7 +1,7 @@
 /*
  * turns_test.cpp: the sharing of background processes, on a simulated server.
  */
-// tier: quick
+// tier: more
 #include "core/turns.h"
 
 #include <algorithm>

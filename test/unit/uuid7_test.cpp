@@ -1,7 +1,7 @@
 /*
  * uuid7_test.cpp: ids increase whatever the clock does, and say what RFC 9562 wants them to say.
  */
-// tier: quick
+// tier: more
 #include <cstring>
 #include <type_traits>
 
