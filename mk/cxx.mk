@@ -36,7 +36,7 @@ queen_warnings_clang = -Wno-unknown-warning-option -Wno-unused-command-line-argu
 # asked once, and not before PGXS has said what CXX is
 queen_cxx_is_clang = $(eval queen_cxx_is_clang := $(findstring clang,$(shell $(CXX) --version 2>/dev/null)))$(queen_cxx_is_clang)
 
-# The server's -g would take a third of the build's time, and -g1 is enough for backtraces. PG_CXXFLAGS=-g adds variables and types.
+# The server's -g would slow the build down, and -g1 is enough for backtraces. PG_CXXFLAGS=-g adds variables and types.
 queen_server_cxxflags := $(if $(filter -g,$(PG_CXXFLAGS))$(filter CXXFLAGS=%,$(MAKEOVERRIDES)),$(CXXFLAGS),$(patsubst -g,-g1,$(CXXFLAGS)))
 
 override CXXFLAGS := $(call queen_accepted,$(call queen_joined,$(queen_server_cxxflags))) $(queen_cxxflags)
