@@ -114,6 +114,8 @@ class KeyedPusher(Pusher):
         end = self.rng.choices(("commit", "rollback", "fail"), (8, 1, 1))[0]
         linger = self.rng.random() * 0.03 if self.rng.random() < 0.1 else 0
         self.transaction(lambda tx: self.push_keyed(tx, queue), isolation, end, DUPLICATE, linger=linger)
+        # the checker could miss them all: they soon expire, and it looks after a pass, for which the load may pause
+        self.do("INSERT INTO soak.key_runs SELECT EXISTS (SELECT FROM queen.log_txns WHERE blob IS NOT NULL)")
         self.pause(self.settings.push_pause)
 
     def push_keyed(self, tx: int, queue: str):

@@ -130,6 +130,11 @@ CREATE TABLE soak.redrives (
 	answer     bigint  NOT NULL
 );
 
+-- Each time that a keyed pusher has looked for runs of dedup keys.
+CREATE TABLE soak.key_runs (
+	found      boolean NOT NULL
+);
+
 -- Each look at a view of the state.
 CREATE TABLE soak.looks (
 	view       text    NOT NULL,

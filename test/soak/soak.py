@@ -417,7 +417,7 @@ NEEDED = {
     "dedup keys taken back": 0.02}
 KILLS = 0.2  # of clients, likewise
 KEY_MEMORY = """
-    SELECT count(blob), (SELECT count(*) FROM queen.status() WHERE item = 'dedup') FROM queen.log_txns"""
+    SELECT count(*), (SELECT count(*) FROM queen.status() WHERE item = 'dedup') FROM soak.key_runs WHERE found"""
 
 
 def counted() -> dict[str, int]:
