@@ -80,8 +80,9 @@ wait_until(sub {
 is($waits, 0, 'no request for a lock queues up behind an open transaction');
 
 reclaim('off');
-$reader->quit;
+# in this order, or a first truncation could leave too little to be worth another
 $node->stop('immediate');
+$reader->quit;
 $node->start;
 reclaim('on');
 wait_for_sql($node, $is_small, 'the truncation');

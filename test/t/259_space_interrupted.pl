@@ -86,8 +86,9 @@ backlog();
 sql(q{SELECT queen.push_bytes('log', bytes), queen.enqueue_bytes('jobs', '2'::bytea || bytes) FROM noise});
 $reader = drop_backlog();
 await_compactor();
-$reader->quit;
+# in this order, or a first truncation could leave too little to be worth another
 $node->stop('immediate');
+$reader->quit;
 with_clock(sub { $node->start });
 in_time($is_small);
 is(sql(q{SELECT string_agg(chr(get_byte(payload, 0)), '') FROM queen.dequeue('jobs', 10)}), '12', 'the work goes on after a crash');
