@@ -69,7 +69,7 @@ ANALYZE queen.messages, queen.dead_letters, queen.log_timers, queen.log_segments
 SELECT tablename, attname FROM pg_stats s WHERE schemaname = 'queen' AND (s::text LIKE '%secret%' OR attname IN ('blob', 'key_hash'));
 -- a new column of these types needs a decision in sql/88_all_tables.sql
 SELECT c.relname, a.attname FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid
-WHERE c.relnamespace = 'queen'::regnamespace AND c.relkind = 'r' AND a.atttypid IN ('jsonb'::regtype, 'bytea'::regtype) AND a.attstattarget IS DISTINCT FROM 0;
+WHERE c.relnamespace = 'queen'::regnamespace AND c.relkind = 'r' AND a.atttypid IN ('jsonb'::regtype, 'bytea'::regtype) AND a.attstattarget IS DISTINCT FROM 0 ORDER BY 1, 2;
 
 SELECT count(queen.drop_queue(queue)) FROM queen.list_queues();
 CALL queen.maintain();

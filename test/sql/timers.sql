@@ -372,7 +372,7 @@ SELECT queen.fire_timers();
 SELECT length(message #>> '{}') AS length FROM queen.peek('timers large');
 
 -- No row names a partition, and no work on partitions reads timers.
-SELECT attname, format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = 'queen.log_timers'::regclass AND attnum > 0 AND (attname LIKE '%id' OR atttypid IN ('int8'::regtype, 'oid'::regtype));
+SELECT attname, format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = 'queen.log_timers'::regclass AND attnum > 0 AND (attname LIKE '%id' OR atttypid IN ('int8'::regtype, 'oid'::regtype)) ORDER BY attnum;
 SELECT count(*) FROM pg_constraint WHERE 'queen.log_timers'::regclass IN (conrelid, confrelid) AND contype = 'f';
 CREATE FUNCTION looks() RETURNS bigint LANGUAGE sql AS $$
 	SELECT pg_stat_get_numscans('queen.log_timers'::regclass) + (SELECT sum(pg_stat_get_numscans(indexrelid)) FROM pg_index WHERE indrelid = 'queen.log_timers'::regclass)
