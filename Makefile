@@ -161,6 +161,7 @@ SQL_FILES = sql/00_header.sql \
 	sql/73_storage.sql \
 	sql/74_activity.sql \
 	sql/75_hotlist.sql \
+	sql/76_job_types.sql \
 	sql/77_workers.sql \
 	sql/80_maintain.sql \
 	sql/82_verify.sql \

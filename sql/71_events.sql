@@ -26,4 +26,4 @@ COMMENT ON COLUMN queen.pg_stat_queen_events.since IS 'When the server started.'
 CREATE FUNCTION queen.reset_state_stats(queue text DEFAULT NULL)
 RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_reset_state_stats';
 COMMENT ON FUNCTION queen.reset_state_stats(text) IS
-'Resets the event counters of a queue and its groups. If queue is null, it resets those of all queues of all tenants. A rollback does not undo the reset. Returns the time; null if queen is not preloaded. An unknown queue is an error (42704).';
+'Resets the event counters of a queue and its groups, and the statistics of its job types. If queue is null, it resets those of all queues of all tenants. A rollback does not undo the reset. Returns the time; null if queen is not preloaded. An unknown queue is an error (42704).';

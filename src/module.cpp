@@ -44,6 +44,7 @@
 #include "workqueue/put/dedup.h"
 #include "workqueue/put/put.h"
 #include "workqueue/rows/scan_marks.h"
+#include "workqueue/stats/type_notes.h"
 
 extern "C"
 {
@@ -68,6 +69,7 @@ _PG_init(void)
 	queen::group_activity_init();
 	queen::push_feed_init();
 	queen::event_counts_init();
+	queen::type_table_init();
 	queen::consumers_init();
 	queen::roster_init();
 	queen::shard_choice_init();
@@ -98,6 +100,7 @@ _PG_init(void)
 	queen::transaction_join(queen::TransactionStage::timers_due, &queen::due_participant);
 	queen::transaction_join(queen::TransactionStage::timer_counts, &queen::timer_counts_participant);
 	queen::transaction_join(queen::TransactionStage::event_counts, &queen::event_counts_participant);
+	queen::transaction_join(queen::TransactionStage::job_types, &queen::type_notes_participant);
 	queen::transaction_join(queen::TransactionStage::consumers, &queen::consumers_participant);
 	queen::transaction_join(queen::TransactionStage::workers, &queen::events_participant);
 	queen::transaction_join(queen::TransactionStage::rollup, &queen::rollup_participant);

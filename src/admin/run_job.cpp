@@ -193,7 +193,7 @@ make_ready(Run *run, const Job *job, MessageRow *row)
 	/* it has ended, but no dequeue or cleaner has come by to bury it */
 	const bool has_ended = job->state >= JobState::dead;
 
-	history_add_unreported(&reader->queue, &job->row, job->attempts);
+	job_count_unreported(&reader->queue, &job->row, job->attempts);
 	row->nulls[message_col_receipt] = true;
 	row->in_flight = !has_ended;
 	row->attempts = has_ended ? 0 : job->attempts;

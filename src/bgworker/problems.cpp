@@ -15,6 +15,7 @@
 #include "server/clock.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
+#include "monitor/type_problems.h"
 
 namespace queen
 {
@@ -176,9 +177,10 @@ queen_list_problems(PG_FUNCTION_ARGS)
 		shortages_add_problems(&problems);
 		space_problems_find(&problems);
 	}
+	type_problems_find(fcinfo, tenant, only.queue_id, &problems);
 
-	const int64 of_installation = problems.count;
-	const int64 total = of_installation + queue_problems_find(fcinfo, tenant, only.queue_id, left, &problems);
+	const int64 so_far = problems.count;
+	const int64 total = so_far + queue_problems_find(fcinfo, tenant, only.queue_id, left, &problems);
 
 	InitMaterializedSRF(fcinfo, 0);
 	for (Severity severity : {Severity::critical, Severity::warning, Severity::notice})

@@ -176,7 +176,10 @@ parse(Report *report)
 	if (has_any_from(fields, field_message))
 		verdict->revision = revision_of(fields, verdict->end);
 	if (verdict->end == DeliveryEnd::complete)
+	{
+		verdict->handled_error = verdict->detail;
 		verdict->detail = PointerGetDatum(json_in_text(fields, field_result));
+	}
 	else if (verdict->end == DeliveryEnd::postpone && verdict->detail != 0)
 		verdict->detail = CStringGetTextDatum(psprintf("postponed: %s", TextDatumGetCString(verdict->detail)));
 	else if (verdict->end == DeliveryEnd::interrupt && verdict->detail == 0)

@@ -14,6 +14,7 @@
 #include "server/transactions/locks.h"
 #include "upkeep/dropped.h"
 #include "workqueue/rows/keys.h"
+#include "workqueue/stats/type_table.h"
 
 namespace queen
 {
@@ -201,6 +202,9 @@ queen_erase(PG_FUNCTION_ARGS)
 	erasure.letter_partitions.reserve(1);
 	check_kind(&erasure);
 	erase_under_lock(&erasure);
+	/* an error may quote a job, even one that has been completed since */
+	if (QueueRow queue; queue_find(&erasure.tenant, erasure.queue, &queue))
+		type_table_forget(own_install_id(), queue.queue_id, Forget::errors);
 	leftovers_raise(erasure.leftovers, erasure.erased);
 	if (erasure.erased > 0)
 		audit_queue("erased messages of", erasure.queue, erasure.erased);

@@ -219,18 +219,6 @@ open_case(const ProblemSearch *search, const Symptom &symptom, Case *found)
 		   (symptom.rule > Rule::paused || (queue.paused || group.paused) == (symptom.rule == Rule::paused));
 }
 
-/* "1 job", "12,345 jobs" */
-const char *
-counted(int64 count, const char *noun)
-{
-	const char *groups = "";
-	const char *plural = count == 1 ? "" : "s";
-
-	for (; count >= 1000; count /= 1000)
-		groups = psprintf(",%03d%s", (int) (count % 1000), groups);
-	return psprintf("%d%s %s%s", (int) count, groups, noun, plural);
-}
-
 /* A mistyped name is a common reason for a missing consumer. */
 const char *
 missing_queue_remark(const ProblemSearch *search, const Case &it)
@@ -373,6 +361,17 @@ put_into_words(const ProblemSearch *search, const Case &it)
 }
 
 } // namespace
+
+const char *
+counted(int64 count, const char *noun)
+{
+	const char *groups = "";
+	const char *plural = count == 1 ? "" : "s";
+
+	for (; count >= 1000; count /= 1000)
+		groups = psprintf(",%03d%s", (int) (count % 1000), groups);
+	return psprintf("%d%s %s%s", (int) count, groups, noun, plural);
+}
 
 const char *
 duration_in_words(int64 microseconds)

@@ -37,6 +37,9 @@ struct Problem
 int64 queue_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, int64 queue_id, int64 max_rows,
 						  LocalArray<Problem> *problems);
 
+/* "1 job", "12,345 jobs" */
+const char *counted(int64 count, const char *noun);
+
 /* A duration as a sentence has it: "12 minutes". */
 const char *duration_in_words(int64 microseconds);
 

@@ -16,6 +16,7 @@
 #include "server/rights/rights.h"
 #include "server/settings.h"
 #include "server/tables/relations.h"
+#include "workqueue/stats/type_table.h"
 
 namespace queen
 {
@@ -256,6 +257,7 @@ queen_reset_state_stats(PG_FUNCTION_ARGS)
 
 	if (has_filter(fcinfo, 0, "queue"))
 		queue_get(setting_tenant(), name_argument(fcinfo, 0, "queue"), &queue);
+	type_table_forget(own_install_id(), queue.queue_id, Forget::everything);
 	if (!event_counts_reset(own_install_id(), queue.queue_id, now))
 		PG_RETURN_NULL();
 	PG_RETURN_TIMESTAMPTZ(now);

@@ -14,6 +14,7 @@ namespace queen
 /* These initial values are the settings' defaults. */
 bool setting_auto_create = true;
 int setting_collect_interval = 15;
+int setting_failing_after = 15;
 int setting_flush_timeout = 10000;
 bool setting_hotlist = true;
 int setting_hotlist_idle_sweep_interval = 300;
@@ -275,6 +276,9 @@ settings_init()
 	DefineCustomStringVariable("queen.databases", "Lists the databases that get background workers.",
 							   "An empty list means all databases that have the extension.", &databases_text, "",
 							   PGC_SIGHUP, GUC_LIST_INPUT, check_databases, nullptr, nullptr);
+	define_int("queen.failing_after", &setting_failing_after, 0, INT_MAX / 1000, PGC_USERSET, GUC_UNIT_S,
+			   "Sets how long most attempts of a job type must have failed before that is a problem.",
+			   "Jobs that are only postponed get three times as long. It applies to the session that looks.");
 	define_int(
 		"queen.flush_timeout", &setting_flush_timeout, 0, INT_MAX, PGC_USERSET, GUC_UNIT_MS,
 		"Sets the maximum time that a commit with pushes waits for a lock.",

@@ -14,6 +14,7 @@ namespace queen
 extern bool setting_auto_create;
 extern int setting_collect_interval; /* s, 0: off */
 extern int setting_dedup_size;		 /* kB, 0: off */
+extern int setting_failing_after;	 /* s */
 extern int setting_flush_timeout;	 /* ms, 0: no limit */
 extern bool setting_hotlist;
 extern int setting_hotlist_idle_sweep_interval; /* s, 0: off */
@@ -38,6 +39,7 @@ extern int setting_push_buffer_size;	 /* kB */
 extern bool setting_require_tenant;
 extern int setting_state_consumers;
 extern int setting_state_groups;
+extern int setting_state_job_types;
 extern int setting_state_queues;
 extern int setting_throughput_size; /* kB */
 extern int setting_timer_batch;

@@ -16,6 +16,7 @@ int setting_limits_size;
 int setting_partition_cache_size;
 int setting_state_consumers;
 int setting_state_groups;
+int setting_state_job_types;
 int setting_state_queues;
 int setting_throughput_size;
 
@@ -97,6 +98,15 @@ constexpr SizeSetting sizes[] = {
 	 .grows = true,
 	 .summary = "Sets the number of consumer groups with statistics, of all databases.",
 	 .detail = "Each takes about 900 bytes. -1 means 10000, of which a small server allocates most only when needed."},
+	{.name = "queen.state_job_types",
+	 .variable = &setting_state_job_types,
+	 .least = 64,
+	 .most = 1000000,
+	 .small = 1500,
+	 .large = 15000,
+	 .summary = "Sets the number of rows of pg_stat_queen_job_types, of all databases.",
+	 .detail = "One queue gets at most two thirds of them. Each takes about 2,600 bytes. -1 means 1500 to 15000, by "
+			   "shared_buffers."},
 	{.name = "queen.state_queues",
 	 .variable = &setting_state_queues,
 	 .least = 64,

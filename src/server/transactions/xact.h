@@ -50,6 +50,7 @@ enum class TransactionStage : int
 	timers_due,
 	timer_counts,
 	event_counts,
+	job_types,
 	consumers,
 	workers,
 	rollup,			/* the last to write: only its row locks are held through the fsync */

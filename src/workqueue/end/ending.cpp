@@ -171,7 +171,7 @@ job_store_rollbacks(MessageTable *messages, const QueueRow *queue, const Message
 	if (!message_update_unless_locked(messages, before, &row, queue->queue_id))
 		return false;
 	failed_delivery_message_note(messages->install_id, row.log_id, row.order, false, aborted, 0);
-	history_add_unreported(queue, before, row.attempts);
+	job_count_unreported(queue, before, row.attempts);
 	return true;
 }
 
@@ -186,8 +186,8 @@ Datum
 job_timeout_error(const MessageRow *row)
 {
 	const char *error = row->tag.phase == DeliveryPhase::once
-							? "timed out before its worker answered; it had started, and must not run twice"
-							: "timed out before its worker answered";
+							? psprintf("%s; it had started, and must not run twice", timeout_error)
+							: timeout_error;
 
 	if (row->nulls[message_col_last_error])
 		return CStringGetTextDatum(error);
@@ -206,6 +206,15 @@ job_record_timeout(MessageRow *row)
 		return;
 	row->values[message_col_last_error] = job_timeout_error(row);
 	row->nulls[message_col_last_error] = false;
+}
+
+void
+job_count_unreported(const QueueRow *queue, const MessageRow *row, int32 deliveries)
+{
+	history_add_unreported(queue, row, deliveries);
+	/* for its type, rollbacks were counted when they happened */
+	if (!row->nulls[message_col_receipt] && row->tag.phase != DeliveryPhase::unstarted)
+		type_note(queue, row, {JobOutcome::timed_out});
 }
 
 bool
@@ -231,15 +240,19 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 	if (end == JobEnd::completed)
 		count(Event::completed);
 	else
-		history_add_unreported(queue, row, deliveries);
+		job_count_unreported(queue, row, deliveries);
 	if (end == JobEnd::expired)
 		count(Event::expired);
 	if (end == JobEnd::cancelled || is_replacement(end))
 		count(end == JobEnd::cancelled ? Event::cancelled : Event::replaced);
+	/* only the end of a job that has been tried may be the end of its type's trouble */
+	if (end == JobEnd::cancelled && deliveries + row->returns.uncounted > 0)
+		type_note(queue, row, {JobOutcome::cancelled});
 	if (end == JobEnd::exhausted || end == JobEnd::failed || (end == JobEnd::expired && !job_may_vanish(queue, row)))
 	{
 		insert_letter(queue, row, end, deliveries);
 		count(Event::dead);
+		type_note(queue, row, {JobOutcome::dead});
 	}
 	else if (end != JobEnd::completed)
 	{
@@ -296,8 +309,10 @@ job_end_dead(const QueueRow *queue, TupleTableSlot *letter, JobEnd end)
 void
 jobs_end_all(const QueueRow *queue, JobEnd end)
 {
-	if (queue->kind == QueueKind::work)
-		ereport(DEBUG1, (errmsg_internal("queen: all jobs of queue \"%s\" have ended: %s", queue->name, name_of(end))));
+	if (queue->kind != QueueKind::work)
+		return;
+	type_note_forget(queue->queue_id, end == JobEnd::dropped ? Forget::everything : Forget::streaks);
+	ereport(DEBUG1, (errmsg_internal("queen: all jobs of queue \"%s\" have ended: %s", queue->name, name_of(end))));
 }
 
 } // namespace queen

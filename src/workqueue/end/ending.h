@@ -8,6 +8,7 @@
 #include "timer_store/timer_rows.h"
 #include "workqueue/rows/job_notes.h"
 #include "workqueue/rows/message_rows.h"
+#include "workqueue/stats/type_notes.h"
 
 namespace queen
 {
@@ -77,14 +78,15 @@ Datum job_timeout_error(const MessageRow *row);
 /* Make that the row's last error, if the receipt is a worker's. */
 void job_record_timeout(MessageRow *row);
 
-inline constexpr char rollback_error[] = "the transaction that took the job was rolled back";
+/* Record the attempts of a row that no worker has reported: one for a receipt, and rollbacks up to so many deliveries. */
+void job_count_unreported(const QueueRow *queue, const MessageRow *row, int32 deliveries);
 
 /* Is the row's last error that of job_store_rollbacks? */
 bool job_was_rolled_back(const MessageRow *row);
 
 /*
  * Record the end of a job whose row the caller has just deleted. A receipt that is still in the row stands for an attempt
- * that timed out. For a completed job, the caller writes the history.
+ * that timed out. For a completed job, the caller writes the history and notes the attempt.
  */
 void job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *row, JobEnd end, int32 deliveries);
 

@@ -65,6 +65,8 @@ complete(ReceiptReader *reader, const JobVerdict *verdict, CompletedJobs *comple
 	history_add_completed(completed, &reader->queue, &reader->row, verdict->detail);
 	if (verdict->detail != 0 && !keeps_history(&reader->queue))
 		warn_of_lost_result(&reader->queue, verdict->detail);
+	type_note_attempt(&reader->queue, &reader->row,
+					  verdict->handled_error != 0 ? JobOutcome::failed : JobOutcome::completed, verdict->handled_error);
 	job_end(messages, &reader->queue, &reader->row, JobEnd::completed, reader->row.attempts);
 	return true;
 }
@@ -147,13 +149,12 @@ revise(const QueueRow *queue, MessageRow *row, const JobRevision *revision)
 		row->priority = revision->priority;
 }
 
-/* Write the row of a job that goes on. Returns its delay. */
-int64
-put_back(ReceiptReader *reader, MessageRow *row, const JobVerdict *verdict)
+/* Write the row of a job that goes on. */
+void
+put_back(ReceiptReader *reader, MessageRow *row, const JobVerdict *verdict, int64 delay)
 {
 	const QueueRow *queue = &reader->queue;
 	const JobRevision *revision = verdict->revision;
-	const int64 delay = delay_of(queue, row, verdict);
 
 	message_put_off(queue, row, delay);
 	/* to a framework, a retry is sent anew, and does not expire while it waits */
@@ -172,7 +173,6 @@ put_back(ReceiptReader *reader, MessageRow *row, const JobVerdict *verdict)
 		message_revise(&reader->messages, &reader->row, row, queue->queue_id);
 	else
 		message_update(&reader->messages, &reader->row, row, queue->queue_id, delay == 0);
-	return delay;
 }
 
 ReportAnswer
@@ -240,7 +240,10 @@ delivery_give_back(ReceiptReader *reader, const JobVerdict *verdict)
 		said = DeliveryEnd::fail;
 	else if (said == DeliveryEnd::interrupt)
 		said = DeliveryEnd::requeue;
-	if (said == DeliveryEnd::requeue || said == DeliveryEnd::postpone)
+
+	const bool was_attempt = said != DeliveryEnd::requeue && said != DeliveryEnd::postpone;
+
+	if (!was_attempt)
 		message_uncount_attempt(&row);
 	else
 	{
@@ -260,10 +263,16 @@ delivery_give_back(ReceiptReader *reader, const JobVerdict *verdict)
 		revise(queue, &row, verdict->revision);
 
 	const JobEnd end = end_of(queue, &row, claim, said);
+	const int64 delay = end == JobEnd::none ? delay_of(queue, &row, verdict) : 0;
 
+	if (said != DeliveryEnd::requeue)
+		type_note_attempt(queue, &row, was_attempt ? JobOutcome::failed : JobOutcome::postponed, verdict->detail,
+						  delay);
 	if (end == JobEnd::none)
-		return {said == DeliveryEnd::retry ? ReportStatus::retrying : ReportStatus::done,
-				put_back(reader, &row, verdict)};
+	{
+		put_back(reader, &row, verdict, delay);
+		return {said == DeliveryEnd::retry ? ReportStatus::retrying : ReportStatus::done, delay};
+	}
 	message_delete(&reader->messages, &reader->row, queue->queue_id);
 	job_end(&reader->messages, queue, &row, end, row.attempts);
 	if (claim == JobClaim::cancelled || claim == JobClaim::replaced)

@@ -37,6 +37,7 @@ struct JobVerdict
 	const JobRevision *revision = nullptr;
 	DeliveryPhase phase = DeliveryPhase::running; /* as the worker says */
 	bool is_refused = false;					  /* the retry stands for another outcome, which could not be applied */
+	Datum handled_error = 0;					  /* of a job that has failed, but that its framework completes */
 	ReportAnswer answer = {};					  /* set by deliveries_end */
 
 	/* Was the receipt valid? */

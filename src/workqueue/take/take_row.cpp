@@ -8,7 +8,6 @@
 #include "message/failed_deliveries.h"
 #include "queue/event_counts.h"
 #include "workqueue/end/ending.h"
-#include "workqueue/end/history.h"
 #include "workqueue/rows/delivery_rows.h"
 #include "workqueue/rows/receipts.h"
 #include "workqueue/take/bulk.h"
@@ -237,13 +236,14 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	if (!written)
 		return RowOutcome::gone;
 	if (before.tag.phase != DeliveryPhase::unstarted)
-		history_add_unreported(take->queue, &before, deliveries);
+		job_count_unreported(take->queue, &before, deliveries);
 	/* the last attempt has no retry delay, since only a burial follows */
 	failed_delivery_message_note(take->messages.install_id, row.log_id, row.order, true, aborted,
 								 row.attempts < limit ? retry_delay_of(options, row.attempts) : 0);
 	event_note_work(take->messages.install_id, take->queue->queue_id, row.priority, Event::delivered, 1);
 	if (deliveries > 0)
 		event_note_work(take->messages.install_id, take->queue->queue_id, row.priority, Event::redelivered, 1);
+	type_note_start(take->queue, &before, take->now);
 	if (take->worker != nullptr)
 		put_worker_delivery(take->worker, take->queue, &row, limit);
 	else
@@ -284,7 +284,7 @@ line_up(Take *take, TupleTableSlot *slot)
 	row.in_flight = false;
 	if (message_update_unless_locked(&take->messages, &before, &row, take->queue->queue_id) &&
 		before.tag.phase != DeliveryPhase::unstarted)
-		history_add_unreported(take->queue, &before, before.attempts);
+		job_count_unreported(take->queue, &before, before.attempts);
 	return RowOutcome::gone;
 }
 

@@ -1,0 +1,248 @@
+/*
+ * type_notes.cpp: see type_notes.h.
+ *
+ * Raises, but never at the end of a transaction. Locks: those of type_table.cpp. Runs in backends and workers.
+ */
+#include "workqueue/stats/type_notes.h"
+
+#include "core/error_headlines.h"
+#include "server/memory/kept_array.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* A transaction with more has them counted before it ends, so that its memory and its commit are bounded. */
+constexpr uint32 max_types = 1024;
+constexpr uint32 max_notes = 65536;
+
+constexpr int32 no_note = -1;
+
+struct NotedType
+{
+	TypeName name;
+	TypeError error; /* of the last note that has one */
+	int32 first;	 /* these two are set while its notes are counted */
+	bool in_trouble;
+};
+
+struct TypeNote
+{
+	core::JobSample sample;
+	SubTransactionId sub;
+	int32 next; /* of the same type */
+	uint16 type;
+	bool has_error;
+};
+
+struct Forgetting
+{
+	Oid install_id;
+	int64 queue_id;
+	Forget what;
+	SubTransactionId sub;
+};
+
+constinit KeptArray<NotedType, 16> types = {};
+constinit KeptArray<TypeNote, 256> notes = {};
+constinit KeptArray<Forgetting, 4> forgettings = {};
+
+/* The index of a type, by its hash. Only a hint. */
+constinit uint16 hints[256] = {};
+
+template <Size size>
+void
+copy_text(char (&to)[size], std::string_view text)
+{
+	const auto length = (Size) pg_mbcliplen(text.data(), (int) text.size(), (int) Min(text.size(), size - 1));
+
+	to[text.copy(to, length)] = '\0';
+}
+
+void
+set_error(TypeError *to, std::string_view error)
+{
+	const core::ErrorCause cause = core::error_cause(error);
+
+	copy_text(to->headline, core::error_headlines(error).main);
+	copy_text(to->cause, {cause.data, cause.size});
+}
+
+/* The hint is wrong while two types share it, so a few of the latest are searched, too. A type may be there twice. */
+uint16
+find_type(const QueueRow *queue, Name type)
+{
+	const TypeKey key = type_key(own_install_id(), queue->queue_id, type);
+	uint16 &hint = hints[type_key_hash(key) % lengthof(hints)];
+
+	if (hint < types.count && types.items[hint].name.key == key)
+		return hint;
+	for (hint = (uint16) (types.count - Min(types.count, 32)); hint < types.count; hint++)
+		if (types.items[hint].name.key == key)
+			return hint;
+	kept_array_reserve(&types, 1);
+
+	NotedType *added = &types.items[types.count++];
+
+	added->name.key = key;
+	added->name.tenant = queue->tenant;
+	strlcpy(added->name.queue, queue->name, sizeof(added->name.queue));
+	added->name.type[std::string_view(type.data, (Size) type.size).copy(added->name.type, max_type_size)] = '\0';
+	added->first = no_note;
+	added->in_trouble = false;
+	return hint;
+}
+
+void
+count_type(NotedType *type, TimestampTz now)
+{
+	TypeStats *stats = type_table_lock(type->name, type->in_trouble, now);
+	const TypeNote *with_error = nullptr;
+
+	for (; type->first != no_note; type->first = notes.items[type->first].next)
+	{
+		const TypeNote *note = &notes.items[type->first];
+
+		stats->figures.add(note->sample, now);
+		with_error = note->has_error ? note : with_error;
+	}
+	if (with_error != nullptr)
+	{
+		stats->error_at = now;
+		if (with_error->sample.outcome == JobOutcome::rolled_back)
+			set_error(&stats->error, rollback_error);
+		else
+			stats->error = type->error;
+	}
+	type_table_unlock(stats);
+}
+
+/* Count and remove the notes from this one on, with one lock for each type. */
+void
+count_notes(uint32 from, bool committed)
+{
+	if (from == notes.count)
+		return;
+
+	const TimestampTz now = GetCurrentTimestamp();
+
+	for (uint32 i = notes.count; i-- > from;)
+	{
+		TypeNote *note = &notes.items[i];
+		NotedType *type = &types.items[note->type];
+
+		if (!committed && note->sample.outcome != JobOutcome::started)
+			continue;
+		if (!committed)
+		{
+			note->sample = {JobOutcome::rolled_back};
+			note->has_error = true;
+		}
+		note->next = type->first;
+		type->first = (int32) i;
+		type->in_trouble |= note->has_error || note->sample.outcome == JobOutcome::postponed;
+	}
+	for (NotedType &type : std::span(types.items, types.count))
+		if (type.first != no_note)
+			count_type(&type, now);
+	notes.count = from;
+}
+
+void
+ended(bool committed)
+{
+	count_notes(0, committed);
+	for (const Forgetting &one : std::span(forgettings.items, committed ? forgettings.count : 0))
+		type_table_forget(one.install_id, one.queue_id, one.what);
+	kept_array_clear(&notes);
+	kept_array_clear(&types);
+	kept_array_clear(&forgettings);
+}
+
+void
+sub_committed(SubTransactionId self, SubTransactionId parent)
+{
+	kept_array_reparent(&notes, self, parent);
+	kept_array_reparent(&forgettings, self, parent);
+}
+
+void
+sub_aborted(SubTransactionId self)
+{
+	uint32 from = notes.count;
+
+	while (from > 0 && notes.items[from - 1].sub == self)
+		from--;
+	count_notes(from, false);
+	kept_array_sub_aborted<forgettings>(self);
+}
+
+} // namespace
+
+const TransactionParticipant type_notes_participant = {nullptr, nullptr, ended, nullptr, sub_committed, sub_aborted};
+
+void
+type_note(const QueueRow *queue, const MessageRow *row, const core::JobSample &sample, Datum error)
+{
+	if (!type_table_exists())
+		return;
+	if (notes.count == max_notes || types.count == max_types)
+	{
+		count_notes(0, true);
+		types.count = 0;
+	}
+
+	const Datum stored = row->values[message_col_headers];
+	Jsonb *headers = row->nulls[message_col_headers] ? nullptr : DatumGetJsonbP(stored);
+	const uint16 type = find_type(queue, type_in_headers(headers));
+	const bool timed_out = sample.outcome == JobOutcome::timed_out;
+	const bool has_error = error != 0 || timed_out || sample.outcome == JobOutcome::failed;
+
+	if (headers != nullptr && JsonbPGetDatum(headers) != stored)
+		pfree(headers);
+	if (error != 0)
+	{
+		text *start = DatumGetTextPSlice(error, 0, (int32) core::error_bytes_read);
+
+		set_error(&types.items[type].error, {VARDATA_ANY(start), VARSIZE_ANY_EXHDR(start)});
+		pfree(start);
+	}
+	else if (has_error)
+		set_error(&types.items[type].error, timed_out ? timeout_error : "");
+	kept_array_reserve(&notes, 1);
+	notes.items[notes.count++] = {sample, GetCurrentSubTransactionId(), no_note, type, has_error};
+}
+
+void
+type_note_start(const QueueRow *queue, const MessageRow *row, TimestampTz now)
+{
+	core::JobSample sample = {JobOutcome::started};
+
+	/* a job that has come back, and was then put in line with its key, no longer knows when it became due */
+	if (row->in_flight)
+		sample.duration = now - row->visible_at;
+	else if (row->attempts == 0 && row->returns.uncounted == 0)
+		sample.duration = now - DatumGetTimestampTz(row->values[message_col_enqueued_at]);
+	type_note(queue, row, sample);
+}
+
+void
+type_note_attempt(const QueueRow *queue, const MessageRow *row, JobOutcome outcome, Datum error, int64 delay)
+{
+	core::JobSample sample = {.outcome = outcome, .delay = delay};
+
+	if (outcome != JobOutcome::postponed && !row->nulls[message_col_delivered_at])
+		sample.duration = GetCurrentTimestamp() - DatumGetTimestampTz(row->values[message_col_delivered_at]);
+	type_note(queue, row, sample, error);
+}
+
+void
+type_note_forget(int64 queue_id, Forget what)
+{
+	kept_array_reserve(&forgettings, 1);
+	forgettings.items[forgettings.count++] = {own_install_id(), queue_id, what, GetCurrentSubTransactionId()};
+}
+
+} // namespace queen
