@@ -82,7 +82,7 @@ class Source:
                 # the message stays text, because Python's numbers would change it
                 head, _, rest = row.partition(',"message":')
                 message, _, payload = rest.rpartition(',"payload":')
-                place, hexed = json.loads(head + "}"), json.loads(payload.rstrip()[:-1])
+                place, hexed = json.loads(head + "}"), json.JSONDecoder().raw_decode(payload)[0]
                 yield Event(number, place["line"], place["key"] or NO_KEY, None if hexed else message,
                             bytes.fromhex(hexed[2:]) if hexed else None)
         if not number:

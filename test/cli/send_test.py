@@ -109,6 +109,29 @@ def one_message(db):
 
 
 @test
+def job_types(db):
+    """jobs get a type from an option or a field, beside their other headers"""
+    text = 'id,task\n1,Invoice\n2,\n3,"A ""B"" \\"\n'
+    for server in (db, Database(version="1.2")):
+        for n, options in enumerate(([], ["--headers", "{}"], ["--headers", '{"h": 1}', "--key-from", "id"],
+                                     ["--headers", '{"h": 1}', "--key-from", "id", "--dedup-key-from", "id"])):
+            server.queen("send", f"q{n}", "--create=work", "--type-from=task", "--type=Mail", *options, input=text)
+            equal(server.sql("SELECT headers ->> 'queen_type', headers ? 'h' FROM queen.dequeue(%s, 9) "
+                             "ORDER BY message -> 'id'", f"q{n}"),
+                  [(name, n > 1) for name in ("Invoice", "Mail", 'A "B" \\')])
+    create(db)
+    db.queen("send", "work", "--input=bytes", "--type=Photo", "--dedup-key=k", input=bytes(2 << 20))
+    equal(arrived(db, "work", "headers ->> 'queen_type'"), ["Photo"])
+    row, = db.rows("send", "q", "--dry-run", "--key-from=a", "--dedup-key-from=b", "--type-from=c.d",
+                   input='{"a": 1, "b": 2, "c": {"d": "T"}}')
+    equal((row["key"], row["dedup_key"], row["type"]), ("1", "2", "T"))
+    contains(db.error("send", "work", "--type-from=task", input=text), "line 3", "--type names a type")
+    contains(db.error("send", "work", "--type-from=tsak", "--type=T", input=numbered(2)), "no message has")
+    contains(db.error("send", "log", "-m1", "--type=T", status=2), "--type", "log queue")
+    contains(db.error("send", "work", "-m1", "--type=T", '--headers={"queen_type": "U"}', status=2), "queen_type")
+
+
+@test
 def unchanged(db):
     """numbers and text arrive unchanged"""
     create(db)

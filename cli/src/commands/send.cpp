@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
+#include "input/json_parts.h"
 #include "input/json_value.h"
 #include "input/layout.h"
 
@@ -16,8 +17,8 @@ namespace
 {
 
 constexpr std::initializer_list<const char *> for_log_queues = {"partition", "partition-from"};
-constexpr std::initializer_list<const char *> for_work_queues = {"key", "key-from",		"priority",
-																 "ttl", "max-attempts", "on-duplicate"};
+constexpr std::initializer_list<const char *> for_work_queues = {
+	"key", "key-from", "priority", "ttl", "max-attempts", "on-duplicate", "type", "type-from"};
 constexpr std::initializer_list<const char *> for_tables = {"separator", "header-line", "no-quotes"};
 
 const char *
@@ -88,34 +89,50 @@ read_options(const Arguments &arguments)
 	options.has_quotes = !arguments.has("no-quotes");
 	options.root = filled(arguments, "root");
 	options.is_in_a_hurry = arguments.has("commit-every");
-	for (const char *option : {"partition-from", "key-from", "dedup-key-from"})
-		if (const OptionalText name = filled(arguments, option))
-			options.fields.push_back({std::string("--") + option, *name});
 	return options;
+}
+
+/* Of --OPTION and --OPTION-from. Adds the field to those that are read. */
+Attribute
+attribute_of(const Arguments &arguments, const std::string &option, const char *advice, std::vector<Field> &fields)
+{
+	const std::string from = option + "-from";
+	Attribute attribute = {filled(arguments, option.c_str()).value_or(""), {}, advice};
+
+	if (const OptionalText name = filled(arguments, from.c_str()))
+	{
+		attribute.field = fields.size();
+		fields.push_back({"--" + from, *name});
+	}
+	return attribute;
 }
 
 SendPlan
 plan_of(const Arguments &arguments)
 {
 	SendPlan plan = {read_options(arguments)};
+	std::vector<Field> &fields = plan.read.fields;
+	const bool is_work = first_given(arguments, for_work_queues) != nullptr;
 
 	for (const char *of_log : for_log_queues)
 		for (const char *of_work : for_work_queues)
 			arguments.at_most_one_of({of_log, of_work});
 	arguments.at_most_one_of({"dedup-key", "dedup-key-from"});
 	arguments.at_most_one_of({"delay", "deliver-at"});
-	plan.has_route_field = arguments.has("partition-from") || arguments.has("key-from");
-	plan.has_dedup_field = arguments.has("dedup-key-from");
+	plan.route = is_work
+					 ? attribute_of(arguments, "key", "--key names a key for such messages.", fields)
+					 : attribute_of(arguments, "partition", "--partition names a partition for such messages.", fields);
+	plan.dedup_key = attribute_of(arguments, "dedup-key", "Each message needs a dedup key.", fields);
+	plan.type = attribute_of(arguments, "type", "--type names a type for such messages.", fields);
 	plan.message = arguments.text("message");
-	plan.dedup_key = filled(arguments, "dedup-key").value_or("");
 	plan.commit_every = arguments.integer("commit-every", 0, 1, INT32_MAX);
 	plan.resume_after = arguments.integer("resume-after", 0, 0, INT64_MAX);
 	plan.skips_bad = arguments.has("skip-bad");
 	plan.format = row_format(arguments);
 	plan.to = {
 		.queue = arguments.operands[0],
-		.is_work = first_given(arguments, for_work_queues) != nullptr,
-		.route = filled(arguments, arguments.has("key") ? "key" : "partition").value_or(""),
+		.is_work = is_work,
+		.route = plan.route.fixed,
 		.headers = filled(arguments, "headers"),
 		.delay = filled(arguments, "delay"),
 		.deliver_at = filled(arguments, "deliver-at"),
@@ -168,6 +185,10 @@ fit_to_queue(const Arguments &arguments, Connection &connection, const OptionalT
 	}
 	if (!to.headers->starts_with('{'))
 		throw UsageError("the value of option --headers is not a JSON object", R"(For example: {"source": "import"})");
+	if (const char *option = first_given(arguments, {"type", "type-from"});
+		option != nullptr && !JsonParts(*to.headers)["queen_type"].json.empty())
+		throw UsageError(fmt::format("option --{} cannot be used with the header \"queen_type\"", option),
+						 "Both set the type of the jobs.");
 }
 
 ExitStatus
@@ -237,6 +258,8 @@ const CommandEntry send_entry({
 		{"partition-from", 0, "FIELD", "log queue: take each message's partition from this field"},
 		{"key", 0, "KEY", "work queue: the key; with --key-from, of messages without the field"},
 		{"key-from", 0, "FIELD", "work queue: take each job's key from this field"},
+		{"type", 0, "TYPE", "work queue: the job type; with --type-from, of messages without the field"},
+		{"type-from", 0, "FIELD", "work queue: take each job's type from this field"},
 		{"dedup-key", 0, "KEY", "the dedup key of a single message"},
 		{"dedup-key-from", 0, "FIELD", "take each message's dedup key from this field"},
 		{"on-duplicate", 0, "ACTION", "work queue: drop (the default), replace or error"},
@@ -258,7 +281,7 @@ const CommandEntry send_entry({
 		format_option,
 	},
 	{
-		{"Enqueue one job", R"(queen send emails -m '{"to": "ann@example.com"}' --priority high)"},
+		{"Enqueue one job", R"(queen send emails -m '{"to": "ann@example.com"}' --type Welcome)"},
 		{"See how a spreadsheet's file is read", "queen send orders orders.csv --dry-run"},
 		{"Send events, in order for each user",
 		 "queen send events events.ndjson.gz --create log --partition-from user.id"},

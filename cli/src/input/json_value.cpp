@@ -25,7 +25,7 @@ namespace
 namespace json = simdjson::ondemand;
 
 /* What is left of each field's path at some place in a message; nothing if the field is not there. */
-using Paths = std::array<std::optional<std::string_view>, 2>;
+using Paths = std::array<std::optional<std::string_view>, most_fields>;
 
 constexpr int messages_for_names = 100;
 constexpr size_t most_names = 200;
@@ -131,7 +131,7 @@ struct JsonChecker::Walk
 	json::document document;
 	std::string copy;
 	Message *message = nullptr;
-	std::array<int, 2> found_at = {}; /* the depth of each value; a name with a dot goes before a path */
+	std::array<int, most_fields> found_at = {}; /* the depth of each value; a name with a dot goes before a path */
 	int messages = 0;
 	bool collects_names = false;
 	std::string prefix; /* of those names */

@@ -14,6 +14,9 @@ namespace queen::cli
 /* The server takes no larger message. */
 inline constexpr size_t largest_message = size_t{256} << 20;
 
+/* The route, the dedup key and the type. */
+inline constexpr size_t most_fields = 3;
+
 /* A value that is to be taken from each message. */
 struct Field
 {

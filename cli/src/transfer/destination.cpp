@@ -28,7 +28,7 @@ any_has(Batch batch, Part part)
 	return std::any_of(batch.begin(), batch.end(), [&](const Outgoing &one) { return !(one.*part).empty(); });
 }
 
-/* In the binary format, which neither side has to escape. An empty route or key is null. */
+/* In the binary format, which neither side has to escape. Only the content can be empty and not null. */
 std::string
 array_of(Batch batch, Part part, Oid type)
 {
@@ -58,6 +58,7 @@ Statement
 single_calls(const Destination &to, Batch batch, bool is_json)
 {
 	const bool has_routes = any_has(batch, &Outgoing::route);
+	const bool has_headers = any_has(batch, &Outgoing::headers);
 	const bool has_keys = any_has(batch, &Outgoing::dedup_key);
 	Statement statement(has_keys ? Sql("SELECT NULL, ") : Sql("SELECT 0, "));
 
@@ -66,7 +67,6 @@ single_calls(const Destination &to, Batch batch, bool is_json)
 		.sql(is_json ? Sql("(") : Sql("_bytes("))
 		.append(routed_queue(to.queue, to.node, to.epoch))
 		.sql(is_json ? Sql(", content::jsonb") : Sql(", content"))
-		.named("headers", to.headers)
 		.named("delay", to.delay)
 		.named("deliver_at", to.deliver_at)
 		.named("priority", to.priority)
@@ -78,6 +78,8 @@ single_calls(const Destination &to, Batch batch, bool is_json)
 		statement.sql(to.is_work ? Sql(", key => route") : Sql(", partition => route"));
 	if (has_keys)
 		statement.sql(", dedup_key => dedup_key");
+	if (has_headers)
+		statement.sql(", headers => headers::jsonb");
 	/* in the select list, unnest stores no copy of its rows */
 	statement.sql(")) FROM (SELECT unnest(")
 		.binary(array_of(batch, &Outgoing::content, is_json ? text_oid : bytea_oid))
@@ -88,6 +90,8 @@ single_calls(const Destination &to, Batch batch, bool is_json)
 		statement.sql(", unnest(")
 			.binary(array_of(batch, &Outgoing::dedup_key, text_oid))
 			.sql("::text[]) AS dedup_key");
+	if (has_headers)
+		statement.sql(", unnest(").binary(array_of(batch, &Outgoing::headers, text_oid)).sql("::text[]) AS headers");
 	statement.sql(") batch");
 	return statement;
 }
@@ -111,12 +115,8 @@ array_call(const Destination &to, Batch batch, bool is_json)
 		.named("on_duplicate", to.on_duplicate);
 	if (to.max_attempts != 0)
 		statement.named("max_attempts", to.max_attempts);
-	if (to.headers)
-		statement.sql(", headers => pg_catalog.array_fill(")
-			.value(*to.headers)
-			.sql("::text, ARRAY[")
-			.value(std::ssize(batch))
-			.sql("])");
+	if (any_has(batch, &Outgoing::headers))
+		statement.sql(", headers => ").binary(array_of(batch, &Outgoing::headers, text_oid));
 	if (std::any_of(batch.begin(), batch.end(), [&](const Outgoing &one) { return one.route != route; }))
 		statement.sql(to.is_work ? Sql(", keys => ") : Sql(", partitions => "))
 			.binary(array_of(batch, &Outgoing::route, text_oid));
@@ -144,7 +144,7 @@ many_jobs(const Destination &to, Batch batch, bool is_json)
 																	 {"priority", to.priority},
 																	 {"ttl", to.ttl},
 																	 {"on_duplicate", to.on_duplicate}};
-	std::string common = to.headers ? ",\"headers\":" + *to.headers : "";
+	std::string common;
 	std::string jobs = "[";
 
 	for (const auto &[name, value] : options)
@@ -167,6 +167,8 @@ many_jobs(const Destination &to, Batch batch, bool is_json)
 			add_field(jobs, "key", one.route);
 		if (!one.dedup_key.empty())
 			add_field(jobs, "dedup_key", one.dedup_key);
+		if (!one.headers.empty())
+			jobs.append(",\"headers\":").append(one.headers);
 		jobs.append(common).append("},");
 	}
 	jobs.back() = ']';
@@ -203,6 +205,18 @@ kind_for_sending(Connection &connection, const std::string &queue)
 			WHEN undefined_object THEN PERFORM set_config('queen_send.kind', '', true);
 		END $$)");
 	return connection.run("SELECT nullif(current_setting('queen_send.kind'), '')").value().optional();
+}
+
+std::string
+headers_with_type(const Destination &to, std::string_view type)
+{
+	if (type.empty())
+		return to.headers.value_or("");
+
+	std::string headers = R"({"queen_type": )";
+
+	append_json_string(headers, type);
+	return headers + (!to.headers || *to.headers == "{}" ? "}" : ", " + to.headers->substr(1));
 }
 
 Statement

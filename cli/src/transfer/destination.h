@@ -20,6 +20,7 @@ struct Outgoing
 	std::string content;
 	std::string route;	   /* the partition or the key; empty for none */
 	std::string dedup_key; /* empty for none */
+	std::string headers;   /* a JSON object; empty for none */
 };
 
 /* The options hold for all messages, and are the server's to check. */
@@ -43,6 +44,9 @@ struct Destination
 
 /* "log", "work", or nothing if there is no such queue. Needs only the right to send to it. */
 OptionalText kind_for_sending(Connection &connection, const std::string &queue);
+
+/* Those of the destination, and the type unless it is empty. */
+std::string headers_with_type(const Destination &to, std::string_view type);
 
 Statement create_statement(const Connection &connection, const Destination &to, Sql schema);
 

@@ -5,6 +5,7 @@
 
 #include <fmt/format.h>
 
+#include <array>
 #include <utility>
 
 #include "base/text.h"
@@ -25,14 +26,16 @@ constexpr std::chrono::seconds silence(5);
 
 constexpr std::int64_t previewed_on_terminal = 20;
 
-/* Gives each message its route and key, and passes over those that are bad or were sent before. */
+/* Gives each message its route, dedup key and type, and passes over those that are bad or were sent before. */
 class Intake
 {
   public:
-	Intake(Stream &in, const SendPlan &plan, std::function<void(Outgoing, bool is_json)> pass_on)
+	using PassOn = std::function<void(Outgoing, bool is_json, const std::string &type)>;
+
+	Intake(Stream &in, const SendPlan &plan, PassOn pass_on)
 		: reading({in, plan.read, [this](const Message &message) { take(message); },
 				   [this](const Error &error) { refuse(error); }}),
-		  plan_(plan), pass_on_(std::move(pass_on))
+		  plan_(plan), attributes_{&plan.route, &plan.dedup_key, &plan.type}, pass_on_(std::move(pass_on))
 	{
 	}
 
@@ -51,8 +54,9 @@ class Intake
 	std::string field_hint() const;
 
 	const SendPlan &plan_;
-	std::function<void(Outgoing, bool)> pass_on_;
-	std::int64_t without_route_ = 0;
+	const std::array<const Attribute *, most_fields> attributes_;
+	PassOn pass_on_;
+	std::array<std::int64_t, most_fields> without_value_ = {}; /* by field */
 	Progress progress_;
 };
 
@@ -84,27 +88,31 @@ void
 Intake::take(const Message &message)
 {
 	const Stream &in = reading.in;
-	const std::string &route = plan_.has_route_field ? message.values.front() : plan_.to.route;
-	const std::string &dedup_key = plan_.has_dedup_field ? message.values.back() : plan_.dedup_key;
-	const auto lacks = [&](const Field &field, const std::string &advice) {
-		refuse(in.error_at(message.line, field.as_given() + ": this message has no such value", field_hint() + advice));
+	const auto value_of = [&](const Attribute &attribute) -> const std::string & {
+		return attribute.field && !message.values[*attribute.field].empty() ? message.values[*attribute.field]
+																			: attribute.fixed;
 	};
 
-	if (plan_.has_route_field && route.empty() && plan_.to.route.empty())
-		return lacks(plan_.read.fields.front(), plan_.to.is_work ? "--key names a key for such messages."
-																 : "--partition names a partition for such messages.");
-	if (plan_.has_dedup_field && dedup_key.empty())
-		return lacks(plan_.read.fields.back(), "Each message needs a dedup key.");
+	for (const Attribute *attribute : attributes_)
+		if (attribute->field && value_of(*attribute).empty())
+			return refuse(in.error_at(
+				message.line, plan_.read.fields[*attribute->field].as_given() + ": this message has no such value",
+				field_hint() + attribute->advice));
 	if (message.content.size() > largest_message)
 		return refuse(in.error_at(message.line, "the message is larger than " + human_size(largest_message)));
 	if (++seen <= plan_.resume_after)
 		return;
-	if (passed++ > 0 && !plan_.dedup_key.empty())
+	if (passed++ > 0 && !plan_.dedup_key.fixed.empty())
 		throw UsageError("--dedup-key is for one message, and " + in.bytes.name + " has more",
 						 "All others would be its duplicates. --dedup-key-from takes a key from each.");
-	without_route_ += plan_.has_route_field && route.empty();
-	pass_on_({message.line, std::string(message.content), route.empty() ? plan_.to.route : route, dedup_key},
-			 message.is_json);
+	for (size_t i = 0; i < message.values.size(); i++)
+		without_value_[i] += message.values[i].empty();
+
+	const std::string &type = value_of(plan_.type);
+
+	pass_on_({message.line, std::string(message.content), value_of(plan_.route), value_of(plan_.dedup_key),
+			  headers_with_type(plan_.to, type)},
+			 message.is_json, type);
 	if ((passed % 64 == 0 || in.bytes.size < 0) && progress_.is_due())
 		progress_.show(fmt::format("read {}, {}{}", counted(passed, "message"), human_size(in.bytes.position),
 								   in.bytes.size > 0 ? " of " + human_size(in.bytes.size) : ""));
@@ -120,14 +128,20 @@ Intake::read()
 	if (seen < plan_.resume_after)
 		throw Error(fmt::format("--resume-after {}: {} has only {}", plan_.resume_after, reading.in.bytes.name,
 								counted(seen, "message")));
-	/* the name is mistyped; but once a part is committed, it is too late to refuse the rest */
-	if (without_route_ > 0 && without_route_ == passed && plan_.commit_every == 0)
-		throw Error(plan_.read.fields.front().as_given() + ": no message has such a value",
-					std::string(trimmed(field_hint())));
-	if (without_route_ > 0)
-		reading.notes.push_back(fmt::format("{} without a value for {}: they get \"{}\"",
-											counted(without_route_, "message"), plan_.read.fields.front().as_given(),
-											plan_.to.route));
+	for (const Attribute *attribute : attributes_)
+	{
+		if (!attribute->field || without_value_[*attribute->field] == 0)
+			continue;
+
+		const std::int64_t count = without_value_[*attribute->field];
+		const std::string option = plan_.read.fields[*attribute->field].as_given();
+
+		/* the name is mistyped; but once a part is committed, it is too late to refuse the rest */
+		if (count == passed && plan_.commit_every == 0)
+			throw Error(option + ": no message has such a value", std::string(trimmed(field_hint())));
+		reading.notes.push_back(fmt::format("{} without a value for {}: they get \"{}\"", counted(count, "message"),
+											option, attribute->fixed));
+	}
 }
 
 void
@@ -193,7 +207,7 @@ send_messages(const Servers &servers, Stream &in, const SendPlan &plan)
 	std::int64_t resume_after = plan.resume_after;
 	std::int64_t skipped = 0; /* up to there */
 	std::function<void()> commit;
-	Intake intake(in, plan, [&](Outgoing message, bool is_json) {
+	Intake intake(in, plan, [&](Outgoing message, bool is_json, const std::string &) {
 		sender.add(std::move(message), is_json);
 		if (++uncommitted == plan.commit_every)
 			commit();
@@ -252,7 +266,7 @@ send_messages(const Servers &servers, Stream &in, const SendPlan &plan)
 			outcome = fmt::format("Of messages {} to {} of the input, {}.", resume_after + 1, intake.seen,
 								  sender.split_outcome);
 			error.hint =
-				plan.has_dedup_field
+				plan.dedup_key.field
 					? "Send them again: their dedup keys keep out those that have arrived."
 					: "Send only the missing ones again. queen_cluster.node_of(queue, partition) tells the node of each.";
 		}
@@ -278,6 +292,7 @@ void
 preview_messages(Stream &in, const SendPlan &plan)
 {
 	RowPrinter printer(plan.format, {{"line", Show::whole},
+									 {"type", Show::by_type, Keep::if_used},
 									 {"partition", Show::by_type, Keep::if_used},
 									 {"key", Show::by_type, Keep::if_used},
 									 {"dedup_key", Show::by_type, Keep::if_used},
@@ -291,7 +306,7 @@ preview_messages(Stream &in, const SendPlan &plan)
 			printer.print(std::exchange(page, Result()));
 		page_size = 0;
 	};
-	Intake intake(in, plan, [&](Outgoing message, bool is_json) {
+	Intake intake(in, plan, [&](Outgoing message, bool is_json, const std::string &type) {
 		const auto unless_empty = [](std::string text) { return text.empty() ? std::nullopt : OptionalText(text); };
 
 		if (plan.format == RowFormat::table && ++shown > previewed_on_terminal)
@@ -301,7 +316,8 @@ preview_messages(Stream &in, const SendPlan &plan)
 							 {"key", LocalType::text, unless_empty(plan.to.is_work ? message.route : "")},
 							 {"dedup_key", LocalType::text, unless_empty(message.dedup_key)},
 							 {"message", LocalType::jsonb, unless_empty(is_json ? message.content : "")},
-							 {"payload", LocalType::bytea, unless_empty(is_json ? "" : as_bytea(message.content))}});
+							 {"payload", LocalType::bytea, unless_empty(is_json ? "" : as_bytea(message.content))},
+							 {"type", LocalType::text, unless_empty(type)}});
 		if (page_size == 0 && in.bytes.size < 0)
 			in.alarm = Moment::clock::now() + hurried_patience;
 		page_size += 100 + message.content.size();

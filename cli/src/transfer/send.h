@@ -11,14 +11,22 @@
 namespace queen::cli
 {
 
+/* What each message gets from one of its fields, or else from an option. */
+struct Attribute
+{
+	std::string fixed;			 /* empty for none */
+	std::optional<size_t> field; /* of the read options */
+	const char *advice = "";	 /* for a message that has neither */
+};
+
 struct SendPlan
 {
-	ReadOptions read; /* its fields are the one for the route, then the one for the dedup key */
-	bool has_route_field = false;
-	bool has_dedup_field = false;
+	ReadOptions read;
+	Attribute route;
+	Attribute dedup_key;
+	Attribute type;
 	OptionalText message; /* in place of the stream */
 	Destination to;
-	std::string dedup_key;
 	std::int64_t commit_every = 0; /* 0: at the end */
 	std::int64_t resume_after = 0;
 	bool skips_bad = false;

@@ -37,8 +37,7 @@ void
 Sender::add(Outgoing message, bool is_json)
 {
 	is_json_ = is_json;
-	next_size_ += message.content.size() + message.route.size() + message.dedup_key.size() +
-				  (to_.headers ? to_.headers->size() : 0);
+	next_size_ += message.content.size() + message.route.size() + message.dedup_key.size() + message.headers.size();
 	next_.push_back(std::move(message));
 	if (next_size_ >= batch_bytes || next_.size() >= batch_messages)
 		send_next();

@@ -137,7 +137,7 @@ Shipment::check_options()
 	if (has_good_options_)
 		return;
 
-	const Outgoing empty = {trial_line, "{}", to_.route, ""};
+	const Outgoing empty = {trial_line, "{}", to_.route, "", to_.headers.value_or("")};
 	const SendCounts before = counts;
 
 	connection_->run("SAVEPOINT options");
