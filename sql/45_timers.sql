@@ -99,7 +99,7 @@ COMMENT ON FUNCTION queen.declare_cron(text, text, text, jsonb, text, text, text
 
 "options" is a JSON object. Options and "key" are for a work queue, which the call creates if it is missing; with a log queue they raise 42809.
 
-- "priority", "ttl" and max_attempts: as in queen.enqueue_many.
+- "type", "priority", "ttl" and max_attempts: as in queen.enqueue_many.
 - skip_while: with "waiting", the rule adds no job while its last one waits for a worker, for a retry, or because it was postponed. With "unfinished", it also adds none while that one is running. A job that is dead, cancelled, expired or purged holds nothing back. Skipped times are not made up for; queen.list_cron_rules counts them.
 - dedup_key: as for queen.enqueue, with on_duplicate "drop". A dropped job counts as skipped.';
 

@@ -43,6 +43,7 @@ COMMENT ON FUNCTION queen.enqueue_many(text, jsonb) IS
 
 - "message": any JSON value.
 - "payload": bytes, as a string in base64 or in the hex format of bytea, which to_jsonb writes.
+- "type": what the job does, such as the name of its class. Its first 200 bytes become the header queen_type.
 - "priority", "headers", "key", dedup_key and on_duplicate: as in queen.enqueue.
 - "ttl" and "delay": a number of seconds, or an interval as a string. All delays count from the same moment.
 - deliver_at: a timestamp as a string.

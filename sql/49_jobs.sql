@@ -85,6 +85,14 @@ Arguments:
   max_rows: the maximum number of jobs that are returned
   max_examined: after examining so many, the call ends with a NOTICE and a row that has only resume_after
 
+Three members of "headers" are computed, here and in all other functions with this criterion. If one is null, it selects nothing.
+
+- queen_type selects the jobs for which queen.job_type returns this string, or with false, those without a type.
+- queen_cause selects the jobs or dead letters of this cause, exactly as queen.list_job_causes shows it. It does not apply to queen.erase or to the messages of a log.
+- queen_id_suffix selects those whose message_id ends in these 8 to 12 hexadecimal digits.
+
+Likewise, "matching" can use the variables $queen_type and $queen_id, unless "vars" has them. Such a predicate is also applied to bytes, with null as the message.
+
 Each call reads the latest snapshot, so a job that changes its state between two calls can be on both pages or on neither. Criteria on the content read the jobs one by one. A job that has ended but awaits its cleanup is listed at its old place in the queue.';
 
 CREATE FUNCTION queen.count_jobs(queue text, state text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL,
@@ -93,3 +101,35 @@ CREATE FUNCTION queen.count_jobs(queue text, state text DEFAULT NULL, key text D
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 9 AS 'MODULE_PATHNAME', 'queen_count_jobs';
 COMMENT ON FUNCTION queen.count_jobs(text, text, text, jsonb, jsonb, jsonpath, jsonb, text, text) IS
 'Counts the jobs that meet the criteria of queen.list_jobs, exactly and in one snapshot. Returns a row for each state that is asked for, even if it has no jobs. Without keep_finished, "count" is null instead of 0 for completed, cancelled, expired and replaced jobs, which the queue does not keep. It reads all those jobs; pg_stat_queen_queues has totals as of the last collection, at no cost.';
+
+CREATE FUNCTION queen.list_job_causes(queue text, state text DEFAULT 'retrying', type text DEFAULT NULL, max_rows integer DEFAULT 100,
+	options jsonb DEFAULT NULL,
+	OUT type text, OUT cause text, OUT count bigint, OUT first_failed_at timestamptz, OUT last_failed_at timestamptz, OUT next_run_at timestamptz,
+	OUT example_message_id uuid, OUT example_error text, OUT resume_after text)
+RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_job_causes';
+COMMENT ON FUNCTION queen.list_job_causes(text, text, text, integer, jsonb) IS
+'Groups the failed jobs of a work queue by their type and the cause of their last error, the most frequent first. Causes are those of queen.list_dead_causes. To select the jobs of a row, pass its type and cause in the "headers" of queen.list_jobs.
+
+Arguments:
+  queue: as for queen.get_job
+  state: a state, or several separated by commas. In states other than retrying and dead, only jobs with a last_error count. A job whose retry is due is ready
+  type: selects the jobs of this type
+  max_rows: further groups share one more row, whose type and cause are null. So do those that are met after the first 10000
+  options: after max_examined jobs (2000000 by default), the call ends with a NOTICE and a row that has only resume_after. Pass that as "after" to count the rest
+
+first_failed_at and last_failed_at are the earliest and the latest time at which one of the jobs died, or else began its last attempt. The example is the latest of them. next_run_at is the earliest run_at.';
+
+CREATE FUNCTION queen.job_type(message jsonb, headers jsonb, options jsonb DEFAULT NULL)
+RETURNS text LANGUAGE C STABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_job_type';
+COMMENT ON FUNCTION queen.job_type(jsonb, jsonb, jsonb) IS
+'Returns the type of a job: the first 200 bytes of the string in its header queen_type. Without that header, returns the class or task that a message of Active Job, Celery or Django names, or else null. For a job that those have stored as bytes, pass at least the first 300 of them as the option "payload".';
+
+CREATE FUNCTION queen.job_arguments(message jsonb, options jsonb DEFAULT NULL)
+RETURNS jsonb LANGUAGE C STABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_job_arguments';
+COMMENT ON FUNCTION queen.job_arguments(jsonb, jsonb) IS
+'Returns the arguments of a job of Active Job, Celery or Django as an array, with any keyword arguments as its last element. A record of Active Job becomes its global id, and pickled arguments become the text that shows them. Any other message, also an encrypted one, is returned as it is. The result is for people to read; later versions may show more.';
+
+CREATE FUNCTION queen.error_cause(error text, options jsonb DEFAULT NULL)
+RETURNS text LANGUAGE C STABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_error_cause';
+COMMENT ON FUNCTION queen.error_cause(text, jsonb) IS
+'Returns the cause under which queen.list_dead_causes and queen.list_job_causes count an error, or null for null.';

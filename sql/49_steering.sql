@@ -28,9 +28,9 @@ Arguments:
   queue: a work queue (42809); an unknown one is an error (42704)
   message_id: the job
   delay: from now, up to a year; it must end before a time to live that the job already has (22023)
-  message: replaces its content with JSON
+  message: replaces its content with JSON. If the job''s type was the class or task in the old content, it becomes that of the new
   payload: replaces its content with bytes
-  headers: replaces its headers, except those whose names begin with "queen_"
+  headers: replaces its headers, except those whose names begin with "queen_". Of these, queen_type can be set
   priority: high, medium or low
 
 An expired job counts as dead if the cleanup would make it a dead letter, and as finished otherwise. A dead job gets fresh attempts, and lives for the queue''s message_ttl. It gets its dedup_key back if that is free, and runs even if it is not. The next occurrence of a cron rule runs instead of at its time, even despite skip_while, and the rule goes on with the one after it. Pause and limits still apply. Waits up to queen.flush_timeout (QN002) for a transaction that is changing the job''s timer, rule or dead letter, for a drop or purge, and, with a dead job, for queen.erase.';

@@ -69,7 +69,7 @@ Arguments:
   partition: selects those of this partition of a log queue
   key: selects the jobs with this key in a work queue
   containing: selects JSON messages that contain this value, like the operator @>
-  headers: selects messages whose headers contain this object
+  headers: selects messages whose headers contain this object, with the computed members of queen.list_jobs
   matching: selects JSON messages for which this predicate is true, like the operator @@
   vars: an object with the values of the variables in the predicate
   since: selects those that became dead letters at this time or later

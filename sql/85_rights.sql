@@ -4,6 +4,10 @@
 CREATE FUNCTION queen.list_rights(OUT routine text, OUT right_of text)
 RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_path = pg_catalog, pg_temp AS $$
 	VALUES
+		('job_type', 'public'),
+		('job_arguments', 'public'),
+		('error_cause', 'public'),
+		('has_right', 'public'),
 		('push', 'producer'),
 		('push_batch', 'producer'),
 		('push_bytes', 'producer'),
@@ -57,6 +61,7 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('count_messages', 'consumer'),
 		('list_jobs', 'consumer'),
 		('count_jobs', 'consumer'),
+		('list_job_causes', 'consumer'),
 		('describe_queues', 'consumer'),
 		('list_options', 'consumer'),
 		('worker_declare', 'consumer'),
@@ -157,15 +162,28 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('lock_grants', 'owner'),
 		('adopt_grants', 'owner'),
 		('change_statistics_right', 'owner'),
+		('list_reader_rights', 'owner'),
+		('grant_reader', 'owner'),
 		('grant_producer', 'owner'),
 		('grant_consumer', 'owner'),
 		('grant_admin', 'owner'),
+		('revoke_reader', 'owner'),
 		('revoke_producer', 'owner'),
 		('revoke_consumer', 'owner'),
 		('revoke_admin', 'owner')
 $$;
 COMMENT ON FUNCTION queen.list_rights() IS
-'Returns every routine of the extension with the right that it needs: producer, consumer or admin (see queen.grant_producer, queen.grant_consumer, queen.grant_admin). owner marks the routines that affect all tenants or grant rights. If another role needs one of them, grant it EXECUTE by hand.';
+'Returns every routine of the extension with the right that it needs: producer, consumer or admin (see queen.grant_producer, queen.grant_consumer, queen.grant_admin). owner marks the routines that affect all tenants or grant rights. If another role needs one of them, grant it EXECUTE by hand. public marks those that need only USAGE on the schema. queen.list_reader_rights names the routines that readers may call, too.';
+
+CREATE FUNCTION queen.list_reader_rights(options jsonb DEFAULT NULL)
+RETURNS SETOF text LANGUAGE C STABLE PARALLEL SAFE ROWS 40 AS 'MODULE_PATHNAME', 'queen_list_reader_rights';
+COMMENT ON FUNCTION queen.list_reader_rights(jsonb) IS
+'Returns the names of the functions that queen.grant_reader lets a role call.';
+
+CREATE FUNCTION queen.has_right(right_of text, queue text DEFAULT NULL, options jsonb DEFAULT NULL)
+RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_has_right';
+COMMENT ON FUNCTION queen.has_right(text, text, jsonb) IS
+'Returns whether the current role may call a function for a queue, or for some queue if that is null. right_of is the name of the function, such as run_job, or reader, producer, consumer or admin for all functions of that right; anything else is an error (22023). The queue need not exist. A grant for one consumer group counts as one for its queue.';
 
 -- Rights for single queues (src/server/rights/rights.cpp). The server ties a privilege to its role through dumps, renames and DROP OWNED, so each
 -- limited role has a function of its own here, whose body lists its grants and whose ACL alone says whose they are. The role holds it WITH
@@ -204,7 +222,12 @@ COMMENT ON TYPE queen.queue_grant IS
 
 CREATE TYPE queen.own_statistics AS ();
 COMMENT ON TYPE queen.own_statistics IS
-'To record that a role reads the statistics of its own tenant only, queen.grant_admin grants it USAGE on this type.';
+'To record that a role reads the statistics of its own tenant only, queen.grant_admin and queen.grant_reader grant it USAGE on this type.';
+
+-- Each routine of a reader belongs to another right, too, so EXECUTE does not tell which of them a role was given.
+CREATE TYPE queen.reader AS ();
+COMMENT ON TYPE queen.reader IS
+'To record that a role is a reader of all queues, queen.grant_reader grants it USAGE on this type.';
 
 -- A role holds a right if it has all routines that the right had in some version, and none that came later: those are due to it.
 CREATE FUNCTION queen.name_rights(routines text[], OUT rights text[], OUT due text[])
@@ -227,7 +250,7 @@ LANGUAGE sql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $
 				delete_dead, run_job, cancel_jobs, skip, configure_key, list_key_limits, export_queue, import_queue, list_cron_rules}') THEN 2
 			ELSE 3 END AS release
 		-- these are not about single queues, and a limited admin lacks them
-		FROM queen.list_rights() l WHERE l.right_of <> 'owner' AND l.routine NOT IN ('status', 'maintain', 'list_rights')),
+		FROM queen.list_rights() l WHERE l.right_of NOT IN ('owner', 'public') AND l.routine NOT IN ('status', 'maintain', 'list_rights')),
 	dated AS (
 		SELECT r.*, CASE r.right_of WHEN 'admin' THEN max(r.release) FILTER (WHERE r.is_held) OVER ()
 			ELSE max(r.release) FILTER (WHERE r.is_held) OVER (PARTITION BY r.right_of) END AS granted_in
@@ -249,9 +272,13 @@ CREATE FUNCTION queen.held_grants(role_id oid) RETURNS SETOF queen.queue_grant L
 	WITH callable AS MATERIALIZED (
 		SELECT DISTINCT a.grantee, l.routine, l.right_of
 		FROM pg_proc p JOIN queen.list_rights() l ON l.routine = p.proname, aclexplode(p.proacl || makeaclitem(0, 0, 'EXECUTE', false)) a
-		WHERE p.pronamespace = 'queen'::regnamespace AND l.right_of <> 'owner' AND a.grantee NOT IN (0, p.proowner) AND a.grantee = coalesce($1, a.grantee)),
+		WHERE p.pronamespace = 'queen'::regnamespace AND l.right_of NOT IN ('owner', 'public') AND a.grantee NOT IN (0, p.proowner) AND a.grantee = coalesce($1, a.grantee)),
 	marked AS (
 		SELECT a.grantee FROM pg_type t, aclexplode(t.typacl || '{}'::aclitem[]) a WHERE t.oid = 'queen.queue_grant'::regtype),
+	readers AS (
+		SELECT a.grantee FROM pg_type t, aclexplode(t.typacl || '{}'::aclitem[]) a WHERE t.oid = 'queen.reader'::regtype),
+	reading AS MATERIALIZED (
+		SELECT array_agg(l.routine) AS routines FROM queen.list_rights() l WHERE l.right_of <> 'owner' AND l.routine IN (SELECT queen.list_reader_rights())),
 	stored AS (
 		SELECT a.grantee, g.right_of, g.queue, g.queue_prefix, g.consumer_group
 		FROM pg_proc p, aclexplode(p.proacl) a, jsonb_populate_recordset(NULL::queen.queue_grant, substr(p.prosrc, 4)::jsonb) g
@@ -263,12 +290,19 @@ CREATE FUNCTION queen.held_grants(role_id oid) RETURNS SETOF queen.queue_grant L
 	-- single routines for the same queues may add up to a right
 	scope AS (
 		SELECT grantee, array_agg(right_of ORDER BY right_of) AS given, queue, queue_prefix, consumer_group FROM stored
-		GROUP BY grantee, queue, queue_prefix, consumer_group, CASE WHEN right_of IN ('producer', 'consumer', 'admin') THEN right_of END
+		GROUP BY grantee, queue, queue_prefix, consumer_group, CASE WHEN right_of IN ('reader', 'producer', 'consumer', 'admin') THEN right_of END
 		UNION ALL
-		SELECT grantee, '{admin}', NULL, NULL, NULL FROM (SELECT grantee FROM callable EXCEPT TABLE marked EXCEPT SELECT grantee FROM stored) unlimited),
+		SELECT grantee, CASE WHEN grantee IN (TABLE readers) THEN '{admin, reader}' ELSE '{admin}' END::text[], NULL, NULL, NULL
+		FROM (SELECT grantee FROM callable EXCEPT TABLE marked EXCEPT SELECT grantee FROM stored) unlimited),
+	usable AS (
+		SELECT s.grantee, s.given, array_agg(c.routine) AS routines
+		FROM (SELECT DISTINCT grantee, given FROM scope) s JOIN callable c USING (grantee), reading r
+		WHERE s.given && ARRAY['admin', c.right_of, c.routine] OR 'reader' = ANY (s.given) AND c.routine = ANY (r.routines)
+		GROUP BY s.grantee, s.given),
 	named AS MATERIALIZED (
-		SELECT s.grantee, s.given, (queen.name_rights(array_agg(c.routine) FILTER (WHERE s.given && ARRAY['admin', c.right_of, c.routine]))).rights
-		FROM (SELECT DISTINCT grantee, given FROM scope) s JOIN callable c USING (grantee) GROUP BY s.grantee, s.given)
+		SELECT u.grantee, u.given, CASE WHEN 'reader' = ANY (u.given) AND u.routines @> r.routines AND n.rights <> '{admin}'
+			THEN ARRAY(SELECT unnest(n.rights) EXCEPT SELECT unnest(r.routines)) || '{reader}' ELSE n.rights END AS rights
+		FROM usable u, queen.name_rights(u.routines) n, reading r)
 	SELECT DISTINCT pg_get_userbyid(s.grantee)::text, unnest(n.rights), s.queue, s.queue_prefix, s.consumer_group FROM scope s JOIN named n USING (grantee, given)
 $$;
 COMMENT ON FUNCTION queen.held_grants(oid) IS
@@ -339,7 +373,7 @@ COMMENT ON FUNCTION queen.adopt_grants() IS
 CREATE FUNCTION queen.change_statistics_right(role_id oid, give boolean)
 RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
-	-- each of these shows an admin only its own tenant and queues
+	-- each of these shows an admin or reader only its own tenant and queues
 	routines CONSTANT regprocedure[] := '{queen.stat_queues(), queen.stat_groups(), queen.stat_blocked(), queen.stat_limits(),
 		queen.stat_queue_states(), queen.stat_group_states(text), queen.stat_consumers(text), "queen.throughput(text, text, interval, interval, timestamptz, uuid)",
 		"queen.list_problems(text, integer, uuid)", "queen.list_queue_stats(text, text, text, boolean, text, integer)", queen.sum_queue_stats(),
@@ -358,7 +392,7 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION queen.change_statistics_right(oid, boolean) IS
-'Lets an admin read the statistics of its own queues, or revokes that.';
+'Lets an admin or reader read the statistics of its own queues, or revokes that.';
 
 CREATE FUNCTION queen.change_rights(role text, right_of text, give boolean, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL, consumer_group text DEFAULT NULL)
 RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET jit = off AS $$
@@ -368,6 +402,8 @@ DECLARE
 	grantee_id oid;
 	members regprocedure[];
 	right_by_routine jsonb;
+	reading text[];
+	kept_rights text[];
 	is_limited boolean;
 	held queen.queue_grant[];
 	kept queen.queue_grant[];
@@ -378,9 +414,9 @@ BEGIN
 	IF role IS NULL OR right_of IS NULL OR give IS NULL THEN
 		RAISE EXCEPTION '% must not be null', CASE WHEN role IS NULL THEN 'role' WHEN right_of IS NULL THEN 'right_of' ELSE 'give' END
 			USING ERRCODE = 'null_value_not_allowed';
-	ELSIF right_of NOT IN ('producer', 'consumer', 'admin') THEN
+	ELSIF right_of NOT IN ('reader', 'producer', 'consumer', 'admin') THEN
 		RAISE EXCEPTION 'there is no right of "%"', right_of USING ERRCODE = 'invalid_parameter_value',
-			HINT = 'Rights are those of producer, consumer, and admin.';
+			HINT = 'Rights are those of reader, producer, consumer, and admin.';
 	ELSIF queue IS NOT NULL AND queue_prefix IS NOT NULL THEN
 		RAISE EXCEPTION 'queue cannot be combined with queue_prefix' USING ERRCODE = 'invalid_parameter_value';
 	ELSIF '' IN (queue, queue_prefix, consumer_group) THEN
@@ -404,14 +440,16 @@ BEGIN
 	SELECT array_agg(d.objid::regprocedure) INTO members
 	FROM pg_depend d JOIN pg_extension e ON e.oid = d.refobjid
 	WHERE e.extname = 'queen' AND d.refclassid = 'pg_extension'::regclass AND d.deptype = 'e' AND d.classid = 'pg_proc'::regclass;
-	SELECT '{"producer": "producer", "consumer": "consumer", "admin": "admin"}' || jsonb_object_agg(l.routine, l.right_of) INTO right_by_routine FROM queen.list_rights() l;
+	SELECT '{"reader": "reader", "producer": "producer", "consumer": "consumer", "admin": "admin"}' || jsonb_object_agg(l.routine, l.right_of)
+	INTO right_by_routine FROM queen.list_rights() l;
+	reading := ARRAY(SELECT r FROM queen.list_reader_rights() r WHERE right_by_routine ->> r <> 'owner');
 	held := ARRAY(SELECT g FROM queen.held_grants(grantee_id) g);
 	is_limited := EXISTS (SELECT FROM unnest(held) g WHERE num_nonnulls(g.queue, g.queue_prefix, g.consumer_group) > 0) OR EXISTS (
 		SELECT FROM pg_type t, aclexplode(t.typacl || '{}'::aclitem[]) a WHERE t.oid = 'queen.queue_grant'::regtype AND a.grantee = grantee_id AND a.grantee <> t.typowner);
 
 	-- a revoke takes the grants that it names, and a right for all queues replaces those for single ones
 	WITH given AS (
-		SELECT g, right_by_routine ->> g.right_of AS part_of,
+		SELECT g, CASE WHEN asked.right_of = 'reader' AND g.right_of = ANY (reading) THEN 'reader' ELSE right_by_routine ->> g.right_of END AS part_of,
 			(coalesce(asked.queue, asked.queue_prefix) IS NULL OR (g.queue, g.queue_prefix) IS NOT DISTINCT FROM (asked.queue, asked.queue_prefix))
 				AND (asked.consumer_group IS NULL OR g.consumer_group IS NOT DISTINCT FROM asked.consumer_group) AS is_named
 		FROM unnest(held) g)
@@ -419,13 +457,14 @@ BEGIN
 	WHERE give AND of_some OR NOT v.is_named OR v.part_of <> asked.right_of AND NOT (asked.right_of = 'admin' AND NOT give
 		-- an admin that lacks a function is listed in parts
 		AND (NOT of_some OR EXISTS (SELECT FROM given p WHERE p.is_named AND p.part_of = 'admin' AND (p.g).right_of <> 'admin')));
+	kept_rights := ARRAY(SELECT DISTINCT g.right_of FROM unnest(kept) g);
 
 	-- what holds for all queues cannot be limited
 	SELECT g.*, right_by_routine ->> g.right_of AS part_of, true AS is_wider INTO other FROM unnest(held) g
 	WHERE of_some AND num_nonnulls(g.queue, g.queue_prefix, g.consumer_group) = 0
-		AND (right_by_routine ->> g.right_of IN (asked.right_of, 'admin') OR asked.right_of = 'admin' AND kept = held)
+		AND (right_by_routine ->> g.right_of IN (asked.right_of, 'admin') OR asked.right_of = 'admin' AND kept = held AND g.right_of <> 'reader')
 	ORDER BY g.right_of LIMIT 1;
-	IF NOT FOUND AND NOT give AND is_limited THEN
+	IF NOT FOUND AND NOT give AND (is_limited OR right_of = 'reader') THEN
 		-- a grant that stays, although it concerns what is revoked
 		SELECT g.*, right_by_routine ->> g.right_of AS part_of, w.is_wider INTO other FROM unnest(kept) g, LATERAL (SELECT
 			coalesce(g.queue = asked.queue, starts_with(coalesce(asked.queue, asked.queue_prefix, ''), coalesce(g.queue_prefix, '')) AND g.queue IS NULL) AS is_wider,
@@ -443,7 +482,8 @@ BEGIN
 		changed := format('queen.revoke_%s(%s)', other.part_of, concat_ws(', ', quote_literal(role), 'queue => ' || quote_literal(other.queue),
 			'queue_prefix => ' || quote_literal(other.queue_prefix), 'consumer_group => ' || quote_literal(other.consumer_group)));
 		-- a narrower grant is how a role keeps a part of what is revoked, and a wider one may have replaced it
-		IF num_nonnulls(other.queue, other.queue_prefix, other.consumer_group) = 0 OR other.right_of = 'admin' AND asked.right_of <> 'admin'
+		IF num_nonnulls(other.queue, other.queue_prefix, other.consumer_group) = 0
+			OR other.right_of = 'admin' AND asked.right_of <> 'admin' AND (asked.right_of <> 'reader' OR other.is_wider OR kept = held)
 			OR kept = held AND (other.is_wider OR other.consumer_group IS NULL AND asked.consumer_group IS NOT NULL)
 		THEN
 			RAISE EXCEPTION USING ERRCODE = 'object_not_in_prerequisite_state', MESSAGE = problem, HINT = format('Revoke that first, with %s.', changed);
@@ -459,10 +499,15 @@ BEGIN
 	END IF;
 	SELECT string_agg(p.oid::regprocedure::text, ', ') INTO changed
 	FROM pg_proc p JOIN queen.list_rights() l ON l.routine = p.proname
-	WHERE p.oid = ANY (members) AND (l.right_of = asked.right_of OR asked.right_of = 'admin' AND l.right_of <> 'owner')
+	WHERE p.oid = ANY (members) AND CASE asked.right_of
+			WHEN 'admin' THEN l.right_of NOT IN ('owner', 'public') WHEN 'reader' THEN l.routine = ANY (reading) ELSE l.right_of = asked.right_of END
 		-- these are not about single queues
 		AND NOT (of_some AND give AND l.routine IN ('status', 'maintain'))
-		AND (give OR NOT of_some OR NOT ARRAY(SELECT DISTINCT g.right_of FROM unnest(kept) g) && ARRAY[l.right_of, l.routine, 'admin']);
+		AND (give OR NOT ('reader' = ANY (kept_rights) AND l.routine = ANY (reading)
+			OR (of_some OR asked.right_of = 'reader') AND kept_rights && ARRAY[l.right_of, l.routine, 'admin']));
+	IF NOT of_some AND (right_of = 'reader' OR right_of = 'admin' AND NOT give) THEN
+		EXECUTE format(CASE WHEN give THEN 'GRANT USAGE ON TYPE queen.reader TO %I' ELSE 'REVOKE USAGE ON TYPE queen.reader FROM %I' END, role);
+	END IF;
 	IF give THEN
 		EXECUTE format('GRANT USAGE ON SCHEMA queen TO %I', role);
 		EXECUTE format('GRANT EXECUTE ON ROUTINE %s TO %I', changed, role);
@@ -475,11 +520,13 @@ BEGIN
 		IF NOT EXISTS (SELECT FROM pg_proc p, aclexplode(p.proacl) a WHERE p.oid = ANY (members) AND p.prorettype = 'queen.job'::regtype AND a.grantee = grantee_id) THEN
 			EXECUTE format('REVOKE USAGE ON TYPE queen.job FROM %I', role);
 		END IF;
-		IF right_of <> 'producer' AND NOT (of_some AND EXISTS (SELECT FROM unnest(kept) g WHERE right_by_routine ->> g.right_of <> 'producer')) THEN
+		IF right_of <> 'producer' AND 'reader' <> ALL (kept_rights)
+			AND NOT ((of_some OR right_of = 'reader') AND EXISTS (SELECT FROM unnest(kept) g WHERE right_by_routine ->> g.right_of <> 'producer'))
+		THEN
 			EXECUTE format('REVOKE USAGE ON TYPE queen.message, queen.message_batch, queen.delivery FROM %I', role);
 		END IF;
 	END IF;
-	IF right_of = 'admin' AND (give OR NOT EXISTS (SELECT FROM unnest(kept) g WHERE right_by_routine ->> g.right_of = 'admin')) THEN
+	IF right_of IN ('admin', 'reader') AND (give OR NOT EXISTS (SELECT FROM unnest(kept) g WHERE right_by_routine ->> g.right_of IN ('admin', 'reader'))) THEN
 		PERFORM queen.change_statistics_right(grantee_id, give);
 	END IF;
 
@@ -496,7 +543,7 @@ $$;
 COMMENT ON FUNCTION queen.change_rights(text, text, boolean, text, text, text) IS
 'Grants or revokes a right; queen.grant_producer and the others call it.';
 
--- These six are written in C, which can tell a null that a query has left from one that means "all".
+-- These are written in C, which can tell a null that a query has left from one that means "all".
 CREATE FUNCTION queen.grant_producer(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.grant_producer(text, text, text) IS
@@ -512,6 +559,11 @@ RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_ch
 COMMENT ON FUNCTION queen.grant_admin(text, text, text) IS
 'Lets a role do everything within its tenant, read the statistics of its queues, and call queen.maintain(). With queue or queue_prefix, the right covers only the matching queues.';
 
+CREATE FUNCTION queen.grant_reader(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
+RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
+COMMENT ON FUNCTION queen.grant_reader(text, text, text) IS
+'Lets a role list, search and export messages, jobs, dead letters and timers, and read the options, statistics and problems of their queues. It can change and take nothing. queue and queue_prefix limit the right as in queen.grant_producer.';
+
 CREATE FUNCTION queen.revoke_producer(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.revoke_producer(text, text, text) IS
@@ -525,7 +577,12 @@ COMMENT ON FUNCTION queen.revoke_consumer(text, text, text, text) IS
 CREATE FUNCTION queen.revoke_admin(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.revoke_admin(text, text, text) IS
-'Revokes what queen.grant_admin grants, the rights of producers and consumers included.';
+'Revokes what queen.grant_admin grants, the rights of readers, producers and consumers included.';
+
+CREATE FUNCTION queen.revoke_reader(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
+RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
+COMMENT ON FUNCTION queen.revoke_reader(text, text, text) IS
+'Like queen.revoke_producer, but revokes the reader right. The role keeps what it may read as a producer or consumer. The right cannot be taken from an admin of the same queues (55000).';
 
 CREATE FUNCTION queen.list_grants() RETURNS SETOF queen.queue_grant LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 10
 	SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
@@ -564,7 +621,7 @@ BEGIN
 		END IF;
 	END LOOP;
 	PERFORM queen.change_statistics_right(r.oid, true) FROM pg_roles r
-	WHERE r.rolname IN (SELECT g.role FROM queen.held_grants(NULL) g WHERE g.right_of = 'admin');
+	WHERE r.rolname IN (SELECT g.role FROM queen.held_grants(NULL) g WHERE g.right_of IN ('admin', 'reader'));
 END
 $$;
 COMMENT ON FUNCTION queen.update_grants() IS

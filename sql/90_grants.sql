@@ -83,6 +83,9 @@ GRANT SELECT ON queen.pg_stat_queen_workers TO pg_monitor;
 -- These two ask whether the caller may call stat_queues() and stat_groups(), which their views called until version 1.1.
 GRANT EXECUTE ON FUNCTION queen.stat_queue_states(), queen.stat_group_states(text) TO PUBLIC;
 
+-- These read only their arguments, or the caller's own rights.
+GRANT EXECUTE ON FUNCTION queen.job_type, queen.job_arguments, queen.error_cause, queen.has_right TO PUBLIC;
+
 -- pg_dump reads an extension's sequences even with --schema-only. The tables stay closed, so a dump with their data fails rather than
 -- omits it. These are ordinary grants, as after an update, where one of the extension's own would hide earlier grants from pg_dump.
 CREATE FUNCTION queen.run_outside_extension(statement text) RETURNS void LANGUAGE C STRICT AS 'MODULE_PATHNAME', 'queen_run_outside_extension';

@@ -124,16 +124,15 @@ class Functions:
         self.all: dict[str, Function] = {}
         # list_rights() leaves out who may read statistics
         right_of = {name: right for name, right in rows("""
-                BEGIN;
-                CREATE ROLE reference_admin;
-                DO $$ BEGIN PERFORM queen.grant_admin('reference_admin'); END $$;
                 SELECT routine, coalesce(nullif(concat_ws(' or ',
-                    CASE WHEN right_of <> 'owner' THEN right_of
-                         WHEN has_function_privilege('reference_admin', p.oid, 'EXECUTE') THEN 'admin' END,
-                    CASE WHEN has_function_privilege('pg_monitor', p.oid, 'EXECUTE') THEN '`pg_monitor`' END), ''),
+                    CASE WHEN is_read THEN 'reader' END,
+                    CASE WHEN right_of = 'public' THEN 'any' WHEN right_of <> 'owner' THEN right_of
+                         WHEN is_read THEN 'admin' END,
+                    CASE WHEN right_of <> 'public' AND has_function_privilege('pg_monitor', p.oid, 'EXECUTE')
+                         THEN '`pg_monitor`' END), ''),
                   'owner')
-                FROM queen.list_rights() JOIN pg_proc p ON proname = routine AND pronamespace = 'queen'::regnamespace;
-                ROLLBACK""")}
+                FROM queen.list_rights() JOIN pg_proc p ON proname = routine AND pronamespace = 'queen'::regnamespace,
+                  LATERAL (SELECT routine IN (SELECT queen.list_reader_rights())) r (is_read)""")}
         for name, signature, nulls, kind, result, comment, language in rows("""
                 SELECT proname, pg_get_function_arguments(p.oid),
                   (SELECT string_agg('NULL::' || format_type(t, NULL), ', ' ORDER BY i)

@@ -11,6 +11,7 @@
 --   list     to all nodes, for a function whose last argument is max_rows; how: the order of the rows
 --   page     the same for a function with after and resume_after (37_pages.sql)
 --   split    each element of an array to its node; how: the query that merges the rows of queen_proxy.each_NAME
+--   local    reads only its arguments, and so runs on the proxy
 --   refuse   raises an error; how: its hint
 --   none     not generated
 
@@ -30,10 +31,6 @@ CREATE FUNCTION queen_proxy.share_of(items anyarray, receipts uuid[], node integ
 RETURNS anyarray LANGUAGE sql STRICT SET search_path = pg_catalog, pg_temp AS $$
 	SELECT ARRAY(SELECT item FROM queen_proxy.node_numbers() nodes, unnest(items, receipts) u (item, receipt) WHERE queen_proxy.issuer_of(receipt, nodes) = node)
 $$;
-
-CREATE FUNCTION queen_cluster.idempotency_key(message_id uuid, headers jsonb)
-RETURNS uuid LANGUAGE C IMMUTABLE PARALLEL SAFE AS '$libdir/queen', 'queen_idempotency_key';
-COMMENT ON FUNCTION queen_cluster.idempotency_key IS 'The same as queen.idempotency_key. It calls no node.';
 
 DO $install$
 DECLARE
@@ -151,6 +148,18 @@ BEGIN
 				UNION ALL
 				SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, jsonb_object_agg(node, queen_proxy.position_of(node, resume_after))::text
 				FROM r WHERE resume_after IS NOT NULL HAVING count(*) > 0$$),
+			('{list_job_causes}', 'read', $$
+				WITH r AS (SELECT * FROM %2$s),
+				summed AS (SELECT *, sum(count) OVER (PARTITION BY r.type, cause) AS total FROM r WHERE resume_after IS NULL),
+				ranked AS (SELECT *, dense_rank() OVER (ORDER BY cause IS NULL, total DESC, cause COLLATE "C", s.type COLLATE "C" NULLS FIRST) AS rank FROM summed s),
+				placed AS (SELECT *, CASE WHEN cause IS NOT NULL AND rank <= max_rows THEN rank END AS place FROM ranked)
+				(SELECT min(p.type) FILTER (WHERE place > 0), min(cause) FILTER (WHERE place > 0), sum(count)::bigint, min(first_failed_at), max(last_failed_at),
+					min(next_run_at), (array_agg(example_message_id ORDER BY last_failed_at DESC NULLS LAST, example_message_id))[1],
+					(array_agg(example_error ORDER BY last_failed_at DESC NULLS LAST, example_message_id))[1], NULL
+				FROM placed p GROUP BY place ORDER BY place)
+				UNION ALL
+				SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, jsonb_object_agg(node, queen_proxy.position_of(node, resume_after))::text
+				FROM r WHERE resume_after IS NOT NULL HAVING count(*) > 0$$),
 			-- LIMIT 0 would not ask the nodes, which check the argument
 			('{hotlist_candidates}', 'read', all_rows || ' ORDER BY ready_age DESC LIMIT greatest($3, 1)'),
 			('{list_partitions}', 'read', all_rows || ' ORDER BY r.partition COLLATE "C" LIMIT greatest(max_rows, 1)'),
@@ -180,13 +189,15 @@ BEGIN
 			('{count_messages}', 'read', $$
 				SELECT priority, sum(ready)::bigint, sum(in_flight)::bigint, sum(exhausted)::bigint, sum(expired)::bigint, min(oldest_at)
 				FROM %2$s GROUP BY priority ORDER BY array_position('{high, medium, low}', priority)$$),
+			('{has_right}', 'read', 'SELECT bool_and(result) FROM %2$s'),
+			('{idempotency_key, job_type, job_arguments, error_cause}', 'local', NULL),
 			('{export_queue}', 'refuse', 'Call queen.export_queue() on each node, while no buckets are moving.'),
 			('{import_queue}', 'refuse', 'Import into the first node before it joins the cluster.'),
 			('{worker_take, worker_wait, worker_report}', 'refuse', 'A worker connects to each node, so that the node notices when it dies.'),
 			('{maintain}', 'refuse', 'Call queen.maintain() on each node.'),
 			('{notify_channel}', 'refuse', 'Use queen_cluster.wait(), or call queen.notify_channel() and LISTEN on each node.'),
-			-- the waits and worker_declare are in 35_consume.sql, push_many is in 36_push.sql, erase is in 75_erase.sql, and idempotency_key is above
-			('{wait, wait_any, worker_declare, push_many, erase, idempotency_key, list_rights}', 'none', NULL)
+			-- the waits and worker_declare are in 35_consume.sql, push_many is in 36_push.sql, and erase is in 75_erase.sql
+			('{wait, wait_any, worker_declare, push_many, erase, list_rights}', 'none', NULL)
 		) r (names, route, how) ON l.routine = ANY (r.names)
 		-- what the node calls, where that is not the function with the same arguments
 		LEFT JOIN (VALUES
@@ -204,6 +215,10 @@ BEGIN
 			('list_dead_causes', '(SELECT c.* FROM queen_node.own_position($13, node) own,
 				queen.list_dead_causes($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, own, CASE WHEN $14 > 0 THEN 2147483647 ELSE $14 END, $15) c
 				WHERE $13 IS NULL OR own IS NOT NULL)'),
+			('list_job_causes', $$(SELECT c.* FROM queen_node.own_position($5 ->> 'after', node) own,
+				queen.list_job_causes($1, $2, $3, CASE WHEN $4 > 0 THEN 2147483647 ELSE $4 END,
+					CASE WHEN $5 ->> 'after' IS NULL THEN $5 ELSE $5 || jsonb_build_object('after', own) END) c
+				WHERE $5 ->> 'after' IS NULL OR own IS NOT NULL)$$),
 			('list_dead', 'queen.list_dead($1, $2, nullif(($3 - node) >> 8, -1), $4)'),
 			('purge_dead', 'queen.purge_dead($1, $2, queen_node.own_dead_ids($3, node), $4)'),
 			('redrive', 'queen.redrive($1, $2, queen_node.own_dead_ids($3, node), $4, $5)')
@@ -213,6 +228,10 @@ BEGIN
 		IF f.route IS NULL THEN
 			RAISE EXCEPTION 'queen_cluster has no route for function queen.%', f.name USING ERRCODE = 'feature_not_supported',
 				HINT = 'Install the same version of both extensions.';
+		ELSIF f.route = 'local' THEN
+			EXECUTE regexp_replace(pg_get_functiondef(f.routine), '"?queen"?\.', 'queen_cluster.');
+			EXECUTE format($$COMMENT ON FUNCTION queen_cluster.%1$s IS 'The same as queen.%1$s. It calls no node.'$$, f.name);
+			CONTINUE;
 		ELSIF f.route = 'refuse' THEN
 			EXECUTE format('CREATE OR REPLACE %1$s queen_cluster.%2$s(%3$s) %4$s LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS %5$L;
 				COMMENT ON %1$s queen_cluster.%2$s IS %6$L',
@@ -222,7 +241,7 @@ BEGIN
 				'Raises an error (0A000). ' || f.how);
 			CONTINUE;
 		END IF;
-		PERFORM queen_proxy.install_function(f.routine, f.name <> 'verify',
+		PERFORM queen_proxy.install_function(f.routine, f.name NOT IN ('verify', 'has_right'),
 			f.name ~ '^seek' OR f.route NOT IN ('read', 'list', 'page') AND f.name NOT IN ('peek', 'get_job'), f.source);
 		arguments := queen_proxy.install_parameters(1, f.pronargs);
 		columns := (SELECT string_agg(CASE c WHEN 'dead_id' THEN 'r.dead_id * 256 + r.node' ELSE format('r.%I', c) END, ', ') FROM unnest(f.names) c);

@@ -81,8 +81,8 @@ COMMENT ON FUNCTION queen_cluster.enqueue_outbox IS
 -- The role outside of all functions that run with their owner's rights.
 CREATE FUNCTION queen_proxy.caller() RETURNS name STABLE RETURN coalesce(nullif(current_setting('role'), 'none'), session_user);
 
--- For functions with the owner's rights: the grants of admin that the caller has, according to the first node that answers.
-CREATE FUNCTION queen_proxy.admin_grants()
+-- For functions with the owner's rights: the caller's grants of these rights, according to the first node that answers.
+CREATE FUNCTION queen_proxy.caller_grants(rights text[])
 RETURNS queen_proxy.list_grants_row[] LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
 	IF has_table_privilege(queen_proxy.caller(), 'queen_cluster.outbox', 'DELETE') AND has_table_privilege(queen_proxy.caller(), 'queen_cluster.outbox', 'SELECT') THEN
@@ -90,9 +90,11 @@ BEGIN
 	END IF;
 	RETURN ARRAY(
 		SELECT g FROM queen_proxy.list_grants((queen_proxy.reachable_nodes())[1]) g JOIN pg_roles r ON r.rolname = g.role
-		WHERE g.right_of = 'admin' AND pg_has_role(queen_proxy.caller(), r.oid, 'USAGE'));
+		WHERE g.right_of = ANY (rights) AND pg_has_role(queen_proxy.caller(), r.oid, 'USAGE'));
 END
 $$;
+
+CREATE FUNCTION queen_proxy.admin_grants() RETURNS queen_proxy.list_grants_row[] RETURN queen_proxy.caller_grants('{admin}');
 
 CREATE FUNCTION queen_proxy.manages(name text, grants queen_proxy.list_grants_row[]) RETURNS boolean IMMUTABLE
 RETURN EXISTS (SELECT FROM unnest(grants) g WHERE coalesce(g.queue = name, starts_with(name, g.queue_prefix), true));
@@ -123,22 +125,24 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = of
 			SELECT *, coalesce(last_error, (SELECT queen_proxy.bucket_errors())[queen_cluster.bucket(queue, partition) + 1]) AS error FROM queen_cluster.outbox) o
 		GROUP BY 1, 2, 3)
 	SELECT * FROM sums WHERE CASE WHEN has_column_privilege(queen_proxy.caller(), 'queen_cluster.outbox', 'last_error', 'SELECT') THEN true
-		ELSE tenant = (SELECT queen_proxy.tenant(true)) AND queen_proxy.manages(queue, (SELECT queen_proxy.admin_grants())) END
+		ELSE tenant = (SELECT queen_proxy.tenant(true)) AND queen_proxy.manages(queue, (SELECT queen_proxy.caller_grants('{admin, reader}'))) END
 	ORDER BY 1, 2, 3
 $$;
 COMMENT ON FUNCTION queen_cluster.count_outbox() IS
-'Returns what waits in the outbox, by queue and role. failed counts the messages that wait because of an error. Members of pg_monitor see all tenants; admins see the queues that they manage.';
+'Returns what waits in the outbox, by queue and role. failed counts the messages that wait because of an error. Members of pg_monitor see all tenants; admins and readers see their queues.';
 
 CREATE FUNCTION queen_cluster.list_outbox(queue text, after_id bigint DEFAULT NULL, max_rows integer DEFAULT 100)
 RETURNS TABLE (id bigint, role name, partition text, message jsonb, headers jsonb, job jsonb, created_at timestamptz, retry_at timestamptz, last_error text)
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
-	SELECT queen_proxy.check_manages($1), queen_proxy.check_max_rows(max_rows);
+	SELECT queen_cluster.bucket($1);
+	SELECT queen_proxy.check_manages($1) WHERE NOT queen_proxy.manages($1, queen_proxy.caller_grants('{reader}'));
+	SELECT queen_proxy.check_max_rows(max_rows);
 	SELECT id, role, CASE WHEN job IS NULL THEN partition END, message, headers, job, created_at, retry_at,
 		coalesce(last_error, (SELECT queen_proxy.bucket_errors())[queen_cluster.bucket(queue, partition) + 1])
 	FROM queen_cluster.outbox WHERE tenant = (SELECT queen_proxy.tenant(true)) AND queue = $1 AND id > coalesce(after_id, 0) ORDER BY id LIMIT max_rows
 $$;
 COMMENT ON FUNCTION queen_cluster.list_outbox(text, bigint, integer) IS
-'Returns the messages of a queue that wait in the outbox, the oldest first, with the reason in last_error. For admins of the queue.';
+'Returns the messages of a queue that wait in the outbox, the oldest first, with the reason in last_error. For admins and readers of the queue.';
 
 -- RAISE LOG would log the statement, too, with the criteria of an erasure.
 CREATE FUNCTION queen_proxy.audit_outbox(queue text, deleted bigint)

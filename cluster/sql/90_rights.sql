@@ -29,11 +29,11 @@ BEGIN
 	IF (SELECT buckets <> '{}' FROM queen_proxy.read_map(target)) THEN
 		RETURN;
 	END IF;
-	FOR g IN SELECT * FROM queen_proxy.list_grants(source) WHERE right_of IN ('producer', 'consumer', 'admin') ORDER BY coalesce(queue, queue_prefix, consumer_group) IS NULL LOOP
+	FOR g IN SELECT * FROM queen_proxy.list_grants(source) WHERE right_of IN ('reader', 'producer', 'consumer', 'admin') ORDER BY coalesce(queue, queue_prefix, consumer_group) IS NULL LOOP
 		CONTINUE WHEN EXISTS (SELECT FROM queen_proxy.list_grants(target) t WHERE to_jsonb(t) - 'node' = to_jsonb(g) - 'node');
 		PERFORM queen_proxy.change_rights(target, g.role, g.right_of, true, g.queue, g.queue_prefix, g.consumer_group);
 	END LOOP;
-	FOR g IN SELECT DISTINCT role FROM queen_proxy.list_grants(source) WHERE right_of NOT IN ('producer', 'consumer', 'admin') ORDER BY role LOOP
+	FOR g IN SELECT DISTINCT role FROM queen_proxy.list_grants(source) WHERE right_of NOT IN ('reader', 'producer', 'consumer', 'admin') ORDER BY role LOOP
 		RAISE WARNING 'the rights of role "%" on single functions were not copied to node %', g.role, target USING ERRCODE = '01007',
 			HINT = format('queen.list_grants() shows them on node %s.', source);
 	END LOOP;
@@ -113,7 +113,7 @@ BEGIN
 	IF (SELECT rolsuper FROM pg_roles WHERE oid = owned_by) THEN
 		EXECUTE format('ALTER EVENT TRIGGER queen_cluster_first_mapping OWNER TO %s', owned_by);
 	END IF;
-	-- for admins: the nodes check the right
+	-- for admins and readers: the nodes check the right
 	GRANT SELECT ON queen_cluster.pg_stat_queen_queues, queen_cluster.pg_stat_queen_groups, queen_cluster.pg_stat_queen_blocked,
 		queen_cluster.pg_stat_queen_limits, queen_cluster.pg_stat_queen_consumers, queen_cluster.pg_stat_queen_app_workers TO PUBLIC;
 END
@@ -123,7 +123,7 @@ DO $install$
 DECLARE
 	r record;
 BEGIN
-	FOR r IN SELECT oid, proname FROM pg_proc WHERE pronamespace = 'queen'::regnamespace AND proname ~ '^(grant|revoke)_(producer|consumer|admin)$' LOOP
+	FOR r IN SELECT oid, proname FROM pg_proc WHERE pronamespace = 'queen'::regnamespace AND proname ~ '^(grant|revoke)_(reader|producer|consumer|admin)$' LOOP
 		EXECUTE format($create$
 			CREATE OR REPLACE FUNCTION queen_cluster.%1$s(%2$s) RETURNS void LANGUAGE C AS '$libdir/queen', 'queen_change_right_everywhere';
 			COMMENT ON FUNCTION queen_cluster.%1$s IS 'Calls queen.%1$s on each node, and changes the rights on this proxy to match.' $create$,

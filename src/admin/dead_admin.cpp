@@ -3,9 +3,8 @@
  *
  * Raises. The last two wait for and lock the rows that they delete, in dead_id order. The others also work on a standby.
  */
-#include <algorithm>
-
 #include "admin/dead_selection.h"
+#include "message/causes.h"
 #include "message/paging.h"
 #include "queue/priorities.h"
 #include "server/calls/call_site.h"
@@ -23,9 +22,6 @@ namespace
 
 /* The default of max_rows, as in sql/65_dead.sql. */
 constexpr int32 list_default_rows = 100;
-
-/* Further causes are only counted, so that errors that are all different cannot fill the memory. */
-constexpr int max_causes = 10000;
 
 /* Those of search_dead and list_dead_causes. */
 enum PageArgument : int
@@ -130,69 +126,21 @@ search_close(Search *search, FunctionCallInfo fcinfo)
 	if (search->page.examined == 0)
 		notice_unknown_group(&search->selection.choice);
 	/* an empty list speaks for itself, unless an error may have been mistaken for a cause */
-	if (search->page.rows == 0 && search->selection.cause != nullptr && PG_ARGISNULL(arg_after))
+	if (search->page.rows == 0 && search->selection.cause.data != nullptr && PG_ARGISNULL(arg_after))
 		notice_no_match(&search->selection);
 	return (Datum) 0;
-}
-
-/* The letters of one cause. */
-struct CauseGroup
-{
-	core::ErrorCause cause; /* empty for all causes that have no row of their own */
-	int64 count;
-	TimestampTz first_at = DT_NOEND;
-	TimestampTz last_at = DT_NOBEGIN;
-	ItemPointerData example; /* the last letter */
-
-	void
-	add(const CauseGroup &other)
-	{
-		count += other.count;
-		first_at = Min(first_at, other.first_at);
-		if (other.last_at >= last_at)
-		{
-			last_at = other.last_at;
-			example = other.example;
-		}
-	}
-};
-
-/* Group the selected letters, the most frequent cause first. Adds those that exceed max_causes to *others. */
-LocalArray<const CauseGroup *>
-group_by_cause(Search *search, CauseGroup *others)
-{
-	LocalHash<CauseGroup, core::ErrorCause> by_cause = {};
-	LocalArray<const CauseGroup *> groups = {};
-
-	by_cause.create("queen causes");
-	while (search_next(search))
-	{
-		TupleTableSlot *slot = search->scan.slot;
-		const TimestampTz dead_at = slot_int8(slot, dead_col_dead_at);
-		const CauseGroup letter = {dead_cause(slot), 1, dead_at, dead_at, slot->tts_tid};
-		CauseGroup *group = by_cause.find(letter.cause);
-
-		if (group == nullptr && groups.count < max_causes)
-			groups.append(group = by_cause.enter(letter.cause));
-		(group != nullptr ? group : others)->add(letter);
-	}
-	std::sort(groups.begin(), groups.end(), [](const CauseGroup *a, const CauseGroup *b) {
-		return a->count != b->count ? a->count > b->count
-									: memcmp(a->cause.data, b->cause.data, sizeof(a->cause.data)) < 0;
-	});
-	return groups;
 }
 
 void
 put_cause(FunctionCallInfo fcinfo, const DeadScan *scan, const CauseGroup *group)
 {
 	TupleTableSlot *slot = table_slot_create(scan->table, nullptr);
-	ItemPointerData tid = group->example;
+	ItemPointerData tid = group->example_row;
 
 	if (!table_tuple_fetch_row_version(scan->table, &tid, scan->snapshot, slot))
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("dead letter no longer exists")));
 	put_row(fcinfo,
-			{null_if(group->cause.size == 0, cause_cell(group->cause)), group->count, group->first_at, group->last_at,
+			{null_if(group->key.cause[0] == '\0', group->key.cause), group->count, group->first_at, group->last_at,
 			 slot_cell(slot, dead_col_dead_id), slot_cell(slot, dead_col_message_id), slot_cell(slot, dead_col_error)});
 	ExecDropSingleTupleTableSlot(slot);
 }
@@ -268,7 +216,7 @@ queen_search_dead(PG_FUNCTION_ARGS)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(per_row);
 
-		put_letter(fcinfo, search.scan.slot, cause_cell(dead_cause(search.scan.slot)),
+		put_letter(fcinfo, search.scan.slot, cause_cell(cause_of_error(dead_error(search.scan.slot))),
 				   position_text(position_kind, {search.examined_to, search.page.selection}));
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_row);
@@ -284,20 +232,20 @@ queen_search_dead(PG_FUNCTION_ARGS)
 Datum
 queen_list_dead_causes(PG_FUNCTION_ARGS)
 {
-	CauseGroup others = {};
+	CauseCounts counts = {};
 	Search search;
 
 	search_open(&search, fcinfo);
-	for (const CauseGroup *group : group_by_cause(&search, &others))
+	for (; search_next(&search); search.page.rows++)
 	{
-		if (search.page.is_full())
-			others.add(*group);
-		else
-			put_cause(fcinfo, &search.scan, group);
-		search.page.rows++;
+		TupleTableSlot *slot = search.scan.slot;
+		CauseGroup letter = single_failure(dead_error(slot), {}, slot_int8(slot, dead_col_dead_at));
+
+		letter.example_row = slot->tts_tid;
+		counts.add(letter);
 	}
-	if (others.count > 0)
-		put_cause(fcinfo, &search.scan, &others);
+	for (const CauseGroup *group : counts.ranked(search.page.max_rows))
+		put_cause(fcinfo, &search.scan, group);
 	return search_close(&search, fcinfo);
 }
 

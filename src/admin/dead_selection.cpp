@@ -8,6 +8,7 @@
 #include <algorithm>
 
 #include "log/catalog/groups.h"
+#include "message/causes.h"
 #include "queue/node.h"
 #include "server/calls/call_site.h"
 #include "server/rights/rights.h"
@@ -48,25 +49,6 @@ std::string_view
 view_of(const text *value)
 {
 	return {VARDATA_ANY(value), VARSIZE_ANY_EXHDR(value)};
-}
-
-std::string_view
-view_of(const core::ErrorCause &cause)
-{
-	return {cause.data, cause.size};
-}
-
-/* Fetches and decompresses only the start of a long error. */
-core::ErrorCause
-cause_of(Datum error)
-{
-	text *start = DatumGetTextPSlice(error, 0, (int32) core::error_bytes_read);
-	core::ErrorCause cause = core::error_cause(view_of(start));
-
-	pfree(start);
-	cause.size = (Size) pg_mbcliplen(cause.data, (int) cause.size, (int) cause.size);
-	memset(cause.data + cause.size, 0, sizeof(cause.data) - cause.size);
-	return cause;
 }
 
 /* Does the letter's error contain this text? Keeps no memory. */
@@ -148,8 +130,8 @@ dead_selection_arguments(FunctionCallInfo fcinfo, bool changes)
 	};
 
 	if (given(arg_cause, "cause"))
-		selection.cause = PG_GETARG_TEXT_PP(arg_cause);
-	if (selection.cause != nullptr && view_of(selection.cause).empty())
+		selection.cause = name_from_cstring(text_to_cstring(PG_GETARG_TEXT_PP(arg_cause)));
+	if (selection.cause.data != nullptr && selection.cause.size == 0)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("cause must not be empty"),
 						errhint("Pass a cause that queen.list_dead_causes() has returned.")));
 	if (given(arg_error, "error"))
@@ -166,7 +148,8 @@ dead_selection_arguments(FunctionCallInfo fcinfo, bool changes)
 												 .headers = arg_headers,
 												 .matching = arg_matching,
 												 .vars = arg_vars,
-												 .everything_hint = changes ? everything_hint : nullptr});
+												 .everything_hint = changes ? everything_hint : nullptr,
+												 .has_errors = true});
 	if (given(arg_since, "since"))
 		selection.since = PG_GETARG_TIMESTAMPTZ(arg_since);
 	if (given(arg_before, "before"))
@@ -185,29 +168,24 @@ limit_argument(FunctionCallInfo fcinfo, int argno)
 												 : PG_INT32_MAX;
 }
 
-core::ErrorCause
-dead_cause(TupleTableSlot *slot)
+Datum
+dead_error(TupleTableSlot *slot)
 {
-	constexpr char no_error[] = "no error was reported";
-	core::ErrorCause cause = {};
-
-	if (!slot_attisnull(slot, dead_col_error + 1))
-		cause = cause_of(slot_datum(slot, dead_col_error));
-	if (cause.size == 0)
-		cause.size = strlcpy(cause.data, no_error, sizeof(cause.data));
-	return cause;
+	return slot_attisnull(slot, dead_col_error + 1) ? 0 : slot_datum(slot, dead_col_error);
 }
 
 bool
 dead_is_selected(const DeadSelection *selection, TupleTableSlot *slot)
 {
-	constexpr PartColumns columns = {dead_col_message_id, dead_col_partition, dead_col_message, dead_col_headers};
+	constexpr PartColumns columns = {dead_col_message_id, dead_col_partition, dead_col_message, dead_col_headers,
+									 dead_col_payload};
 	const TimestampTz dead_at = slot_int8(slot, dead_col_dead_at);
 
 	if (dead_at < selection->since || dead_at >= selection->before)
 		return false;
-	if (selection->cause != nullptr && view_of(dead_cause(slot)) != view_of(selection->cause))
-		return false;
+	for (const Name cause : {selection->cause, selection->filter.cause})
+		if (cause.data != nullptr && !error_has_cause(dead_error(slot), cause))
+			return false;
 	if (selection->error != nullptr && !has_error(slot, selection->error))
 		return false;
 	return filter_match_slot(&selection->filter, &columns, slot);
@@ -222,7 +200,7 @@ notice_no_match(const DeadSelection *selection)
 	ereport(
 		NOTICE,
 		(errmsg("no dead letter of queue \"%s\" meets the criteria", name_to_cstring(selection->choice.queue)),
-		 selection->cause != nullptr
+		 selection->cause.data != nullptr
 			 ? errhint(
 				   "Pass a cause exactly as queen.list_dead_causes() shows it, or a part of an error as error => '...'.")
 			 : errhint("queen.list_dead_causes() shows which dead letters there are.")));

@@ -4,7 +4,6 @@
 #ifndef QUEEN_ADMIN_DEAD_SELECTION_H
 #define QUEEN_ADMIN_DEAD_SELECTION_H
 
-#include "core/error_cause.h"
 #include "message/dead_letters.h"
 #include "message/filter.h"
 
@@ -20,7 +19,7 @@ struct DeadSelection
 	Filter filter;
 	TimestampTz since = DT_NOBEGIN;
 	TimestampTz before = DT_NOEND;
-	const text *cause; /* null: any */
+	Name cause;		   /* null data: any */
 	const text *error; /* a part of it; null: any */
 };
 
@@ -39,8 +38,8 @@ int64 limit_argument(FunctionCallInfo fcinfo, int argno);
 /* Does the letter that a scan has found meet the other criteria, too? Needs an active snapshot; keeps no memory. */
 bool dead_is_selected(const DeadSelection *selection, TupleTableSlot *slot);
 
-/* Never empty, and padded with zeros. Needs an active snapshot; keeps no memory. */
-core::ErrorCause dead_cause(TupleTableSlot *slot);
+/* 0 if the letter has none. */
+Datum dead_error(TupleTableSlot *slot);
 
 /* Say that nothing was selected, and how to find a criterion that matches. */
 void notice_no_match(const DeadSelection *selection);

@@ -8,6 +8,7 @@
 #include "jobs/steering.h"
 #include "log/push/push_message.h"
 #include "message/headers.h"
+#include "message/job_type.h"
 #include "message/printable.h"
 #include "server/calls/json.h"
 #include "server/rights/guards.h"
@@ -60,6 +61,18 @@ correction_arguments(FunctionCallInfo fcinfo)
 	return correction;
 }
 
+/* A type that only repeats the job's class or task follows a correction of that. */
+Jsonb *
+retyped(const Job *job, const WorkMessage *message)
+{
+	Job content = *job;
+
+	content.headers = 0;
+	if (!is_same_type(type_in_headers(message->headers), job_type_of(&content)))
+		return message->headers;
+	return headers_with_type(message->headers, (message->raw ? type_in_payload : type_in_message)(message->content));
+}
+
 WorkMessage
 corrected(const Run *run, const Job *job)
 {
@@ -78,6 +91,8 @@ corrected(const Run *run, const Job *job)
 		message.content = message.is_text ? job->message_text : message.raw ? job->payload : job->message;
 	}
 	message.headers = correction->headers != nullptr ? headers_replace(headers, correction->headers) : headers;
+	if (correction->content != 0)
+		message.headers = retyped(job, &message);
 	/* the original producer does not answer for what somebody else has written */
 	if (correction->content != 0 || correction->headers != nullptr)
 		message.headers = headers_with_producer(message.headers, run->target.queue.options.record_producer);

@@ -23,11 +23,11 @@ namespace
 /* After a restart, the workers of all releases are back in the roster within this time. */
 constexpr int64 roll_call = 15 * USECS_PER_SEC;
 
-/* In the order of the arguments of queen.declare_cron. */
+/* In the order of the arguments of queen.declare_cron, and then one of its options. */
 constexpr JsonField rule_fields[] = {{"queue", TEXTOID},	 {"name", TEXTOID},		{"cron", TEXTOID},
 									 {"message", JSONBOID},	 {"timezone", TEXTOID}, {"misfire", TEXTOID},
 									 {"partition", TEXTOID}, {"headers", JSONBOID}, {"key", TEXTOID},
-									 {"options", JSONBOID},	 {"payload", BYTEAOID}};
+									 {"options", JSONBOID},	 {"payload", BYTEAOID}, {"type", TEXTOID}};
 
 struct Rule : RuleName
 {
@@ -71,10 +71,14 @@ Rule
 read_rule(Jsonb *given)
 {
 	Rule rule;
-	const auto &[queue, name, cron, message, timezone, misfire, partition, headers, key, options, payload] =
+	auto &[queue, name, cron, message, timezone, misfire, partition, headers, key, options, payload, type] =
 		rule.fields;
 
 	json_object_read(given, "an element of rules", rule_fields, rule.fields);
+	if (!type.isnull)
+		options = {
+			JsonbPGetDatum(jsonb_with(json_field_jsonb(options), "type", json_string(TextDatumGetCString(type.value)))),
+			false};
 	rule.queue = json_field_name(queue, "queue");
 	rule.name = json_field_name(name, "name");
 	rule.bucket = node_bucket_state(rule.queue, partition.isnull ? name_from_cstring("Default")

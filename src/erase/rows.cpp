@@ -20,10 +20,14 @@ namespace queen
 namespace
 {
 
-constexpr PartColumns rule_parts = {no_column, rule_col_partition, rule_col_message, rule_col_headers};
-constexpr PartColumns timer_parts = {timer_col_message_id, timer_col_partition, timer_col_message, timer_col_headers};
-constexpr PartColumns dead_parts = {dead_col_message_id, dead_col_partition, dead_col_message, dead_col_headers};
-constexpr PartColumns finished_parts = {finished_col_message_id, no_column, finished_col_message, finished_col_headers};
+constexpr PartColumns rule_parts = {no_column, rule_col_partition, rule_col_message, rule_col_headers,
+									rule_col_payload};
+constexpr PartColumns timer_parts = {timer_col_message_id, timer_col_partition, timer_col_message, timer_col_headers,
+									 timer_col_payload};
+constexpr PartColumns dead_parts = {dead_col_message_id, dead_col_partition, dead_col_message, dead_col_headers,
+									dead_col_payload};
+constexpr PartColumns finished_parts = {finished_col_message_id, no_column, finished_col_message, finished_col_headers,
+										finished_col_payload};
 
 bool
 is_selected(Erasure *erasure, const PartColumns *columns, TupleTableSlot *slot)

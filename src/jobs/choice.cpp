@@ -37,14 +37,25 @@ state_named(const char *name)
 	return 0;
 }
 
+char
+position_kind(const JobChoice *choice)
+{
+	return choice->oldest_first ? 'J' : 'j';
+}
+
+} // namespace
+
 JobStates
-states_argument(FunctionCallInfo fcinfo)
+job_states_argument(FunctionCallInfo fcinfo, int argno)
 {
 	JobStates states = 0;
 	List *names;
 	ListCell *cell;
 
-	const char *given = text_to_cstring(PG_GETARG_TEXT_PP(arg_state));
+	if (PG_ARGISNULL(argno))
+		raise_null_argument("state");
+
+	const char *given = text_to_cstring(PG_GETARG_TEXT_PP(argno));
 	bool is_valid = SplitIdentifierString(pstrdup(given), ',', &names) && names != NIL;
 
 	foreach (cell, names)
@@ -58,8 +69,6 @@ states_argument(FunctionCallInfo fcinfo)
 								"expired, and replaced. Separate several with commas.")));
 	return states;
 }
-
-} // namespace
 
 JobChoice
 job_choice_arguments(FunctionCallInfo fcinfo, const char *everything_hint)
@@ -75,7 +84,7 @@ job_choice_arguments(FunctionCallInfo fcinfo, const char *everything_hint)
 	};
 
 	if (given(arg_state, "state"))
-		choice.states = states_argument(fcinfo);
+		choice.states = job_states_argument(fcinfo, arg_state);
 	if (given(arg_priority, "priority"))
 		choice.priority = priority_argument(fcinfo, arg_priority);
 	if (given(arg_error, "error"))
@@ -85,7 +94,8 @@ job_choice_arguments(FunctionCallInfo fcinfo, const char *everything_hint)
 											  .headers = arg_headers,
 											  .matching = arg_matching,
 											  .vars = arg_vars,
-											  .everything_hint = everything_hint});
+											  .everything_hint = everything_hint,
+											  .has_errors = true});
 	if (changes && choice.error != nullptr && VARSIZE_ANY_EXHDR(choice.error) == 0)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("error must not be empty"),
 						errhint("%s", everything_hint)));
@@ -93,6 +103,26 @@ job_choice_arguments(FunctionCallInfo fcinfo, const char *everything_hint)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("no criterion for jobs is given"),
 						errhint("%s", everything_hint)));
 	return choice;
+}
+
+const char *
+job_position_text(const Page *page, const JobChoice *choice, const WalkPosition &at)
+{
+	return position_text(position_kind(choice),
+						 {page->selection, at.stretch, at.split, at.skipped, at.key, at.tie[0], at.tie[1]});
+}
+
+bool
+job_position_argument(FunctionCallInfo fcinfo, int argno, const Page *page, const JobChoice *choice, WalkPosition *at)
+{
+	int64 numbers[7];
+
+	if (!position_argument(fcinfo, argno, position_kind(choice), numbers))
+		return false;
+	*at = {numbers[1], numbers[2], numbers[3], numbers[4], {numbers[5], numbers[6]}};
+	if (numbers[0] != page->selection || !job_walk_can_resume(*at))
+		raise_bad_position(fcinfo, argno);
+	return true;
 }
 
 } // namespace queen

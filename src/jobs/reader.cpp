@@ -8,6 +8,8 @@
 #include "core/uuid7.h"
 #include "message/dead_letters.h"
 #include "message/failed_deliveries.h"
+#include "message/job_type.h"
+#include "message/json_text.h"
 #include "server/tables/rewrites.h"
 #include "server/calls/uuids.h"
 #include "server/settings.h"
@@ -419,6 +421,18 @@ job_find(JobReader *reader, const core::Uuid &id, Job *job)
 				   : in(JobPlace::timer, timers->table, reader->timers_by_id, {&id})) ||
 		   in(JobPlace::dead, reader->dead, reader->dead_by_id, {&id}) ||
 		   (!is_old && look_up(reader, JobPlace::finished, open_history, {&id}, id, job));
+}
+
+Name
+job_type_of(const Job *job)
+{
+	const Name type = type_in_headers(job->headers != 0 ? DatumGetJsonbP(job->headers) : nullptr);
+
+	if (type.data != nullptr)
+		return type;
+	if (job->message_text != 0)
+		return type_in_message(JsonbPGetDatum(json_datum_to_jsonb(job->message_text)));
+	return job->message != 0 ? type_in_message(job->message) : type_in_payload(job->payload);
 }
 
 core::Uuid

@@ -111,6 +111,16 @@ bool job_find(JobReader *reader, const core::Uuid &id, Job *job);
 /* Read a row that a scan with the reader's snapshot has found. Returns false if it is no job of this queue. */
 bool job_read(JobReader *reader, JobPlace place, TupleTableSlot *slot, Job *job);
 
+/* As queen.job_type; its data is null if there is none. Allocates in the current memory context. */
+Name job_type_of(const Job *job);
+
+/* A job can fail without an error, but that cause must not select the jobs that have never run. */
+inline bool
+job_has_cause(const Job *job)
+{
+	return job->last_error != 0 || job->state == JobState::retrying || job->state == JobState::dead;
+}
+
 /* An argument that is a message id: not null (22004), and a UUID of version 7 (22023). */
 core::Uuid message_id_argument(FunctionCallInfo fcinfo, int argno);
 

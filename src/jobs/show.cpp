@@ -191,32 +191,6 @@ is_oldest_first(FunctionCallInfo fcinfo)
 	return strcmp(given, "oldest") == 0;
 }
 
-char
-position_kind(const JobChoice *choice)
-{
-	return choice->oldest_first ? 'J' : 'j';
-}
-
-const char *
-resume_after(const Page *page, const JobChoice *choice, const WalkPosition &at)
-{
-	return position_text(position_kind(choice),
-						 {page->selection, at.stretch, at.split, at.skipped, at.key, at.tie[0], at.tie[1]});
-}
-
-bool
-after_argument(FunctionCallInfo fcinfo, const JobChoice *choice, int64 selection, WalkPosition *at)
-{
-	int64 numbers[7];
-
-	if (!position_argument(fcinfo, arg_after, position_kind(choice), numbers))
-		return false;
-	*at = {numbers[1], numbers[2], numbers[3], numbers[4], {numbers[5], numbers[6]}};
-	if (numbers[0] != selection || !job_walk_can_resume(*at))
-		raise_bad_position(fcinfo, arg_after);
-	return true;
-}
-
 using Ids = LocalArray<core::Uuid>;
 
 /* The argument message_ids, in ascending order and each once. */
@@ -261,12 +235,12 @@ put_page_of_ids(Showing *showing, const JobChoice *choice, Page *page, const Wal
 	{
 		if (!page->may_examine())
 		{
-			(void) page_stop_early(showing->fcinfo, page, resume_after(page, choice, at));
+			(void) page_stop_early(showing->fcinfo, page, job_position_text(page, choice, at));
 			break;
 		}
 		if (job_find(&showing->reader, ids.items[at.key++], &job) && job_is_chosen(choice, &job))
 		{
-			put_job(showing, &job, resume_after(page, choice, at));
+			put_job(showing, &job, job_position_text(page, choice, at));
 			page->rows++;
 		}
 		MemoryContextReset(per_job);
@@ -286,11 +260,11 @@ put_page(Showing *showing, const JobChoice *choice, Page *page, const WalkPositi
 	{
 		MemoryContext caller = MemoryContextSwitchTo(walk.per_job);
 
-		put_job(showing, &job, resume_after(page, choice, walk.at));
+		put_job(showing, &job, job_position_text(page, choice, walk.at));
 		MemoryContextSwitchTo(caller);
 	}
 	if (walk.stopped_early)
-		(void) page_stop_early(showing->fcinfo, page, resume_after(page, choice, walk.at));
+		(void) page_stop_early(showing->fcinfo, page, job_position_text(page, choice, walk.at));
 	job_walk_close(&walk);
 }
 
@@ -350,7 +324,8 @@ queen_list_jobs(PG_FUNCTION_ARGS)
 	choice.may_skip = !choice.filter.is_given && choice.error == nullptr;
 	page.selection = selection_hash(fcinfo, arg_after);
 
-	const WalkPosition *after = after_argument(fcinfo, &choice, page.selection, &position) ? &position : nullptr;
+	const WalkPosition *after =
+		job_position_argument(fcinfo, arg_after, &page, &choice, &position) ? &position : nullptr;
 
 	showing_open(&showing, fcinfo, queue);
 	if (dedup_key.data != nullptr)

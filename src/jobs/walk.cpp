@@ -6,6 +6,7 @@
 #include "jobs/walk.h"
 
 #include "jobs/sessions.h"
+#include "message/causes.h"
 #include "message/dead_letters.h"
 #include "server/calls/uuids.h"
 #include "workqueue/counts/in_flight_scan.h"
@@ -69,10 +70,10 @@ constexpr int stretch_count = lengthof(stretches);
 
 /* in the order of JobPlace */
 constexpr PartColumns parts[] = {
-	{timer_col_message_id, no_column, timer_col_message, timer_col_headers},
+	{timer_col_message_id, no_column, timer_col_message, timer_col_headers, timer_col_payload},
 	{}, /* message_part_columns */
-	{dead_col_message_id, no_column, dead_col_message, dead_col_headers},
-	{finished_col_message_id, no_column, finished_col_message, finished_col_headers},
+	{dead_col_message_id, no_column, dead_col_message, dead_col_headers, dead_col_payload},
+	{finished_col_message_id, no_column, finished_col_message, finished_col_headers, finished_col_payload},
 };
 
 /* Messages that await their cleanup have been delivered, so they lie at the front. A search for them ends after so many others. */
@@ -414,10 +415,17 @@ has_error(const JobChoice *choice, const Job *job)
 }
 
 bool
+meets_cause(Name cause, const Job *job)
+{
+	return cause.data == nullptr || (job_has_cause(job) && error_has_cause(job->last_error, cause));
+}
+
+bool
 meets_all_but_filter(const JobChoice *choice, const Job *job)
 {
 	return (choice->states & state_bit(job->state)) != 0 &&
-		   (choice->priority == 0 || choice->priority == job->priority) && has_error(choice, job);
+		   (choice->priority == 0 || choice->priority == job->priority) && has_error(choice, job) &&
+		   meets_cause(choice->filter.cause, job);
 }
 
 /* Read the scan's row if it is a chosen job. A search spends its time here, so the content is tested first. */
@@ -466,9 +474,9 @@ has_expired(const JobReader *reader)
 bool
 job_is_chosen(const JobChoice *choice, const Job *job)
 {
-	static constexpr PartColumns columns = {0, no_column, 1, 2, 3};
-	const Datum values[] = {PointerGetDatum(&job->id), job->message, job->headers, job->message_text};
-	const bool nulls[] = {false, job->message == 0, job->headers == 0, job->message_text == 0};
+	static constexpr PartColumns columns = {0, no_column, 1, 2, 3, 4};
+	const Datum values[] = {PointerGetDatum(&job->id), job->message, job->headers, job->payload, job->message_text};
+	const bool nulls[] = {false, job->message == 0, job->headers == 0, job->payload == 0, job->message_text == 0};
 
 	return meets_all_but_filter(choice, job) && filter_match_row(&choice->filter, &columns, values, nulls);
 }

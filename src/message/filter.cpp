@@ -8,11 +8,13 @@
 #include <algorithm>
 
 #include "message/headers.h"
+#include "message/job_type.h"
 #include "message/json_text.h"
 #include "message/redriven.h"
 #include "server/calls/call_site.h"
 #include "server/calls/errors.h"
 #include "server/calls/json.h"
+#include "server/calls/json_fields.h"
 #include "server/calls/uuids.h"
 
 namespace queen
@@ -23,12 +25,15 @@ namespace
 
 constexpr int max_warnings = 10;
 
+constexpr const char *id_variable = "queen_id";
+
 /* The parts of a message; 0 for those that it lacks. */
 struct MessageParts
 {
 	Datum id;
 	Datum message;
 	Datum headers;
+	Name type;
 };
 
 IdSet
@@ -69,13 +74,75 @@ check_not_empty(Jsonb *value, const char *what, const char *hint)
 				 errmsg("%s must not be %s", what, JsonbToCString(nullptr, &value->root, 0)), errhint("%s", hint)));
 }
 
+/* Remove a member of the criterion headers, if it is a string. Its data is null otherwise. */
+Name
+take_string(Filter *filter, const char *name)
+{
+	const JsonbValue *value = jsonb_member(filter->headers, name);
+
+	if (value == nullptr || value->type != jbvString)
+		return {};
+	filter->headers = jsonb_without(filter->headers, name);
+	return {value->val.string.val, value->val.string.len};
+}
+
+/* A shorter one would select other jobs by chance. */
+const char *
+checked_id_suffix(Name given)
+{
+	const char *suffix = name_to_cstring(given);
+
+	if (given.size < 8 || given.size > 12 || suffix[strspn(suffix, "0123456789abcdefABCDEF")] != '\0')
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("invalid value for queen_id_suffix: %s",
+							   json_string(pnstrdup(suffix, (Size) pg_mbcliplen(suffix, given.size, 64)))),
+						errhint("Pass the last 8 to 12 hexadecimal digits of a message id.")));
+	return suffix;
+}
+
+/*
+ * Released functions cannot gain arguments, so later criteria are members of headers. One that is null stays there, and
+ * selects nothing: it may be a variable that was not set.
+ */
+void
+take_computed_headers(Filter *filter, bool has_errors)
+{
+	const Jsonb *given = filter->headers;
+	const JsonbValue *flag = jsonb_member(filter->headers, type_header);
+	const Name type = take_string(filter, type_header);
+	const Name id_suffix = take_string(filter, "queen_id_suffix");
+
+	filter->type = type_clipped(type.data, type.size);
+	filter->is_untyped = flag != nullptr && flag->type == jbvBool && !flag->val.boolean;
+	if (filter->is_untyped)
+		filter->headers = jsonb_without(filter->headers, type_header);
+	if (id_suffix.data != nullptr)
+		filter->id_suffix = checked_id_suffix(id_suffix);
+	if (has_errors)
+		filter->cause = take_string(filter, "queen_cause");
+	/* or it would leave out the messages that have no headers */
+	if (filter->headers != given && JB_ROOT_COUNT(filter->headers) == 0)
+		filter->headers = nullptr;
+}
+
+/* Does the path use a variable that vars lacks? Then it becomes null, for messages that have no value for it. */
+bool
+declare_variable(Filter *filter, const char *name)
+{
+	const char *path = DatumGetCString(DirectFunctionCall1(jsonpath_out, PointerGetDatum(filter->matching)));
+
+	if (strstr(path, psprintf("$\"%s\"", name)) == nullptr || jsonb_member(filter->vars, name) != nullptr)
+		return false;
+	filter->vars = jsonb_with(filter->vars, name, "null");
+	return true;
+}
+
 /* The result of the path for a message, or null if there is not exactly one. */
 const JsonbValue *
-evaluate(const Filter *filter, Datum message)
+evaluate(const Filter *filter, Datum message, Jsonb *vars)
 {
-	Jsonb *results =
-		DatumGetJsonbP(DirectFunctionCall4(jsonb_path_query_array, message, PointerGetDatum(filter->matching),
-										   JsonbPGetDatum(filter->vars), BoolGetDatum(true)));
+	Jsonb *results = DatumGetJsonbP(DirectFunctionCall4(
+		jsonb_path_query_array, message, PointerGetDatum(filter->matching), JsonbPGetDatum(vars), BoolGetDatum(true)));
 
 	return JB_ROOT_COUNT(results) == 1 ? getIthJsonbValueFromContainer(&results->root, 0) : nullptr;
 }
@@ -84,7 +151,7 @@ evaluate(const Filter *filter, Datum message)
 void
 check_predicate(const Filter *filter)
 {
-	const JsonbValue *result = evaluate(filter, jsonb_parse("{}"));
+	const JsonbValue *result = evaluate(filter, jsonb_parse("{}"), filter->vars);
 
 	if (result == nullptr || (result->type != jbvBool && result->type != jbvNull))
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
@@ -106,6 +173,17 @@ meets_ids(const IdSet *ids, const MessageParts *parts)
 	const EarlierIds earlier = earlier_ids(id, parts->headers);
 
 	return ids->find(id) != nullptr || ids->find(earlier.previous) != nullptr || ids->find(earlier.first) != nullptr;
+}
+
+bool
+meets_id_suffix(const char *suffix, Datum id)
+{
+	char digits[2 * UUID_LEN + 1] = {};
+
+	if (suffix == nullptr || id == 0)
+		return suffix == nullptr;
+	(void) hex_encode((const char *) DatumGetPointer(id), UUID_LEN, digits);
+	return pg_strcasecmp(std::end(digits) - 1 - strlen(suffix), suffix) == 0;
 }
 
 bool
@@ -134,13 +212,20 @@ meets_containment(Jsonb *wanted, Datum value)
 }
 
 bool
-meets_predicate(const Filter *filter, Datum message)
+meets_predicate(const Filter *filter, const MessageParts *parts)
 {
+	Jsonb *vars = filter->vars;
 	const JsonbValue *result;
 
 	if (filter->matching == nullptr)
 		return true;
-	result = message == 0 ? nullptr : evaluate(filter, message);
+	if (parts->message == 0 && !filter->binds_type && !filter->binds_id)
+		return false;
+	if (filter->binds_type && parts->type.data != nullptr)
+		vars = jsonb_with_string(vars, type_header, parts->type);
+	if (filter->binds_id && parts->id != 0)
+		vars = jsonb_with_string(vars, id_variable, name_from_cstring(uuid_text(uuid_from_datum(parts->id))));
+	result = evaluate(filter, parts->message != 0 ? parts->message : jsonb_parse("null"), vars);
 	return result != nullptr && result->type == jbvBool && result->val.boolean;
 }
 
@@ -179,7 +264,7 @@ meets_json(const Filter *filter, const MessageParts *parts)
 	PG_TRY();
 	{
 		result = meets_containment(filter->headers, parts->headers) &&
-				 meets_containment(filter->containing, parts->message) && meets_predicate(filter, parts->message);
+				 meets_containment(filter->containing, parts->message) && meets_predicate(filter, parts);
 	}
 	PG_CATCH();
 	{
@@ -203,20 +288,35 @@ detoasted(Datum value)
 }
 
 /* Test a message, whose parts the functions return detoasted, and free what has been allocated. */
-template <typename Headers, typename Message>
+template <typename Headers, typename Message, typename PayloadType>
 bool
-match(const Filter *filter, Datum id, Headers headers, Message message)
+match(const Filter *filter, Datum id, Headers headers, Message message, PayloadType payload_type)
 {
+	if (!meets_id_suffix(filter->id_suffix, id))
+		return false;
+
+	const bool needs_type = filter->type.data != nullptr || filter->is_untyped || filter->binds_type;
 	MemoryContext caller = MemoryContextSwitchTo(filter->per_message);
 	MessageParts parts = {id, 0, 0};
 	bool result;
 
-	if (filter->ids.table != nullptr || filter->key != nullptr || filter->headers != nullptr)
+	if (filter->ids.table != nullptr || filter->key != nullptr || filter->headers != nullptr || needs_type)
 		parts.headers = headers();
 	result = meets_ids(&filter->ids, &parts) && meets_key(filter->key, parts.headers);
+	if (result && needs_type)
+	{
+		parts.type = type_in_headers((Jsonb *) DatumGetPointer(parts.headers));
+		if (parts.type.data == nullptr)
+		{
+			parts.message = message();
+			parts.type = parts.message != 0 ? type_in_message(parts.message) : payload_type();
+		}
+		result = filter->is_untyped ? parts.type.data == nullptr
+									: filter->type.data == nullptr || is_same_type(parts.type, filter->type);
+	}
 	if (result)
 	{
-		if (filter->containing != nullptr || filter->matching != nullptr)
+		if (parts.message == 0 && (filter->containing != nullptr || filter->matching != nullptr))
 			parts.message = message();
 		result = meets_json(filter, &parts);
 	}
@@ -261,10 +361,14 @@ filter_arguments(FunctionCallInfo fcinfo, const FilterArguments &at)
 		check_not_empty(filter.containing, "containing", at.everything_hint);
 		check_not_empty(filter.headers, "headers", at.everything_hint);
 	}
+	if (filter.headers != nullptr)
+		take_computed_headers(&filter, at.has_errors);
 	if (filter.matching != nullptr)
 	{
 		if (filter.vars == nullptr)
 			filter.vars = DatumGetJsonbP(jsonb_parse("{}"));
+		filter.binds_type = declare_variable(&filter, type_header);
+		filter.binds_id = declare_variable(&filter, id_variable);
 		check_predicate(&filter);
 	}
 	else if (filter.vars != nullptr)
@@ -287,7 +391,8 @@ filter_match_frame(const Filter *filter, const char *partition, const core::Fram
 		[&] {
 			return frame->has_headers ? JsonbPGetDatum(stored_jsonb(frame->headers, frame->text_headers)) : (Datum) 0;
 		},
-		[&] { return frame->raw ? (Datum) 0 : JsonbPGetDatum(stored_jsonb(frame->payload, frame->text)); });
+		[&] { return frame->raw ? (Datum) 0 : JsonbPGetDatum(stored_jsonb(frame->payload, frame->text)); },
+		[&] { return type_in_bytes(frame->payload); });
 }
 
 bool
@@ -315,7 +420,8 @@ filter_match_row(const Filter *filter, const PartColumns *columns, const Datum *
 			const Datum json = part(columns->message_text);
 
 			return json != 0 ? JsonbPGetDatum(json_datum_to_jsonb(json)) : detoasted(part(columns->message));
-		});
+		},
+		[&] { return type_in_payload(part(columns->payload)); });
 }
 
 bool
@@ -324,7 +430,7 @@ filter_match_slot(const Filter *filter, const PartColumns *columns, TupleTableSl
 	if (!filter->is_given)
 		return true;
 	slot_getsomeattrs(slot, 1 + std::max({columns->id, columns->partition, columns->message, columns->headers,
-										  columns->message_text}));
+										  columns->payload, columns->message_text}));
 	return filter_match_row(filter, columns, slot->tts_values, slot->tts_isnull);
 }
 

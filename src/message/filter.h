@@ -7,6 +7,7 @@
 #define QUEEN_MESSAGE_FILTER_H
 
 #include "core/segment.h"
+#include "server/calls/errors.h"
 #include "server/memory/containers.h"
 
 namespace queen
@@ -26,9 +27,15 @@ struct Filter
 	const char *partition;
 	const char *key;
 	Jsonb *containing;
-	Jsonb *headers;
+	Jsonb *headers; /* without the members that the next four stand for */
+	Name type;
+	bool is_untyped;
+	const char *id_suffix;
+	Name cause;				  /* the caller tests this one */
 	struct varlena *matching; /* a jsonpath */
 	Jsonb *vars;
+	bool binds_type; /* the path has $queen_type or $queen_id, which vars leaves to us */
+	bool binds_id;
 	MemoryContext per_message;
 
 	/* A message that cannot be tested is not selected. This is told; if it is null, the first few get a warning. */
@@ -55,6 +62,8 @@ struct FilterArguments
 	 * (22004) and an empty object (22023) are then refused. Whether no criterion at all is valid is up to the caller.
 	 */
 	const char *everything_hint = nullptr;
+
+	bool has_errors = false; /* otherwise queen_cause is a header like any other */
 };
 
 /* Check the arguments, and copy them into the current memory context. */
@@ -69,6 +78,7 @@ struct PartColumns
 	int partition;
 	int message;
 	int headers;
+	int payload;
 	int message_text = no_column; /* JSON text, in rows whose message is null */
 };
 

@@ -5,6 +5,7 @@
  */
 #include "message/headers.h"
 
+#include "message/job_type.h"
 #include "server/calls/json.h"
 #include "server/settings.h"
 
@@ -69,7 +70,7 @@ headers_replace(Jsonb *before, Jsonb *given)
 			if (is_own(name))
 				headers = jsonb_with(headers, name, json_of(value));
 		});
-	return headers;
+	return headers_with_type(headers, type_in_headers(given));
 }
 
 } // namespace queen

@@ -25,7 +25,10 @@ Jsonb *headers_traced(Jsonb *headers);
  */
 Jsonb *headers_with_producer(Jsonb *headers, bool record_producer);
 
-/* New headers for a stored job. Ours hold such things as its key, so they stay as they were in before, which may be null. */
+/*
+ * New headers for a stored job. Ours hold such things as its key, so they stay as they were in before, which may be null.
+ * Only the type can be set.
+ */
 Jsonb *headers_replace(Jsonb *before, Jsonb *given);
 
 } // namespace queen

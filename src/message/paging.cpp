@@ -19,7 +19,7 @@ page_arguments(FunctionCallInfo fcinfo, int max_rows_argno, int max_examined_arg
 }
 
 Datum
-page_stop_early(FunctionCallInfo fcinfo, const Page *page, const char *resume_after)
+page_stop_early(FunctionCallInfo fcinfo, const Page *page, const char *resume_after, const char *passed_as)
 {
 	const ReturnSetInfo *set = (ReturnSetInfo *) fcinfo->resultinfo;
 	const int columns = set->setDesc->natts;
@@ -35,7 +35,7 @@ page_stop_early(FunctionCallInfo fcinfo, const Page *page, const char *resume_af
 	ereport(NOTICE,
 			(errmsg("%s() stopped early, at max_examined = %lld", get_func_name(fcinfo->flinfo->fn_oid),
 					(long long) page->max_examined),
-			 errhint("To go on, pass the last row's resume_after as the argument after, or raise max_examined.")));
+			 errhint("To go on, pass the last row's resume_after as the %s after, or raise max_examined.", passed_as)));
 	return (Datum) 0;
 }
 

@@ -53,7 +53,8 @@ struct Page
 Page page_arguments(FunctionCallInfo fcinfo, int max_rows_argno, int max_examined_argno);
 
 /* End the result with a row that has only the column resume_after, and say how to go on. Returns a null datum. */
-Datum page_stop_early(FunctionCallInfo fcinfo, const Page *page, const char *resume_after);
+Datum page_stop_early(FunctionCallInfo fcinfo, const Page *page, const char *resume_after,
+					  const char *passed_as = "argument");
 
 /*
  * A value of resume_after, in the current memory context: a letter that tells lists and their orders apart, numbers,

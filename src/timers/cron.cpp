@@ -6,6 +6,7 @@
  */
 #include "log/push/push_message.h"
 #include "message/headers.h"
+#include "message/job_type.h"
 #include "message/printable.h"
 #include "queue/queues.h"
 #include "queue/quotas.h"
@@ -128,6 +129,16 @@ require_work_queue(FunctionCallInfo fcinfo, const TimerName *name)
 				 errhint("A cron rule with a key needs a work queue. Create it with queen.declare_queue().")));
 }
 
+/* The option is copied into the headers, where queen.job_type and the filters look for it. */
+void
+apply_type(RuleRow *row)
+{
+	Jsonb *headers = row->nulls[rule_col_headers] ? nullptr : DatumGetJsonbP(row->values[rule_col_headers]);
+
+	if (const Name type = rule_options_of(row).type; type.data != nullptr)
+		keyed_row_put(row, rule_col_headers, JsonbPGetDatum(headers_with_type(headers, type)));
+}
+
 /* Build a new rule's row, except for next_at, and its recurrence, counting from now. */
 void
 rule_arguments(FunctionCallInfo fcinfo, const TimerName *name, TimestampTz now, RuleRow *row, Recurrence *recurrence)
@@ -162,6 +173,7 @@ rule_arguments(FunctionCallInfo fcinfo, const TimerName *name, TimestampTz now, 
 	keyed_row_put(row, rule_col_partition, name_datum(partition));
 	if (headers != nullptr)
 		keyed_row_put(row, rule_col_headers, JsonbPGetDatum(headers));
+	apply_type(row);
 	keyed_row_put(row, rule_col_anchor_at, TimestampTzGetDatum(now));
 	keyed_row_put(row, rule_col_created_at, TimestampTzGetDatum(now));
 	keyed_row_put(row, rule_col_updated_at, TimestampTzGetDatum(now));
@@ -246,7 +258,11 @@ schedule(CronRows *pair, RuleRow *row, bool keep_options, const Recurrence *recu
 			return TimerVerdict::too_late;
 		*row = fresh;
 		if (lock == TimerLock::locked && keep_options)
+		{
 			keep_column(&pair->rule, row, rule_col_options);
+			apply_type(row);
+			check_size(row, first);
+		}
 		*next = lock == TimerLock::locked ? keep_phase(&pair->rule, row, recurrence, first) : first;
 		if (pair_write(pair, row, lock == TimerLock::locked, *next))
 			return lock == TimerLock::locked ? TimerVerdict::rescheduled : TimerVerdict::scheduled;

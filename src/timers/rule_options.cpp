@@ -5,6 +5,7 @@
  */
 #include "timers/rule_options.h"
 
+#include "message/job_type.h"
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "workqueue/put/dedup.h"
@@ -22,14 +23,12 @@ enum Option : int
 	opt_max_attempts,
 	opt_skip_while,
 	opt_dedup_key,
+	opt_type,
 	option_count,
 };
 
-constexpr JsonField fields[option_count] = {{"priority", TEXTOID},
-											{"ttl", INTERVALOID},
-											{"max_attempts", INT4OID},
-											{"skip_while", TEXTOID},
-											{"dedup_key", TEXTOID}};
+constexpr JsonField fields[option_count] = {{"priority", TEXTOID},	 {"ttl", INTERVALOID},	 {"max_attempts", INT4OID},
+											{"skip_while", TEXTOID}, {"dedup_key", TEXTOID}, {"type", TEXTOID}};
 
 const char *
 skip_while_argument(FunctionCallInfo fcinfo, int argno)
@@ -96,6 +95,8 @@ rule_options_argument(FunctionCallInfo fcinfo, int argno)
 		store(opt_skip_while, json_string(skip_while_argument(given, opt_skip_while)));
 	if (has(opt_dedup_key))
 		store(opt_dedup_key, json_string(name_to_cstring(name_argument(given, opt_dedup_key, "dedup_key"))));
+	if (has(opt_type))
+		store(opt_type, json_string(name_to_cstring(type_argument(given->args[opt_type]))));
 	return stored;
 }
 
@@ -122,6 +123,9 @@ rule_options_of(const RuleRow *rule)
 	if (const JsonbValue *key = jsonb_member(stored, fields[opt_dedup_key].name);
 		key != nullptr && key->type == jbvString)
 		options.dedup_hash = dedup_hash_of({key->val.string.val, key->val.string.len});
+	if (const JsonbValue *type = jsonb_member(stored, fields[opt_type].name);
+		type != nullptr && type->type == jbvString)
+		options.type = {type->val.string.val, type->val.string.len};
 	return options;
 }
 

@@ -25,6 +25,7 @@ struct RuleOptions
 	int32 max_attempts;
 	SkipWhile skip_while;
 	core::Uuid dedup_hash;
+	Name type;
 };
 
 /* The argument as it is stored; null if it sets nothing. Raises an error of class 22. */

@@ -1,4 +1,4 @@
--- Rights: nothing is for PUBLIC, except two functions that check the rights of others; EXECUTE and USAGE on the schema are all that an application needs.
+-- Rights: nothing is for PUBLIC, except functions that check rights or read only their arguments; EXECUTE and USAGE on the schema are all that an application needs.
 \getenv inputdir PG_ABS_SRCDIR
 \set topic rights
 \set helpers :inputdir /sql/helpers.inc

@@ -32,9 +32,10 @@ sub reached
 	return join ' ', sort keys %reached;
 }
 
-# Procedures cannot run in any of the places, and the results of the other three are the same for all tenants.
+# Procedures cannot run in any of the places, and the results of the others are the same for all tenants.
 # A new routine fails here until argument() gives it values with which it reads or changes something.
-my @all = split ' ', $sql->(q{SELECT DISTINCT routine FROM calls WHERE routine NOT IN ('erase', 'maintain', 'wait', 'wait_any', 'worker_wait', 'list_rights', 'hotlist_reseed', 'idempotency_key')});
+my @all = split ' ', $sql->(q{SELECT DISTINCT routine FROM calls WHERE routine NOT IN ('erase', 'maintain', 'wait', 'wait_any', 'worker_wait', 'list_rights', 'hotlist_reseed', 'idempotency_key',
+	'job_type', 'job_arguments', 'error_cause', 'has_right')});
 my @readers = grep { /^(count_|list_|get_job|search_dead|describe_queues|export_queue|follow|peek|find|lag|next_timer|notify_channel|status|hotlist_candidates)/ } @all;
 
 sub expected
@@ -230,6 +231,7 @@ CREATE FUNCTION argument(name text, routine text, t tenants) RETURNS text RETURN
 		WHEN 'key' THEN 'k'
 		WHEN 'delay' THEN '1 h'
 		WHEN 'kind' THEN 'log'
+		WHEN 'right_of' THEN 'admin'
 		WHEN 'options' THEN CASE routine WHEN 'configure_key' THEN '{"max_in_flight_per_key": 1}' ELSE '{"dead_retention": 1}' END
 		WHEN 'timer_key' THEN 'key1'
 		WHEN 'prefix' THEN 'k'
@@ -252,6 +254,7 @@ SELECT DISTINCT p.proname::text AS routine,
 		concat_ws(', ', string_agg(quote_nullable(argument(a.name, p.proname, t)), ', ' ORDER BY a.i) FILTER (WHERE a.i > 0),
 			CASE WHEN p.proname IN ('schedule', 'schedule_bytes') THEN 'delay => ''1 h''' WHEN p.proname = 'declare_cron' THEN '''1'''
 				WHEN p.proname IN ('push_many', 'enqueue_array') THEN '''{1}'''
+				WHEN p.proname = 'list_job_causes' THEN '''dead'''
 				WHEN p.proname = 'cancel_jobs' THEN '''ready''' WHEN p.proname IN ('retry_dead', 'delete_dead') THEN 'before => ''infinity'''
 				WHEN p.proname = 'follow' THEN format('after => %L', t.position) END)) AS call
 FROM tenants t, pg_proc p LEFT JOIN LATERAL unnest(p.proargnames) WITH ORDINALITY a (name, i) ON a.i <= p.pronargs - p.pronargdefaults

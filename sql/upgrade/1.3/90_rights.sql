@@ -3,10 +3,18 @@
 
 SET LOCAL search_path = pg_catalog, pg_temp;
 
+CREATE TYPE queen.reader AS ();
+
 -- as installed: list_rights
+-- as installed: list_reader_rights
+-- as installed: has_right
 -- as installed: name_rights
+-- as installed: held_grants
 -- as installed: change_statistics_right
 -- as installed: change_rights
+-- as installed: grant_reader
+-- as installed: revoke_reader
+-- as installed: update_grants
 
 -- All that this script has created belongs to the owner of the extension, not to the superuser that updates it, and is neither for PUBLIC
 -- nor for the roles that ALTER DEFAULT PRIVILEGES names. pg_monitor keeps the statistics.
@@ -44,6 +52,8 @@ BEGIN
 	END LOOP;
 END
 $$;
+
+GRANT EXECUTE ON FUNCTION queen.job_type, queen.job_arguments, queen.error_cause, queen.has_right TO PUBLIC;
 
 -- Roles get the functions that queen.list_rights() has added to their rights. pg_dump would leave out grants that an update makes.
 CREATE FUNCTION pg_temp.run_outside_extension(statement text) RETURNS void LANGUAGE C STRICT AS 'MODULE_PATHNAME', 'queen_run_outside_extension';

@@ -87,11 +87,13 @@ raise_unknown(std::string_view name, std::span<const JsonField> fields, const ch
 {
 	const char *valid = "";
 
-	for (const JsonField &field : fields.first(fields.size() - 1))
-		valid = psprintf("%s%s, ", valid, field.name);
+	for (Size i = 0; i + 1 < fields.size(); i++)
+		valid = psprintf("%s%s, ", valid, fields[i].name);
 	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 					errmsg("unknown %s \"%.*s\"", what, pg_mbcliplen(name.data(), (int) name.size(), 64), name.data()),
-					errhint("Valid %ss are %sand %s.", what, valid, fields.back().name)));
+					fields.empty()		 ? errhint("This function has no %ss.", what)
+					: fields.size() == 1 ? errhint("The only %s is %s.", what, fields[0].name)
+										 : errhint("Valid %ss are %sand %s.", what, valid, fields.back().name)));
 	pg_unreachable();
 }
 
@@ -102,6 +104,17 @@ is_absent(Jsonb *value)
 	JsonbValue scalar;
 
 	return value == nullptr || (JsonbExtractScalar(&value->root, &scalar) && scalar.type == jbvNull);
+}
+
+JsonbValue
+string_value(Name name)
+{
+	JsonbValue value = {};
+
+	value.type = jbvString;
+	value.val.string.val = const_cast<char *>(name.data);
+	value.val.string.len = name.size;
+	return value;
 }
 
 } // namespace
@@ -170,6 +183,21 @@ json_array_read(Jsonb *array, const char *name)
 		element = JsonbValueToJsonb(&value);
 	}
 	return elements;
+}
+
+Jsonb *
+jsonb_with_string(Jsonb *object, const char *key, Name value)
+{
+	JsonbPair pair = {string_value(name_from_cstring(key)), string_value(value)};
+	JsonbValue single = {};
+
+	single.type = jbvObject;
+	single.val.object.nPairs = 1;
+	single.val.object.pairs = &pair;
+
+	const Datum added = JsonbPGetDatum(JsonbValueToJsonb(&single));
+
+	return DatumGetJsonbP(object == nullptr ? added : DirectFunctionCall2(jsonb_concat, JsonbPGetDatum(object), added));
 }
 
 } // namespace queen

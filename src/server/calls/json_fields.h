@@ -30,11 +30,21 @@ void json_object_read(Jsonb *object, const char *name, std::span<const JsonField
 /* The elements of a value that must be an array (22023), or a null pointer. */
 std::span<Jsonb *> json_array_read(Jsonb *array, const char *name);
 
+/* Like jsonb_with, but prints and parses nothing. */
+Jsonb *jsonb_with_string(Jsonb *object, const char *key, Name value);
+
 /* A field of type jsonb; null if it is missing. */
 inline Jsonb *
 json_field_jsonb(NullableDatum field)
 {
 	return field.isnull ? nullptr : DatumGetJsonbP(field.value);
+}
+
+/* For a function whose last argument is options, of which it has none yet. */
+inline void
+check_no_options(FunctionCallInfo fcinfo)
+{
+	json_object_read(json_field_jsonb(fcinfo->args[PG_NARGS() - 1]), "options", {}, nullptr, "option");
 }
 
 /* A field of type text, with the checks of name_argument. */

@@ -70,7 +70,7 @@ QUEEN_FUNCTION(queen_change_right_everywhere)
 QUEEN_FUNCTION(queen_lock_grants)
 QUEEN_FUNCTION(queen_run_outside_extension)
 
-/* queen.grant_producer(role, queue, queue_prefix) returns void, and its five siblings */
+/* queen.grant_producer(role, queue, queue_prefix) returns void, and its siblings */
 Datum
 queen_change_right(PG_FUNCTION_ARGS)
 {

@@ -9,7 +9,14 @@
  */
 #include "server/rights/rights.h"
 
+#include <algorithm>
+#include <string_view>
+
 #include "server/calls/call_site.h"
+#include "server/calls/json.h"
+#include "server/calls/json_fields.h"
+#include "server/calls/result_rows.h"
+#include "server/calls/sql_call.h"
 #include "server/rights/stored_grants.h"
 #include "server/settings.h"
 
@@ -27,6 +34,29 @@ constexpr const char *functions_of_any_group[] = {"peek", "list_messages", "foll
 constexpr const char *successors[][2] = {{"stat_queue_states", "stat_queues"}, {"stat_group_states", "stat_groups"}};
 
 constexpr const char *right_names[] = {"producer", "consumer", "admin"};
+
+/* The right of a reader overlaps the others. None of these may write, take a message, or lock more than a table. */
+constexpr const char *functions_of_readers[] = {
+	"count_jobs", "count_messages", "count_timers", "describe_queues", "export_queue", "find", "follow", "get_job",
+	"lag", "list_cron_rules", "list_crons", "list_dead", "list_dead_causes", "list_groups", "list_job_causes",
+	"list_jobs", "list_key_limits", "list_messages", "list_options", "list_partitions", "list_queues", "list_timers",
+	"next_timer", "peek", "peek_timer", "search_dead",
+	/* those of queen.change_statistics_right() */
+	"list_blocked", "list_limit_stats", "list_problems", "list_queue_stats", "stat_app_workers", "stat_blocked",
+	"stat_consumers", "stat_group_states", "stat_groups", "stat_job_types", "stat_limits", "stat_queue_states",
+	"stat_queues", "sum_queue_stats", "throughput"};
+
+/* They are not about single queues, and an admin of some queues lacks them. */
+constexpr const char *functions_of_no_queue[] = {"list_rights", "maintain", "status"};
+
+/* A row of queen.list_rights(). */
+struct Routine
+{
+	const char *name;
+	const char *right_of;
+	Oid function;
+	bool is_of_readers;
+};
 
 struct CallKey
 {
@@ -63,9 +93,16 @@ constinit StoredGrants stored = {};
 constinit LocalHash<Grantee, Oid> grantees = {};
 constinit LocalHash<Call, CallKey> calls = {};
 constinit Call *last_call = nullptr;
+constinit LocalArray<Routine> routines = {}; /* empty until queen.has_right() needs them */
 
 /* Has any role been limited to some queues since this session began? */
 constinit bool knows_limits = false;
+
+bool
+is_among(std::span<const char *const> names, std::string_view name)
+{
+	return std::find(names.begin(), names.end(), name) != names.end();
+}
 
 void
 refresh_cache()
@@ -80,6 +117,7 @@ refresh_cache()
 		memory = AllocSetContextCreate(TopMemoryContext, "queen rights", ALLOCSET_DEFAULT_SIZES);
 	MemoryContextReset(memory);
 	last_call = nullptr;
+	routines = {};
 	previous = MemoryContextSwitchTo(memory);
 	grantees.create("queen grantees");
 	calls.create("queen calls");
@@ -123,13 +161,13 @@ add_grantee(Call *call, Oid grantee, const char *function, Right right)
 		call->all_queues = true;
 		return;
 	}
+
+	const char *names[] = {right_names[(int) right], right_names[(int) Right::admin], function};
+
 	for (const StoredGrant &grant : grants_of(grantee))
-		for (const char *name : {right_names[(int) right], right_names[(int) Right::admin], function})
-			if (strcmp(grant.right_of, name) == 0)
-			{
-				call->grants.append(grant);
-				break;
-			}
+		if (is_among(names, grant.right_of) ||
+			(strcmp(grant.right_of, "reader") == 0 && is_among(functions_of_readers, function)))
+			call->grants.append(grant);
 }
 
 Call
@@ -160,8 +198,7 @@ read_call(CallKey key, Right right)
 			call.lacks = call.is_granted ? nullptr : released;
 			return call;
 		}
-	for (const char *name : functions_of_any_group)
-		call.serves_any_group |= strcmp(name, NameStr(routine->proname)) == 0;
+	call.serves_any_group = is_among(functions_of_any_group, NameStr(routine->proname));
 	if (is_null || has_privs_of_role(key.role, routine->proowner))
 		call.is_granted = call.all_queues = call.all_statistics = true;
 	else
@@ -179,13 +216,12 @@ read_call(CallKey key, Right right)
 	return call;
 }
 
-/* What the current role may do with the function, which always needs the same right. Valid until the next call. */
+/* What the current role may do with the function, which always needs the same right. Valid until refresh_cache. */
 const Call *
-current_call(FunctionCallInfo fcinfo, Right right)
+cached_call(Oid function, Right right)
 {
-	const CallKey key = {GetUserId(), fcinfo->flinfo->fn_oid};
+	const CallKey key = {GetUserId(), function};
 
-	refresh_cache();
 	if (last_call == nullptr || last_call->key.role != key.role || last_call->key.function != key.function)
 		last_call = calls.find(key);
 	if (last_call == nullptr)
@@ -198,6 +234,13 @@ current_call(FunctionCallInfo fcinfo, Right right)
 		*last_call = call;
 	}
 	return last_call;
+}
+
+const Call *
+current_call(FunctionCallInfo fcinfo, Right right)
+{
+	refresh_cache();
+	return cached_call(fcinfo->flinfo->fn_oid, right);
 }
 
 bool
@@ -224,6 +267,73 @@ covers(const Call *call, Name queue, const Name *group)
 							   : group->size == grant.group.size && begins_with(*group, grant.group))))
 			return true;
 	return false;
+}
+
+/* Fill routines, after refresh_cache. The caller may lack the right to call queen.list_rights(), so its owner does. */
+void
+read_routines(Oid schema)
+{
+	HeapTuple row = SearchSysCache3(PROCNAMEARGSNSP, CStringGetDatum("list_rights"),
+									PointerGetDatum(buildoidvector(nullptr, 0)), ObjectIdGetDatum(schema));
+	LocalArray<Routine> read = {};
+	Oid role;
+	int context;
+
+	if (!HeapTupleIsValid(row))
+		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_FUNCTION), errmsg("function queen.list_rights() does not exist")));
+	GetUserIdAndSecContext(&role, &context);
+	SetUserIdAndSecContext(((Form_pg_proc) GETSTRUCT(row))->proowner,
+						   context | SECURITY_LOCAL_USERID_CHANGE | SECURITY_RESTRICTED_OPERATION);
+	ReleaseSysCache(row);
+
+	const char *json = sql_call("SELECT pg_catalog.json_object_agg(routine, right_of) FROM queen.list_rights()", {});
+
+	SetUserIdAndSecContext(role, context);
+
+	Jsonb *rights = DatumGetJsonbP(jsonb_parse(json));
+	MemoryContext previous = MemoryContextSwitchTo(memory);
+
+	jsonb_each_member(rights, [&](const char *name, JsonbValue *right_of) {
+		CatCList *namesakes = SearchSysCacheList1(PROCNAMEARGSNSP, CStringGetDatum(name));
+
+		for (int i = 0; i < namesakes->n_members; i++)
+		{
+			const Form_pg_proc routine = (Form_pg_proc) GETSTRUCT(&namesakes->members[i]->tuple);
+
+			if (routine->pronamespace == schema)
+				read.append({name, pnstrdup(right_of->val.string.val, (Size) right_of->val.string.len), routine->oid,
+							 is_among(functions_of_readers, name)});
+		}
+		ReleaseSysCacheList(namesakes);
+	});
+	MemoryContextSwitchTo(previous);
+	routines = read;
+}
+
+/* Is the routine the one that is named, or a part of that right? Statistics can be granted in other ways, and are not. */
+bool
+belongs_to(const Routine &routine, std::string_view asked)
+{
+	if (asked == routine.name)
+		return true;
+	if (!is_among(right_names, routine.right_of) || is_among(functions_of_no_queue, routine.name))
+		return false;
+	return asked == routine.right_of || asked == "admin" || (asked == "reader" && routine.is_of_readers);
+}
+
+/* For this queue, or for some if its data is null, and as some consumer group. */
+bool
+may_call(const Routine &routine, Name queue)
+{
+	const std::string_view right_of = routine.right_of;
+	const Call *call = cached_call(routine.function, right_of == "producer"	  ? Right::producer
+													 : right_of == "consumer" ? Right::consumer
+																			  : Right::admin);
+	const auto applies = [&](const StoredGrant &grant) { return queue.data == nullptr || covers_queue(grant, queue); };
+	const bool checks_queue = routine.is_of_readers || belongs_to(routine, "admin");
+
+	return call->is_granted &&
+		   (call->all_queues || !checks_queue || std::any_of(call->grants.begin(), call->grants.end(), applies));
 }
 
 constexpr const char *group_detail = "A grant for a consumer group does not cover work queues.";
@@ -410,6 +520,47 @@ keep_visible_statistics(FunctionCallInfo fcinfo)
 	}
 	ExecDropSingleTupleTableSlot(slot);
 	tuplestore_end(all);
+	return (Datum) 0;
+}
+
+QUEEN_FUNCTION(queen_has_right)
+QUEEN_FUNCTION(queen_list_reader_rights)
+
+/* queen.has_right(right_of, queue, options) returns boolean */
+Datum
+queen_has_right(PG_FUNCTION_ARGS)
+{
+	const char *asked = name_to_cstring(name_argument(fcinfo, 0, "right_of"));
+	const Name queue = PG_ARGISNULL(1) ? Name{} : name_argument(fcinfo, 1, "queue");
+	bool is_known = false;
+
+	check_no_options(fcinfo);
+	refresh_cache();
+	if (routines.count == 0)
+		read_routines(get_func_namespace(fcinfo->flinfo->fn_oid));
+	for (const Routine &routine : routines)
+	{
+		if (!belongs_to(routine, asked))
+			continue;
+		if (!may_call(routine, queue))
+			PG_RETURN_BOOL(false);
+		is_known = true;
+	}
+	if (!is_known)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("there is no right of \"%s\"", asked),
+				 errhint("Pass reader, producer, consumer, admin, or the name of a function, such as run_job.")));
+	PG_RETURN_BOOL(true);
+}
+
+/* queen.list_reader_rights(options) returns setof text */
+Datum
+queen_list_reader_rights(PG_FUNCTION_ARGS)
+{
+	check_no_options(fcinfo);
+	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
+	for (const char *name : functions_of_readers)
+		put_row(fcinfo, {name});
 	return (Datum) 0;
 }
 

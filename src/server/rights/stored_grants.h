@@ -13,7 +13,7 @@ namespace queen
 struct StoredGrant
 {
 	Oid role;
-	const char *right_of; /* producer, consumer, admin, or the name of a function */
+	const char *right_of; /* reader, producer, consumer, admin, or the name of a function */
 	bool is_prefix;
 	Name queue;
 	Name group; /* empty: all */

@@ -9,6 +9,7 @@
 #include "message/arguments.h"
 #include "message/arrays.h"
 #include "message/headers.h"
+#include "message/job_type.h"
 #include "message/json_text.h"
 #include "message/printable.h"
 #include "server/calls/json_fields.h"
@@ -44,13 +45,14 @@ enum JobArgument : int
 	arg_on_duplicate,
 	arg_max_attempts,
 	arg_payload,
+	arg_type,
 	job_args,
 };
 
 constexpr JsonField job_fields[job_args - arg_message] = {
-	{"message", JSONBOID},	   {"priority", TEXTOID},		   {"ttl", INTERVALOID}, {"headers", JSONBOID},
-	{"delay", INTERVALOID},	   {"deliver_at", TIMESTAMPTZOID}, {"key", TEXTOID},	 {"dedup_key", TEXTOID},
-	{"on_duplicate", TEXTOID}, {"max_attempts", INT4OID},	   {"payload", BYTEAOID}};
+	{"message", JSONBOID},	   {"priority", TEXTOID},		   {"ttl", INTERVALOID},  {"headers", JSONBOID},
+	{"delay", INTERVALOID},	   {"deliver_at", TIMESTAMPTZOID}, {"key", TEXTOID},	  {"dedup_key", TEXTOID},
+	{"on_duplicate", TEXTOID}, {"max_attempts", INT4OID},	   {"payload", BYTEAOID}, {"type", TEXTOID}};
 
 struct NewJob
 {
@@ -115,6 +117,8 @@ job_arguments(FunctionCallInfo fcinfo, bool raw, TimestampTz now)
 	message->headers =
 		headers_with_key_argument(headers_traced(headers_argument(fcinfo, arg_headers)), fcinfo, arg_key);
 	message->headers = headers_with_max_attempts(message->headers, max_attempts_argument(fcinfo, arg_max_attempts));
+	if (has_argument(fcinfo, arg_type))
+		message->headers = headers_with_type(message->headers, type_argument(fcinfo->args[arg_type]));
 	set_content(message, PG_GETARG_DATUM(arg_message), raw);
 	set_start(message, fcinfo, arg_deliver_at, arg_delay, now);
 	job.action = duplicate_job_argument(fcinfo, arg_on_duplicate);

@@ -125,7 +125,11 @@ message_json_free(const MessageRow *row, Datum json)
 PartColumns
 message_part_columns()
 {
-	return {message_col_id, no_column, message_col_message, message_col_headers,
+	return {message_col_id,
+			no_column,
+			message_col_message,
+			message_col_headers,
+			message_col_payload,
 			known_column_count(Table::messages) > message_col_message_text ? message_col_message_text : no_column};
 }
 
