@@ -27,24 +27,29 @@ definitions()
 		{"cancel-jobs",
 		 plan_cancel_jobs,
 		 "admin",
-		 {"all", "state", "key", "containing", "headers", "matching", "error", "priority", "force"}},
+		 {"all", "state", "key", "containing", "headers", "matching", "search", "type", "cause", "error", "priority",
+		  "force"}},
 		{"run-job", plan_run_job, "admin", {"id", "delay", "priority"}},
 		{"run-jobs",
 		 plan_run_jobs,
 		 "admin",
-		 {"state", "key", "containing", "headers", "matching", "error", "priority", "delay"}},
+		 {"state", "key", "containing", "headers", "matching", "search", "type", "cause", "error", "priority",
+		  "delay"}},
 		{"correct", plan_correct, "admin", {"id", "message", "payload", "merge", "delay", "priority"}},
 		{"retry-dead",
 		 plan_retry_dead,
 		 "admin",
-		 {"id", "all", "cause", "error", "group", "partition", "key", "containing", "headers", "matching", "since",
-		  "before", "max_rows", "delay"}},
+		 {"id", "all", "cause", "error", "group", "partition", "key", "containing", "headers", "matching", "search",
+		  "type", "since", "before", "max_rows", "delay"}},
 		{"discard-dead",
 		 plan_discard_dead,
 		 "admin",
-		 {"id", "all", "cause", "error", "group", "partition", "key", "containing", "headers", "matching", "since",
-		  "before", "max_rows"}},
+		 {"id", "all", "cause", "error", "group", "partition", "key", "containing", "headers", "matching", "search",
+		  "type", "since", "before", "max_rows"}},
 		{"skip", plan_skip, "admin", {"group", "partition", "offset"}},
+		{"seek", plan_seek, "admin", {"group", "partition", "to", "time", "offset"}},
+		{"purge", plan_purge, "admin", {}},
+		{"drop", plan_drop, "admin", {}},
 		{"pause", plan_pause, "admin", {"group"}},
 		{"resume", plan_resume, "admin", {"group"}},
 		{"configure", plan_configure, "admin", {"option", "value", "options"}},
@@ -145,6 +150,12 @@ minding_nodes(const Connection &connection, Outcome outcome)
 		outcome.is_partial = true;
 	}
 	return outcome;
+}
+
+const char *
+right_for_action(const std::string &name)
+{
+	return definition_for(name, {}).right;
 }
 
 Preview

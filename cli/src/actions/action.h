@@ -34,6 +34,16 @@ struct ActionFact
 	std::string value;
 };
 
+/* One of the jobs or messages that an action on many would touch. What it lacks is empty. */
+struct SampleJob
+{
+	std::string id;
+	std::string state;
+	std::string type;
+	std::string arguments; /* their beginning */
+	std::string error;
+};
+
 struct Preview
 {
 	std::string title;	 /* "Retry dead letters of queue "mail"" */
@@ -44,6 +54,9 @@ struct Preview
 	std::string obstacle;			   /* a sentence, if the action would change nothing; it is then not offered */
 	bool destroys = false;			   /* something is lost for good */
 	bool needs_consent = false;		   /* a command asks first: its arguments do not tell how much is at stake */
+	bool is_bulk = false;			   /* a command shows the preview even if it does not ask */
+	std::vector<SampleJob> sample;	   /* a few, of as many types as possible */
+	std::string types;				   /* "40 InvoiceJob, 2 without a type"; empty if none has one */
 	std::vector<ActionFact> facts;
 	std::vector<ActionInput> inputs;
 
@@ -71,6 +84,9 @@ Preview preview_action(Connection &connection, const std::string &name, const Ac
 					   std::chrono::milliseconds patience);
 
 Outcome run_action(Connection &connection, const std::string &name, const ActionParameters &parameters);
+
+/* "producer" or "admin" */
+const char *right_for_action(const std::string &name);
 
 /* The ids of a list, which commas or spaces separate; each is there once, in lower case. Throws if there is none. */
 std::vector<std::string> ids_in(std::string list);

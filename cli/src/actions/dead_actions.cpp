@@ -79,6 +79,12 @@ find_letters(Plan &plan)
 		plan.tell("Payload", rows[0]["payload"]);
 	}
 	plan.touch(rows.size(), letter);
+	if (rows.size() > 1)
+		plan.take_sample([&](std::int64_t max_rows) {
+			return Statement("SELECT *, 'dead' AS state ")
+				.append(
+					dead_letters_by_id(plan.queue, {letters.dead_ids.begin(), letters.dead_ids.begin() + max_rows}));
+		});
 	return letters;
 }
 
@@ -134,18 +140,21 @@ select_letters(Plan &plan)
 	const DeadSelection selection(plan.queue, plan.parameters);
 	const std::optional<std::int64_t> most = plan.number("max_rows");
 
+	plan.take_sample([&](std::int64_t max_rows) {
+		return Statement("SELECT *, 'dead' AS state ").append(selection.page(plan.connection, {}, max_rows));
+	});
 	if (plan.connection.is_before_1_2())
 	{
 		plan.effect += " Version 1.1 of the extension looks only at the oldest 100,000.";
 		return Statement()
 			.value(plan.queue)
 			.sql(", dead_ids => ARRAY(SELECT dead_id ")
-			.append(selection.listed())
+			.append(selection.listed(plan.connection))
 			.sql(" LIMIT ")
 			.value(most.value_or(most_listed_dead))
 			.sql(")");
 	}
-	return most ? selection.arguments().named("max_rows", *most) : selection.arguments();
+	return most ? selection.arguments(plan.connection).named("max_rows", *most) : selection.arguments(plan.connection);
 }
 
 /* Unlike queen.redrive, this keeps their ids. A job that somebody has retried meanwhile is left alone. */

@@ -5,6 +5,7 @@
 
 #include "actions/plan.h"
 #include "output/units.h"
+#include "queries/messages.h"
 
 namespace queen::cli
 {
@@ -71,7 +72,9 @@ look_at_job(Plan &plan, const std::string &id)
 	Result job = plan.connection.run(
 		Statement(
 			"SELECT state, message, payload, last_error, wait_detail, finished_at IS NOT NULL AND state <> 'dead' "
-			"AS has_ended FROM queen.get_job(")
+			"AS has_ended, ")
+			.append(queries::type_of(plan.connection))
+			.sql(" AS type FROM queen.get_job(")
 			.value(plan.queue)
 			.sql(", ")
 			.value(id)
@@ -85,6 +88,7 @@ look_at_job(Plan &plan, const std::string &id)
 		return job;
 	}
 	plan.facts.push_back({"Job", id});
+	plan.tell("Type", job[0]["type"]);
 	plan.tell("State", job[0]["state"]);
 	plan.tell("Message", job[0]["message"]);
 	plan.tell("Payload", job[0]["payload"]);
@@ -100,17 +104,21 @@ look_at_job(Plan &plan, const std::string &id)
 void
 count_jobs_in(Plan &plan, const std::vector<std::string> &ids, Sql states)
 {
-	const auto found = plan.look(Statement("SELECT count(*) FROM unnest(")
-									 .array(ids)
-									 .sql("::uuid[]) id, queen.get_job(")
-									 .value(plan.queue)
-									 .sql(", id) WHERE state IN ")
-									 .sql(states));
+	const Statement from = Statement(" FROM unnest(")
+							   .array(ids)
+							   .sql("::uuid[]) id, queen.get_job(")
+							   .value(plan.queue)
+							   .sql(", id) WHERE state IN ")
+							   .sql(states);
+	const auto found = plan.look(Statement("SELECT count(*)").append(from));
 
 	if (found)
 		plan.touch(found->value().integer(), "job");
 	else
 		plan.touches = "up to " + counted(static_cast<std::int64_t>(ids.size()), "job");
+	plan.take_sample([&](std::int64_t max_rows) {
+		return Statement("SELECT *, last_error AS error").append(from).sql(" LIMIT ").value(max_rows);
+	});
 }
 
 /* The argument for a job that a worker has. */
@@ -128,20 +136,23 @@ ask_force(Plan &plan, bool may_be_running)
 	return plan.flag("force") ? Statement(", force => true") : Statement();
 }
 
-/* The filters that are given, as arguments of queen.count_jobs. They also become facts. */
+/* The filters but for the state, as arguments of queen.count_jobs. All become facts. */
 Statement
 criteria_of(Plan &plan)
 {
-	static constexpr Sql filters[] = {"state", "key", "containing", "headers", "matching", "error", "priority"};
-	Statement criteria;
+	for (const char *filter :
+		 {"type", "search", "state", "key", "containing", "headers", "matching", "cause", "error", "priority"})
+		if (const OptionalText value = plan.optional(filter))
+			plan.tell_filter(filter, *value);
 
-	for (const Sql filter : filters)
-		if (const OptionalText value = plan.optional(std::string(filter.text)))
-		{
-			criteria.named(filter, value);
-			plan.tell_filter(std::string(filter.text), *value);
-		}
-	return criteria;
+	queries::MessageSelection content = queries::content_selection(plan.connection, plan.parameters);
+
+	content.cause = plan.optional("cause");
+	return Statement()
+		.named("key", plan.optional("key"))
+		.append(content.content_arguments(plan.connection))
+		.named("error", plan.optional("error"))
+		.named("priority", plan.optional("priority"));
 }
 
 } // namespace
@@ -206,12 +217,11 @@ void
 plan_cancel_jobs(Plan &plan)
 {
 	constexpr const char *unfinished = "scheduled, ready, running, retrying, dead";
-	Statement criteria = criteria_of(plan);
+	const Statement criteria =
+		Statement().named("state", plan.optional("state").value_or(unfinished)).append(criteria_of(plan));
 
 	if (!plan.flag("all") && plan.facts.empty())
 		throw UsageError("no jobs are selected", "Give their ids or a filter, or select all of them explicitly.");
-	if (!plan.optional("state"))
-		criteria.named("state", unfinished);
 	plan.connection.require_1_2("cancelling jobs");
 	plan.title =
 		fmt::format("Cancel {} jobs of queue {}", plan.facts.empty() ? "all" : "the matching", in_quotes(plan.queue));
@@ -219,28 +229,10 @@ plan_cancel_jobs(Plan &plan)
 		"The jobs that match when you confirm are not delivered again, and dead ones lose their dead letters. "
 		"This cannot be undone.";
 	plan.needs_consent = true;
-	plan.touches = "an unknown number of jobs";
-	if (const auto states = plan.look(Statement("SELECT state, count FROM queen.count_jobs(")
-										  .value(plan.queue)
-										  .append(criteria)
-										  .sql(") WHERE count > 0 AND state = ANY (string_to_array(")
-										  .value(unfinished)
-										  .sql(", ', '))")))
-	{
-		std::int64_t total = 0;
-		std::string parts;
-
-		for (const Row state : *states)
-		{
-			total += state["count"].integer();
-			parts += fmt::format(", {} {}", state["count"].view(), state["state"].view());
-		}
-		plan.touch(total, "job");
-		if (total == 0)
-			plan.obstacle = "No job matches.";
-		else
-			plan.touches += " (" + parts.substr(2) + ")";
-	}
+	plan.touch_jobs(criteria, unfinished);
+	if (plan.count == 0)
+		plan.obstacle = "No job matches.";
+	plan.sample_jobs(criteria);
 	plan.statement = plan.call("cancel_jobs").append(criteria).append(ask_force(plan, true)).sql(")");
 	plan.verb = "Cancel the jobs";
 	plan.judge = [](const Result &result) {
@@ -274,7 +266,8 @@ void
 plan_run_jobs(Plan &plan)
 {
 	const std::string state = plan.required("state");
-	const Statement selection = Statement().value(plan.queue).append(criteria_of(plan));
+	const Statement criteria = Statement().named("state", state).append(criteria_of(plan));
+	const Statement selection = Statement().value(plan.queue).append(criteria);
 	const OptionalText delay = plan.ask_delay();
 
 	if (state != "scheduled" && state != "retrying")
@@ -292,6 +285,7 @@ plan_run_jobs(Plan &plan)
 		if (count->value().integer() == 0)
 			plan.obstacle = "No job matches.";
 	}
+	plan.sample_jobs(criteria);
 	plan.statement = Statement("SELECT count(*) FILTER (WHERE queen.run_job(queue, message_id")
 						 .named("delay", delay)
 						 .sql(") IN ('ready', 'scheduled')) FROM queen.list_jobs(")

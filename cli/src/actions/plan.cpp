@@ -122,6 +122,48 @@ Plan::look(const Statement &query) const
 	}
 }
 
+std::optional<Result>
+Plan::glance(const Statement &query) const
+{
+	try
+	{
+		return look(query);
+	}
+	catch (const Error &error)
+	{
+		/* 22021: a message that is not UTF-8 */
+		if (!error.sqlstate.starts_with("53") && !error.sqlstate.starts_with("54") &&
+			!error.sqlstate.starts_with("XX") && error.sqlstate != "22021")
+			throw;
+		return std::nullopt;
+	}
+}
+
+void
+Plan::touch_jobs(const Statement &criteria, const std::string &states)
+{
+	const auto found = look(Statement("SELECT state, count FROM queen.count_jobs(")
+								.value(queue)
+								.append(criteria)
+								.sql(") WHERE count > 0 AND state = ANY (string_to_array(")
+								.value(states)
+								.sql(", ', '))"));
+	std::int64_t total = 0;
+	std::string parts;
+
+	touches = "an unknown number of jobs";
+	if (!found)
+		return;
+	for (const Row state : *found)
+	{
+		total += state["count"].integer();
+		parts += ", " + human_count(state["count"].integer()) + " " + state["state"].text();
+	}
+	touch(total, "job");
+	if (total > 0)
+		touches += " (" + parts.substr(2) + ")";
+}
+
 void
 Plan::tell(const char *label, const Cell &value)
 {

@@ -32,6 +32,19 @@ struct Plan : Preview
 	/* Nothing if it takes too long, or if this is no preview. */
 	std::optional<Result> look(const Statement &query) const;
 
+	/* Also nothing if the server lacks the space, or finds damage: that is when people need to delete. */
+	std::optional<Result> glance(const Statement &query) const;
+
+	/*
+	 * Fills in sample and types; call it after touch. rows(n) is a query for the first n that would be touched, with the
+	 * columns message_id, state, message, payload, headers and error.
+	 */
+	void take_sample(const std::function<Statement(std::int64_t)> &rows);
+
+	/* These two take criteria of queen.count_jobs, each after a comma. Only jobs in these states count. */
+	void touch_jobs(const Statement &criteria, const std::string &states);
+	void sample_jobs(const Statement &criteria);
+
 	/* Adds a fact, unless the value is null. */
 	void tell(const char *label, const Cell &value);
 	/* The same without its stack trace, which would push the question off the screen. */
@@ -83,6 +96,11 @@ void plan_resume(Plan &plan);
 void plan_configure(Plan &plan);
 void plan_create_queue(Plan &plan);
 void plan_limit(Plan &plan);
+
+/* sweeping_actions.cpp */
+void plan_seek(Plan &plan);
+void plan_purge(Plan &plan);
+void plan_drop(Plan &plan);
 
 /* timer_actions.cpp */
 void plan_run_timer(Plan &plan);

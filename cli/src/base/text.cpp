@@ -129,6 +129,13 @@ append_json_value(std::string &out, std::string_view json)
 	});
 }
 
+std::string_view
+without_blanks(std::string_view text)
+{
+	text.remove_prefix(std::min(text.find_first_not_of(" \t\r\n"), text.size()));
+	return text.substr(0, text.find_last_not_of(" \t\r\n") + 1);
+}
+
 std::string
 abridged(std::string_view text, std::size_t bytes)
 {

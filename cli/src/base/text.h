@@ -14,6 +14,12 @@ namespace queen::cli
 char32_t take_character(std::string_view &text);
 inline constexpr char32_t invalid_character = 0xffffffff;
 
+/* Without the white space at its ends. */
+std::string_view without_blanks(std::string_view text);
+
+/* So many digits at the end of an id stand for it where there is little room. */
+inline constexpr std::size_t short_id_digits = 8;
+
 /* Cut a text after the character that reaches so many bytes, and mark the cut. */
 std::string abridged(std::string_view text, std::size_t bytes);
 

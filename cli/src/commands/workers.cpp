@@ -15,10 +15,7 @@ namespace
 void
 list_processes(Connection &db, RowFormat format, const OptionalText &queue)
 {
-	if (db.is_before_1_3())
-		throw Error("option --processes needs version 1.3 of the extension",
-					db.spans_cluster() ? "Update queen and queen_cluster on all servers."
-									   : "Run ALTER EXTENSION queen UPDATE in this database.");
+	db.require_1_3("option --processes");
 
 	Statement query("SELECT *, array_to_string(queues, ', ') AS _queues FROM ");
 

@@ -6,6 +6,7 @@
 #include <poll.h>
 #include <sys/socket.h>
 
+#include <algorithm>
 #include <cstdio>
 #include <cstring>
 #include <future>
@@ -55,6 +56,69 @@ last_error(const PGconn *connection)
 	return message.erase(message.find_last_not_of('\n') + 1);
 }
 
+/* The keywords that have a value, from whichever source. */
+std::map<std::string, std::string>
+keywords_of(PGconn *connection)
+{
+	const std::unique_ptr<PQconninfoOption, void (*)(PQconninfoOption *)> all(PQconninfo(connection), PQconninfoFree);
+	std::map<std::string, std::string> found;
+
+	if (!all)
+		throw std::bad_alloc();
+	for (const PQconninfoOption *option = all.get(); option->keyword != nullptr; option++)
+		if (option->val != nullptr && *option->val != '\0')
+			found.emplace(option->keyword, option->val);
+	return found;
+}
+
+/*
+ * What dbname, its service and the environment set. libpq reads a service only for a connection, so this begins one
+ * that fails on its options, before it opens a socket. With a password, it does not read the password file.
+ */
+std::map<std::string, std::string>
+configured_keywords(const OptionalText &dbname)
+{
+	const char *const keywords[] = {"dbname", "password", "sslmode", nullptr};
+	const char *const values[] = {dbname ? dbname->c_str() : nullptr, "none", "invalid", nullptr};
+	const std::unique_ptr<PGconn, void (*)(PGconn *)> probe(PQconnectStartParams(keywords, values, 1), PQfinish);
+
+	return keywords_of(probe.get());
+}
+
+/* Only a verbose message has the SQLSTATE of a refusal. Unlike PQconnectPoll, PQreset obeys connect_timeout. */
+PGconn *
+connect_verbosely(const char *const *keywords, const char *const *values)
+{
+	PGconn *const connection = PQconnectStartParams(keywords, values, 1);
+	const PGVerbosity usual = PQsetErrorVerbosity(connection, PQERRORS_VERBOSE);
+
+	if (PQstatus(connection) != CONNECTION_BAD)
+		PQreset(connection);
+	PQsetErrorVerbosity(connection, usual);
+	return connection;
+}
+
+/* After connect_verbosely. The message has a part for each host, and for the tries with and without TLS. */
+[[noreturn]] void
+throw_failed_login(const PGconn *connection)
+{
+	std::string message = last_error(connection);
+	const auto has = [&](const char *text) { return message.find(text) != std::string::npos; };
+	const bool is_full = has(":  53300: ") && !has(":  28P01: ");
+	/* pgbouncer has one SQLSTATE for everything, and only English messages */
+	const bool is_refused = has(":  28") || has(":  42501: ") || (has(":  08P01: ") && has("authentication failed"));
+
+	for (size_t at = 0; (at = message.find("\nLOCATION:  ", at)) != std::string::npos;)
+		message.erase(at, message.find('\n', at + 1) - at);
+	if (is_refused && !is_full && PQconnectionUsedPassword(connection) != 0)
+		throw LoginRefused(message);
+
+	ConnectionError error(message);
+
+	error.sqlstate = is_full ? "53300" : "";
+	throw ConnectionError(error);
+}
+
 /* Of two values for one keyword the later wins, and dbname may hold any keyword. */
 PGconn *
 connect(const ConnectionOptions &options)
@@ -69,16 +133,20 @@ connect(const ConnectionOptions &options)
 		if (value)
 			add(keyword, value->c_str());
 	};
+	const auto add_default = [&, configured = configured_keywords(options.dbname)](const char *keyword,
+																				   const char *value) {
+		if (!configured.contains(keyword))
+			add(keyword, value);
+	};
 
-	add("fallback_application_name", options.application_name.c_str());
-	if (std::getenv("PGCONNECT_TIMEOUT") == nullptr)
-		add("connect_timeout", "10");
+	add_default("fallback_application_name", options.application_name.c_str());
+	add_default("connect_timeout", "10");
 	/* notice a server that has vanished within a minute, not in hours */
-	add("keepalives_idle", "30");
-	add("keepalives_interval", "10");
-	add("keepalives_count", "3");
+	add_default("keepalives_idle", "30");
+	add_default("keepalives_interval", "10");
+	add_default("keepalives_count", "3");
 	/* no keepalives are sent while a statement is unacknowledged */
-	add("tcp_user_timeout", "60000");
+	add_default("tcp_user_timeout", "60000");
 	add_given("host", options.host);
 	add_given("port", options.port);
 	add_given("user", options.user);
@@ -99,7 +167,8 @@ connect(const ConnectionOptions &options)
 		add("gssencmode", "disable");
 	}
 	add(nullptr, nullptr);
-	return PQconnectdbParams(keywords.data(), values.data(), 1);
+	return options.is_login ? connect_verbosely(keywords.data(), values.data())
+							: PQconnectdbParams(keywords.data(), values.data(), 1);
 }
 
 /* PQcancel has no timeout, and a server that hangs never answers it. */
@@ -128,8 +197,8 @@ Connection::Connection(const ConnectionOptions &options)
 {
 	if (PQstatus(get()) != CONNECTION_OK && PQconnectionNeedsPassword(get()) != 0)
 		throw PasswordNeeded(last_error(get()));
-	if (PQstatus(get()) != CONNECTION_OK && options.is_login && PQconnectionUsedPassword(get()) != 0)
-		throw LoginRefused(last_error(get()));
+	if (PQstatus(get()) != CONNECTION_OK && options.is_login)
+		throw_failed_login(get());
 	if (PQstatus(get()) != CONNECTION_OK)
 		throw ConnectionError(last_error(get()));
 	/* otherwise the server has trusted this process, whatever the visitor typed */
@@ -333,6 +402,8 @@ Connection::run(const Statement &statement, Format format)
 
 	if (read_only)
 		read_only->commit();
+	if (on_result)
+		on_result(result);
 	return result;
 }
 
@@ -367,6 +438,14 @@ Connection::require_1_2(const std::string &what) const
 		throw Error(what + " needs version 1.2 of the extension, and the database has " + version_, update_hint);
 }
 
+void
+Connection::require_1_3(const std::string &what) const
+{
+	if (is_before_1_3())
+		throw Error(what + " needs version 1.3 of the extension",
+					spans_cluster_ ? "Update queen and queen_cluster on all servers." : update_hint);
+}
+
 bool
 Connection::is_proxy() const
 {
@@ -397,18 +476,15 @@ Connection::options_for_node(std::map<std::string, std::string> keywords) const
 {
 	static const std::set<std::string_view> of_the_proxy = {"host",	  "hostaddr", "port",
 															"dbname", "service",  "target_session_attrs"};
-	const std::unique_ptr<PQconninfoOption, void (*)(PQconninfoOption *)> own(PQconninfo(get()), PQconninfoFree);
 	std::string text;
 
-	if (!own)
-		throw std::bad_alloc();
-	for (const PQconninfoOption *option = own.get(); option->keyword != nullptr; option++)
+	for (const auto &[keyword, value] : keywords_of(get()))
 	{
-		if (option->val == nullptr || *option->val == '\0' || of_the_proxy.contains(option->keyword))
+		if (of_the_proxy.contains(keyword))
 			continue;
 		/* the node's settings must not displace the caller's tenant */
-		if (const auto [at, is_new] = keywords.emplace(option->keyword, option->val); !is_new && at->first == "options")
-			(at->second += ' ') += option->val;
+		if (const auto [at, is_new] = keywords.emplace(keyword, value); !is_new && keyword == "options")
+			(at->second += ' ') += value;
 	}
 	/* A node without a host is on the proxy's machine. Empty values keep out PGHOSTADDR and PGPORT. */
 	if (!keywords.contains("service"))
@@ -434,11 +510,8 @@ Connection::options_for_node(std::map<std::string, std::string> keywords) const
 bool
 Connection::takes_any_host() const
 {
-	const std::unique_ptr<PQconninfoOption, void (*)(PQconninfoOption *)> own(PQconninfo(get()), PQconninfoFree);
-	std::map<std::string_view, std::string> values;
+	std::map<std::string, std::string> values = keywords_of(get());
 
-	for (const PQconninfoOption *option = own.get(); option != nullptr && option->keyword != nullptr; option++)
-		values[option->keyword] = option->val != nullptr ? option->val : "";
 	return values["target_session_attrs"] == "any" &&
 		   (values["host"] + values["hostaddr"]).find(',') != std::string::npos;
 }

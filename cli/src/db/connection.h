@@ -52,7 +52,7 @@ class PasswordNeeded : public ConnectionError
 	using ConnectionError::ConnectionError;
 };
 
-/* The server does not let a visitor in, or would without a password. */
+/* The server rejects a visitor's role or password, or would not ask for one. Not if it is merely full or away. */
 class LoginRefused : public ConnectionError
 {
 	using ConnectionError::ConnectionError;
@@ -95,6 +95,7 @@ class Connection
 
 	/* Throws "WHAT needs version 1.2 …" with the statement that updates. */
 	void require_1_2(const std::string &what) const;
+	void require_1_3(const std::string &what) const;
 
 	/* Had the database queen_cluster 1.2 or later, and nodes, when the connection was made? Never with is_local. */
 	bool is_proxy() const;
@@ -136,6 +137,9 @@ class Connection
 
 	/* Gets the server's notices and warnings. Without it, warnings go to standard error. */
 	std::function<void(bool is_warning, const Error &)> on_notice;
+
+	/* Sees each result before run or a Pager returns it. */
+	std::function<void(const Result &)> on_result;
 
 	/* The proxy has warned that a statement went on without a node. Only the caller resets it. */
 	bool has_left_out_node = false;

@@ -42,7 +42,7 @@ class LogFollower
 	bool operator()(Connection &db);
 
   private:
-	Statement call(Sql function) const;
+	Statement call(const Connection &db, Sql function) const;
 	Result read_on(Connection &db, const std::string &after) const;
 	void print_last(const Result &last, const Result &first_page);
 
@@ -55,7 +55,7 @@ class LogFollower
 
 /* A statement that still lacks its last arguments. */
 Statement
-LogFollower::call(Sql function) const
+LogFollower::call(const Connection &db, Sql function) const
 {
 	Statement statement("SELECT ");
 
@@ -68,13 +68,13 @@ LogFollower::call(Sql function) const
 		.sql(function)
 		.value(following_.queue)
 		.named("partition", following_.selection.partition)
-		.append(following_.selection.content_arguments());
+		.append(following_.selection.content_arguments(db));
 }
 
 Result
 LogFollower::read_on(Connection &db, const std::string &after) const
 {
-	return db.run(call("queen.follow(").named("after", after).named("max_rows", rows_per_poll).sql(")"));
+	return db.run(call(db, "queen.follow(").named("after", after).named("max_rows", rows_per_poll).sql(")"));
 }
 
 /*
@@ -108,7 +108,7 @@ LogFollower::operator()(Connection &db)
 	if (!position_)
 		position_ = read_on(db, "now")[0]["_after"].text();
 	if (!has_begun_ && following_.last > 0)
-		last = db.run(call("queen.list_messages(").named("max_rows", following_.last).sql(")"));
+		last = db.run(call(db, "queen.list_messages(").named("max_rows", following_.last).sql(")"));
 
 	const Result page = read_on(db, *position_);
 
@@ -174,7 +174,7 @@ JobFollower::look(Connection &db) const
 					  .named("key", selection.key)
 					  .named("error", selection.error)
 					  .named("priority", selection.priority)
-					  .append(selection.content_arguments())
+					  .append(selection.content_arguments(db))
 					  .sql(", max_rows => CASE WHEN s IN ('scheduled', 'ready', 'running', 'retrying') THEN ")
 					  .value(watched_jobs)
 					  .sql(" ELSE ")

@@ -6,15 +6,13 @@
 #include <algorithm>
 
 #include "queries/managed_queues.h"
+#include "queries/messages.h"
 
 namespace queen::cli::queries
 {
 
 namespace
 {
-
-constexpr std::int64_t page_bytes = 4 << 20;
-constexpr std::int64_t most_page_rows = 5000;
 
 struct Filter
 {
@@ -29,41 +27,42 @@ constexpr Filter known_filters[] = {
 	{"group", "consumer_group", "(consumer_group = "},
 	{"partition", "partition", "(partition = "},
 	{"key", "key", "(headers ->> 'queen_key' = "},
-	{"containing", "containing", "(message @> "},
-	{"headers", "headers", "(headers @> "},
-	{"matching", "matching", "jsonb_path_match(message, silent => true, path => "},
 	{"since", "since", "(dead_at >= "},
 	{"before", "before", "(dead_at < "},
 };
+
+constexpr std::string_view filters_of_content[] = {"containing", "headers", "matching", "search", "type"};
 
 } // namespace
 
 DeadSelection::DeadSelection(std::string queue_name, const std::map<std::string, std::string> &parameters)
 	: queue(std::move(queue_name))
 {
-	for (const Filter &filter : known_filters)
-		if (const auto found = parameters.find(filter.parameter); found != parameters.end())
+	for (const auto &[name, value] : parameters)
+		if (std::ranges::count(known_filters, name, &Filter::parameter) + std::ranges::count(filters_of_content, name) >
+			0)
 		{
-			if (found->second.empty())
-				throw UsageError("\"" + found->first + "\" must not be empty");
-			filters.insert(*found);
+			if (value.empty())
+				throw UsageError("\"" + name + "\" must not be empty");
+			filters.emplace(name, value);
 		}
 }
 
 Statement
-DeadSelection::arguments() const
+DeadSelection::arguments(const Connection &connection) const
 {
 	Statement list = Statement().value(queue);
 
 	for (const Filter &filter : known_filters)
 		if (filters.contains(filter.parameter))
 			list.named(filter.argument, filters.at(filter.parameter));
-	return list;
+	return list.append(content_selection(connection, filters).content_arguments(connection));
 }
 
 Statement
-DeadSelection::listed(const OptionalText &after, std::int64_t examined) const
+DeadSelection::listed(const Connection &connection, const OptionalText &after, std::int64_t examined) const
 {
+	const MessageSelection content = content_selection(connection, filters);
 	Statement from =
 		Statement("FROM (SELECT *, coalesce(nullif(split_part(error, E'\\n', 1), ''), '(no error)') AS cause, "
 				  "dead_id::text AS resume_after FROM queen.list_dead(")
@@ -75,6 +74,14 @@ DeadSelection::listed(const OptionalText &after, std::int64_t examined) const
 	for (const Filter &filter : known_filters)
 		if (filters.contains(filter.parameter))
 			from.sql(" AND ").sql(filter.condition).value(filters.at(filter.parameter)).sql(")");
+	if (content.type)
+		connection.require_1_3("selecting by type");
+	if (content.containing)
+		from.sql(" AND message @> ").value(*content.containing);
+	if (content.headers)
+		from.sql(" AND headers @> ").value(*content.headers);
+	if (content.matching)
+		from.sql(" AND message @@ ").value(*content.matching).sql("::jsonpath");
 	return from;
 }
 
@@ -88,11 +95,11 @@ DeadSelection::causes(const Connection &connection, std::int64_t max_rows, std::
 				 "max(last) AS last_dead_at, max(dead_id) AS example_dead_id, max(error) AS example_error "
 				 "FROM (SELECT cause, count(*), min(dead_at) AS first, max(dead_at) AS last, max(dead_id) AS dead_id, "
 				 "max(error) AS error, row_number() OVER (ORDER BY count(*) DESC, cause) AS place ")
-			.append(listed())
+			.append(listed(connection))
 			.sql(" GROUP BY cause) c GROUP BY 1 ORDER BY min(place)");
 	return Statement("SELECT cause, count, first_dead_at, last_dead_at, example_dead_id, example_error "
 					 "FROM queen.list_dead_causes(")
-		.append(arguments())
+		.append(arguments(connection))
 		.named("max_rows", max_rows)
 		.named("max_examined", max_examined)
 		.sql(")");
@@ -102,40 +109,42 @@ Statement
 DeadSelection::page(const Connection &connection, const OptionalText &after, std::int64_t max_rows) const
 {
 	if (connection.is_before_1_2())
-		return listed(after, filters.empty() ? max_rows : most_listed_dead).sql(" LIMIT ").value(max_rows);
+		return listed(connection, after, filters.empty() ? max_rows : most_listed_dead).sql(" LIMIT ").value(max_rows);
 	return Statement("FROM queen.search_dead(")
-		.append(arguments())
+		.append(arguments(connection))
 		.named("after", after)
 		.named("max_rows", max_rows)
 		.sql(")");
 }
 
 void
-DeadSelection::read(Connection &connection, const std::function<bool(const Result &, std::vector<Row>)> &take) const
+DeadSelection::read(Connection &connection, const std::function<bool(const Result &, std::vector<Row>)> &take,
+					bool is_brief) const
 {
-	/* messages can be large, so the pages grow only while they are small */
-	std::int64_t page_size = 10;
+	Pager pager;
 
 	for (OptionalText after;;)
 	{
-		const Result found = connection.run(
+		const int asked = pager.rows;
+		const Result found = pager.run(
+			connection,
 			Statement("SELECT ")
 				.value(queue)
 				.sql(
 					"::text AS queue, dead_id, message_id, consumer_group, partition, msg_offset, timer_key, priority, attempts, "
-					"enqueued_at, dead_at, cause, error, message, payload, headers, resume_after AS _after ")
-				.append(page(connection, after, page_size)));
+					"enqueued_at, dead_at, cause, error, ")
+				.append(is_brief ? brief_content(connection)
+								 : Statement("message, payload, headers, ").append(full_content(connection)))
+				.sql(", resume_after AS _after ")
+				.append(page(connection, after, asked)));
 		std::vector<Row> letters;
 
 		for (const Row row : found)
 			if (!row["dead_id"].is_null())
 				letters.push_back(row);
-		if (!take(found, letters) || (found.size() < page_size && found.size() == std::ssize(letters)))
+		if (!take(found, letters) || (!pager.was_cut && found.size() < asked && found.size() == std::ssize(letters)))
 			return;
 		after = found[found.size() - 1]["_after"].text();
-		page_size = std::clamp<std::int64_t>(page_size * page_bytes /
-												 static_cast<std::int64_t>(PQresultMemorySize(found.get())),
-											 1, std::min(page_size * 10, most_page_rows));
 	}
 }
 

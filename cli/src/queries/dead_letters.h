@@ -18,14 +18,15 @@ inline constexpr std::int64_t most_listed_dead = 100000;
 class DeadSelection
 {
   public:
-	/* Takes cause, error, group, partition, key, containing, headers, matching, since and before; none may be empty. */
+	/* Takes cause, error, group, partition, key, since, before, and what content_selection does; none may be empty. */
 	DeadSelection(std::string queue_name, const std::map<std::string, std::string> &parameters);
 
 	/* "'queue', cause => …", for queen.search_dead and its relatives. */
-	Statement arguments() const;
+	Statement arguments(const Connection &connection) const;
 
 	/* For version 1.1: "FROM … WHERE …", with the columns of queen.search_dead. */
-	Statement listed(const OptionalText &after = {}, std::int64_t examined = most_listed_dead) const;
+	Statement listed(const Connection &connection, const OptionalText &after = {},
+					 std::int64_t examined = most_listed_dead) const;
 
 	/* The columns of queen.list_dead_causes. A null cause stands for the rest, a null count for stopping early. */
 	Statement causes(const Connection &connection, std::int64_t max_rows, std::int64_t max_examined) const;
@@ -33,8 +34,9 @@ class DeadSelection
 	/* "FROM …", with the columns of queen.search_dead. A null dead_id stands for stopping early. */
 	Statement page(const Connection &connection, const OptionalText &after, std::int64_t max_rows) const;
 
-	/* Passes all letters, page by page, until take returns false. These columns are those of downloads and pipes. */
-	void read(Connection &connection, const std::function<bool(const Result &, std::vector<Row>)> &take) const;
+	/* Passes all letters, page by page, until take returns false. With is_brief, _arguments replaces the content. */
+	void read(Connection &connection, const std::function<bool(const Result &, std::vector<Row>)> &take,
+			  bool is_brief = false) const;
 
 	/* False if a filter is for the other kind of queue. */
 	bool fits(std::string_view kind) const;

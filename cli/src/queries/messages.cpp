@@ -40,7 +40,7 @@ earliest_push(const std::vector<std::string> &ids)
 }
 
 Statement
-job_arguments(const Part &part, const MessageSelection &selection)
+job_arguments(const Connection &db, const Part &part, const MessageSelection &selection)
 {
 	std::vector<std::string> states = selection.states;
 
@@ -51,13 +51,13 @@ job_arguments(const Part &part, const MessageSelection &selection)
 		.named("key", selection.key)
 		.named("error", selection.error)
 		.named("priority", selection.priority)
-		.append(selection.content_arguments());
+		.append(selection.content_arguments(db));
 }
 
 /* A call of the source's function, with the same names for the same things. */
 Statement
-source_of(const Part &part, const MessageSelection &selection, const OptionalText &after, int max_rows,
-		  int max_examined)
+source_of(const Connection &db, const Part &part, const MessageSelection &selection, const OptionalText &after,
+		  int max_rows, int max_examined)
 {
 	Statement source;
 
@@ -65,7 +65,7 @@ source_of(const Part &part, const MessageSelection &selection, const OptionalTex
 		source
 			.sql("SELECT *, NULL::text AS partition, NULL::bigint AS msg_offset, NULL::text AS consumer_group, "
 				 "NULL::bigint AS dead_id FROM queen.list_jobs(")
-			.append(job_arguments(part, selection));
+			.append(job_arguments(db, part, selection));
 	else
 		source.sql("SELECT ").value(part.queue).sql("::text AS queue, NULL::text AS key, NULL::interval AS duration, ");
 	if (part.source == Source::log_timers)
@@ -92,12 +92,12 @@ source_of(const Part &part, const MessageSelection &selection, const OptionalTex
 					 : Sql("'dead' AS state, dead_at AS finished_at, error AS last_error FROM queen.search_dead("))
 			.value(part.queue)
 			.named("partition", selection.partition)
-			.append(selection.content_arguments());
+			.append(selection.content_arguments(db));
 	if (part.source == Source::log_dead)
 		source.named("error", selection.error);
 	else
 		source.named("order_by", selection.oldest_first ? "oldest" : "newest");
-	if (part.source != Source::log_dead && !selection.ids.empty())
+	if (part.source != Source::log_dead && !selection.ids.empty() && !selection.has_short_id())
 		source.sql(", message_ids => ").array(selection.ids);
 	if (part.source == Source::log)
 		source.named("since", selection.since).named("until", selection.before);
@@ -108,7 +108,7 @@ source_of(const Part &part, const MessageSelection &selection, const OptionalTex
 
 /* The criteria that the source's function lacks, each after an AND. */
 Statement
-tests_of(const Part &part, const MessageSelection &selection)
+tests_of(const Connection &db, const Part &part, const MessageSelection &selection)
 {
 	Statement tests;
 	const auto test = [&](Sql before, const OptionalText &value, Sql after = "") {
@@ -120,7 +120,7 @@ tests_of(const Part &part, const MessageSelection &selection)
 		return tests;
 	test("created_at >= ", selection.since);
 	test("created_at < ", selection.before);
-	if (part.source != Source::jobs && !selection.ids.empty())
+	if (part.source != Source::jobs && !selection.ids.empty() && !selection.has_short_id())
 		tests.sql(" AND message_id = ANY (").array(selection.ids).sql(")");
 	if (part.source != Source::log_timers)
 		return tests;
@@ -128,25 +128,39 @@ tests_of(const Part &part, const MessageSelection &selection)
 	test("strpos(last_error, ", selection.error, ") > 0");
 	test("message @> ", selection.containing, "::jsonb");
 	test("headers @> ", selection.headers, "::jsonb");
-	test("message @@ ", selection.matching, "::jsonpath");
+	if (selection.matching)
+		tests.sql(" AND jsonb_path_match(message, ")
+			.value(*selection.matching)
+			.sql(", jsonb_build_object('queen_id', message_id, 'queen_type', ")
+			.append(type_of(db))
+			.sql("), true)");
+	if (selection.type)
+		tests.sql(" AND coalesce(").append(type_of(db)).sql(", ").value(no_type).sql(") = ").value(*selection.type);
+	if (selection.has_short_id())
+		test("message_id::text ILIKE '%' || ", selection.ids[0]);
 	return tests;
 }
 
 Statement
-columns_of(Source source, Shape shape)
+columns_of(const Connection &db, Source source, Shape shape)
 {
 	if (shape == Shape::native && source == Source::jobs)
 		return Statement("queue, message_id, state, message, payload, headers, priority, key, attempts, max_attempts, "
 						 "wait_reason, wait_detail, wait_until, created_at, enqueued_at, run_at, started_at, "
 						 "visible_until, finished_at, expires_at, duration, last_error, attempt_history, result, pid, "
-						 "application_name, producer, timer_key");
+						 "application_name, producer, timer_key, ")
+			.append(full_content(db));
 	if (shape == Shape::native && source == Source::log)
-		return Statement("queue, partition, msg_offset, message_id, message, payload, headers, enqueued_at");
+		return Statement("queue, partition, msg_offset, message_id, message, payload, headers, enqueued_at, ")
+			.append(full_content(db));
 	if (shape != Shape::brief)
-		return Statement(common_columns).sql("last_error, message, payload, headers");
+		return Statement(common_columns).sql("last_error, message, payload, headers, ").append(full_content(db));
+	/* Python names its exception last */
 	return Statement(common_columns)
 		.sql("left(last_error, 1000) AS last_error, left(coalesce(CASE WHEN state IN ('retrying', 'dead') THEN "
-			 "last_error END, nullif(wait_reason, state), last_error), 1000) AS _why, ")
+			 "last_error END, nullif(wait_reason, state), last_error), 65536) AS _why, ")
+		.append(brief_content(db))
+		.sql(", ")
 		.sql(content_column);
 }
 
@@ -156,14 +170,53 @@ right_for(Source source)
 	return source == Source::jobs || source == Source::log ? "consumer" : "admin";
 }
 
+MessagePage
+read_page(Connection &db, const Part &part, const MessageSelection &selection, Shape shape, const OptionalText &after,
+		  int max_rows, int max_examined, Pager *pager)
+{
+	const Statement tests = tests_of(db, part, selection);
+	/* one more tells whether this page is the last */
+	const int asked = std::min(std::max(max_rows + 1, tests.parameters().empty() ? 0 : rows_to_test),
+							   pager != nullptr ? pager->rows : INT32_MAX);
+	const Statement query = Statement("SELECT ")
+								.append(columns_of(db, part.source, shape))
+								.sql(", resume_after AS _after, message_id IS NOT NULL")
+								.append(tests)
+								.sql(" AS _wanted FROM (")
+								.append(source_of(db, part, selection, after, asked, max_examined))
+								.sql(") m");
+	MessagePage page;
+
+	needing_right(right_for(part.source),
+				  [&] { page.result = pager != nullptr ? pager->run(db, query) : db.run(query); });
+	for (const Row row : page.result)
+	{
+		if (row["_wanted"].boolean() && std::ssize(page.rows) == max_rows)
+			return page;
+		if (row["_wanted"].boolean())
+			page.rows.push_back(row);
+		page.after = row["_after"].optional();
+		page.stopped_early = std::ssize(page.rows) < max_rows;
+		if (row["message_id"].is_null())
+			return page;
+	}
+	if (page.result.size() < asked && (pager == nullptr || !pager->was_cut))
+	{
+		page.after.reset();
+		page.stopped_early = false;
+	}
+	return page;
+}
+
 std::optional<FoundMessage>
 find_in(Connection &db, const Part &part, const MessageSelection &selection)
 {
+	Pager pager;
 	OptionalText after;
 
 	do
 	{
-		const MessagePage page = read_messages(db, part, selection, Shape::native, after, 1);
+		const MessagePage page = read_messages(db, part, selection, Shape::native, after, 1, pager);
 
 		if (!page.rows.empty())
 			return FoundMessage{part, page.result, page.rows[0]};
@@ -185,11 +238,11 @@ parts_of(const QueueName &queue, const MessageSelection &selection)
 		parts.push_back({queue.name, Source::jobs});
 	if (!queue.is_log || selection.key || selection.priority)
 		return parts;
-	if (selection.has_state("retained") && !selection.error)
+	if (selection.has_state("retained") && !selection.error && !selection.cause)
 		parts.push_back({queue.name, Source::log});
 	if (selection.has_state("dead"))
 		parts.push_back({queue.name, Source::log_dead});
-	if (selection.has_state("scheduled"))
+	if (selection.has_state("scheduled") && !selection.cause)
 		parts.push_back({queue.name, Source::log_timers});
 	return parts;
 }
@@ -198,46 +251,28 @@ MessagePage
 read_messages(Connection &db, const Part &part, const MessageSelection &selection, Shape shape,
 			  const OptionalText &after, int max_rows, int max_examined)
 {
-	const Statement tests = tests_of(part, selection);
-	/* one more tells whether this page is the last */
-	const int asked = std::max(max_rows + 1, tests.parameters().empty() ? 0 : rows_to_test);
-	MessagePage page;
+	return read_page(db, part, selection, shape, after, max_rows, max_examined, nullptr);
+}
 
-	page.result = run_with_right(db, right_for(part.source),
-								 Statement("SELECT ")
-									 .append(columns_of(part.source, shape))
-									 .sql(", resume_after AS _after, message_id IS NOT NULL")
-									 .append(tests)
-									 .sql(" AS _wanted FROM (")
-									 .append(source_of(part, selection, after, asked, max_examined))
-									 .sql(") m"));
-	for (const Row row : page.result)
-	{
-		if (row["_wanted"].boolean() && std::ssize(page.rows) == max_rows)
-			return page;
-		if (row["_wanted"].boolean())
-			page.rows.push_back(row);
-		page.after = row["_after"].optional();
-		if (row["message_id"].is_null())
-			return page;
-	}
-	if (page.result.size() < asked)
-		page.after.reset();
-	return page;
+MessagePage
+read_messages(Connection &db, const Part &part, const MessageSelection &selection, Shape shape,
+			  const OptionalText &after, int max_rows, Pager &pager)
+{
+	return read_page(db, part, selection, shape, after, max_rows, most_examined, &pager);
 }
 
 Result
 count_messages(Connection &db, const Part &part, const MessageSelection &selection, int limit)
 {
 	if (part.source == Source::jobs && selection.ids.empty() && !selection.since && !selection.before)
-		return db.run(Statement("SELECT * FROM queen.count_jobs(").append(job_arguments(part, selection)).sql(")"));
+		return db.run(Statement("SELECT * FROM queen.count_jobs(").append(job_arguments(db, part, selection)).sql(")"));
 	/* where the limit applies before the tests do, only a complete list gives a count */
 	return db.run(Statement("SELECT state, CASE WHEN count(*) = count(message_id) AND (count(*) < ")
 					  .value(limit)
 					  .sql(") THEN count(*) FILTER (WHERE true")
-					  .append(tests_of(part, selection))
+					  .append(tests_of(db, part, selection))
 					  .sql(") END AS count FROM (")
-					  .append(source_of(part, selection, {}, limit, most_examined))
+					  .append(source_of(db, part, selection, {}, limit, most_examined))
 					  .sql(") m GROUP BY state"));
 }
 
@@ -254,13 +289,14 @@ find_message(Connection &db, const OptionalText &queue, const std::string &id, c
 	std::vector<Part> parts;
 
 	db.require_1_2("finding a message");
-	if (!is_uuid(id))
-		throw UsageError("invalid message id \"" + id + "\"", "An id is a UUID, as in the column message_id.");
-	if (queue && !may_call(db, "list_jobs", Statement().value(*queue).sql(", max_rows => 1")) &&
+	if (!is_uuid(id) && !is_short_id(id))
+		throw UsageError("invalid message id \"" + id + "\"",
+						 "An id is a UUID, as in the column message_id, or its last 8 digits.");
+	if (queue && is_uuid(id) && !may_call(db, "list_jobs", Statement().value(*queue).sql(", max_rows => 1")) &&
 		(db.spans_cluster() || may_call(db, "get_job")))
 	{
 		const Result job = db.run(Statement("SELECT ")
-									  .append(columns_of(Source::jobs, Shape::native))
+									  .append(columns_of(db, Source::jobs, Shape::native))
 									  .sql(" FROM queen.get_job(")
 									  .value(*queue)
 									  .sql(", ")
@@ -285,6 +321,19 @@ find_message(Connection &db, const OptionalText &queue, const std::string &id, c
 				throw;
 		}
 	return std::nullopt;
+}
+
+std::string
+whole_job_id(Connection &db, const std::string &queue, const std::string &id)
+{
+	const MessagePage page = read_messages(db, {queue, Source::jobs}, {.ids = {id}}, Shape::brief, {}, 2, INT32_MAX);
+
+	db.require_all_nodes("a short id");
+	if (page.rows.size() != 1)
+		throw Error(fmt::format("queue \"{}\" has {} whose id ends in {}", queue,
+								page.rows.empty() ? "no job" : "more than one job", id),
+					"Give the whole message_id. \"queen search\" finds it by content.");
+	return page.rows[0]["message_id"].text();
 }
 
 Result

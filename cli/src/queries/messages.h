@@ -4,7 +4,10 @@
 #ifndef QUEEN_CLI_QUERIES_MESSAGES_H
 #define QUEEN_CLI_QUERIES_MESSAGES_H
 
+#include "db/pager.h"
+#include "queries/job_types.h"
 #include "queries/queue_list.h"
+#include "queries/search.h"
 
 namespace queen::cli::queries
 {
@@ -17,7 +20,7 @@ inline constexpr const char *message_states[] = {"scheduled", "ready",	   "runni
 struct MessageSelection
 {
 	std::vector<std::string> states;
-	std::vector<std::string> ids;
+	std::vector<std::string> ids; /* or one short id */
 	OptionalText key;
 	OptionalText partition;
 	OptionalText priority;
@@ -28,20 +31,26 @@ struct MessageSelection
 	OptionalText since; /* these two are times, not durations */
 	OptionalText before;
 	bool oldest_first = false;
+	OptionalText type;
+	OptionalText cause;
 
 	/* Separated by commas. Throws UsageError. */
 	void add_states(std::string_view list);
 
 	/* What people type into a search box: JSON to be contained, a jsonpath, or words and numbers that must all occur. */
+	void add_search(const Connection &db, std::string_view text);
 	void add_search(std::string_view text);
 
 	bool has_state(std::string_view state) const;
 
-	/* ", containing => …", and so on for headers and matching. */
-	Statement content_arguments() const;
+	/* ", containing => …", and so on for headers, matching, type, cause and a short id. */
+	Statement content_arguments(const Connection &db) const;
+
+	bool has_short_id() const;
 };
 
-bool is_uuid(std::string_view text);
+/* Takes containing, headers, matching, search and type. */
+MessageSelection content_selection(const Connection &db, const std::map<std::string, std::string> &parameters);
 
 enum class Source
 {
@@ -63,22 +72,27 @@ std::vector<Part> parts_of(const QueueName &queue, const MessageSelection &selec
 
 enum class Shape
 {
-	native, /* the columns of queen.job or of queen.list_messages; otherwise like common */
+	native, /* the columns of queen.job or of queen.list_messages, type and arguments; otherwise like common */
 	common, /* the same columns for every source */
-	brief,	/* like common, but with _content and _why in place of what can be large */
+	brief,	/* like common, but with _arguments and _why in place of what can be large */
 };
 
 struct MessagePage
 {
 	Result result;
 	std::vector<Row> rows;
-	OptionalText after; /* where to go on, even if there are no rows; null at the end */
+	OptionalText after;			/* where to go on, even if there are no rows; null at the end */
+	bool stopped_early = false; /* the page is not full, and yet not the last */
 };
 
 inline constexpr int most_examined = 2'000'000;
 
 MessagePage read_messages(Connection &db, const Part &part, const MessageSelection &selection, Shape shape,
 						  const OptionalText &after, int max_rows, int max_examined = most_examined);
+
+/* The same in bounded memory: it may return fewer rows, although there are more. */
+MessagePage read_messages(Connection &db, const Part &part, const MessageSelection &selection, Shape shape,
+						  const OptionalText &after, int max_rows, Pager &pager);
 
 /* Rows of state and count. A part of a log is counted no further than to limit. */
 Result count_messages(Connection &db, const Part &part, const MessageSelection &selection, int limit);
@@ -103,9 +117,12 @@ struct FoundMessage
 	Row row;
 };
 
-/* In the given queue, or in any. The partition only makes it faster. */
+/* By its id or short id, in the given queue or in any. The partition only makes it faster. */
 std::optional<FoundMessage> find_message(Connection &db, const OptionalText &queue, const std::string &id,
 										 const OptionalText &partition = {});
+
+/* The id of the one job that has this short id. Throws if there is none, or several. */
+std::string whole_job_id(Connection &db, const std::string &queue, const std::string &id);
 
 /* Like add_search, except that the id of a message selects that message. */
 void add_search_or_id(Connection &db, const OptionalText &queue, MessageSelection &selection, std::string_view text);

@@ -1,0 +1,164 @@
+/*
+ * job_types.cpp: the statements of job_types.h.
+ */
+#include "queries/job_types.h"
+
+#include "queries/queue_list.h"
+#include "queries/statistics.h"
+
+namespace queen::cli::queries
+{
+
+namespace
+{
+
+/* The casts are for queen.follow, which returns json. */
+Sql
+arguments_of(const Connection &db)
+{
+	if (!db.is_before_1_3())
+		return "queen.job_arguments(message::jsonb)";
+	return "CASE WHEN message::jsonb ? 'job_class' AND message -> 'arguments' IS NOT NULL THEN message::jsonb -> 'arguments' "
+		   "WHEN message::jsonb ? 'task' AND message -> 'args' IS NOT NULL "
+		   "THEN (message::jsonb -> 'args') || coalesce(nullif(message::jsonb -> 'kwargs', '{}'), '[]') ELSE message::jsonb END";
+}
+
+Sql
+order_of_types(const std::string &name)
+{
+	static const std::map<std::string_view, Sql> orders = {{"trouble", Sql("state = 'failing' DESC, state = 'ok', ")},
+														   {"name", Sql("")},
+														   {"completed", Sql("completed DESC, ")},
+														   {"failed", Sql("failed DESC, ")},
+														   {"wait", Sql("wait_p95 DESC NULLS LAST, ")},
+														   {"run", Sql("run_p95 DESC NULLS LAST, ")}};
+
+	if (!orders.contains(name))
+		throw UsageError("invalid order \"" + name + "\"",
+						 "Valid orders are trouble, name, completed, failed, wait and run.");
+	return orders.at(name);
+}
+
+/* The rows of the nodes, added up. The arrays have one more dimension, for the nodes. */
+Statement
+summed_over_nodes(const Statement &rows)
+{
+	return Statement(
+			   "SELECT queue, type, coalesce(min(state) FILTER (WHERE state <> 'ok'), 'ok') AS state, "
+			   "min(state_since) AS state_since, sum(completed)::bigint AS completed, sum(failed)::bigint AS failed, "
+			   "sum(dead)::bigint AS dead, sum(postponed)::bigint AS postponed, max(wait_p50) AS wait_p50, "
+			   "max(wait_p95) AS wait_p95, max(wait_p99) AS wait_p99, max(run_p50) AS run_p50, max(run_p95) AS run_p95, "
+			   "max(run_p99) AS run_p99, max(last_completed_at) AS last_completed_at, max(last_error_at) AS last_error_at, "
+			   "(array_agg(last_error ORDER BY last_error_at DESC NULLS LAST))[1] AS last_error, "
+			   "(array_agg(last_cause ORDER BY last_error_at DESC NULLS LAST))[1] AS last_cause, "
+			   "array_agg(completed_by_minute) AS completed_by_minute, array_agg(failed_by_minute) AS failed_by_minute, "
+			   "max(bucket_bounds) AS bucket_bounds, array_agg(wait_buckets) AS wait_buckets, "
+			   "array_agg(run_buckets) AS run_buckets, sum(wait_total) AS wait_total, sum(run_total) AS run_total, "
+			   "min(stats_reset) AS stats_reset FROM (")
+		.append(rows)
+		.sql(") n GROUP BY queue, type");
+}
+
+Statement
+rows_of_types(const Connection &db, const TypeSelection &selection)
+{
+	Statement rows("SELECT * FROM ");
+
+	if (db.spans_cluster())
+		rows.sql("queen_cluster.pg_stat_queen_job_types");
+	else
+		rows.sql("queen.stat_job_types(").value_or_null(selection.queue).sql(")");
+	rows.sql(" WHERE tenant = ").sql(own_tenant);
+	if (selection.queue)
+		rows.sql(" AND queue = ").value(*selection.queue);
+	if (selection.type)
+		rows.sql(" AND coalesce(type, ").value(no_type).sql(") = ").value(*selection.type);
+	if (selection.search)
+		rows.sql(" AND strpos(lower(concat(queue, ' ', type)), lower(").value(*selection.search).sql(")) > 0");
+	return db.spans_cluster() ? summed_over_nodes(rows) : rows;
+}
+
+} // namespace
+
+Statement
+type_of(const Connection &db)
+{
+	if (!db.is_before_1_3())
+		return Statement("queen.job_type(message::jsonb, headers, CASE WHEN payload IS NOT NULL "
+						 "THEN jsonb_build_object('payload', substr(payload, 1, 300)) END)");
+	return Statement(
+		"left(coalesce(headers ->> 'queen_type', CASE WHEN message -> 'arguments' IS NOT NULL "
+		"THEN message ->> 'job_class' WHEN message -> 'args' IS NOT NULL THEN message ->> 'task' END), 200)");
+}
+
+Statement
+brief_content(const Connection &db)
+{
+	return type_of(db)
+		.sql(" AS type, (SELECT CASE WHEN length(a) > 1000 THEN left(a, 1000) || '...' ELSE a END FROM left(coalesce(")
+		.sql(arguments_of(db))
+		.sql("::text, encode(substr(payload, 1, 1001), 'escape')), 1001) a) AS _arguments");
+}
+
+Statement
+full_content(const Connection &db)
+{
+	return type_of(db).sql(" AS type, nullif(").sql(arguments_of(db)).sql(", message::jsonb) AS arguments");
+}
+
+Result
+job_types(Connection &db, const TypeSelection &selection)
+{
+	Statement query("SELECT queue, type, state, state_since, completed, failed, dead, postponed, wait_p50, wait_p95, "
+					"wait_p99, run_p50, run_p95, run_p99, last_completed_at, last_error_at, last_error, last_cause, ");
+	const auto add_array = [&](Sql name) {
+		if (db.spans_cluster())
+			query.sql("ARRAY(SELECT sum(v)::bigint FROM unnest(")
+				.sql(name)
+				.sql(") WITH ORDINALITY u (v, i) GROUP BY (i - 1) % array_length(")
+				.sql(name)
+				.sql(", 2) ORDER BY min(i)) AS ");
+		query.sql(name).sql(", ");
+	};
+
+	db.require_1_3("listing job types");
+	add_array("completed_by_minute");
+	add_array("failed_by_minute");
+	query.sql("bucket_bounds, ");
+	add_array("wait_buckets");
+	add_array("run_buckets");
+	return run_with_right(
+		db, "reader",
+		query.sql("wait_total, run_total, stats_reset, _total FROM (SELECT *, count(*) OVER () AS _total FROM (")
+			.append(rows_of_types(db, selection))
+			.sql(selection.only_troubled ? Sql(") t WHERE state <> 'ok'") : Sql(") t"))
+			.sql(" ORDER BY ")
+			.sql(order_of_types(selection.order_by))
+			.sql("queue, type LIMIT ")
+			.value(selection.max_rows)
+			.sql(" OFFSET ")
+			.value(selection.offset)
+			.sql(") page"));
+}
+
+Result
+job_causes(Connection &db, const std::string &queue, const std::string &states, const OptionalText &type,
+		   std::int64_t max_rows, std::int64_t max_examined)
+{
+	db.require_1_3("grouping jobs by cause");
+	return run_with_right(db, "consumer",
+						  Statement("SELECT ")
+							  .value(queue)
+							  .sql("::text AS queue, type, cause, count, first_failed_at, last_failed_at, next_run_at, "
+								   "example_message_id, example_error, coalesce(cause, '(other causes)') AS _cause "
+								   "FROM queen.list_job_causes(")
+							  .value(queue)
+							  .named("state", states)
+							  .named("type", type == no_type ? std::nullopt : type)
+							  .named("max_rows", max_rows)
+							  .sql(", options => jsonb_build_object('max_examined', ")
+							  .value(max_examined)
+							  .sql(type == no_type ? Sql(")) WHERE type IS NULL") : Sql("))")));
+}
+
+} // namespace queen::cli::queries

@@ -1,0 +1,50 @@
+/*
+ * job_types.h: the types and arguments of jobs, the statistics of types, and the causes of retries.
+ */
+#ifndef QUEEN_CLI_QUERIES_JOB_TYPES_H
+#define QUEEN_CLI_QUERIES_JOB_TYPES_H
+
+#include "db/connection.h"
+
+namespace queen::cli::queries
+{
+
+/* As a filter, it selects the jobs without a type. */
+inline constexpr const char *no_type = "(none)";
+
+/* Where a job can be after a failed attempt: waiting for its retry, due, or in its next attempt. */
+inline constexpr const char *retried_states = "retrying, ready, running";
+
+/* These three are over the columns message, payload and headers, and work with every version. */
+Statement type_of(const Connection &db);
+
+/* "… AS type, … AS _arguments": the beginning of the arguments in JSON, or of the bytes. */
+Statement brief_content(const Connection &db);
+
+/* "… AS type, … AS arguments", for scripts. The arguments are null where they would repeat the message. */
+Statement full_content(const Connection &db);
+
+struct TypeSelection
+{
+	OptionalText queue = {};
+	OptionalText type = {};
+	OptionalText search = {};		  /* a part of the name of the type or its queue */
+	std::string order_by = "trouble"; /* or name, completed, failed, wait, run */
+	bool only_troubled = false;
+	std::int64_t max_rows = 100;
+	std::int64_t offset = 0;
+};
+
+/*
+ * The columns of pg_stat_queen_job_types without tenant, and in _total the number of selected rows. Those of a cluster
+ * are summed, with the worst state and percentiles of any node.
+ */
+Result job_types(Connection &db, const TypeSelection &selection);
+
+/* queue, and the columns of queen.list_job_causes. A null cause stands for the rest, a null count for stopping early. */
+Result job_causes(Connection &db, const std::string &queue, const std::string &states, const OptionalText &type,
+				  std::int64_t max_rows, std::int64_t max_examined);
+
+} // namespace queen::cli::queries
+
+#endif
