@@ -13,8 +13,8 @@ namespace
 ExitStatus
 cancel(const Arguments &arguments)
 {
-	const std::initializer_list<const char *> filters = {"all",		"state",	"key",	 "containing",
-														 "headers", "matching", "error", "priority"};
+	const std::initializer_list<const char *> filters = {"all",		 "state", "key",	  "containing", "headers",
+														 "matching", "error", "priority", "type",		"cause"};
 	const bool has_ids = arguments.operands.size() > 1;
 	Steering steering(arguments);
 
@@ -24,7 +24,7 @@ cancel(const Arguments &arguments)
 		if (has_ids)
 			throw UsageError("ids cannot be used with --timer or --cron");
 		steering.refuse(filters, "with --timer or --cron");
-		steering.refuse({"search"}, "with --timer or --cron");
+		steering.refuse({"search", "substring"}, "with --timer or --cron");
 		steering.take({"timer"});
 		steering.take_as("cron", "timer");
 		return steering.perform(arguments.has("cron") ? "remove-cron" : "cancel-timer");
@@ -32,7 +32,7 @@ cancel(const Arguments &arguments)
 	if (has_ids)
 	{
 		steering.refuse(filters, "with ids");
-		steering.refuse({"search"}, "with ids");
+		steering.refuse({"search", "substring"}, "with ids");
 	}
 	steering.take(filters);
 	steering.take_search();
@@ -55,16 +55,19 @@ const CommandEntry cancel_entry({
 	"one on each line, or the rows of queen ls. A running job is not delivered again, but its worker may still complete it. "
 	"A dead job loses its dead letter. Scheduled jobs include timers, and the next job of each cron rule. "
 	"Nothing that is cancelled can be brought back.\n\n"
-	"With filters or a pipe, the command asks first; without a terminal, it needs --yes. "
+	"With filters or a pipe, the command shows a sample and asks; without a terminal, it needs --yes. "
 	"The exit status is 1 if it was too late for a job that was named by its id.",
 	{
 		{"state", 0, "STATES", "jobs in these states: scheduled, ready, running, retrying, dead", true},
 		{"key", 0, "KEY", "jobs with this key"},
+		type_option,
 		search_option,
+		substring_option,
 		{"containing", 0, "JSON", "jobs whose message contains this value"},
 		{"headers", 0, "JSON", "jobs whose headers contain this object"},
 		{"matching", 0, "JSONPATH", "jobs for whose message this predicate is true"},
 		{"error", 0, "TEXT", "jobs whose last error contains this text"},
+		cause_option,
 		{"priority", 0, "PRIORITY", "jobs of this priority: high, medium or low"},
 		{"all", 'a', nullptr, "all jobs that have not finished, dead ones included"},
 		{"force", 0, nullptr, "revoke the lease of a running job, so that its worker cannot complete it"},

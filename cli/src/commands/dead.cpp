@@ -1,6 +1,8 @@
 /*
  * dead.cpp: queen dead, which groups, lists, retries and discards dead letters.
  */
+#include <algorithm>
+
 #include "commands/steering.h"
 #include "looking/listing.h"
 #include "output/terminal.h"
@@ -33,10 +35,27 @@ selections(Steering &steering)
 	return found;
 }
 
+/* An item for FROM with the types of each cause, the most frequent first. It is empty where they cannot be known. */
+Statement
+types_of_causes(const Connection &connection, const DeadSelection &selection)
+{
+	const auto &filters = selection.filters;
+
+	if (connection.is_before_1_3() || filters.size() > filters.count("cause"))
+		return Statement("(SELECT NULL::text AS cause, NULL::text[] AS types) t");
+	return Statement("(SELECT cause, array_agg(type ORDER BY count DESC, type) AS types FROM queen.list_job_causes(")
+		.value(selection.queue)
+		.sql(
+			", 'dead', max_rows => 10000) WHERE type IS NOT NULL AND (SELECT kind = 'work' FROM queen.describe_queues(")
+		.value(selection.queue)
+		.sql(")) GROUP BY cause) t");
+}
+
 void
 show_causes(Steering &steering, std::int64_t limit)
 {
-	std::vector<Column> columns = {{"count"},
+	std::vector<Column> columns = {{"_types", Show::whole, Keep::if_used, "type"},
+								   {"count"},
 								   {"first_dead_at", Show::age, Keep::if_room, "first"},
 								   {"last_dead_at", Show::age, Keep::always, "last"},
 								   {"_cause", Show::whole, Keep::always, "cause"}};
@@ -56,9 +75,12 @@ show_causes(Steering &steering, std::int64_t limit)
 		for (size_t i = first; i < std::min(all.size(), first + queues_in_a_statement); i++)
 			query.sql(i == first ? Sql("SELECT ") : Sql(" UNION ALL SELECT "))
 				.value(all[i].queue)
-				.sql("::text AS queue, *, coalesce(cause, '(other causes)') AS _cause FROM (")
+				.sql("::text AS queue, *, coalesce(cause, '(other causes)') AS _cause, "
+					 "types[1] || coalesce(' +' || nullif(cardinality(types) - 1, 0), '') AS _types FROM (")
 				.append(all[i].causes(connection, std::min<std::int64_t>(limit, INT32_MAX), INT32_MAX))
-				.sql(") c");
+				.sql(") c LEFT JOIN ")
+				.append(types_of_causes(connection, all[i]))
+				.sql(" USING (cause)");
 		printer.print(connection.run(query.sql(" ORDER BY queue, count DESC, cause")));
 	}
 	if (printer.count == 0)
@@ -69,42 +91,66 @@ void
 show_letters_by_id(Steering &steering)
 {
 	const std::string &queue = steering.parameters["queue"];
-	const Result found =
-		steering.connection().run(Statement("SELECT ")
-									  .value(queue)
-									  .sql("::text AS queue, * ")
-									  .append(dead_letters_by_id(queue, ids_in(steering.parameters["id"]))));
+	Connection &connection = steering.connection();
+	RowPrinter printer(steering.format);
+	std::vector<std::string> ids;
+	Pager pager;
 
-	if (found.empty())
+	for (const Row row : connection.run(
+			 Statement("SELECT dead_id ").append(dead_letters_by_id(queue, ids_in(steering.parameters["id"])))))
+		ids.push_back(row[0].text());
+	if (ids.empty())
 		throw Error("there is no such dead letter in queue \"" + queue + "\"");
-	print_records(steering.format, found, {});
+	for (auto from = ids.begin(); from != ids.end();)
+	{
+		const auto to = from + std::min<std::ptrdiff_t>(pager.rows, ids.end() - from);
+		const Statement own = Statement().value(queue).sql("::text AS queue, * ");
+		const bool is_table = steering.format == RowFormat::table;
+		const Result page = pager.run(connection, Statement("SELECT ")
+													  .append(is_table ? full_content(connection) : own)
+													  .sql(", ")
+													  .append(is_table ? own : full_content(connection))
+													  .sql(" ")
+													  .append(dead_letters_by_id(queue, {from, to})));
+
+		if (is_table && from != ids.begin())
+			write_output("\n");
+		if (is_table)
+			print_records(steering.format, page);
+		else
+			printer.print(page);
+		from = pager.was_cut ? std::find(from, to, page[page.size() - 1]["dead_id"].view()) + 1 : to;
+	}
 }
 
 void
 list_letters(Steering &steering, const Arguments &arguments)
 {
 	const std::int64_t limit = limit_of(arguments);
-	RowPrinter printer(steering.format, {{"queue", Show::whole, Keep::if_room},
+	RowPrinter printer(steering.format, {{"type", Show::by_type, Keep::if_used},
+										 {"_arguments", Show::by_type, Keep::always, "arguments"},
+										 {"queue", Show::whole, Keep::if_room},
 										 {"dead_id", Show::whole},
 										 {"consumer_group", Show::by_type, Keep::if_used, "group"},
 										 {"partition", Show::by_type, Keep::if_used},
 										 {"dead_at", Show::age, Keep::always, "died"},
-										 {"error"},
-										 {"message", Show::by_type, Keep::if_used},
-										 {"payload", Show::by_type, Keep::if_used},
+										 {"error", Show::error},
 										 {"attempts", Show::by_type, Keep::if_room},
 										 {"message_id", Show::whole, Keep::if_room}});
 	bool has_more = false;
 
 	for (const DeadSelection &selection : selections(steering))
 	{
-		selection.read(steering.connection(), [&](const Result &page, std::vector<Row> rows) {
-			has_more = printer.count + std::ssize(rows) > limit;
-			while (printer.count + std::ssize(rows) > limit)
-				rows.pop_back();
-			printer.gather(page, rows);
-			return !has_more;
-		});
+		selection.read(
+			steering.connection(),
+			[&](const Result &page, std::vector<Row> rows) {
+				has_more = printer.count + std::ssize(rows) > limit;
+				while (printer.count + std::ssize(rows) > limit)
+					rows.pop_back();
+				printer.gather(page, rows);
+				return !has_more;
+			},
+			steering.format == RowFormat::table);
 		if (has_more)
 			break;
 	}
@@ -165,8 +211,8 @@ dead(const Arguments &arguments)
 	arguments.integer("limit", 0, 1, INT32_MAX);
 	arguments.at_most_one_of({"list", "retry", "discard"});
 	arguments.at_most_one_of({"message", "merge"});
-	steering.take(
-		{"cause", "error", "group", "partition", "key", "containing", "headers", "matching", "since", "before"});
+	steering.take({"type", "cause", "error", "group", "partition", "key", "containing", "headers", "matching", "since",
+				   "before"});
 	steering.take_search();
 	for (const char *option : {"since", "before"})
 		if (arguments.has(option))
@@ -175,6 +221,8 @@ dead(const Arguments &arguments)
 		return change(steering, arguments);
 	steering.refuse({"delay", "message", "merge", "dry-run", "yes"}, "without --retry or --discard");
 	needing_right("admin", [&] { show(steering, arguments); });
+	if (steering.connection().is_before_1_2() && arguments.operands.size() < 2)
+		note("Version 1.1 of the extension counts and searches only the oldest 100,000 dead letters of a queue.");
 	return ExitStatus::ok;
 }
 
@@ -190,18 +238,20 @@ const CommandEntry dead_entry({
 	"--retry and --discard take ids, filters or --all. An id is a dead_id or a message's id, and \"-\" stands for those on "
 	"standard input. Letters that arrive while the command runs are left alone. A retried job keeps its id. A message of a log "
 	"queue is added at the end of its partition, for the groups in which it failed; a corrected one, for all groups.\n\n"
-	"With filters or a pipe, --discard asks first; without a terminal, it needs --yes. The exit status is 1 if an id "
+	"Both show a sample first. With filters or a pipe, --discard asks; without a terminal, it needs --yes. The exit status is 1 if an id "
 	"has no dead letter.",
 	{
 		{"list", 0, nullptr, "print the dead letters instead of their causes"},
 		{"retry", 0, nullptr, "send them again"},
 		{"discard", 0, nullptr, "delete them for good"},
-		{"cause", 0, "CAUSE", "those of this cause, exactly as it is shown"},
+		type_option,
+		cause_option,
 		{"error", 0, "TEXT", "those whose error contains this text"},
 		{"group", 'g', "GROUP", "those of this consumer group"},
 		{"partition", 0, "PARTITION", "those of this partition"},
 		{"key", 0, "KEY", "jobs with this key"},
 		search_option,
+		substring_option,
 		{"containing", 0, "JSON", "those whose message contains this value"},
 		{"headers", 0, "JSON", "those whose headers contain this object"},
 		{"matching", 0, "JSONPATH", "those for whose message this predicate is true"},

@@ -18,8 +18,6 @@ namespace
 
 using namespace queries;
 
-constexpr std::int64_t page_rows = 1000;
-
 const std::vector<Option> &
 options()
 {
@@ -48,24 +46,25 @@ first_filter(const Arguments &arguments)
 	return nullptr;
 }
 
-/* read(after, max_rows) returns a page, whose column cursor says where the next begins; without one, all rows. */
+/* read(pager, after, max_rows) returns a page, whose column cursor says where the next begins; without one, all rows. */
 void
 print_pages(const Arguments &arguments, const char *what, std::vector<Column> columns, const char *cursor,
-			const std::function<Result(const OptionalText &, std::int64_t)> &read)
+			const std::function<Result(Pager &, const OptionalText &, std::int64_t)> &read)
 {
 	const std::int64_t limit = limit_of(arguments);
 	RowPrinter printer(row_format(arguments), std::move(columns));
+	Pager pager = {.rows = 101};
 
 	for (OptionalText after;;)
 	{
-		const std::int64_t asked = std::min(limit - printer.count, page_rows - 1) + 1;
-		const Result page = read(after, asked);
+		const std::int64_t asked = std::min<std::int64_t>(limit - printer.count, pager.rows - 1) + 1;
+		const Result page = read(pager, after, asked);
 		std::int64_t room = limit - printer.count;
 
 		printer.print(page, [&](const Row &) { return room-- > 0; });
 		if (room < 0)
 			return note_limit(arguments);
-		if (cursor == nullptr || page.size() < asked)
+		if (cursor == nullptr || (page.size() < asked && !pager.was_cut))
 			break;
 		after = page[page.size() - 1][cursor].optional();
 	}
@@ -95,7 +94,7 @@ list_queues(Connection &db, const Arguments &arguments)
 				 {"messages", Show::by_type, Keep::if_room},
 				 {"added_rate", Show::by_type, Keep::if_room, "added/s"},
 				 {"completed_rate", Show::by_type, Keep::if_room, "completed/s"}},
-				nullptr, [&](const OptionalText &, std::int64_t) { return queues; });
+				nullptr, [&](Pager &, const OptionalText &, std::int64_t) { return queues; });
 	if (row_format(arguments) != RowFormat::table)
 		return;
 	for (const Row queue : queues)
@@ -114,9 +113,10 @@ list_queues(Connection &db, const Arguments &arguments)
 void
 list_groups(Connection &db, const Arguments &arguments, const std::string &queue)
 {
-	print_pages(arguments, "consumer groups", group_columns(), nullptr, [&](const OptionalText &, std::int64_t) {
-		return run_with_right(db, "admin", Statement("SELECT * FROM queen.list_groups(").value(queue).sql(")"));
-	});
+	print_pages(
+		arguments, "consumer groups", group_columns(), nullptr, [&](Pager &, const OptionalText &, std::int64_t) {
+			return run_with_right(db, "admin", Statement("SELECT * FROM queen.list_groups(").value(queue).sql(")"));
+		});
 }
 
 void
@@ -134,16 +134,17 @@ list_partitions(Connection &db, const Arguments &arguments, const std::string &q
 									   {"lag"},
 									   {"oldest_at", Show::age, Keep::always, "oldest"},
 									   {"state", Show::state}});
-	print_pages(arguments, "partitions", columns, "_after", [&](const OptionalText &after, std::int64_t max_rows) {
-		return run_with_right(db, "consumer",
-							  Statement("SELECT partition, first_offset, end_offset, messages, newest_at, committed, "
-										"lag, oldest_at, state, resume_after AS _after FROM queen.list_partitions(")
-								  .value(queue)
-								  .named("consumer_group", arguments.text("group"))
-								  .named("after", after)
-								  .named("max_rows", max_rows)
-								  .sql(")"));
-	});
+	print_pages(arguments, "partitions", columns, "_after",
+				[&](Pager &pager, const OptionalText &after, std::int64_t max_rows) {
+					return pager.run(
+						db, Statement("SELECT partition, first_offset, end_offset, messages, newest_at, committed, "
+									  "lag, oldest_at, state, resume_after AS _after FROM queen.list_partitions(")
+								.value(queue)
+								.named("consumer_group", arguments.text("group"))
+								.named("after", after)
+								.named("max_rows", max_rows)
+								.sql(")"));
+				});
 }
 
 void
@@ -153,11 +154,12 @@ list_schedules(Connection &db, const Arguments &arguments, const std::string &qu
 	Statement start("SELECT *, ");
 
 	if (of_timers)
-		start.sql(content_column).sql(" FROM (SELECT t.*, p.message, p.payload, p.headers FROM queen.list_timers(");
+		start.append(brief_content(db))
+			.sql(" FROM (SELECT t.*, p.message, p.payload, p.headers FROM queen.list_timers(");
 	else if (db.is_before_1_2())
-		start.sql("message::text AS _content FROM queen.list_crons(");
+		start.sql("message::text AS _arguments FROM queen.list_crons(");
 	else
-		start.sql(content_column).sql(" FROM queen.list_cron_rules(");
+		start.append(brief_content(db)).sql(" FROM queen.list_cron_rules(");
 	print_pages(arguments, of_timers ? "timers" : "cron rules",
 				{{"timer_key", Show::whole},
 				 {"cron", Show::whole},
@@ -166,15 +168,16 @@ list_schedules(Connection &db, const Arguments &arguments, const std::string &qu
 				 {"next_at", Show::age, Keep::always, "next"},
 				 {"last_at", Show::age, Keep::if_room, "last"},
 				 {"skipped", Show::by_type, Keep::if_room},
-				 {"_content", Show::by_type, Keep::always, "message"},
+				 {"type", Show::by_type, Keep::if_used},
+				 {"_arguments", Show::by_type, Keep::always, "arguments"},
 				 {"last_error", Show::by_type, Keep::if_used}},
-				"timer_key", [&](const OptionalText &after, std::int64_t max_rows) {
+				"timer_key", [&](Pager &pager, const OptionalText &after, std::int64_t max_rows) {
 					Statement page(start);
 
 					page.value(queue).named("after_key", after).named("max_rows", max_rows).sql(")");
 					if (of_timers)
 						page.sql(" t LEFT JOIN queen.peek_timer(").value(queue).sql(", t.timer_key) p ON true) m");
-					return run_with_right(db, "admin", page);
+					return pager.run(db, page);
 				});
 }
 
@@ -201,9 +204,9 @@ ls(const Arguments &arguments)
 	if (arguments.has("groups"))
 		list_groups(*db, arguments, *queue);
 	else if (arguments.has("partitions"))
-		list_partitions(*db, arguments, *queue);
+		needing_right("consumer", [&] { list_partitions(*db, arguments, *queue); });
 	else if (list != nullptr)
-		list_schedules(*db, arguments, *queue);
+		needing_right("admin", [&] { list_schedules(*db, arguments, *queue); });
 	else if (!queue && filter == nullptr)
 		list_queues(*db, arguments);
 	else
@@ -212,8 +215,8 @@ ls(const Arguments &arguments)
 
 		MessageSelection selection = selection_of(*db, arguments, true);
 
-		if (arguments.has("search"))
-			add_search_or_id(*db, queue, selection, *arguments.text("search"));
+		if (const OptionalText text = search_text(arguments, arguments.text("search")))
+			add_search_or_id(*db, queue, selection, *text);
 		print_messages(*db, arguments, queue, selection, !queue);
 	}
 	return ExitStatus::ok;
@@ -234,6 +237,7 @@ const CommandEntry ls_entry({
 	options(),
 	{{"All queues", "queen ls"},
 	 {"Which jobs wait in this queue, and what is in them?", "queen ls mail --state ready,retrying,scheduled"},
+	 {"The jobs of one type that have failed", "queen ls default --type InvoiceJob --state retrying,dead"},
 	 {"The last 20 messages of a log", "queen ls orders -n 20"},
 	 {"What has died in any queue, of what was sent today?", "queen ls --state dead --since today"},
 	 {"Where is a group behind?", "queen ls orders --partitions --group billing"}},

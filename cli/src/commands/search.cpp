@@ -18,7 +18,7 @@ search(const Arguments &arguments)
 
 	queries::MessageSelection selection = selection_of(*db, arguments, true);
 
-	queries::add_search_or_id(*db, arguments.operand(1), selection, arguments.operands[0]);
+	queries::add_search_or_id(*db, arguments.operand(1), selection, *search_text(arguments, arguments.operands[0]));
 	print_messages(*db, arguments, arguments.operand(1), selection, true);
 	return ExitStatus::ok;
 }
@@ -32,10 +32,12 @@ const CommandEntry search_entry({
 	"find jobs and messages by their content, in all queues",
 	"Searches jobs in every state, and the messages, dead letters and timers of log queues: in all queues that the "
 	"role may read, or in one. It takes nothing, but reads the messages one by one.\n"
-	"TEXT is words and numbers that must all occur among the values of a JSON message, at any depth and in any case. "
-	"Double quotes keep words together. 4711 finds the number and \"order-4711\", but not 47110. TEXT may also be a "
-	"JSON object or array that the message must contain, a jsonpath predicate, or a message id. Messages of bytes are "
-	"found only by their id.",
+	"TEXT is words and numbers that must all occur whole among the values of a JSON message, at any depth and in any case. "
+	"42 finds the number, \"order-42\" and \"gid://shop/Order/42\", but not 420 or digits in a uuid or a time. Of a job of "
+	"Active Job, Celery or Django, only the arguments, the type and the id are searched. Double quotes keep words together. "
+	"ann* finds words that begin so, *ann* any part of any string, and =ann only a value that is nothing else.\n"
+	"TEXT may also be a JSON object or array that the message must contain, a jsonpath predicate, a job's type, a message id, "
+	"or its last 8 digits. Messages of bytes are found only by their id or type.",
 	with_selection_options({}, true),
 	{{"Where is order 4711, and what has become of it?", "queen search 4711"},
 	 {"Only where it is the value of \"order\"", "queen search '{\"order\": 4711}'"},

@@ -31,6 +31,7 @@ struct Detail
 	std::vector<Column> columns;
 	std::function<Result()> read;
 	std::function<std::string(const Row &)> command = {}; /* what would set the row aside, or empty */
+	bool is_limited = false;							  /* read returns up to one more than section_rows */
 };
 
 /* A list that the role may not see is null in NDJSON. CSV has no place for any. */
@@ -57,6 +58,11 @@ print_record(RowFormat format, const Result &result, const Row &row, const std::
 
 			for (const Row one : list)
 				rows.push_back(one);
+			if (detail.is_limited && rows.size() > section_rows)
+			{
+				rows.pop_back();
+				note(fmt::format("{}: only the first {} are shown.", detail.title, section_rows));
+			}
 			lines = RowPrinter(format, detail.columns).text(list, rows);
 			if (format == RowFormat::table && detail.command)
 				for (const Row &one : rows)
@@ -113,13 +119,14 @@ show_queue(Connection &db, RowFormat format, const std::string &queue, const Res
 							{"reason"},
 							{"blocked_until", Show::age, Keep::if_room, "retry"},
 							{"blocking_pid", Show::whole, Keep::if_used, "pid"},
-							{"error", Show::by_type, Keep::if_used}},
-						   [&] { return blocked_of(db, queue, section_rows); },
+							{"error", Show::error, Keep::if_used}},
+						   [&] { return blocked_of(db, queue, section_rows + 1); },
 						   [&](const Row &blocked) {
 							   return blocked["reason"].view() == "retry delay"
 										  ? skip_command(queue, blocked["consumer_group"].text(), blocked)
 										  : "";
-						   }});
+						   },
+						   true});
 	if (!db.is_before_1_2())
 		details.push_back({"limits",
 						   "Limits",
@@ -129,7 +136,9 @@ show_queue(Connection &db, RowFormat format, const std::string &queue, const Res
 							{"in_flight"},
 							{"delivered", Show::by_type, Keep::if_used},
 							{"waiting_since", Show::age, Keep::if_room}},
-						   [&] { return limits_of(db, queue, section_rows); }});
+						   [&] { return limits_of(db, queue, section_rows + 1); },
+						   {},
+						   true});
 	if (!is_log && !db.is_before_1_2())
 		details.push_back({"key_limits",
 						   "Keys with limits of their own",
@@ -137,9 +146,18 @@ show_queue(Connection &db, RowFormat format, const std::string &queue, const Res
 						   [&] {
 							   return db.run(Statement("SELECT key, options, changed_at FROM queen.list_key_limits(")
 												 .value(queue)
-												 .named("max_rows", section_rows)
+												 .named("max_rows", section_rows + 1)
 												 .sql(")"));
-						   }});
+						   },
+						   {},
+						   true});
+	if (!is_log && !db.is_before_1_3())
+		details.push_back({"types",
+						   "Job types",
+						   type_columns(false),
+						   [&] { return job_types(db, {.queue = queue, .max_rows = section_rows + 1}); },
+						   {},
+						   true});
 	print_record(format, found, found[0],
 				 {{"queue"},
 				  {"kind"},
@@ -216,7 +234,7 @@ show_message(Connection &db, RowFormat format, const FoundMessage &found)
 							{"started_at", Show::age, Keep::always, "started"},
 							{"duration"},
 							{"application_name", Show::by_type, Keep::if_room, "worker"},
-							{"error", Show::by_type, Keep::if_used}},
+							{"error", Show::error, Keep::if_used}},
 						   [&] { return attempts_of(db, found.row); }});
 	if (found.part.source == Source::log)
 		details.push_back({"groups",
@@ -226,7 +244,7 @@ show_message(Connection &db, RowFormat format, const FoundMessage &found)
 							{"ahead", Show::by_type, Keep::if_used},
 							{"attempts", Show::by_type, Keep::if_used},
 							{"retry_at", Show::age, Keep::if_used, "retry"},
-							{"error", Show::by_type, Keep::if_used}},
+							{"error", Show::error, Keep::if_used}},
 						   [&] { return standings_of(db, found.row); },
 						   [&](const Row &group) {
 							   return group["state"].view() == "retrying"
@@ -234,7 +252,9 @@ show_message(Connection &db, RowFormat format, const FoundMessage &found)
 										  : "";
 						   }});
 	print_record(format, found.result, found.row,
-				 {{"queue"},
+				 {{"type"},
+				  {"arguments"},
+				  {"queue"},
 				  {"message_id"},
 				  {"state", Show::state},
 				  {"partition"},
@@ -297,11 +317,12 @@ show(const Arguments &arguments)
 	const RowFormat format = row_format(arguments);
 	OptionalText queue = arguments.operand(0);
 	OptionalText id = arguments.operand(1);
+	const bool may_be_id = is_uuid(*queue) || is_short_id(*queue);
 
 	arguments.at_most_one_of({"raw", "format"});
 	if (id && arguments.has("offset"))
 		throw UsageError("an id and --offset cannot be used together");
-	if (!id && !arguments.has("offset") && !is_uuid(*queue) && (arguments.has("raw") || arguments.has("partition")))
+	if (!id && !arguments.has("offset") && !may_be_id && (arguments.has("raw") || arguments.has("partition")))
 		throw UsageError("a message is needed", "Add its id, or --offset.");
 
 	const auto db = arguments.connect();
@@ -313,7 +334,9 @@ show(const Arguments &arguments)
 		/* a role that is limited to some queues may not even ask about other names */
 		const auto is_named = [&](const QueueName &other) { return other.name == *queue; };
 
-		if (!is_uuid(*queue) || (!db->is_before_1_2() && std::ranges::any_of(queue_names(*db, {}), is_named)))
+		if (!may_be_id ||
+			(is_short_id(*queue) && (db->is_before_1_3() || !may_call(*db, "describe_queues", Statement()))) ||
+			(!db->is_before_1_2() && std::ranges::any_of(queue_names(*db, {}), is_named)))
 		{
 			const Result found = describe_queues(*db, queue);
 
@@ -348,8 +371,8 @@ const CommandEntry show_entry({
 	1,
 	2,
 	"show a queue, or one job or message",
-	"With a queue, shows its counts, options, consumer groups, and the first 100 blocked partitions and limits.\n"
-	"With an id, shows that job with its attempts, why it is not running and what to do; or that message of a log with "
+	"With a queue, shows its counts, options, consumer groups, and the first 100 blocked partitions, limits and job types.\n"
+	"With an id or its last 8 digits, shows that job with its attempts, why it is not running and what to do; or that message of a log with "
 	"where each group stands. If the queue is left out, all queues are searched. The exit status is 1 if there is no "
 	"such message.",
 	{{"partition", 0, "PARTITION", "the partition of the message"},

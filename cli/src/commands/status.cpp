@@ -10,6 +10,8 @@
 #include "output/terminal.h"
 #include "output/units.h"
 #include "queries/cluster_state.h"
+#include "output/values.h"
+#include "queries/job_types.h"
 #include "queries/statistics.h"
 
 namespace queen::cli
@@ -19,6 +21,9 @@ namespace
 {
 
 constexpr std::int64_t problems_on_terminal = 20;
+
+/* As many as the server names in a problem. */
+constexpr size_t most_type_commands = 3;
 
 Statement
 problems_of(const std::set<std::string> &queues)
@@ -87,12 +92,48 @@ command_for(const Row &problem)
 	return shell_command("show", queue);
 }
 
-std::string
-paragraph(const Row &problem)
+/* The commands that list the jobs of a problem failing_jobs or postponed_jobs. */
+std::vector<std::string>
+commands_for_jobs(Connection &connection, const std::string &queue, bool are_failing)
 {
-	return problem_paragraph(problem,
-							 problem["_is_foreign"].boolean() ? " (tenant " + problem["tenant"].text() + ")" : "",
-							 command_for(problem));
+	std::vector<std::string> commands;
+	const std::string states = are_failing ? "retrying,dead" : "scheduled";
+
+	try
+	{
+		for (const Row type :
+			 queries::job_types(connection, {.queue = queue, .order_by = "failed", .only_troubled = true}))
+			if ((type["state"].view() == "failing") == are_failing && !type["type"].is_null() &&
+				type["type"].view() != "other" && commands.size() < most_type_commands)
+				commands.push_back(shell_command("ls", {queue}, {"--type", type["type"].text(), "--state", states}));
+	}
+	catch (const Error &error)
+	{
+		/* the queue is gone, or the extension awaits its update; the problem matters more */
+		if (error.status != ExitStatus::failed)
+			throw;
+	}
+	if (commands.empty())
+		commands.push_back(shell_command("ls", {queue}, {"--state", states}));
+	if (are_failing && !connection.is_before_1_3())
+		commands.push_back(shell_command("retrying", {queue}));
+	return commands;
+}
+
+std::string
+paragraph(Connection &connection, const Row &problem)
+{
+	const bool are_failing = problem["code"].view() == "failing_jobs";
+	const bool is_of_jobs = are_failing || problem["code"].view() == "postponed_jobs";
+	const std::string since = is_of_jobs ? ", since " + short_time(problem["since"].view()) : "";
+	const std::string command = command_for(problem);
+
+	if (command.empty())
+		return problem_paragraph(
+			problem, since + (problem["_is_foreign"].boolean() ? " (tenant " + problem["tenant"].text() + ")" : ""));
+	return problem_paragraph(problem, since,
+							 is_of_jobs ? commands_for_jobs(connection, problem["queue"].text(), are_failing)
+										: std::vector{command});
 }
 
 struct ClusterList
@@ -229,7 +270,7 @@ run_status(const Arguments &arguments)
 			write_output(coloured("Nothing needs attention.", Colour::green) + "\n");
 		else
 			for (const Row &problem : shown)
-				write_output((problem == shown.front() ? "" : "\n") + paragraph(problem));
+				write_output((problem == shown.front() ? "" : "\n") + paragraph(*connection, problem));
 		if (!wants_list && problems.size() > limit)
 			note("and " + counted(problems.size() - limit, "more problem") + "; --all shows them");
 	}

@@ -7,6 +7,7 @@
 #include <fmt/ranges.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cstdio>
 
 #include "base/signals.h"
@@ -26,6 +27,27 @@ namespace
 constexpr std::chrono::seconds time_to_count(10);
 constexpr size_t batch_bytes = 1 << 20;
 
+/* In columns, and safe for a terminal. */
+std::vector<std::string>
+sample_lines(const std::vector<SampleJob> &sample)
+{
+	constexpr size_t widest = 60;
+	std::vector<std::string> lines(sample.size());
+
+	for (const auto field : {&SampleJob::type, &SampleJob::arguments, &SampleJob::state})
+	{
+		size_t width = 0;
+
+		for (size_t i = 0; i < lines.size(); i++)
+			width = std::max(width, display_width(lines[i] += cut_to_width(for_terminal(sample[i].*field), widest)));
+		for (std::string &line : lines)
+			line.append(width > 0 ? width + 2 - display_width(line) : 0, ' ');
+	}
+	for (size_t i = 0; i < lines.size(); i++)
+		lines[i] += queries::short_id(sample[i].id);
+	return lines;
+}
+
 /* Each line begins with the prefix, whatever the texts contain. */
 std::string
 described(const Preview &preview, const std::string &prefix)
@@ -36,6 +58,12 @@ described(const Preview &preview, const std::string &prefix)
 	add(preview.title + (preview.touches.empty() ? "" : ": " + preview.touches));
 	for (const ActionFact &fact : preview.facts)
 		add("  " + fact.label + ": " + fact.value);
+	if (!preview.types.empty())
+		add("  Types: " + preview.types);
+	if (!preview.sample.empty())
+		add(preview.count == std::ssize(preview.sample) ? "  All of them:" : "  For example:");
+	for (const std::string &line : sample_lines(preview.sample))
+		add("    " + line);
 	if (const std::string &sentence = preview.obstacle.empty() ? preview.effect : preview.obstacle; !sentence.empty())
 		add(sentence);
 	return text;
@@ -84,16 +112,8 @@ Steering::take(std::initializer_list<const char *> options)
 void
 Steering::take_search()
 {
-	queries::MessageSelection selection = {.containing = arguments_.text("containing"),
-										   .matching = arguments_.text("matching")};
-
-	if (!arguments_.has("search"))
-		return;
-	selection.add_search(*arguments_.text("search"));
-	if (selection.containing)
-		parameters["containing"] = *selection.containing;
-	if (selection.matching)
-		parameters["matching"] = *selection.matching;
+	if (const OptionalText text = search_text(arguments_, arguments_.text("search")))
+		parameters["search"] = *text;
 }
 
 void
@@ -154,13 +174,20 @@ Steering::take_ids(bool of_dead_letters)
 
 		if (id.empty())
 			throw UsageError("an id must not be empty");
-		if (id != "-")
-			for (const std::string &one : ids_in(id))
-				if (!queries::is_uuid(one) && !(of_dead_letters && queries::is_dead_id(one)))
-					throw UsageError(
-						"invalid id \"" + one + "\"",
-						"Give the whole message_id, which is a UUID. \"queen search\" finds it by content.");
-		parameters["id"] += id == "-" ? read_ids(of_dead_letters) : id + ",";
+		if (id == "-")
+		{
+			parameters["id"] += read_ids(of_dead_letters);
+			continue;
+		}
+		for (const std::string &one : ids_in(id))
+			if (queries::is_uuid(one) || (of_dead_letters && queries::is_dead_id(one)))
+				parameters["id"] += one + ",";
+			/* for a dead letter, eight digits could also be a dead_id */
+			else if (queries::is_short_id(one) && !of_dead_letters)
+				parameters["id"] += queries::whole_job_id(connection(), parameters["queue"], one) + ",";
+			else
+				throw UsageError("invalid id \"" + one + "\"",
+								 "Give the whole message_id, which is a UUID. \"queen search\" finds it by content.");
 	}
 }
 
@@ -258,6 +285,8 @@ Steering::perform(const std::string &action, bool may_be_idle)
 			print_row(action, preview.count, "sql", sql);
 		if (format != RowFormat::table && !preview.obstacle.empty())
 			note(preview.obstacle);
+		else if (format != RowFormat::table && preview.is_bulk)
+			std::fputs(described(preview, "").c_str(), stderr);
 		return ExitStatus::ok;
 	}
 	if (!preview.obstacle.empty())
@@ -265,6 +294,8 @@ Steering::perform(const std::string &action, bool may_be_idle)
 	/* nobody has seen the ids that come through a pipe */
 	if ((preview.needs_consent || (preview.destroys && has_piped_ids_)) && !arguments_.has("yes"))
 		get_consent(preview);
+	else if (preview.is_bulk)
+		std::fputs(described(preview, "").c_str(), stderr);
 
 	Outcome outcome = run_action(connection(), action, preview.parameters);
 

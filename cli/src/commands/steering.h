@@ -10,7 +10,7 @@
 namespace queen::cli
 {
 
-inline constexpr Option dry_run_option = {"dry-run", 0, nullptr, "only print how much it would touch, and its SQL"};
+inline constexpr Option dry_run_option = {"dry-run", 0, nullptr, "only print what it would touch, and its SQL"};
 inline constexpr Option yes_option = {"yes", 'y', nullptr, "do not ask"};
 
 /* One run of such a command, whose first operand is the queue. */
@@ -23,7 +23,7 @@ class Steering
 	void take(std::initializer_list<const char *> options);
 	void take_as(const char *option, const char *parameter);
 
-	/* --search, as the parameter "containing" or "matching". Call it after those are taken. */
+	/* --search with --substring. */
 	void take_search();
 
 	/* The operands after the queue become the parameter "id"; "-" stands for those on standard input. */

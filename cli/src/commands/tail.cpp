@@ -90,10 +90,11 @@ tail(const Arguments &arguments)
 	const queries::QueueName queue = queries::queue_names(*db, following.queue)[0];
 
 	following.selection = selection_of(*db, arguments, false);
-	if (arguments.has("search"))
-		following.selection.add_search(*arguments.text("search"));
-	if (queue.is_log && (arguments.has("state") || arguments.has("error")))
-		throw UsageError("options --state and --error are for following a work queue",
+	following.id_column = id_column(*db);
+	if (const OptionalText text = search_text(arguments, arguments.text("search")))
+		following.selection.add_search(*db, *text);
+	if (queue.is_log && (arguments.has("state") || arguments.has("error") || arguments.has("cause")))
+		throw UsageError("options --state, --error and --cause are for following a work queue",
 						 "\"queen dead\" shows what has failed in a log queue.");
 	check_selection(queue, following.selection);
 	if (following.format == RowFormat::table)

@@ -23,6 +23,9 @@ namespace
 
 constexpr int rows_per_poll = 1000;
 
+/* Of a list of the last messages: where a page begins, and its size. */
+using PagePlace = std::pair<OptionalText, int>;
+
 /* So many jobs are watched in each state: the next ones of those that wait, and the latest of those that have ended. */
 constexpr int watched_jobs = 10'000;
 constexpr int watched_ends = 2000;
@@ -35,7 +38,8 @@ class LogFollower
 		  printer_(following_.format, {{"_time", Show::whole, Keep::always, "time"},
 									   {"partition"},
 									   {"msg_offset", Show::whole, Keep::always, "offset"},
-									   {"_content", Show::by_type, Keep::always, "message"}})
+									   {"type", Show::by_type, Keep::if_used},
+									   {"_arguments", Show::by_type, Keep::always, "message"}})
 	{
 	}
 
@@ -43,11 +47,14 @@ class LogFollower
 
   private:
 	Statement call(const Connection &db, Sql function) const;
-	Result read_on(Connection &db, const std::string &after) const;
+	Statement read_on(const Connection &db, const std::string &after) const;
+	Statement read_back(const Connection &db, const PagePlace &place) const;
+	Result find_last(Connection &db, std::vector<PagePlace> &older) const;
 	void print_last(const Result &last, const Result &first_page);
 
 	Following following_;
 	RowPrinter printer_;
+	Pager pager_ = {rows_per_poll, rows_per_poll};
 	OptionalText position_;
 	bool has_begun_ = false;
 	std::set<std::string> printed_early_;
@@ -61,9 +68,9 @@ LogFollower::call(const Connection &db, Sql function) const
 
 	statement.value(following_.queue).sql("::text AS queue, partition, msg_offset, message_id, ");
 	if (following_.format == RowFormat::table)
-		statement.sql("to_char(enqueued_at, 'HH24:MI:SS') AS _time, ").sql(content_column);
+		statement.sql("to_char(enqueued_at, 'HH24:MI:SS') AS _time, ").append(brief_content(db));
 	else
-		statement.sql("message, payload, headers, enqueued_at");
+		statement.sql("message, payload, headers, enqueued_at, ").append(full_content(db));
 	return statement.sql(", resume_after AS _after FROM ")
 		.sql(function)
 		.value(following_.queue)
@@ -71,54 +78,90 @@ LogFollower::call(const Connection &db, Sql function) const
 		.append(following_.selection.content_arguments(db));
 }
 
-Result
-LogFollower::read_on(Connection &db, const std::string &after) const
+Statement
+LogFollower::read_on(const Connection &db, const std::string &after) const
 {
-	return db.run(call(db, "queen.follow(").named("after", after).named("max_rows", rows_per_poll).sql(")"));
+	return call(db, "queen.follow(").named("after", after).named("max_rows", pager_.rows).sql(")");
 }
 
-/*
- * The last messages were read after the position was taken, so some of them may be ahead of it. If more than a page is
- * ahead, they are left to come in their turn.
- */
+Statement
+LogFollower::read_back(const Connection &db, const PagePlace &place) const
+{
+	return call(db, "queen.list_messages(").named("after", place.first).named("max_rows", place.second).sql(")");
+}
+
+/* Returns the newest page of the last messages. The older ones are printed first, and have to be read again. */
+Result
+LogFollower::find_last(Connection &db, std::vector<PagePlace> &older) const
+{
+	Pager pager;
+	OptionalText after;
+	Result newest;
+
+	for (int left = following_.last; left > 0;)
+	{
+		const int asked = std::min(left, pager.rows);
+		const Result page = pager.run(db, read_back(db, {after, asked}));
+		const bool stopped_early = !page.empty() && page[page.size() - 1]["message_id"].is_null();
+
+		if (!after)
+			newest = page;
+		else if (!page.empty())
+			older.emplace_back(after, page.size());
+		if (stopped_early)
+			note("The search for earlier messages stopped before the end; \"queen ls\" searches all.");
+		if (stopped_early || (page.size() < asked && !pager.was_cut))
+			break;
+		left -= page.size();
+		after = page[page.size() - 1]["_after"].text();
+	}
+	return newest;
+}
+
+/* The last messages were read after the position was taken, so some of them may be ahead of it. */
 void
 LogFollower::print_last(const Result &last, const Result &first_page)
 {
 	std::set<std::string_view> coming;
 	std::vector<Row> rows;
 
-	if (first_page.size() > rows_per_poll)
-		return;
 	for (const Row row : first_page)
 		coming.insert(row["message_id"].view());
 	for (int i = last.size(); i-- > 0;)
-		if (const Cell id = last[i]["message_id"]; !id.is_null() && !coming.contains(id.view()))
-		{
+		if (const Cell id = last[i]["message_id"];
+			!id.is_null() && !coming.contains(id.view()) && printed_early_.insert(id.text()).second)
 			rows.push_back(last[i]);
-			printed_early_.insert(id.text());
-		}
 	printer_.print(last, rows);
 }
 
 bool
 LogFollower::operator()(Connection &db)
 {
-	Result last;
+	std::vector<PagePlace> older;
 
 	if (!position_)
-		position_ = read_on(db, "now")[0]["_after"].text();
-	if (!has_begun_ && following_.last > 0)
-		last = db.run(call(db, "queen.list_messages(").named("max_rows", following_.last).sql(")"));
+		position_ = db.run(read_on(db, "now"))[0]["_after"].text();
 
-	const Result page = read_on(db, *position_);
+	const Result last = has_begun_ ? Result() : find_last(db, older);
+	const int asked = pager_.rows;
+	const Result page = pager_.run(db, read_on(db, *position_), asked == 1 ? INT32_MAX : 1);
 
-	if (!std::exchange(has_begun_, true) && following_.last > 0)
+	/* only the last row has the new position, so ask again for fewer */
+	if (pager_.was_cut)
+		return true;
+	/* if more than a page is ahead, the last messages are left to come in their turn */
+	if (!last.empty() && page.size() <= asked)
+	{
+		for (; !older.empty(); older.pop_back())
+			print_last(db.run(read_back(db, older.back())), page);
 		print_last(last, page);
+	}
+	has_begun_ = true;
 	printer_.print(page, [&](const Row &row) {
 		return !row["message_id"].is_null() && printed_early_.erase(row["message_id"].text()) == 0;
 	});
 	position_ = page[page.size() - 1]["_after"].text();
-	return page.size() > rows_per_poll;
+	return page.size() > asked;
 }
 
 class JobFollower
@@ -126,12 +169,13 @@ class JobFollower
   public:
 	explicit JobFollower(Following following)
 		: following_(std::move(following)),
-		  printer_(following_.format, {{"message_id"},
+		  printer_(following_.format, {{"type", Show::by_type, Keep::if_used},
+									   {"_arguments", Show::by_type, Keep::always, "arguments"},
 									   {"state", Show::state},
+									   following_.id_column,
 									   {"attempts"},
 									   {"duration"},
-									   {"_content", Show::by_type, Keep::always, "message"},
-									   {"_why", Show::by_type, Keep::always, "why"}})
+									   {"_why", Show::error, Keep::always, "why"}})
 	{
 	}
 
@@ -139,10 +183,11 @@ class JobFollower
 
   private:
 	Result look(Connection &db) const;
-	void print(Connection &db, std::vector<std::string> ids);
+	bool print(Connection &db, std::vector<std::string> ids);
 
 	Following following_;
 	RowPrinter printer_;
+	Pager pager_;
 	std::unordered_map<std::string, std::string> seen_; /* the stage of each job, by its id */
 	bool has_begun_ = false;
 	bool has_warned_ = false;
@@ -179,11 +224,12 @@ JobFollower::look(Connection &db) const
 					  .value(watched_jobs)
 					  .sql(" ELSE ")
 					  .value(watched_ends)
-					  .sql(" END) WITH ORDINALITY j WHERE message_id IS NOT NULL "
-						   "ORDER BY greatest(enqueued_at, started_at, finished_at), message_id"));
+					  .sql(" END) WITH ORDINALITY j "
+						   "ORDER BY greatest(enqueued_at, started_at, finished_at) NULLS FIRST, message_id"));
 }
 
-void
+/* Returns false, and prints nothing, if so many do not fit into a page. */
+bool
 JobFollower::print(Connection &db, std::vector<std::string> ids)
 {
 	MessageSelection selection = following_.selection;
@@ -194,8 +240,10 @@ JobFollower::print(Connection &db, std::vector<std::string> ids)
 
 	const MessagePage page =
 		read_messages(db, {following_.queue, Source::jobs}, selection,
-					  following_.format == RowFormat::table ? Shape::brief : Shape::native, {}, rows_per_poll);
+					  following_.format == RowFormat::table ? Shape::brief : Shape::native, {}, pager_.rows, pager_);
 
+	if (pager_.was_cut)
+		return false;
 	for (const Row &job : page.rows)
 		by_id.emplace(job["message_id"].view(), job);
 	for (const std::string &id : selection.ids)
@@ -205,6 +253,7 @@ JobFollower::print(Connection &db, std::vector<std::string> ids)
 			seen_[id] = stage_of(found->second);
 		}
 	printer_.print(page.result, rows);
+	return true;
 }
 
 bool
@@ -220,6 +269,13 @@ JobFollower::operator()(Connection &db)
 		const std::string id = job["message_id"].text();
 		const auto before = seen_.find(id);
 
+		if (id.empty())
+		{
+			if (!std::exchange(has_warned_, true))
+				note(fmt::format("Only the first {} jobs of each state are searched.", human_count(most_examined)));
+			left--;
+			continue;
+		}
 		if (has_begun_ ? before != seen_.end() && before->second == stage_of(job) : left-- > following_.last)
 			unchanged[id] = stage_of(job);
 		else
@@ -233,9 +289,10 @@ JobFollower::operator()(Connection &db)
 	/* print notes what it has shown, so the rest is still new after a lost connection */
 	for (auto from = changed.begin(); from != changed.end();)
 	{
-		const auto to = from + std::min<std::ptrdiff_t>(rows_per_poll, changed.end() - from);
+		const auto to = from + std::min<std::ptrdiff_t>(pager_.rows, changed.end() - from);
 
-		print(db, {std::exchange(from, to), to});
+		if (print(db, {from, to}))
+			from = to;
 	}
 	return false;
 }

@@ -22,16 +22,17 @@ namespace
 
 constexpr std::int64_t rows_on_terminal = 100;
 
-/* A page can cost a look at every partition, and a message can have megabytes. So pages grow while they stay small. */
-constexpr int least_page_rows = 100;
-constexpr int most_page_rows = 25'600;
-constexpr size_t page_bytes = 8 << 20;
+/* A page of a log can cost a look at every partition. */
+constexpr int most_log_page_rows = 25'600;
 
 std::vector<Column>
-message_columns(bool of_all_queues, bool only_log)
+message_columns(const Connection &db, bool of_all_queues, bool only_log)
 {
-	std::vector<Column> columns = {{"message_id"},
+	std::vector<Column> columns = {{"type", Show::by_type, Keep::if_used},
+								   {"_arguments", Show::by_type, Keep::always, "arguments"},
+								   {of_all_queues ? "queue" : ""},
 								   {"state", Show::state},
+								   id_column(db),
 								   {"partition", Show::by_type, Keep::if_room},
 								   {"attempts", Show::by_type, Keep::if_room},
 								   {"duration", Show::by_type, Keep::if_room},
@@ -39,17 +40,15 @@ message_columns(bool of_all_queues, bool only_log)
 								   {"wait_until", Show::age, Keep::if_room, "due"},
 								   {"key", Show::by_type, Keep::if_room},
 								   {"consumer_group", Show::by_type, Keep::if_room, "group"},
-								   {"_content", Show::by_type, Keep::always, "message"},
-								   {"_why", Show::by_type, Keep::if_used, "why"}};
+								   {"_why", Show::error, Keep::if_used, "why"}};
 
 	if (only_log)
 		return {{"partition"},
 				{"msg_offset", Show::whole, Keep::always, "offset"},
 				{"created_at", Show::age, Keep::always, "pushed"},
 				{"message_id", Show::by_type, Keep::if_room},
-				{"_content", Show::by_type, Keep::always, "message"}};
-	if (of_all_queues)
-		columns.insert(columns.begin(), {"queue"});
+				{"type", Show::by_type, Keep::if_used},
+				{"_arguments", Show::by_type, Keep::always, "message"}};
 	return columns;
 }
 
@@ -58,13 +57,17 @@ bool
 print_part(Connection &db, RowPrinter &printer, const Part &part, const MessageSelection &selection, Shape shape,
 		   std::int64_t limit, Progress &progress)
 {
-	int page_rows = least_page_rows;
+	Pager pager;
 	OptionalText after;
 
+	if (shape == Shape::brief)
+		pager.rows = rows_on_terminal + 1;
+	if (part.source == Source::log)
+		pager.most_rows = most_log_page_rows;
 	do
 	{
-		const int wanted = static_cast<int>(std::min<std::int64_t>(limit - printer.count, page_rows));
-		const MessagePage page = read_messages(db, part, selection, shape, after, std::max(wanted, 1));
+		const int wanted = static_cast<int>(std::min<std::int64_t>(limit - printer.count, pager.rows));
+		const MessagePage page = read_messages(db, part, selection, shape, after, std::max(wanted, 1), pager);
 
 		if (wanted == 0 && !page.rows.empty())
 			return false;
@@ -74,8 +77,6 @@ print_part(Connection &db, RowPrinter &printer, const Part &part, const MessageS
 		if (progress.is_due())
 			progress.show(fmt::format("reading queue {}; {} found", part.queue, human_count(printer.count)));
 		after = page.after;
-		page_rows = PQresultMemorySize(page.result.get()) < page_bytes ? page_rows * 2 : page_rows / 2;
-		page_rows = std::clamp(page_rows, least_page_rows, most_page_rows);
 	} while (after && printer.count < limit);
 	return !after;
 }
@@ -87,7 +88,9 @@ with_selection_options(std::vector<Option> options, bool for_lists)
 {
 	options.insert(
 		options.end(),
-		{{"state", 0, "STATES",
+		{substring_option,
+		 type_option,
+		 {"state", 0, "STATES",
 		  "in one of these states, separated by commas: scheduled, ready, running, retrying, dead, completed, "
 		  "cancelled, expired, replaced; in a log retained, dead, scheduled",
 		  true},
@@ -97,17 +100,28 @@ with_selection_options(std::vector<Option> options, bool for_lists)
 		 {"containing", 0, "JSON", "whose content contains this JSON, as with @>"},
 		 {"matching", 0, "JSONPATH", "for whose content this predicate is true"},
 		 {"headers", 0, "JSON", "whose headers contain this object"},
-		 {"error", 0, "TEXT", "whose last error contains this text"}});
+		 {"error", 0, "TEXT", "whose last error contains this text"},
+		 cause_option});
 	if (for_lists)
 		options.insert(options.end(),
 					   {{"id", 0, "ID", "with this id; may be repeated", true},
 						{"since", 0, "TIME", "created at this time or later; 2h means two hours ago"},
 						{"before", 0, "TIME", "created before this time"},
 						{"oldest-first", 0, nullptr, "begin with a log's oldest message, or the job that ended first"},
-						{"limit", 'n', "N", "at most so many rows; by default 100 on a terminal, and all elsewhere"},
-						{"all", 'a', nullptr, "all rows, on a terminal too"}});
+						limit_option,
+						all_rows_option});
 	options.push_back(format_option);
 	return options;
+}
+
+OptionalText
+search_text(const Arguments &arguments, const OptionalText &text)
+{
+	if (!arguments.has("substring"))
+		return text;
+	if (!text)
+		throw UsageError("option --substring needs --search");
+	return as_substrings(*text);
 }
 
 OptionalText
@@ -175,9 +189,13 @@ selection_of(Connection &db, const Arguments &arguments, bool for_lists)
 	selection.matching = filter("matching");
 	selection.headers = filter("headers");
 	selection.error = filter("error");
+	selection.type = filter("type");
+	selection.cause = filter("cause");
 	if (!for_lists)
 		return selection;
 	selection.ids = arguments.all("id");
+	if (selection.ids.size() > 1 && std::ranges::any_of(selection.ids, is_short_id))
+		throw UsageError("a short id cannot be combined with other ids", "Give each whole message_id.");
 	selection.since = time_option(db, arguments, "since");
 	selection.before = time_option(db, arguments, "before");
 	selection.oldest_first = arguments.has("oldest-first");
@@ -205,7 +223,9 @@ limit_of(const Arguments &arguments)
 void
 note_limit(const Arguments &arguments)
 {
-	if (!arguments.has("limit"))
+	if (arguments.has("limit"))
+		note(fmt::format("Stopped at --limit {}; there may be more.", limit_of(arguments)));
+	else
 		note(fmt::format("Only the first {} are shown; --limit or --all shows more.", rows_on_terminal));
 }
 
@@ -219,7 +239,7 @@ print_messages(Connection &db, const Arguments &arguments, const OptionalText &q
 	const bool states_are_given = !selection.states.empty();
 	const bool of_one_log = queue && queues[0].is_log;
 
-	if (of_one_log && !every_state && !states_are_given && !selection.error)
+	if (of_one_log && !every_state && !states_are_given && !selection.error && !selection.cause)
 		selection.states = {"retained"};
 	if (queue)
 		check_selection(queues[0], selection);
@@ -227,7 +247,7 @@ print_messages(Connection &db, const Arguments &arguments, const OptionalText &q
 	const bool only_log = of_one_log && selection.states == std::vector<std::string>{"retained"};
 	const bool is_native = queue && !every_state && (only_log || !of_one_log);
 	const Shape shape = format == RowFormat::table ? Shape::brief : is_native ? Shape::native : Shape::common;
-	RowPrinter printer(format, message_columns(!queue, only_log));
+	RowPrinter printer(format, message_columns(db, !queue, only_log));
 	Progress progress;
 	bool lacks_right = false;
 
@@ -235,14 +255,13 @@ print_messages(Connection &db, const Arguments &arguments, const OptionalText &q
 		for (const Part &part : parts_of(name, selection))
 			try
 			{
-				if (!print_part(db, printer, part, selection, shape, limit, progress))
+				/* with --limit, it is not worth a search to know whether there are more */
+				if ((printer.count == limit && arguments.has("limit")) ||
+					!print_part(db, printer, part, selection, shape, limit, progress))
 				{
 					printer.flush();
 					return note_limit(arguments);
 				}
-				/* only the note needs to know whether there are more */
-				if (printer.count == limit && arguments.has("limit"))
-					return printer.flush();
 			}
 			catch (const Error &error)
 			{
@@ -252,14 +271,40 @@ print_messages(Connection &db, const Arguments &arguments, const OptionalText &q
 			}
 	printer.flush();
 	if (printer.count == 0 && format == RowFormat::table)
-		note(fmt::format("Nothing found.{}{}",
-						 selection.matching || selection.containing ? " Only the values of JSON messages are searched."
-																	: "",
-						 !of_one_log && selection.has_state("completed")
-							 ? " Completed jobs are kept only with the option keep_finished."
-							 : ""));
+		note(fmt::format(
+			"Nothing found.{}{}",
+			selection.matching || selection.containing
+				? " Only the values of JSON messages are searched, for whole words unless you pass --substring."
+				: "",
+			!of_one_log && selection.has_state("completed")
+				? " Completed jobs are kept only with the option keep_finished."
+				: ""));
 	if (lacks_right)
 		note("The dead letters and timers of log queues were left out, because they need the admin right.");
+}
+
+Column
+id_column(const Connection &db)
+{
+	return {"message_id", db.is_before_1_3() ? Show::whole : Show::id};
+}
+
+std::vector<Column>
+type_columns(bool with_queue)
+{
+	return {{with_queue ? "queue" : ""},
+			{"type", Show::whole},
+			{"state", Show::state},
+			{"state_since", Show::age, Keep::if_used, "since"},
+			{"completed"},
+			{"failed"},
+			{"dead", Show::by_type, Keep::if_room},
+			{"postponed", Show::by_type, Keep::if_room},
+			{"run_p95", Show::seconds, Keep::if_room},
+			{"wait_p95", Show::seconds, Keep::if_room},
+			{"run_p50", Show::seconds, Keep::if_room},
+			{"wait_p50", Show::seconds, Keep::if_room},
+			{"last_error", Show::by_type, Keep::if_used}};
 }
 
 std::vector<Column>

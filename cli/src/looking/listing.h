@@ -12,12 +12,24 @@ namespace queen::cli
 
 inline constexpr Option search_option = {"search", 's', "TEXT",
 										 "with these words or numbers in the content, as for \"queen search\""};
+inline constexpr Option substring_option = {"substring", 0, nullptr,
+											"search for parts of words, too, anywhere in the message"};
+inline constexpr Option type_option = {"type", 0, "TYPE",
+									   "jobs of this type, such as InvoiceJob; \"(none)\" for those without one"};
+inline constexpr Option cause_option = {"cause", 0, "CAUSE",
+										"those whose last error has this cause, exactly as it is shown"};
+inline constexpr Option limit_option = {"limit", 'n', "N",
+										"at most so many rows; by default 100 on a terminal, and all elsewhere"};
+inline constexpr Option all_rows_option = {"all", 'a', nullptr, "all rows, on a terminal too"};
 
 /* The given options, and then those that select by state and content. With for_lists also by id and time, and --limit. */
 std::vector<Option> with_selection_options(std::vector<Option> options, bool for_lists);
 
 /* All of these options but search_option. */
 queries::MessageSelection selection_of(Connection &db, const Arguments &arguments, bool for_lists);
+
+/* The text to search for, with --substring applied. */
+OptionalText search_text(const Arguments &arguments, const OptionalText &text);
 
 /* Refuses what an unset variable would leave: a blank text, or JSON that every message contains. */
 OptionalText filled_option(const Arguments &arguments, const char *option);
@@ -39,6 +51,10 @@ void print_messages(Connection &db, const Arguments &arguments, const OptionalTe
 					queries::MessageSelection selection, bool every_state);
 
 std::vector<Column> group_columns();
+std::vector<Column> type_columns(bool with_queue);
+
+/* Older versions cannot find a job by its short id. */
+Column id_column(const Connection &db);
 
 } // namespace queen::cli
 

@@ -39,11 +39,12 @@ exit_status_for(const Result &problems, const std::string &fail_on)
 }
 
 std::string
-problem_paragraph(const Row &problem, const std::string &remark, const std::string &command)
+problem_paragraph(const Row &problem, const std::string &remark, const std::vector<std::string> &commands)
 {
 	constexpr Colour colours[] = {Colour::red, Colour::yellow, Colour::blue};
 	const std::string indent(10, ' ');
 	std::string severity = for_terminal(problem["severity"].view());
+	std::string steps;
 	const auto line = [&](const char *column, Colour colour) {
 		std::string text = problem[column].text();
 
@@ -53,11 +54,12 @@ problem_paragraph(const Row &problem, const std::string &remark, const std::stri
 		return problem[column].is_null() ? "" : indent + coloured(for_terminal(text), colour) + "\n";
 	};
 
+	for (const std::string &command : commands)
+		steps += indent + (steps.empty() ? "See: " : "     ") + for_terminal(command) + "\n";
 	severity.resize(std::max(indent.size(), severity.size() + 1), ' ');
 	return coloured(severity, colours[rank_of(problem["severity"].view())]) +
 		   coloured(for_terminal(problem["message"].view()), Colour::bold) + remark + "\n" +
-		   line("detail", Colour::none) + line("hint", Colour::faint) +
-		   (command.empty() ? "" : indent + "See: " + for_terminal(command) + "\n");
+		   line("detail", Colour::none) + line("hint", Colour::faint) + steps;
 }
 
 } // namespace queen::cli

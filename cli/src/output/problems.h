@@ -18,8 +18,9 @@ std::string fail_on_choice(const Arguments &arguments);
 /* The worst problem comes first. */
 ExitStatus exit_status_for(const Result &problems, const std::string &fail_on);
 
-/* For a terminal. remark follows the message, and must be safe. command is the next step, or empty. */
-std::string problem_paragraph(const Row &problem, const std::string &remark = {}, const std::string &command = {});
+/* For a terminal. remark follows the message, and must be safe. commands are the next steps. */
+std::string problem_paragraph(const Row &problem, const std::string &remark = {},
+							  const std::vector<std::string> &commands = {});
 
 } // namespace queen::cli
 

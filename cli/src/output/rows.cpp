@@ -16,6 +16,8 @@ namespace
 {
 
 constexpr size_t most_gathered = 100;
+constexpr size_t most_gathered_bytes = 8 << 20;
+constexpr size_t write_bytes = 1 << 20;
 constexpr std::chrono::seconds longest_gathering(2);
 
 struct Field
@@ -107,10 +109,22 @@ RowPrinter::text(const Result &page, const std::vector<Row> &rows)
 void
 RowPrinter::print(const Result &page, const std::vector<Row> &rows)
 {
-	const std::string out = text(page, rows);
+	auto from = rows.begin();
 
-	/* CSV has no escapes of its own */
-	write_output(format_ == RowFormat::csv && output_is_terminal() ? for_terminal(out, true) : out);
+	/* in pieces, since escapes can make a text six times as long */
+	do
+	{
+		auto to = format_ == RowFormat::table ? rows.end() : from;
+
+		for (size_t bytes = 0; to != rows.end() && bytes < write_bytes; ++to)
+			for (int i = 0; i < page.columns(); i++)
+				bytes += (*to)[i].view().size();
+
+		const std::string out = text(page, {std::exchange(from, to), to});
+
+		/* CSV has no escapes of its own */
+		write_output(format_ == RowFormat::csv && output_is_terminal() ? for_terminal(out, true) : out);
+	} while (from != rows.end());
 }
 
 void
@@ -134,10 +148,11 @@ RowPrinter::gather(const Result &page, const std::vector<Row> &rows)
 	if (gathered_rows_.empty())
 		gathered_since_ = now;
 	if (!rows.empty())
-		gathered_pages_.push_back(page);
+		gathered_bytes_ += PQresultMemorySize(gathered_pages_.emplace_back(page).get());
 	gathered_rows_.insert(gathered_rows_.end(), rows.begin(), rows.end());
 	count += std::ssize(rows);
-	if (gathered_rows_.size() >= most_gathered || (output_is_terminal() && now - gathered_since_ > longest_gathering))
+	if (gathered_rows_.size() >= most_gathered || gathered_bytes_ > most_gathered_bytes ||
+		(output_is_terminal() && now - gathered_since_ > longest_gathering))
 		flush();
 }
 
@@ -148,6 +163,7 @@ RowPrinter::flush()
 		write_output(table_.page(gathered_pages_[0], gathered_rows_));
 	gathered_rows_.clear();
 	gathered_pages_.clear();
+	gathered_bytes_ = 0;
 }
 
 void

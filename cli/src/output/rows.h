@@ -54,6 +54,7 @@ class RowPrinter
 	bool has_begun_ = false;
 	std::vector<Result> gathered_pages_;
 	std::vector<Row> gathered_rows_;
+	size_t gathered_bytes_ = 0;
 	std::chrono::steady_clock::time_point gathered_since_;
 };
 

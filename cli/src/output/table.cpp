@@ -32,7 +32,7 @@ colour_of(std::string_view state)
 		{"paused", Colour::yellow},	   {"running", Colour::blue},	 {"working", Colour::blue},
 		{"completed", Colour::green},  {"ok", Colour::green},		 {"cancelled", Colour::faint},
 		{"idle", Colour::faint},	   {"up", Colour::green},		 {"away", Colour::red},
-		{"failing", Colour::red}};
+		{"failing", Colour::red},	   {"postponed", Colour::yellow}};
 	const auto found = colours.find(state);
 
 	return found != colours.end() ? found->second : Colour::none;
@@ -83,8 +83,9 @@ is_number(ValueType type)
 bool
 may_be_cut(const Column &column, ValueType type)
 {
-	return column.show == Show::by_type && (type.is_array || type.kind == ValueKind::text ||
-											type.kind == ValueKind::json || type.kind == ValueKind::bytes);
+	return (column.show == Show::by_type || column.show == Show::error) &&
+		   (type.is_array || type.kind == ValueKind::text || type.kind == ValueKind::json ||
+			type.kind == ValueKind::bytes);
 }
 
 /* Not yet safe for a terminal. */
@@ -93,6 +94,8 @@ readable(const Cell &cell, ValueType type, Show show)
 {
 	if (cell.is_null() || type.is_array || show == Show::whole)
 		return plain_text(cell, type);
+	if (show == Show::error)
+		return std::string(error_headline(cell.view()));
 	if (show == Show::seconds)
 		return human_duration(cell.number());
 	switch (type.kind)
@@ -151,6 +154,9 @@ Table::layout(const Result &result) const
 	for (size_t i = widths.size(); i-- > 0 && !fits(readable_width);)
 		if (columns_[i].keep == Keep::if_room)
 			widths[i] = 0;
+	for (size_t i = 0; i < widths.size() && !fits(readable_width); i++)
+		if (columns_[i].show == Show::id)
+			widths[i] = std::max(short_id_digits, display_width(columns_[i].title));
 	while (cap > least_width && !fits(cap))
 		cap--;
 	return capped(cap);
@@ -197,7 +203,9 @@ Table::page(const Result &result, const std::vector<Row> &rows)
 			if (widths[i] == 0)
 				continue;
 
-			const std::string text = cut_to_width(cells[i], widths[i]);
+			const bool is_short_id = columns_[i].show == Show::id && cells[i].size() > widths[i];
+			const std::string text =
+				is_short_id ? cells[i].substr(cells[i].size() - short_id_digits) : cut_to_width(cells[i], widths[i]);
 			const size_t padding = widths[i] - display_width(text);
 			const Colour colour = columns_[i].show == Show::state ? colour_of(text) : Colour::none;
 

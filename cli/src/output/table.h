@@ -16,6 +16,8 @@ enum class Show
 	state,	 /* a word such as ready, dead or error, in its colour */
 	seconds, /* a number as a duration */
 	age,	 /* a time as "3m ago" or "in 2h" */
+	error,	 /* without its stack trace */
+	id,		 /* a uuid, which becomes a short id if texts would otherwise be unreadable */
 };
 
 enum class Keep

@@ -25,10 +25,6 @@ constexpr const char *word_class = R"([0-9a-z\u00c0-\u052f])";
 
 constexpr const char *month_names = "(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)";
 
-/* A job of Active Job, Celery or Django, or an encoded message. */
-constexpr const char *envelope_test = R"(exists($ ? (@.job_class.type() == "string" && exists(@.arguments) || )"
-									  R"(@.task.type() == "string" && exists(@.args) || exists(@.queen_codec))))";
-
 struct Term
 {
 	std::string text;
@@ -176,6 +172,18 @@ string_test(const Term &term)
 	return like(pattern);
 }
 
+/* Is @.key a field of the envelope of Active Job, of Celery or Django, or of a codec? */
+std::string
+envelope_test(bool with_type)
+{
+	return fmt::format(R"(exists($ ? (exists(@.job_class) && exists(@.arguments))) && )"
+					   R"(!(@.key like_regex "^(arguments|job_id{})$") || )"
+					   R"(exists($ ? (exists(@.task) && (exists(@.args) || exists(@.kwargs)))) && )"
+					   R"(@.key like_regex "^(canvas|body|priority|run_after|key_order{})$" || )"
+					   R"(exists($ ? (exists(@.queen_codec))))",
+					   with_type ? "" : "|job_class", with_type ? "|task" : "");
+}
+
 std::string
 predicate_for(const Term &term, bool has_variables)
 {
@@ -187,10 +195,9 @@ predicate_for(const Term &term, bool has_variables)
 	std::string predicate = fmt::format("exists($.** ? ({}{}))", equal, like(term.text, "iq"));
 
 	if (!(term.open_start && term.open_end) && (term.is_exact || !is_uuid(term.text)))
-		predicate += fmt::format(
-			R"( && (!{0} && exists($.** ? ({1})) || )"
-			R"(exists($.keyvalue() ? (@.key like_regex "^(arguments|args|kwargs|job_id|task_id{2})$").value.** ? ({1}))))",
-			envelope_test, equal + in_string, is_numeric ? "" : "|job_class|task");
+		predicate += fmt::format(R"( && (exists($.keyvalue() ? (!({0})).value.** ? ({1})) || )"
+								 R"($.type() != "object" && exists($.** ? ({1}))))",
+								 envelope_test(is_numeric), equal + in_string);
 	if (has_variables && !is_numeric)
 		predicate += fmt::format(" || exists($queen_type ? ({}))", in_string);
 	if (has_variables && (is_short_id(term.text) || is_uuid(term.text)))
