@@ -145,6 +145,7 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('stat_group_states', 'owner'),
 		('stat_consumers', 'owner'),
 		('stat_app_workers', 'owner'),
+		('stat_job_types', 'owner'),
 		('throughput', 'owner'),
 		('list_problems', 'owner'),
 		('list_queue_stats', 'owner'),
@@ -377,9 +378,9 @@ DECLARE
 	routines CONSTANT regprocedure[] := '{queen.stat_queues(), queen.stat_groups(), queen.stat_blocked(), queen.stat_limits(),
 		queen.stat_queue_states(), queen.stat_group_states(text), queen.stat_consumers(text), "queen.throughput(text, text, interval, interval, timestamptz, uuid)",
 		"queen.list_problems(text, integer, uuid)", "queen.list_queue_stats(text, text, text, boolean, text, integer)", queen.sum_queue_stats(),
-		"queen.list_blocked(text, integer)", "queen.list_limit_stats(text, integer)", queen.stat_app_workers()}';
+		"queen.list_blocked(text, integer)", "queen.list_limit_stats(text, integer)", queen.stat_app_workers(), "queen.stat_job_types(text, jsonb)"}';
 	views CONSTANT text := 'queen.pg_stat_queen_queues, queen.pg_stat_queen_groups, queen.pg_stat_queen_blocked, queen.pg_stat_queen_limits,
-		queen.pg_stat_queen_consumers, queen.pg_stat_queen_app_workers';
+		queen.pg_stat_queen_consumers, queen.pg_stat_queen_app_workers, queen.pg_stat_queen_job_types';
 	is_marked boolean := EXISTS (
 		SELECT FROM pg_type t, aclexplode(t.typacl || '{}'::aclitem[]) a WHERE t.oid = 'queen.own_statistics'::regtype AND a.grantee = role_id);
 BEGIN

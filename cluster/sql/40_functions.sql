@@ -110,7 +110,7 @@ BEGIN
 			('{cancel, unschedule_cron}', 'change', verdict),
 			-- a repeated seek counts the same partitions again
 			('{seek, seek_to_time, seek_to_end, count_timers}', 'read', total),
-			('{lag}', 'read', all_rows),
+			('{lag, stat_job_types}', 'read', all_rows),
 			('{find, peek_timer}', 'read', $$
 				WITH found AS (SELECT %s FROM %s)
 				SELECT f.* FROM (SELECT CASE WHEN EXISTS (TABLE found) THEN true ELSE queen_proxy.check_none_left_out() END OFFSET 0) c (is_found)

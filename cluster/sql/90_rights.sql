@@ -115,7 +115,8 @@ BEGIN
 	END IF;
 	-- for admins and readers: the nodes check the right
 	GRANT SELECT ON queen_cluster.pg_stat_queen_queues, queen_cluster.pg_stat_queen_groups, queen_cluster.pg_stat_queen_blocked,
-		queen_cluster.pg_stat_queen_limits, queen_cluster.pg_stat_queen_consumers, queen_cluster.pg_stat_queen_app_workers TO PUBLIC;
+		queen_cluster.pg_stat_queen_limits, queen_cluster.pg_stat_queen_consumers, queen_cluster.pg_stat_queen_app_workers,
+		queen_cluster.pg_stat_queen_job_types TO PUBLIC;
 END
 $$;
 

@@ -37,6 +37,7 @@ constexpr Filter filters[] = {
 	{"seek_to_end", "partition", 2},
 	{"seek_to_time", "partition", 3},
 	{"skip", "msg_offset", 3},
+	{"stat_job_types", "queue", 0},
 	{"throughput", "queue", 0},
 	{"throughput", "consumer_group", 1},
 	{"throughput", "tenant", 5},

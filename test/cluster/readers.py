@@ -42,6 +42,10 @@ def test(site: Site) -> None:
     check("has_right", reader.rows("""SELECT has_right('reader', 'mail'), has_right('reader', 'other'),
         has_right('reader'), has_right('run_job')"""), [(True, False, True, False)])
     check("statistics", reader.column("SELECT DISTINCT queue FROM pg_stat_queen_queues"), ["mail"])
+    for source in ("pg_stat_queen_job_types", "stat_job_types('mail')"):
+        check(f"{source} has a row for each node",
+              reader.rows(f"SELECT failed, wait_buckets[cardinality(bucket_bounds)] FROM {source} WHERE type = 'Both'"),
+              [(2, 2)] * 2)
 
     p.rows("SELECT push_outbox('mail', '1'), push_outbox('other', '1')")
     until("the outbox fails", lambda: p.value("SELECT sum(failed) FROM count_outbox()") == 2)

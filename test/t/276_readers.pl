@@ -53,7 +53,7 @@ sql('COMMIT');
 sql(q{SELECT queen.revoke_reader('ann'), queen.grant_reader('ann', queue_prefix => 'a.')});
 is(as_ann(q{SELECT proname FROM calls WHERE outcome(format(call, 'a')) <> 'ok' OR has_queue AND outcome(format(call, 'b')) <> '42501'}), '', 'a limited reader');
 is(as_ann("SELECT DISTINCT left(queue, 1) FROM queen.$_ WHERE queue IS NOT NULL"), 'a', "$_ shows it its queues")
-  foreach qw{pg_stat_queen_queues pg_stat_queen_groups list_queues() describe_queues() list_queue_stats() list_problems()};
+  foreach qw{pg_stat_queen_queues pg_stat_queen_groups pg_stat_queen_job_types list_queues() describe_queues() list_queue_stats() list_problems()};
 
 sql(q{SELECT queen.grant_admin('ann', queue => 'b.work')});
 is(as_ann("SELECT outcome(\$\$SELECT queen.$_\$\$)"), '42501', "an admin of another queue may not call $_")
