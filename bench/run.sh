@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # run.sh: what "make bench" runs, on a server of its own. Prints Markdown tables; docs/benchmarks.md keeps them with their
 # date and machine. Speeds differ between machines and hours: only ratios of one run mean something.
-# BENCHES="push hotlist wake idle databases space held_snapshot history retention timers workqueue enqueue finished dead jobs job_types failing_type keys limits rights browse send export memory state activity pages worker idle_workers release founding cluster cluster_faults speed peers node_peers celery" picks; speed and peers, only with PGMQ=dir, need pgmq's sources there.
+# BENCHES="push hotlist wake idle databases space held_snapshot history retention timers workqueue enqueue finished dead jobs job_types failing_type keys limits rights browse listing send export memory state activity pages worker idle_workers release founding cluster cluster_faults speed peers node_peers celery" picks; speed and peers, only with PGMQ=dir, need pgmq's sources there.
 # Each script's head says what else can be set.
 set -euo pipefail
 [ -z "${PGMQ:-}" ] || PGMQ=$(cd "$PGMQ" && pwd)
@@ -9,7 +9,7 @@ set -euo pipefail
 cd "$(dirname "$0")"
 [ "$(stat -f -c %T "${TMPDIR:-/tmp}")" != tmpfs ] || printf '**%s is in memory, so no commit below is durable.** Name a disk in TMPDIR.\n\n' "${TMPDIR:-/tmp}"
 
-for bench in ${BENCHES:-push hotlist wake idle databases space held_snapshot history retention timers workqueue enqueue finished dead jobs job_types failing_type keys limits rights browse send export memory state activity pages worker idle_workers release founding cluster cluster_faults ${PGMQ:+speed peers} node_peers celery}; do
+for bench in ${BENCHES:-push hotlist wake idle databases space held_snapshot history retention timers workqueue enqueue finished dead jobs job_types failing_type keys limits rights browse listing send export memory state activity pages worker idle_workers release founding cluster cluster_faults ${PGMQ:+speed peers} node_peers celery}; do
 	case $bench in
 		push) printf '## Commits with pushes against bare INSERTs\n\n' ;;
 		hotlist) printf '## A pop of any partition, by the number of partitions\n\n' ;;
@@ -42,6 +42,7 @@ for bench in ${BENCHES:-push hotlist wake idle databases space held_snapshot his
 		send) printf '## Sending files against \\copy\n\n' ;;
 		export) printf '## Export and import against \\copy\n\n' ;;
 		browse) printf '## Looking at a log\n\n' ;;
+		listing) printf '## The memory of commands that list large jobs\n\n' ;;
 		worker) printf '## Programs and URLs as workers\n\n' ;;
 		idle_workers) printf '## An idle worker on 100 queues\n\n' ;;
 		celery) printf '## Celery, against Redis\n\n' ;;

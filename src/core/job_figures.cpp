@@ -40,7 +40,10 @@ worsen(Streak &streak, std::int64_t delay, std::int64_t now)
 {
 	/* one that has merely lapsed goes on: its jobs may be rare */
 	if (streak.lead == 0 || (streak.is_relieved && !lasts(streak, now)))
-		streak = {.since = now};
+	{
+		streak = {};
+		streak.since = now;
+	}
 	streak.since = std::min(streak.since, now);
 	streak.until = std::max(streak.until, now + std::min(delay, longest_retry) + after_retry);
 	streak.lead = std::min(streak.lead + 1, max_lead);

@@ -115,7 +115,7 @@ queen_stat_job_types(PG_FUNCTION_ARGS)
 	QueueRow only = {};
 	TypeStats stats;
 
-	json_object_read(PG_ARGISNULL(1) ? nullptr : PG_GETARG_JSONB_P(1), "options", {}, nullptr, "option");
+	check_no_options(fcinfo);
 	if (has_filter(fcinfo, 0, "queue"))
 		queue_get(setting_tenant(), queue_argument(fcinfo, Right::admin), &only);
 	InitMaterializedSRF(fcinfo, 0);

@@ -65,6 +65,8 @@ complete(ReceiptReader *reader, const JobVerdict *verdict, CompletedJobs *comple
 	history_add_completed(completed, &reader->queue, &reader->row, verdict->detail);
 	if (verdict->detail != 0 && !keeps_history(&reader->queue))
 		warn_of_lost_result(&reader->queue, verdict->detail);
+	if (verdict->handled_error != 0)
+		event_note_work(messages->install_id, reader->queue.queue_id, reader->row.priority, Event::rejected, 1);
 	type_note_attempt(&reader->queue, &reader->row,
 					  verdict->handled_error != 0 ? JobOutcome::failed : JobOutcome::completed, verdict->handled_error);
 	job_end(messages, &reader->queue, &reader->row, JobEnd::completed, reader->row.attempts);
