@@ -33,7 +33,7 @@ COMMENT ON PROCEDURE queen.worker_wait(uuid, text[], text[], integer, json, inte
 CREATE FUNCTION queen.stat_app_workers(OUT tenant uuid, OUT worker uuid, OUT name text, OUT host text, OUT pid integer,
 	OUT library text, OUT version text, OUT role_name text, OUT state text, OUT queues text[], OUT queue_count integer,
 	OUT slots integer, OUT held integer, OUT holds jsonb, OUT held_since timestamptz, OUT pooled boolean,
-	OUT started_at timestamptz, OUT last_call timestamptz)
+	OUT started_at timestamptz, OUT last_call timestamptz, OUT backend_pids integer[])
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 20 AS 'MODULE_PATHNAME', 'queen_stat_app_workers';
 COMMENT ON FUNCTION queen.stat_app_workers() IS
 'The function behind queen.pg_stat_queen_app_workers.';
@@ -59,3 +59,4 @@ COMMENT ON COLUMN queen.pg_stat_queen_app_workers.held_since IS 'When it took th
 COMMENT ON COLUMN queen.pg_stat_queen_app_workers.pooled IS 'Whether it connects through a pooler, in which it keeps a server connection busy.';
 COMMENT ON COLUMN queen.pg_stat_queen_app_workers.started_at IS 'When it started.';
 COMMENT ON COLUMN queen.pg_stat_queen_app_workers.last_call IS 'When the server last heard of it.';
+COMMENT ON COLUMN queen.pg_stat_queen_app_workers.backend_pids IS 'Its sessions, as the column pid of pg_stat_queen_consumers has them.';

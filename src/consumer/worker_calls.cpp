@@ -10,6 +10,7 @@
 #include "consumer/roster.h"
 #include "consumer/take.h"
 #include "log/pop/dispatch.h"
+#include "queue/consumers.h"
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
@@ -120,7 +121,10 @@ begin(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno, int options)
 	call->is_last = news.id != nullptr && news.stage == WorkerStage::stopped;
 	news.stage = Min(news.stage, WorkerStage::stopping);
 	if (news.id != nullptr)
+	{
 		call->worker = roster_enter(&news, &call->is_new);
+		consumer_note_worker(call->worker.key);
+	}
 	call->pooled = news.backend_pid != 0 && news.backend_pid != MyProcPid;
 	call->lessee = {call->worker.key, 0, news.id != nullptr && agenda_is_served()};
 	call->out.begin();

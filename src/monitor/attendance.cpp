@@ -5,6 +5,8 @@
  */
 #include "monitor/attendance.h"
 
+#include <algorithm>
+
 namespace queen
 {
 
@@ -71,17 +73,25 @@ attendance_read(int64 queue_id)
 	Attendance attendance = {consumers_read(queue_id)};
 	const Consumers &consumers = attendance.consumers;
 	const TimestampTz now = GetCurrentTimestamp();
+	LocalArray<const ConsumerEntry *> by_consumer = {};
 
 	attendance.none = consumers.known && consumers.incomplete == 0 ? 0 : consumers_unknown;
 	attendance.places.create("queen attendance");
 	for (const ConsumerEntry &entry : consumers.entries)
-		for (int64 group_id : {entry.group_id, any_group})
+		by_consumer.append(&entry);
+	std::ranges::sort(by_consumer, {}, &ConsumerEntry::identity);
+	for (const ConsumerEntry *entry : by_consumer)
+		for (int64 group_id : {entry->group_id, any_group})
 		{
-			AttendedPlace *place = attendance.places.enter({entry.queue_id, group_id});
+			AttendedPlace *place = attendance.places.enter({entry->queue_id, group_id});
 
-			attendance.may_have_place[filter_index(entry.queue_id)] = true;
-			place->consumers[false] += entry.attends(now, false);
-			place->consumers[true] += entry.attends(now, true);
+			attendance.may_have_place[filter_index(entry->queue_id)] = true;
+			for (bool busy : {false, true})
+				if (entry->attends(now, busy) && place->last_counted[busy] != entry->identity())
+				{
+					place->last_counted[busy] = entry->identity();
+					place->consumers[busy]++;
+				}
 		}
 	return attendance;
 }

@@ -20,6 +20,7 @@ struct AttendedPlace
 {
 	AttendanceKey key;
 	int64 consumers[2]; /* while no message is leased, and while some are */
+	uint64 last_counted[2];
 };
 
 /* The consumers of a moment, by queue and group. Counts may be consumers_unknown. */

@@ -278,23 +278,23 @@ order_argument(FunctionCallInfo fcinfo)
 
 /* A session may attend several queues. */
 int64
-count_sessions(const QueueListing *listing, const PublishedRows &rows)
+count_consumers(const QueueListing *listing, const PublishedRows &rows)
 {
 	const TimestampTz now = GetCurrentTimestamp();
-	LocalArray<int32> pids = {};
+	LocalArray<uint64> seen = {};
 
 	for (const ConsumerEntry &entry : listing->attendance.consumers.entries)
 	{
 		/* a session's entries are mostly adjacent */
-		const bool is_counted = pids.count > 0 && pids.end()[-1] == entry.pid;
+		const bool is_counted = seen.count > 0 && seen.end()[-1] == entry.identity();
 		const QueueState *queue = is_counted ? nullptr : rows.find(entry.queue_id);
 
 		if (queue != nullptr && entry.attends(now, queue->total.running() > 0) &&
 			is_visible(listing, &queue->tenant, queue->name))
-			pids.append(entry.pid);
+			seen.append(entry.identity());
 	}
-	std::sort(pids.begin(), pids.end());
-	return pids.count == 0 ? listing->attendance.none : std::unique(pids.begin(), pids.end()) - pids.begin();
+	std::sort(seen.begin(), seen.end());
+	return seen.count == 0 ? listing->attendance.none : std::unique(seen.begin(), seen.end()) - seen.begin();
 }
 
 } // namespace
@@ -331,7 +331,7 @@ queen_sum_queue_stats(PG_FUNCTION_ARGS)
 	const QueueListing listing = begin_listing(fcinfo);
 	PublishedRows rows = published_open(own_install_id());
 	const TimestampTz now = rows.now;
-	const int64 sessions = count_sessions(&listing, rows);
+	const int64 sessions = count_consumers(&listing, rows);
 	const auto known = [&](Cell cell) { return null_if(now == 0, cell); };
 	Figures figures = {};
 	const QueueGauges &gauges = figures.gauges;

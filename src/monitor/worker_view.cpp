@@ -9,6 +9,7 @@
 #include "consumer/worker_leases.h"
 #include "log/catalog/groups.h"
 #include "log/catalog/partitions.h"
+#include "queue/consumers.h"
 #include "queue/queues.h"
 #include "server/calls/json_writer.h"
 #include "server/calls/result_rows.h"
@@ -66,9 +67,23 @@ state_of(const RosterEntry *worker, int32 held, TimestampTz now)
 	return held > 0 ? "working" : "idle";
 }
 
+/* The entries are in the order of worker and pid. */
+Datum
+backend_pids_of(const RosterEntry *worker, const LocalArray<ConsumerEntry> &entries)
+{
+	ArrayBuildState *pids = initArrayResult(INT4OID, CurrentMemoryContext, false);
+	int32 last = 0;
+
+	for (const ConsumerEntry *entry = std::ranges::lower_bound(entries, worker->key, {}, &ConsumerEntry::worker);
+		 entry != entries.end() && entry->worker == worker->key; last = entry++->pid)
+		if (entry->pid != last)
+			(void) accumArrayResult(pids, Int32GetDatum(entry->pid), false, INT4OID, CurrentMemoryContext);
+	return makeArrayResult(pids, CurrentMemoryContext);
+}
+
 void
 put_worker(FunctionCallInfo fcinfo, const RosterEntry *worker, std::span<const WorkerLease> leases,
-		   PartitionTable *partitions)
+		   PartitionTable *partitions, Datum backend_pids)
 {
 	const WorkerProfile *profile = &worker->profile;
 	const TimestampTz now = GetCurrentTimestamp();
@@ -93,14 +108,15 @@ put_worker(FunctionCallInfo fcinfo, const RosterEntry *worker, std::span<const W
 		(worker->stage == WorkerStage::stopped || (worker->waiter == 0 && worker->last_call < now - shown_for) ||
 		 (queues->nelems == 0 && !may_see(fcinfo, ""))))
 		return;
-	put_row(fcinfo, {&worker->tenant, &worker->id, text_cell(profile->name), text_cell(profile->host),
-					 null_if(profile->pid == 0, profile->pid), text_cell(profile->library), text_cell(profile->version),
-					 GetUserNameFromId(worker->role, true), state_of(worker, held, now),
-					 datum_cell(makeArrayResult(queues, CurrentMemoryContext)), profile->queue_count,
-					 null_if(profile->slots == 0, profile->slots), held,
-					 datum_cell(DirectFunctionCall1(jsonb_in, CStringGetDatum(TextDatumGetCString(holds.finish())))),
-					 null_if(since == DT_NOEND, since), worker->pooled,
-					 null_if(profile->started_at == 0, profile->started_at), worker->last_call});
+	put_row(fcinfo,
+			{&worker->tenant, &worker->id, text_cell(profile->name), text_cell(profile->host),
+			 null_if(profile->pid == 0, profile->pid), text_cell(profile->library), text_cell(profile->version),
+			 GetUserNameFromId(worker->role, true), state_of(worker, held, now),
+			 datum_cell(makeArrayResult(queues, CurrentMemoryContext)), profile->queue_count,
+			 null_if(profile->slots == 0, profile->slots), held,
+			 datum_cell(DirectFunctionCall1(jsonb_in, CStringGetDatum(TextDatumGetCString(holds.finish())))),
+			 null_if(since == DT_NOEND, since), worker->pooled, null_if(profile->started_at == 0, profile->started_at),
+			 worker->last_call, datum_cell(backend_pids)});
 }
 
 } // namespace
@@ -120,7 +136,12 @@ queen_stat_app_workers(PG_FUNCTION_ARGS)
 		return (Datum) 0;
 
 	const LocalArray<WorkerLease> leases = worker_leases_read(std::ranges::any_of(workers, &RosterEntry::uses_logs));
+	Consumers consumers = consumers_read();
 
+	for (const MissingQueue &missing : consumers.missing)
+		consumers.entries.append(missing.consumer);
+	std::ranges::sort(consumers.entries, {},
+					  [](const ConsumerEntry &entry) { return std::pair(entry.worker, entry.pid); });
 	std::ranges::sort(leases, {}, key_of);
 	partition_table_open(&partitions, AccessShareLock);
 	for (const RosterEntry &worker : workers)
@@ -128,7 +149,7 @@ queen_stat_app_workers(PG_FUNCTION_ARGS)
 			put_worker(fcinfo, &worker,
 					   {std::ranges::lower_bound(leases, worker.key, {}, key_of),
 						std::ranges::upper_bound(leases, worker.key, {}, key_of)},
-					   &partitions);
+					   &partitions, backend_pids_of(&worker, consumers.entries));
 	partition_table_close(&partitions);
 	return (Datum) 0;
 }

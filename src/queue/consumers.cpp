@@ -96,6 +96,7 @@ struct Own
 	TimestampTz wait_began;
 	SubTransactionId wait_sub; /* invalid: it is not waiting */
 	Place *waiting;
+	uint64 worker;
 };
 
 constinit Own own = {};
@@ -337,6 +338,7 @@ note_call(Place *place, int64 taken, TimestampTz now)
 	}
 	with_chunk(place->chunk, [&] {
 		entry->session_start = MyStartTimestamp;
+		entry->worker = own.worker;
 		entry->pid = MyProcPid;
 		entry->role = role;
 		strlcpy(entry->application_name, application_name, sizeof(entry->application_name));
@@ -410,6 +412,19 @@ consumer_note_missing(Name queue)
 			memcpy(missing->name, queue.data, (Size) queue.size);
 			missing->name[queue.size] = '\0';
 		});
+}
+
+void
+consumer_note_worker(uint64 worker)
+{
+	/* Celery reads its commands before it asks for a task */
+	if (own.worker == 0)
+		for (Chunk *chunk : own.chunks)
+			with_chunk(chunk, [&] {
+				for (ConsumerEntry &entry : std::span(chunk->entries, (Size) chunk->used))
+					entry.worker = worker;
+			});
+	own.worker = worker;
 }
 
 void

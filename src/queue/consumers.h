@@ -26,6 +26,9 @@ void consumer_note(int64 queue_id, int64 group_id, int64 taken = 0);
 /* The same for a queue that does not exist. A session keeps the last such name. */
 void consumer_note_missing(Name queue);
 
+/* From now on, this session asks for the worker with this key of the roster. */
+void consumer_note_worker(uint64 worker);
+
 /* This session has taken the lease of a log queue whose token has this nonce. */
 void consumer_note_lease(uint64 nonce);
 
@@ -49,9 +52,17 @@ struct ConsumerEntry
 	int64 taken;
 	int64 uncommitted; /* taken in its open transaction */
 	TimestampTz session_start;
+	uint64 worker; /* 0: the session is not known to belong to one */
 	int32 pid;
 	Oid role; /* at the last call, like the name, because a pooler passes the session from client to client */
 	char application_name[NAMEDATALEN];
+
+	/* The sessions of one worker count as one consumer. */
+	uint64
+	identity() const
+	{
+		return worker != 0 ? worker : (uint64) pid;
+	}
 
 	/* Is it there to take messages? If `busy`, messages are leased, and it may be working on its last take. */
 	bool
