@@ -3,16 +3,16 @@
 #
 # The large database has QUEUES (10000) queues of both kinds, JOBS_IN_ALL (1000000) jobs and PARTITIONS (1000000) partitions. Most jobs are in
 # the queue "jobs", whose keys are at a limit. Most partitions are in "log", whose group has read half of them and is blocked in a hundredth.
-# There are a tenth as many dead letters as jobs, every other queue has a problem, and all queues get a message in each of MINUTES (3)
+# There are a tenth as many dead letters as jobs, of up to 1,000 types; every other queue has a problem, and all queues get a message in each of MINUTES (3)
 # minutes and before each of the REPS rounds. Prints the medians of the times of HTTP responses. Run it by "make bench".
 # shellcheck disable=SC2154 # common.sh sets them
 . "$(dirname "$0")/common.sh"
 
 declare -A queues=([small]=10 [large]=${QUEUES:-10000}) jobs=([small]=10 [large]=${JOBS_IN_ALL:-1000000})
 declare -A partitions=([small]=10 [large]=${PARTITIONS:-1000000}) address=()
-declare -A paths=([overview]=/ ['work queue']='/queue?name=jobs' ['log queue']='/queue?name=log' ['list of queues']=/queues)
-pages=(overview 'work queue' 'log queue' 'list of queues')
-declare -A bars=(['list of queues']='none: it shows more rows')
+declare -A paths=([overview]=/ ['work queue']='/queue?name=jobs' ['log queue']='/queue?name=log' ['list of queues']=/queues ['list of types']=/types)
+pages=(overview 'work queue' 'log queue' 'list of queues' 'list of types')
+declare -A bars=(['list of queues']='none: it shows more rows' ['list of types']='none: it shows more rows')
 home=$PGDATABASE
 export PGOPTIONS='-c synchronous_commit=off -c client_min_messages=error' QUEEN_UI_TOKEN=$RANDOM-$RANDOM-$RANDOM-of-the-benchmark
 
@@ -32,7 +32,7 @@ add_messages() {
 fill() {
 	use_database "$1"
 	execute "SELECT queen.create_queue('jobs', 'work', '{\"max_in_flight_per_key\": 1}'), queen.create_queue('log', 'log', '{\"retry_delay\": \"1 h\"}')"
-	in_steps $((jobs[$1] / 10)) "queen.enqueue('jobs', to_jsonb(n))"
+	in_steps $((jobs[$1] / 10)) "queen.enqueue('jobs', to_jsonb(n), headers => jsonb_build_object('queen_type', 'Job' || n % 1000))"
 	in_steps $((jobs[$1] / 10)) "(SELECT queen.fail(message_id, receipt, 'no order ' || n) FROM queen.dequeue('jobs'))"
 	in_steps "${jobs[$1]}" "queen.enqueue('jobs', to_jsonb(n), key => (n % 1000)::text)"
 	make_partitions log "${partitions[$1]}"

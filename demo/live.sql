@@ -22,6 +22,9 @@ CREATE SEQUENCE shop.order_number START 4711;
 CREATE FUNCTION shop.one_of(VARIADIC choices text[]) RETURNS text
 RETURN choices[1 + floor(random() ^ 2 * cardinality(choices))];
 
+/* The headers that give a job its type. The libraries do this by themselves. */
+CREATE FUNCTION shop.typed(type text) RETURNS jsonb RETURN jsonb_build_object('queen_type', type);
+
 /* What an application does: all messages about an order commit together. */
 CREATE FUNCTION shop.place_order() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -31,14 +34,16 @@ DECLARE
 BEGIN
 	PERFORM queen.push('orders', jsonb_build_object('order', id, 'product', CASE WHEN id = 4730 THEN 'discontinued'
 		ELSE shop.one_of('lamp', 'chair', 'desk', 'shelf') END, 'total', round((5 + random() * 400)::numeric, 2)), 'customer-' || id % 200);
-	PERFORM queen.enqueue('mail', jsonb_build_object('template', 'receipt', 'order', id, 'to', address), key => customer);
+	PERFORM queen.enqueue('mail', jsonb_build_object('template', 'receipt', 'order', id, 'to', address), key => customer,
+		headers => shop.typed('SendReceipt'));
 	IF id % 3 = 0 THEN
-		PERFORM queen.enqueue('webhooks', jsonb_build_object('event', 'order.created', 'order', id), key => customer);
+		PERFORM queen.enqueue('webhooks', jsonb_build_object('event', 'order.created', 'order', id), key => customer,
+			headers => shop.typed(CASE WHEN id % 12 = 0 THEN 'SyncWarehouse' ELSE 'NotifyCustomer' END));
 	END IF;
 	IF id % 40 = 0 THEN
-		PERFORM queen.enqueue('invoices', jsonb_build_object('order', id, 'customer', customer));
+		PERFORM queen.enqueue('invoices', jsonb_build_object('order', id, 'customer', customer), headers => shop.typed('CreateInvoice'));
 		PERFORM queen.schedule('mail', 'review-' || id, jsonb_build_object('template', 'review', 'order', id, 'to', address),
-			delay => random() * interval '30 minutes');
+			delay => random() * interval '30 minutes', headers => shop.typed('AskForReview'));
 	END IF;
 END $$;
 
@@ -49,8 +54,8 @@ BEGIN
 	PERFORM queen.push_batch('page-views', (SELECT jsonb_agg(jsonb_build_object('path', shop.one_of('/', '/cart', '/search', '/help')))
 		FROM generate_series(1, round(14 + 6 * sin(minute / 7))::int)), 'visitor-' || floor(random() * 50));
 	IF random() < 0.004 THEN
-		PERFORM queen.enqueue_batch('thumbnails', (SELECT jsonb_agg(jsonb_build_object('image', left(md5(random()::text), 8) || '.jpg', 'width', 320))
-			FROM generate_series(1, 400)), 'low');
+		PERFORM queen.enqueue('thumbnails', jsonb_build_object('image', left(md5(random()::text), 8) || '.jpg', 'width', 320),
+			priority => 'low', headers => shop.typed('ResizeImage')) FROM generate_series(1, 400);
 	END IF;
 END $$;
 
@@ -72,6 +77,7 @@ CREATE FUNCTION shop.error_of(queue text, message jsonb) RETURNS text
 RETURN CASE
 	WHEN message ->> 'to' LIKE '%@' THEN 'invalid address "' || (message ->> 'to') || '"'
 	WHEN queue = 'mail' AND (random() < 0.02 OR (message ->> 'order')::bigint % 97 = 0) THEN 'SMTP timeout after ' || 5000 + floor(random() * 90) || ' ms'
+	WHEN queue = 'webhooks' AND (message ->> 'order')::bigint % 12 = 0 AND (message ->> 'order')::bigint > 16000 THEN 'HTTP 401 Unauthorized: the API key has expired'
 	WHEN queue = 'webhooks' AND random() < 0.15 THEN shop.one_of('HTTP 503 Service Unavailable', 'connection reset by peer')
 	WHEN queue = 'thumbnails' AND message ->> 'image' LIKE '00%' THEN 'not a JPEG file: starts with 0x89 0x50'
 END;

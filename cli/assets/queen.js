@@ -125,6 +125,12 @@ function hideTooltip(plot) {
   for (const part of all(".cursor, .tooltip", plot)) part.remove();
 }
 
+/* Not every browser lets the keyboard reach a box that scrolls. */
+function addTabStops(within) {
+  for (const box of all(".table, pre", within))
+    if (box.scrollWidth > box.clientWidth || box.scrollHeight > box.clientHeight) box.tabIndex = 0;
+}
+
 function enhance(within) {
   showTimes(within);
   for (const label of all("[data-time]", within)) label.textContent = clock(new Date(1000 * label.dataset.time));
@@ -134,6 +140,7 @@ function enhance(within) {
   }
   all("pre.json, pre.sql, code.json", within).forEach(colour);
   all("pre.json, pre.sql, [data-copy]", within).forEach(addCopyButton);
+  addTabStops(within);
 }
 
 /* Live regions */
@@ -272,5 +279,6 @@ document.addEventListener("DOMContentLoaded", () => {
   offer("#theme", switchTheme);
   offer("#show-keys", shortcuts["?"]);
   document.addEventListener("keydown", onKey);
+  addEventListener("resize", () => addTabStops(document));
   setInterval(() => document.hidden || showTimes(document), 5000);
 });

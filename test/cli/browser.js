@@ -57,6 +57,19 @@ class Trial {
     return psql(query, { PGDATABASE: this.database, ...environment });
   }
 
+  // A worker counts only while its session lasts. Returns a function that runs a statement there.
+  connect(name) {
+    const psql = spawn('psql', ['-qX', '-v', 'ON_ERROR_STOP=1', '-o', '/dev/null', this.database],
+      { stdio: ['pipe', 'pipe', 'inherit'], env: { ...process.env, PGAPPNAME: name } });
+    const lines = readline.createInterface(psql.stdout)[Symbol.asyncIterator]();
+
+    this.servers.push({ log: '', stop: () => psql.kill() });
+    return async (statement) => {
+      psql.stdin.write(`${statement};\n\\echo done\n`);
+      assert.equal((await lines.next()).value, 'done', statement);
+    };
+  }
+
   // Starts a queen ui, and returns { address (with the token), origin, local (where it listens), log, stop() }.
   async serve(args = [], environment = {}) {
     const listen = args.includes('--listen') ? [] : ['--listen', '0'];

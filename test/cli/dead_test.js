@@ -65,7 +65,7 @@ test('the letters of a cause: pages, search, and actions for one or some', async
   await letter(50).waitFor();
   await click(page, 'Next');
   await letter(51).waitFor();
-  assert.deepEqual(await texts(page, '#letters td a.mono'), ['{"n": 51}', '{"n": 52}', '{"n": 53}']);
+  assert.deepEqual(await texts(page, '#letters td a code'), ['{"n": 51}', '{"n": 52}', '{"n": 53}']);
   await click(letter(51), 'Correct');
   await page.getByLabel('Message', { exact: true }).fill('{"n": "right"}');
   await confirm(page, '1 job');
@@ -143,7 +143,7 @@ test('few rights, a second tenant, and --read-only', async (t) => {
 
   for (const target of ['/dead', '/dead?queue=mail', '/dead/download?queue=mail&format=csv']) {
     assert.equal((await worker.goto(target)).status(), 403);
-    assert.match(await worker.locator('main').innerText(), /admin right/);
+    assert.match(await worker.locator('main').innerText(), /reader right/);
   }
 
   const tenant = await t.open('/dead?queue=mail', { args: ['--read-only'], environment: { PGUSER: 'tenant' } });

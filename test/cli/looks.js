@@ -1,10 +1,31 @@
 // What several tests ask of a page, and do with one.
 'use strict';
 
-const { assert } = require('./browser');
+const crypto = require('node:crypto');
+const { assert, literal } = require('./browser');
 
 // A name that is also HTML, an address with parameters, and a template.
 const HOSTILE = `<img src=x onerror=alert(1)>"'&name=b#{{title}}`;
+
+// SQL that adds so many jobs of a type, takes them, and ends each by a call such as "complete(message_id, receipt)".
+function attempts(queue, type, count, end) {
+  return `SELECT count(queen.enqueue(${literal(queue)}, jsonb_build_object('order', n),
+      headers => ${literal(JSON.stringify({ queen_type: type }))})) FROM generate_series(1, ${count}) n;
+    SELECT count(queen.${end}) FROM queen.dequeue(${literal(queue)}, ${count});`;
+}
+
+const completions = (queue, type, count) => attempts(queue, type, count, 'complete(message_id, receipt)');
+const retries = (queue, type, count, error) => attempts(queue, type, count, `retry(message_id, receipt, '1 hour', ${literal(error)})`);
+const deaths = (queue, type, count, error) => attempts(queue, type, count, `fail(message_id, receipt, ${literal(error)})`);
+
+// A worker process of the queue "mail" with two sessions, each of which takes a job.
+async function startWorker(t, name) {
+  const id = crypto.randomUUID();
+  const declaration = JSON.stringify({ name, host: 'web-1', pid: 77, library: 'pg-queen', version: '1.3.0', slots: 4, sources: [{ queue: 'mail' }] });
+
+  for (const run of [t.connect(name), t.connect(name)])
+    await run(`SELECT queen.worker_declare('${id}', ${literal(declaration)}); SELECT queen.worker_take('${id}', '{mail}', slots => 1)`);
+}
 
 const tidy = (text) => text.replace(/\s+/g, ' ').trim();
 
@@ -50,4 +71,6 @@ async function assertFitsPhone(page) {
   assert.equal(await page.evaluate('document.documentElement.scrollWidth'), 375, page.url());
 }
 
-module.exports = { HOSTILE, assertFitsPhone, confirm, press, rowsOf, succeed, textOf, tilesOf };
+module.exports = {
+  HOSTILE, assertFitsPhone, attempts, completions, confirm, deaths, press, retries, rowsOf, startWorker, succeed, textOf, tilesOf,
+};

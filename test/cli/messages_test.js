@@ -2,6 +2,7 @@
 // tier: more
 'use strict';
 
+const { execSync } = require('node:child_process');
 const fs = require('node:fs');
 const { assert, literal, main, test } = require('./browser');
 const { succeed } = require('./looks');
@@ -60,7 +61,8 @@ test('tabs count and select, and so does each field', async (t) => {
   await follow(page, /^Ready/);
   assert.deepEqual(await contents(page), ['{"order": 4715}']);
   for (const [query, orders] of [['key=big-corp', '4715,4714'], ['partition=customer-8', '4712'], ['error=address', '4711'],
-    [`search=${idOf(t, 4716)}`, '4716'], ['search={"order":4714}', '4714'], ['state=retained', '4712,4711']]) {
+    [`search=${idOf(t, 4716)}`, '4716'], [`search=${idOf(t, 4715).slice(-8)}`, '4715'],
+    ['search={"order":4714}', '4714'], ['state=retained', '4712,4711']]) {
     await page.goto(`/messages?${query}`);
     assert.equal((await contents(page)).map((text) => text.match(/\d+/)).join(), orders, query);
   }
@@ -97,8 +99,8 @@ test('an empty page says what to do, and fills by itself', async (t) => {
   const page = await t.open('/messages');
 
   await shows(page, '.empty', /No queues yet.*queen send/s);
-  t.sql(`SELECT queen.enqueue('mail', '"fresh"')`);
-  await page.getByText('"fresh"').waitFor();
+  execSync(await page.locator('.empty pre').innerText(), { env: { ...process.env, PGDATABASE: t.database }, stdio: 'pipe' });
+  await page.getByRole('link', { name: '{"order": 4711}' }).waitFor();
 });
 
 test('a failed job is found from the overview, retried with its error in one line, and seen to end', async (t) => {
@@ -116,7 +118,7 @@ test('a failed job is found from the overview, retried with its error in one lin
   await page.getByText('OSError: no order 4711', { exact: true }).waitFor();
   await page.goto('/');
   await page.locator('.stat.retrying').click();
-  await page.getByRole('link', { name: id.slice(-8) }).click();
+  await page.getByRole('cell', { name: id.slice(-8) }).getByRole('link').click();
   await page.locator('#why').waitFor();
   await follow(page, 'Run now');
   await shows(page, '#facts', /Last error\s+no file$/);
@@ -204,7 +206,7 @@ test('few rights, a second tenant and --read-only each show their part', async (
   const reader = await t.open('/messages?search=4711', { environment: { PGUSER: 'reader' } });
 
   assert.deepEqual(await contents(reader), ['{"ref": "order-4711"}']);
-  await shows(reader, '#results', /need the admin right/);
+  await shows(reader, '#results', /need the reader or admin right/);
   await follow(reader, 'order-4711');
   await shows(reader, '#content', /order-4711/);
   await shows(reader, '#groups', /admin/);

@@ -3,10 +3,9 @@
 // tier: more
 'use strict';
 
-const { execFileSync, spawn } = require('node:child_process');
+const { execFileSync } = require('node:child_process');
 const fs = require('node:fs');
 const path = require('node:path');
-const readline = require('node:readline');
 const { assert, main, test, until } = require('./browser');
 const { rowsOf, textOf } = require('./looks');
 
@@ -47,22 +46,9 @@ function stopClocks() {
   };
 }
 
-// A worker counts only while its session lasts. Returns a function that runs a statement there.
-function connect(t, name) {
-  const psql = spawn('psql', ['-qX', '-v', 'ON_ERROR_STOP=1', '-o', '/dev/null', `dbname=${t.database} application_name=${name}`],
-    { stdio: ['pipe', 'pipe', 'inherit'] });
-  const lines = readline.createInterface(psql.stdout)[Symbol.asyncIterator]();
-
-  t.servers.push({ log: '', stop: () => psql.kill() });
-  return async (statement) => {
-    psql.stdin.write(`${statement};\n\\echo done\n`);
-    assert.equal((await lines.next()).value, 'done', statement);
-  };
-}
-
 async function playAnHour(t) {
   const advance = stopClocks();
-  const sessions = Object.fromEntries(['storefront', ...Object.keys(WORKERS)].map((name) => [name, connect(t, name)]));
+  const sessions = Object.fromEntries(['storefront', ...Object.keys(WORKERS)].map((name) => [name, t.connect(name)]));
   // The keeper does not notice that a clock has moved until it is woken.
   const isSampled = () => t.sql(`SELECT pg_reload_conf() AND last_run > date_trunc('minute', now())
     FROM queen.pg_stat_queen_workers WHERE task = 'throughput' AND database = current_database()`) === 't';
@@ -102,8 +88,11 @@ test("the pages show an hour of the demo's shop, and what is wrong with it", asy
   const minutes = await rowsOf(overview, '.chart:has-text("Messages per minute")');
 
   assert.match(await textOf(overview, '#attention'), /Queue "invoices" has no consumer/);
+  assert.match(await textOf(overview, '#attention'), /SyncWarehouse is failing HTTP 401/);
   assert.equal(minutes.filter((cells) => /[1-9]/.test(cells[1])).length, 59, 'all minutes but the current one');
   assert.match(await textOf(await picture('queue', '/queue?name=orders', 'dark', 1000), 'main'), /no such product: "discontinued"/);
+  assert.match(await textOf(await picture('types', '/types', 'light', 720), 'main'), /SyncWarehouse failing/);
+  assert.match(await textOf(await picture('type', '/type?queue=webhooks&name=SyncWarehouse', 'dark', 1000), 'main'), /by cause.*HTTP 401/);
   assert.match(await textOf(await picture('dead', '/dead?queue=mail', 'light', 1000), 'main'), /SMTP timeout after \? ms/);
 }, { database: 'shop' });
 

@@ -70,6 +70,43 @@ def few_rights(db):
 
 
 @test
+def reader(db):
+    """a reader gets every page whole, and only the buttons of the queues and rights that it has besides"""
+    def buttons(pages):
+        return {button for page in pages.values() for button in re.findall(r"do=([\w-]+)[^\"]*?queue=(\w+)", page.body)}
+
+    fill(db)
+    db.sql("SELECT queen.collect()")
+    add_role(db, "eve", "grant_reader(%s)")
+    with Site(db, "--login") as site:
+        pages = crawl(site.visitor("eve"))
+        contains({link.partition("?")[0] for link in pages}, "/type", "/workers", "/message", "/dead/download")
+        equal(with_problems(pages), [])
+        equal([link for link, page in pages.items() if re.search(r'/action\?|name="do"|admin right', page.body)], [])
+        db.sql("SELECT queen.grant_admin('eve', 'orders'), queen.grant_producer('eve', 'mail')")
+        visitor = site.visitor("eve")
+        offered = buttons({link: visitor.get(link) for link in START})
+        equal({action for action, queue in offered if queue == "mail"}, {"cancel-job"})
+        contains(offered, ("pause", "orders"))
+
+
+@test
+def heads(db):
+    """one header may take most of the 32 kB, and HEAD gets the status of GET, no body, and uses nothing up"""
+    fill(db)
+    with Site(db) as site:
+        visitor = site.visitor()
+        equal(visitor.get("/", Cookie=f"a={'x' * 30000}; {visitor.cookie}").status, 200)
+        equal(visitor.confirm(PAUSE).status, 303)
+        for target in ("/", "/assets/queen.css", "/dead/download?queue=mail&format=csv"):
+            with site.connect() as link:
+                link.sendall(f"HEAD {target} HTTP/1.1\r\nHost: localhost\r\nCookie: {visitor.cookie}\r\n\r\n".encode())
+                head, _, body = link.makefile("rb").read().partition(b"\r\n\r\n")
+                equal((head.split()[1], body), (b"200", b""))
+        contains(visitor.get("/").text, 'Paused queue "mail".')
+
+
+@test
 def old_version(_):
     """against version 1.1, a page that cannot be shown names the update"""
     db = Database(version="1.1")

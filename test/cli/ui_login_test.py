@@ -105,6 +105,19 @@ def throttle(db):
 
 
 @test
+def full_server(db):
+    """a server without a free connection does not end a login"""
+    add_role(db, "ida", ADMIN)
+    with Site(db, "--login") as site:
+        visitor = site.visitor("ida")
+        db.sql("ALTER ROLE ida CONNECTION LIMIT 0")
+        db.sql("SELECT pg_terminate_backend(pid, 180000) FROM pg_stat_activity WHERE usename = 'ida'")
+        equal([visitor.get("/").status for _ in range(2)], [503, 503])
+        db.sql("ALTER ROLE ida CONNECTION LIMIT -1")
+        equal(visitor.get("/").status, 200)
+
+
+@test
 def proxy(db):
     """behind a proxy, links have the prefix, the cookie is secure, and only the public origin may post"""
     fill(db)

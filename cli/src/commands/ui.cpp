@@ -75,7 +75,8 @@ run_ui(const Arguments &arguments)
 	ui::SiteOptions options = {.public_origin = origin,
 							   .is_read_only = arguments.has("read-only"),
 							   .time_limit = arguments.duration("timeout", 10s),
-							   .session_time = arguments.duration("session-time", by_role ? 12h : 30 * 24h)};
+							   .session_time = arguments.duration("session-time", by_role ? 12h : 30 * 24h),
+							   .mask = arguments.has("mask") ? ui::Mask(*arguments.text("mask")) : ui::Mask()};
 	std::string query;
 
 	if (options.session_time == 0ms)
@@ -134,6 +135,8 @@ const CommandEntry ui_entry({
 		{"public-url", 0, "URL", "the address that visitors open, with its path if it has one"},
 		{"login", 0, nullptr, "let visitors log in as database roles, also on this machine"},
 		{"read-only", 0, nullptr, "offer no actions, and use read-only transactions"},
+		{"mask", 0, "all|FIELD,...",
+		 "hide all arguments and contents, or the fields whose names contain one of these; add \"errors\" to hide those too"},
 		{"token-file", 0, "FILE", "take the token from the first line of this file"},
 		{"timeout", 0, "DURATION", "cancel a page's statement after this time (default: 10s; 0: never)"},
 		{"session-time", 0, "DURATION", "end a login after this time (default: 12h; with a token, 30d)"},
@@ -141,6 +144,7 @@ const CommandEntry ui_entry({
 	{
 		{"Look at the queues of database shop", "queen ui -d shop"},
 		{"The same, without a way to change anything", "queen ui -d shop --read-only"},
+		{"For support staff, who must not see personal data", "queen ui -d shop --login --mask all"},
 		{"For a team, behind a reverse proxy", "queen ui -d shop -h db1 --public-url https://ops.example.com/queen"},
 	},
 	run_ui,

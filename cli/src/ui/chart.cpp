@@ -116,6 +116,16 @@ steps_of(const Chart &chart)
 	return chart.series[0].samples.size();
 }
 
+Chart
+without_overlaps(Chart chart)
+{
+	for (size_t i = 1; i < chart.series.size(); i++)
+		for (size_t at = 0; chart.series[i].is_part && at < steps_of(chart); at++)
+			if (std::optional<double> &whole = chart.series[i - 1].samples[at])
+				whole = std::max(0.0, *whole - chart.series[i].samples[at].value_or(0));
+	return chart;
+}
+
 double
 peak_of(const Chart &chart)
 {
@@ -247,7 +257,8 @@ table(const Chart &chart)
 std::string
 chart_html(const Chart &chart)
 {
-	const double peak = std::max(peak_of(chart), 1.0);
+	const Chart drawn = without_overlaps(chart);
+	const double peak = std::max(peak_of(drawn), 1.0);
 	const auto spacing =
 		static_cast<double>((chart.is_duration ? round_duration : round_number)(peak / most_grid_lines));
 	const double top = std::ceil(peak / spacing) * spacing;
@@ -262,8 +273,17 @@ chart_html(const Chart &chart)
 		R"(<figure class="chart"><figcaption><h3>{0}</h3>{1}</figcaption>)"
 		R"(<div class="plot"><svg role="img" aria-label="Chart: {0}. A table of the values follows.">{2}{3}{4}</svg></div>)"
 		R"(<details><summary>Values</summary><div class="table" tabindex="0"><table>{5}</table></div></details></figure>)",
-		chart.title, legend, value_axis(chart, spacing, top), time_axis(chart) + gap_label(chart), marks(chart, top),
+		chart.title, legend, value_axis(chart, spacing, top), time_axis(chart) + gap_label(chart), marks(drawn, top),
 		table(chart));
+}
+
+std::string
+small_bars_html(const std::vector<Series> &series)
+{
+	const Chart chart = {.series = series};
+
+	return fmt::format(R"(<svg class="sparkline" aria-hidden="true"><line x2="100%" y1="100%" y2="100%"/>{}</svg>)",
+					   marks(chart, std::max(peak_of(chart), 1.0)));
 }
 
 std::string

@@ -30,6 +30,7 @@ struct Series
 	const char *tone; /* a class of the stylesheet */
 	Mark mark;
 	Samples samples;
+	bool is_part = false; /* of the bars before, which are drawn that much shorter */
 };
 
 struct Chart
@@ -44,6 +45,9 @@ struct Chart
 
 /* A figure with a legend, axes, and the same values as a table. All series have the same number of samples, at least one. */
 std::string chart_html(const Chart &chart);
+
+/* The bars of these series, without axes. */
+std::string small_bars_html(const std::vector<Series> &series);
 
 /* Empty if fewer than two samples are known. */
 std::string sparkline_html(const Samples &samples);

@@ -5,11 +5,13 @@
 
 #include <algorithm>
 #include <cmath>
+#include <set>
 
 #include "output/units.h"
 #include "output/values.h"
 #include "ui/chart.h"
 #include "ui/sessions.h"
+#include "ui/type_figures.h"
 
 namespace queen::cli::ui
 {
@@ -18,6 +20,7 @@ namespace
 {
 
 constexpr int few_findings = 4;
+constexpr int few_troubled_types = 5;
 constexpr int most_findings = 500;
 
 /* A chart of a server that has just started leaves out the time before, but keeps so many steps. */
@@ -29,7 +32,7 @@ struct Remedy
 	std::string_view code;
 	const char *label;
 	const char *page;
-	const char *anchor;
+	const char *ending;
 	const char *advice = nullptr; /* in place of a hint that names the SQL for what that page shows */
 };
 
@@ -45,6 +48,8 @@ constexpr Remedy remedies[] = {
 	{"expired_jobs", "Options", "/queue", "#options"},
 	{"new_dead_letters", "Causes", "/dead", "", "Fix the cause, then retry them."},
 	{"many_dead_letters", "Causes", "/dead", "", "Retry or discard them."},
+	{"failing_jobs", "Jobs", "/messages", "&state=retrying%2Cdead", "Fix the cause, then run or retry the jobs."},
+	{"postponed_jobs", "Jobs", "/messages", "&state=scheduled", "See what the jobs wait for."},
 	{"late_timers", "Schedules", "/schedules", ""},
 	{"failing_timers", "Schedules", "/schedules", "", "Look at their last errors."},
 };
@@ -88,7 +93,7 @@ described_queues(Connection &db, const queries::QueueSelection &selection)
 	{
 		if (is_denied(error))
 			error.hint =
-				"Seeing queues needs the consumer right (queen.grant_consumer), the admin right, or pg_monitor.";
+				"Seeing queues needs the reader right (queen.grant_reader), the consumer or admin right, or pg_monitor.";
 		throw;
 	}
 }
@@ -145,7 +150,7 @@ recent_additions(Connection &db, const std::vector<std::string> &names)
 }
 
 void
-add_remedy(Data &finding, const Request &request, Row problem)
+add_remedy(Data &finding, Request &request, Row problem)
 {
 	const std::string queue = problem["queue"].text();
 	const Remedy *known = std::ranges::find(remedies, problem["code"].view(), &Remedy::code);
@@ -158,8 +163,30 @@ add_remedy(Data &finding, const Request &request, Row problem)
 	/* A group may be stopped by its own pause, by its queue's, or by both. The queue's page shows which. */
 	if (remedy.code == "paused" && problem["consumer_group"].is_null())
 		finding["resume"] = request.action("resume", {{"queue", queue}});
-	if (url.path != request.url.path || *remedy.anchor != '\0')
-		finding["remedy"] = {{"label", remedy.label}, {"url", url.text() + remedy.anchor}};
+	if (url.path != request.url.path || *remedy.ending != '\0')
+		finding["remedy"] = {{"label", remedy.label}, {"url", url.text() + remedy.ending}};
+}
+
+/* Returns the queue and code of a problem for each type that was added. */
+std::multiset<Url::Parameter>
+add_troubled_types(Data &part, Connection &db, const OptionalText &queue)
+{
+	if (db.is_before_1_3())
+		return {};
+
+	const Result types =
+		queries::job_types(db, {.queue = queue, .only_troubled = true, .max_rows = few_troubled_types});
+	std::multiset<Url::Parameter> told;
+
+	for (const Row type : types)
+	{
+		part[type["state"].text() + "_types"].add(type_figures(type));
+		told.emplace(type["queue"].text(), type["state"].text() + "_jobs");
+	}
+	if (const std::int64_t more = types.empty() ? 0 : types[0]["_total"].integer() - types.size(); more > 0)
+		part["more_types"] = {{"count", counted(more, "more type is", "more types are")},
+							  {"url", Url("/types", {{"queue", queue}})}};
+	return told;
 }
 
 } // namespace
@@ -171,9 +198,9 @@ count_of(const Cell &count)
 }
 
 Data
-rate_of(const Cell &per_second)
+rate_of(const Cell &per_second, double less)
 {
-	const double per_minute = per_second.number() * 60;
+	const double per_minute = std::max(0.0, std::round((per_second.number() - less) * 6000) / 100);
 
 	return per_second.is_null() ? Data() : Data(human_number(per_minute < 1 ? per_minute : std::round(per_minute)));
 }
@@ -196,10 +223,10 @@ duration_of(const Cell &interval)
 	return interval.is_null() ? "" : human_duration(std::max(0.0, seconds_of(interval.view())));
 }
 
-std::string
-excerpt_of(Row row)
+Data
+share_of(std::int64_t count, std::int64_t largest)
 {
-	return row["bytes"].is_null() ? row["message"].text() : human_size(row["bytes"].integer());
+	return count == 0 ? 0 : std::max<std::int64_t>(2, count * 100 / largest);
 }
 
 Data
@@ -245,7 +272,10 @@ queue_figures(Row queue)
 	const bool is_log = queue["kind"].view() == "log";
 	const Url messages("/messages", {{"queue", name}});
 	const auto counter = [&](const char *column, const Url &url) -> Data {
-		return {{"count", count_of(queue[column])}, {"url", url}, {"is_zero", queue[column].integer() == 0}};
+		return {{"count", count_of(queue[column])},
+				{"label", column == std::string_view("in_flight") ? "in flight" : column},
+				{"url", url},
+				{"is_zero", queue[column].integer() == 0}};
 	};
 	const auto in_state = [&](const char *column, const char *state) {
 		return counter(column, is_log ? messages : messages.with("state", state));
@@ -276,13 +306,15 @@ queue_figures(Row queue)
 }
 
 Data
-queue_table(Request &request, const Queues &queues, int max_rows)
+queue_table(Request &request, const Queues &queues, int max_rows, bool (*is_left_out)(Row))
 {
+	std::vector<Row> rows;
 	std::vector<std::string> names;
 	Data table;
 
-	for (int at = 0; at < std::min(queues.rows.size(), max_rows); at++)
-		names.push_back(queues.rows[at]["queue"].text());
+	for (const Row row : queues.rows)
+		if (std::ssize(rows) < max_rows && (is_left_out == nullptr || !is_left_out(row)))
+			names.push_back(rows.emplace_back(row)["queue"].text());
 
 	std::vector<Samples> additions(names.size());
 	Data ignored;
@@ -291,8 +323,7 @@ queue_table(Request &request, const Queues &queues, int max_rows)
 	if (!queues.handicap)
 		request.part(ignored, [&](Data &) { additions = recent_additions(request.db(), names); });
 	for (size_t at = 0; at < names.size(); at++)
-		table["rows"].add(queue_figures(queues.rows[static_cast<int>(at)]))["sparkline"] =
-			Data::html(sparkline_html(additions[at]));
+		table["rows"].add(queue_figures(rows[at]))["sparkline"] = Data::html(sparkline_html(additions[at]));
 	table["has_rows"] = !names.empty();
 	table["has_stats"] = !queues.handicap;
 	return table;
@@ -302,17 +333,26 @@ std::int64_t
 add_findings(Data &part, Request &request, const OptionalText &queue)
 {
 	const bool wants_all = request.text("problems") == "all";
+	const std::multiset<Url::Parameter> told = add_troubled_types(part, request.db(), queue);
 	const Result problems = queries::problems(request.db(), queue, wants_all ? most_findings : few_findings);
-	const std::int64_t total = problems.empty() ? 0 : problems[0]["total"].integer();
+	const std::int64_t more = problems.empty() ? 0 : problems[0]["total"].integer() - problems.size();
+	std::int64_t total = std::ssize(told) + more;
 
 	for (const Row problem : problems)
 	{
+		if (told.contains({problem["queue"].text(), problem["code"].text()}))
+			continue;
+		total++;
+
 		const std::string_view severity = problem["severity"].view();
-		Data &finding = part["findings"].add({{"severity", severity},
-											  {"tone", severity == "notice" ? "info" : severity},
-											  {"what", problem["message"]},
-											  {"why", problem["detail"]},
-											  {"advice", problem["hint"]}});
+		const bool quotes_errors =
+			problem["code"].view() == "failing_jobs" || problem["code"].view() == "postponed_jobs";
+		Data &finding =
+			part["findings"].add({{"severity", severity},
+								  {"tone", severity == "notice" ? "info" : severity},
+								  {"what", problem["message"]},
+								  {"why", request.mask.is_on() && quotes_errors ? Data() : problem["detail"]},
+								  {"advice", problem["hint"]}});
 
 		if (std::ranges::count(cluster_codes, problem["code"].view()) > 0)
 			finding["remedy"] =
@@ -321,14 +361,14 @@ add_findings(Data &part, Request &request, const OptionalText &queue)
 			add_remedy(finding, request, problem);
 	}
 	part["total"] = total > 0 ? human_count(total) : "";
-	if (total > problems.size())
-		part["more"] = {{"count", human_count(total - problems.size())},
+	if (more > 0)
+		part["more"] = {{"count", human_count(more)},
 						{"all_url", wants_all ? Data() : Data(request.url.with("problems", "all"))}};
 	return total;
 }
 
 void
-add_charts(Data &part, const Result &throughput, int step_minutes)
+add_charts(Data &part, const Result &throughput, int step_minutes, const std::vector<Result> &left_out)
 {
 	int first = 0;
 
@@ -347,15 +387,30 @@ add_charts(Data &part, const Result &throughput, int step_minutes)
 	};
 	const std::int64_t start = std::llround(epoch_of(throughput[first]["start_at"].view()));
 	const std::int64_t step = std::int64_t{60} * step_minutes;
+	const auto net_rates = [&](const char *column) {
+		Samples rates = samples(column, true);
+
+		for (const Result &minutes : left_out)
+			for (const Row minute : minutes)
+			{
+				const std::int64_t offset = std::llround(epoch_of(minute["start_at"].view())) - start;
+				const int at = static_cast<int>(offset / step);
+
+				if (offset >= 0 && at < std::ssize(rates) && rates[at])
+					rates[at] = std::max(0.0, *rates[at] -
+												  minute[column].number() / throughput[first + at]["minutes"].number());
+			}
+		return rates;
+	};
 
 	part["rate_chart"] =
 		Data::html(chart_html({.title = "Messages per minute",
 							   .start = start,
 							   .step = step,
-							   .series = {{"Completed", "completed", Mark::bars, samples("completed", true)},
+							   .series = {{"Completed", "completed", Mark::bars, net_rates("completed")},
 										  {"Failed", "failed", Mark::bars, samples("failed", true)},
-										  {"Dead", "dead", Mark::bars, samples("dead", true)},
-										  {"Added", "added", Mark::line, samples("added", true)}},
+										  {"Dead", "dead", Mark::bars, samples("dead", true), true},
+										  {"Added", "added", Mark::line, net_rates("added")}},
 							   .is_growing = true}));
 	part["backlog_chart"] = Data::html(
 		chart_html({"Backlog", start, step, {{"Waiting", "backlog", Mark::area, samples("backlog", false)}}}));

@@ -12,8 +12,8 @@ namespace queen::cli::ui
 
 /* Null gives no value, which the templates show as a dash. */
 Data count_of(const Cell &count);
-Data rate_of(const Cell &per_second); /* per minute */
-Data workers_of(const Cell &count);	  /* "3 workers" */
+Data rate_of(const Cell &per_second, double less = 0); /* per minute */
+Data workers_of(const Cell &count);					   /* "3 workers" */
 
 /* Likewise; so does an age of 0, which means that nothing waits. */
 Data age_of(const Cell &seconds);
@@ -21,8 +21,8 @@ Data age_of(const Cell &seconds);
 /* Empty for null. */
 std::string duration_of(const Cell &interval);
 
-/* The column message, or for a binary one the size in the column bytes. */
-std::string excerpt_of(Row row);
+/* The width of a bar in percent. The smallest count still shows. */
+Data share_of(std::int64_t count, std::int64_t largest);
 
 /* For a time element: iso and text. */
 Data time_of(const Cell &time);
@@ -44,14 +44,17 @@ Queues find_queues(Connection &db, const queries::QueueSelection &selection);
 /* One of those rows, with its links. */
 Data queue_figures(Row queue);
 
-/* For partials/queue_table.html: the first of those rows, with sparklines. */
-Data queue_table(Request &request, const Queues &queues, int max_rows);
+/* For partials/queue_table.html: the first of those rows that are not left out, with sparklines. */
+Data queue_table(Request &request, const Queues &queues, int max_rows, bool (*is_left_out)(Row) = nullptr);
 
-/* For partials/findings.html: the worst problems, or all if the address has problems=all. Returns their number. */
+/* For partials/findings.html: the worst problems and job types, or with problems=all in the address all problems. Returns their number. */
 std::int64_t add_findings(Data &part, Request &request, const OptionalText &queue);
 
-/* Add the charts rate, backlog and age of a result of queen.throughput, or none if it knows nothing. */
-void add_charts(Data &part, const Result &throughput, int step_minutes);
+/*
+ * Add the charts rate, backlog and age of a result of queen.throughput, or none if it knows nothing. What is left out
+ * has the columns start_at, added and completed, for single minutes.
+ */
+void add_charts(Data &part, const Result &throughput, int step_minutes, const std::vector<Result> &left_out);
 
 } // namespace queen::cli::ui
 

@@ -55,6 +55,31 @@ constexpr std::string_view head_refusal = "HTTP/1.1 431 Request Header Fields To
 										  "Connection: close\r\nContent-Type: text/plain\r\n\r\n"
 										  "The address and the headers of the request are too large.\n";
 
+/* As HttpRequest has them. Each line ends with a line feed. */
+std::map<std::string, std::string>
+parse_headers(std::string_view lines)
+{
+	std::map<std::string, std::string> headers;
+
+	for (size_t end = 0; (end = lines.find('\n')) != std::string_view::npos; lines.remove_prefix(end + 1))
+	{
+		const size_t colon = lines.substr(0, end).find(':');
+
+		if (colon == std::string_view::npos)
+			continue;
+
+		std::string name(lines.substr(0, colon));
+		std::string value(lines.substr(colon + 1, end - colon - 1));
+
+		std::ranges::transform(name, name.begin(), [](unsigned char byte) { return std::tolower(byte); });
+		value.erase(value.find_last_not_of(" \t\r") + 1);
+		value.erase(0, value.find_first_not_of(" \t"));
+		if (const auto [entry, is_new] = headers.try_emplace(name, value); !is_new)
+			entry->second += (name == "cookie" ? "; " : ", ") + value;
+	}
+	return headers;
+}
+
 /* What one version or another of the library wants of a stream, and does not need here. */
 struct PlainStream : httplib::Stream
 {
@@ -85,8 +110,8 @@ class Client : public PlainStream
 	}
 
 	/*
-	 * Receive the head, which is all that the library gets to read, and hide two headers from it. A long Range overflows
-	 * the stack of its regular expression, and compression would let the size of a response betray its secrets.
+	 * Receive the head, of which the library gets only the first line. It refuses a header of more than 8 kB, a long Range
+	 * overflows the stack of its regular expression, and compression would let the size of a response betray its secrets.
 	 * Returns false if the head is too large.
 	 */
 	bool
@@ -101,10 +126,12 @@ class Client : public PlainStream
 			seen = input_.size();
 		}
 		head_size_ = end != std::string::npos ? end + blank_line.size() : input_.size();
-		for (size_t at = 0; (at = input_.find('\n', at)) < head_size_; at++)
-			for (const char *hidden : {"\nRange:", "\nAccept-Encoding:"})
-				if (strncasecmp(&input_[at], hidden, std::strlen(hidden)) == 0)
-					input_[at + 1] = '_';
+		for_library_ = input_.substr(0, input_.find('\n') + 1);
+		if (end != std::string::npos)
+		{
+			headers = parse_headers(std::string_view(input_).substr(0, head_size_).substr(for_library_.size()));
+			for_library_ += headers.contains("expect") ? "Expect: 100-continue\r\n\r\n" : "\r\n";
+		}
 		return head_size_ < most_head_bytes;
 	}
 
@@ -123,7 +150,7 @@ class Client : public PlainStream
 	ssize_t
 	read(char *to, size_t size) override
 	{
-		size = input_.copy(to, std::min(size, head_size_ - taken_), taken_);
+		size = for_library_.copy(to, size, taken_);
 		taken_ += size;
 		return static_cast<ssize_t>(size);
 	}
@@ -162,6 +189,7 @@ class Client : public PlainStream
 		return socket_;
 	}
 
+	std::map<std::string, std::string> headers;
 	std::thread thread;
 	const Clock::time_point accepted = Clock::now();
 	std::atomic<bool> is_awaited = false;
@@ -196,6 +224,7 @@ class Client : public PlainStream
 	const int socket_;
 	const int until_;
 	std::string input_;
+	std::string for_library_;
 	size_t head_size_ = 0;
 	size_t taken_ = 0;
 };
@@ -243,16 +272,9 @@ void
 exchange(const std::function<Response(const HttpRequest &)> &answer, const httplib::Request &in, httplib::Response &out)
 {
 	Client &client = *current_client;
-	HttpRequest request = {in.method, in.target, {}, peer_address(client.socket()), peer_user(client.socket())};
+	HttpRequest request = {in.method, in.target, client.headers, peer_address(client.socket()),
+						   peer_user(client.socket())};
 
-	for (const auto &[name, value] : in.headers)
-	{
-		std::string lower = name;
-
-		std::transform(name.begin(), name.end(), lower.begin(), [](unsigned char byte) { return std::tolower(byte); });
-		if (const auto [entry, is_new] = request.headers.try_emplace(lower, value); !is_new)
-			entry->second += (lower == "cookie" ? "; " : ", ") + value;
-	}
 	request.body = [&](size_t most_bytes) { return read_body(client, request, most_bytes); };
 
 	Response response = answer(request);
@@ -276,8 +298,7 @@ explain_refusal(const httplib::Request &, httplib::Response &out)
 {
 	if (!out.body.empty() || (out.status != 400 && out.status != 414))
 		return httplib::Server::HandlerResponse::Unhandled;
-	out.set_content(out.status == 414 ? "the address has more than 8 kB\n"
-									  : "the request is malformed or incomplete, or its headers are too large\n",
+	out.set_content(out.status == 414 ? "the address has more than 8 kB\n" : "the request is malformed or incomplete\n",
 					"text/plain");
 	return httplib::Server::HandlerResponse::Handled;
 }

@@ -8,6 +8,7 @@
 
 #include <fmt/format.h>
 
+#include "actions/action.h"
 #include "ui/sessions.h"
 
 namespace queen::cli::ui
@@ -22,6 +23,29 @@ registry()
 	static std::vector<Page> pages;
 
 	return pages;
+}
+
+bool
+ask_for_right(Connection &db, const std::string &right, const OptionalText &queue)
+{
+	try
+	{
+		if (!db.is_before_1_3())
+			return db.run(Statement("SELECT queen.has_right(").value(right).named("queue", queue).sql(")"))
+				.value()
+				.boolean();
+		/* older versions tell only by refusing */
+		if (right == "admin" && queue)
+			db.run(Statement("SELECT FROM queen.list_timers(").value(*queue).sql(", max_rows => 1)"));
+		return db.spans_cluster() || queries::may_call(db, right == "admin" ? "pause" : "cancel");
+	}
+	catch (const Error &error)
+	{
+		if (error.sqlstate.empty())
+			throw;
+		/* in doubt, the action's page will say what is wrong */
+		return error.sqlstate != "42501";
+	}
 }
 
 } // namespace
@@ -56,8 +80,8 @@ way_back(const Url &from)
 	return page_at(back.path) != nullptr ? back : Url();
 }
 
-Request::Request(Url address, std::shared_ptr<Session> visitor, bool read_only)
-	: url(std::move(address)), is_read_only(read_only), session(std::move(visitor))
+Request::Request(Url address, std::shared_ptr<Session> visitor, bool read_only, const Mask &hidden)
+	: url(std::move(address)), is_read_only(read_only), mask(hidden), session(std::move(visitor))
 {
 }
 
@@ -97,7 +121,16 @@ Request::db()
 {
 	if (connection_)
 		return *connection_;
-	connection_ = session->pool->borrow();
+
+	const std::shared_ptr<Connection> borrowed = session->pool->borrow();
+
+	if (mask.is_on())
+	{
+		/* the causes of version 1.1 have values in them */
+		borrowed->require_1_2("option --mask");
+		borrowed->on_result = std::bind_front(&Mask::apply, &mask, std::ref(*borrowed));
+	}
+	connection_ = borrowed;
 	if (const std::optional<Error> &warning = connection_->only_a_node())
 		warnings.emplace(warning->what(), *warning);
 	/* the next borrower replaces it */
@@ -133,14 +166,32 @@ Request::part(Data &data, const std::function<void(Data &)> &fill)
 }
 
 Data
-Request::action(const char *name, std::initializer_list<std::pair<const char *, OptionalText>> parameters) const
+Request::action(const char *name, std::initializer_list<std::pair<const char *, OptionalText>> parameters)
 {
 	Url link("/action", parameters);
 
 	if (!link.find("back"))
 		link = link.with("back", url.target());
 	link.parameters.emplace(link.parameters.begin(), "do", name);
-	return is_read_only ? Data() : Data(link);
+	return may(name, link.find("queue")) ? Data(link) : Data();
+}
+
+bool
+Request::may(const char *action_name, const OptionalText &queue)
+{
+	if (is_read_only || (mask.is_on() && action_name == std::string_view("correct")))
+		return false;
+	return has_right(right_for_action(action_name), queue);
+}
+
+bool
+Request::has_right(const std::string &right, const OptionalText &queue)
+{
+	const std::pair key(right, queue);
+
+	if (!rights_.contains(key))
+		rights_[key] = ask_for_right(db(), right, queue);
+	return rights_[key];
 }
 
 Response

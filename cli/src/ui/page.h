@@ -23,6 +23,7 @@
 
 #include "db/connection.h"
 #include "ui/data.h"
+#include "ui/mask.h"
 
 namespace queen::cli::ui
 {
@@ -38,7 +39,7 @@ class NotFound : public Error
 class Request
 {
   public:
-	Request(Url address, std::shared_ptr<Session> visitor, bool read_only);
+	Request(Url address, std::shared_ptr<Session> visitor, bool read_only, const Mask &hidden);
 
 	/* A parameter of the address. An empty one, as a form sends it, counts as absent; url.find tells them apart. */
 	OptionalText text(const char *name) const;
@@ -59,17 +60,25 @@ class Request
 	 */
 	bool part(Data &data, const std::function<void(Data &)> &fill);
 
-	/* The link to /action?do=NAME&…, which returns to "back" or this page; false with --read-only, so no button shows. */
-	Data action(const char *name, std::initializer_list<std::pair<const char *, OptionalText>> parameters = {}) const;
+	/* The link to /action?do=NAME&…, which returns to "back" or this page; false, so that no button shows, unless may. */
+	Data action(const char *name, std::initializer_list<std::pair<const char *, OptionalText>> parameters = {});
+
+	/* Do the options of queen ui and the role's rights allow the action? Without a queue: on any? */
+	bool may(const char *action_name, const OptionalText &queue);
+
+	/* As queen.has_right. Before version 1.3, it knows only producer and admin. */
+	bool has_right(const std::string &right, const OptionalText &queue);
 
 	const Url url;
 	const bool is_read_only;
+	const Mask &mask;
 	const std::shared_ptr<Session> session;
 	std::vector<Url::Parameter> form;	   /* of a POST */
 	std::map<std::string, Error> warnings; /* by message: why the page lacks a part of the cluster */
 
   private:
 	std::shared_ptr<Connection> connection_;
+	std::map<std::pair<std::string, OptionalText>, bool> rights_; /* by right and queue */
 };
 
 struct Response
@@ -79,7 +88,7 @@ struct Response
 
 	/*
 	 * cli/assets/pages/NAME.html as {{content}} of cli/assets/layout.html. Both see data, and behind it:
-	 *	title, here (the address), can_act, read_only, database, role, flash (for {{>flash}}), warnings,
+	 *	title, here (the address), is_masked, read_only, database, role, flash (for {{>flash}}), warnings,
 	 *	navigation (label, url, path, current; none before a login), logout (where a form with the field csrf posts to;
 	 *	only after a login as a role), csrf, assets_version (for /assets/queen.css?v={{assets_version}}).
 	 */
@@ -104,7 +113,7 @@ struct Page
 	const char *path;
 	Response (*get)(Request &);
 	const char *label = nullptr;		   /* in the navigation; null: not there */
-	int position = 0;					   /* overview 10, queues 20, messages 30, dead letters 40, schedules 50 */
+	int position = 0;					   /* from 10, the overview, to 60, the cluster */
 	const char *under = nullptr;		   /* without a label: the path of the entry that is marked as current */
 	Response (*post)(Request &) = nullptr; /* called only with the right Origin and CSRF token, never if read-only */
 	bool is_for_proxy = false;			   /* in the navigation only there */

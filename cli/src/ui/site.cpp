@@ -255,7 +255,7 @@ Site::route(Visit &visit)
 		throw Refusal(405, "this page takes no form");
 	if (page->post != nullptr && options_.is_read_only)
 		throw Refusal(403, "these pages are read-only", "queen ui was started with --read-only.");
-	visit.request = std::make_shared<Request>(url, visit.session, options_.is_read_only);
+	visit.request = std::make_shared<Request>(url, visit.session, options_.is_read_only, options_.mask);
 	visit.request->form = fields.parameters;
 	return (is_post ? page->post : page->get)(*visit.request);
 }
@@ -291,14 +291,15 @@ Site::dress(const Visit &visit, Response &response) const
 {
 	const Page *page = page_at(visit.url.path);
 	Data common = {
-		{"can_act", !options_.is_read_only}, {"read_only", options_.is_read_only}, {"assets_version", assets_version}};
+		{"is_masked", options_.mask.is_on()}, {"read_only", options_.is_read_only}, {"assets_version", assets_version}};
 
 	if (visit.session)
 	{
 		const Pool::Names names = visit.session->pool->names();
 		const std::string current = page != nullptr && page->under != nullptr ? page->under : visit.url.path;
 		/* not for a page that refreshes itself in another tab */
-		const Flash flash = visit.http.header("x-queen-refresh").empty() ? visit.session->take_flash() : Flash();
+		const bool is_read = visit.http.method != "HEAD" && visit.http.header("x-queen-refresh").empty();
+		const Flash flash = is_read ? visit.session->take_flash() : Flash();
 
 		for (const Page &entry : all_pages())
 			if (entry.label != nullptr && (names.is_proxy || !entry.is_for_proxy))

@@ -21,6 +21,7 @@ struct SiteOptions
 	bool is_read_only;
 	std::chrono::milliseconds time_limit;
 	std::chrono::milliseconds session_time;
+	Mask mask;
 };
 
 class Site

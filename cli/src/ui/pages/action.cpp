@@ -5,6 +5,7 @@
 
 #include "actions/action.h"
 #include "output/terminal.h"
+#include "queries/search.h"
 #include "ui/page.h"
 #include "ui/sessions.h"
 
@@ -54,6 +55,15 @@ confirmed_parameters(const Url &form)
 	return parameters;
 }
 
+void
+check_mask(const Request &request, const ActionParameters &of_form = {})
+{
+	for (const auto &[name, value] : request.url.parameters)
+		request.mask.check(name, value);
+	for (const auto &[name, value] : of_form)
+		request.mask.check(name, value);
+}
+
 Data
 data_of(const ActionInput &input, bool is_first)
 {
@@ -86,12 +96,20 @@ confirmation(const Request &request, const Preview &preview, const Data &problem
 				 {"destroys", preview.destroys},
 				 {"sql", preview.statement.text().empty() ? "" : preview.statement.shown() + ";"},
 				 {"has_facts", !preview.facts.empty()},
+				 {"has_sample", !preview.sample.empty()},
+				 {"types", preview.types},
 				 {"has_inputs", !preview.inputs.empty()},
 				 {"back", way_back(request.url)},
 				 {"problem", problem}};
 
 	for (const ActionFact &fact : preview.facts)
 		data["facts"].add({{"label", fact.label}, {"value", fact.value}});
+	for (const SampleJob &job : preview.sample)
+		data["sample"].add({{"short_id", queries::short_id(job.id)},
+							{"state", job.state},
+							{"type", job.type},
+							{"arguments", job.arguments},
+							{"error", job.error}});
 	for (const ActionInput &input : preview.inputs)
 		data["inputs"].add(data_of(input, &input == &preview.inputs.front()));
 	return Response::page("action", preview.title, std::move(data));
@@ -156,6 +174,7 @@ carry_out(Request &request, const std::string &name, const ActionParameters &par
 Response
 action_page(Request &request)
 {
+	check_mask(request);
 	return confirmation(request, preview_action(request.db(), request.required("do"),
 												parameters_of(request.url.parameters), request.patience()));
 }
@@ -170,6 +189,7 @@ act(Request &request)
 
 	const ActionParameters parameters = confirmed_parameters(form);
 
+	check_mask(request, parameters);
 	try
 	{
 		if (form.find("preview"))

@@ -8,7 +8,7 @@
 #include "output/rows.h"
 #include "output/units.h"
 #include "queries/dead_letters.h"
-#include "queries/messages.h"
+#include "queries/job_types.h"
 #include "ui/figures.h"
 
 namespace queen::cli::ui
@@ -29,9 +29,6 @@ constexpr size_t longest_error = 1000;
 /* Finding a letter's cause takes a few microseconds, and a page must not wait for millions. */
 constexpr int most_examined = 100000;
 
-/* The parameter "search" is that of the page of messages, and takes the place of these filters. */
-constexpr const char *content_filters[] = {"containing", "matching"};
-
 DeadSelection
 selection_of(const Request &request, const std::string &queue)
 {
@@ -40,16 +37,8 @@ selection_of(const Request &request, const std::string &queue)
 	for (const auto &[name, value] : request.url.parameters)
 		if (!value.empty())
 			given.try_emplace(name, value);
-	if (const OptionalText text = request.text("search"))
-	{
-		queries::MessageSelection search;
-
-		search.add_search(*text);
-		for (const char *name : content_filters)
-			given.erase(name);
-		given[search.containing ? "containing" : "matching"] =
-			search.containing ? *search.containing : *search.matching;
-	}
+	for (const auto &[name, value] : given)
+		request.mask.check(name, value);
 	return {queue, given};
 }
 
@@ -61,27 +50,21 @@ with_selection(Url url, const DeadSelection &selection)
 	return url;
 }
 
-/* With the search as it was typed. */
 Url
-page_of(const Request &request, const DeadSelection &selection)
+page_of(const DeadSelection &selection)
 {
-	Url url = with_selection(Url("/dead", {{"search", request.text("search")}}), selection);
-
-	if (request.text("search"))
-		for (const char *name : content_filters)
-			url = url.with(name, {});
-	return url;
+	return with_selection(Url("/dead"), selection);
 }
 
 /* The links to look at a selection, to retry it and to discard it. */
 void
-add_links(Data &data, const Request &request, const DeadSelection &selection)
+add_links(Data &data, Request &request, const DeadSelection &selection)
 {
 	const OptionalText all = selection.filters.empty() ? OptionalText("yes") : std::nullopt;
 
-	data["url"] = page_of(request, selection);
+	data["url"] = page_of(selection);
 	for (const auto &[field, action] : {std::pair("retry", "retry-dead"), std::pair("discard", "discard-dead")})
-		data[field] = request.is_read_only
+		data[field] = !request.may(action, selection.queue)
 						  ? Data()
 						  : Data(with_selection(Url("/action", {{"do", action}, {"all", all}}), selection)
 									 .with("back", request.url.with("after", {}).target()));
@@ -110,7 +93,7 @@ add_causes(Data &part, Request &request, const DeadSelection &selection, int max
 		DeadSelection narrower = selection;
 		Data &row = part["causes"].add({{"cause", cause["cause"]},
 										{"count", count_of(cause["count"])},
-										{"share", std::max<std::int64_t>(2, cause["count"].integer() * 100 / largest)},
+										{"share", share_of(cause["count"].integer(), largest)},
 										{"first", time_of(cause["first_dead_at"])},
 										{"last", time_of(cause["last_dead_at"])}});
 
@@ -118,14 +101,15 @@ add_causes(Data &part, Request &request, const DeadSelection &selection, int max
 			narrower.filters["cause"] = cause["cause"].text();
 		add_links(row, request, narrower);
 		if (cause["cause"].is_null())
-			row["url"] = page_of(request, selection).with("causes", "all");
+			row["url"] = page_of(selection).with("causes", "all");
 	}
 	is_partial |= request.db().is_before_1_2() && total == queries::most_listed_dead;
 	part["total"] = human_count(total) + (is_partial ? "+" : "");
-	part["has_causes"] = total > 0;
+	part["tone"] = "dead";
+	part["has_causes"] = total > 0 && !request.mask.hides_causes();
 	part["is_partial"] = is_partial;
 	part["count_all"] = max_examined < INT32_MAX && !request.db().is_before_1_2()
-							? Data(page_of(request, selection).with("causes", "all"))
+							? Data(page_of(selection).with("causes", "all"))
 							: Data();
 	return total;
 }
@@ -136,8 +120,9 @@ add_letters(Data &part, Request &request, const DeadSelection &selection)
 	/* Python names its exception last, so read as much of an error as the server does for its cause */
 	const Result letters = request.db().run(
 		Statement("SELECT dead_id, message_id, consumer_group, partition, timer_key, attempts, dead_at, resume_after, "
-				  "left(error, 65536) AS error, " TASK_NAME_SQL
-				  " || left(message::text, 300) AS message, octet_length(payload) AS bytes ")
+				  "left(error, 65536) AS error, ")
+			.append(queries::brief_content(request.db()))
+			.sql(" ")
 			.append(selection.page(request.db(), request.text("after"), letters_per_page + 1)));
 	const bool can_correct = !request.db().is_before_1_2();
 
@@ -148,6 +133,7 @@ add_letters(Data &part, Request &request, const DeadSelection &selection)
 
 		if (!id || i == letters_per_page)
 		{
+			part["stopped_early"] = !id;
 			part["next"] = request.url.with("after", (id ? letters[i - 1] : letter)["resume_after"].text());
 			break;
 		}
@@ -162,7 +148,8 @@ add_letters(Data &part, Request &request, const DeadSelection &selection)
 			 {"timer", letter["timer_key"]},
 			 {"error", abridged(letter["error"].view(), longest_error)},
 			 {"summary", abridged(error_headline(letter["error"].view()), longest_error)},
-			 {"message", excerpt_of(letter)},
+			 {"type", letter["type"]},
+			 {"arguments", letter["_arguments"]},
 			 {"retry", request.action("retry-dead", {{"queue", selection.queue}, {"id", id}})},
 			 {"correct", can_correct || !letter["consumer_group"].is_null()
 							 ? request.action("correct", {{"queue", selection.queue}, {"id", id}})
@@ -185,12 +172,12 @@ show_queue(Request &request, const std::string &queue)
 				 {"back", Data::exact(request.url.target())},
 				 {"ndjson", with_selection(Url("/dead/download"), selection).with("format", "ndjson")},
 				 {"csv", with_selection(Url("/dead/download"), selection).with("format", "csv")}};
-	const Url here = page_of(request, selection);
+	const Url here = page_of(selection);
 	bool has_letters = true;
 
 	add_links(data, request, selection);
 	for (const auto &[name, value] : here.parameters)
-		if (name == "error" || name == "search")
+		if (name == "error" || name == "search" || name == "type")
 			data["typed_" + name] = Data::exact(value);
 		else if (name != "queue")
 			data["filters"].add({{"name", name},
@@ -198,7 +185,7 @@ show_queue(Request &request, const std::string &queue)
 								 {"exact", Data::exact(value)},
 								 {"without", request.url.with(name, {}).with("after", {})}});
 	/* without the right, or the queue, there is nothing to show */
-	needing_right("admin", [&] {
+	needing_right("reader", [&] {
 		request.db().run(Statement("SELECT FROM queen.list_dead(").value(queue).sql(", max_rows => 1)"));
 	});
 	request.part(data["grouped"], [&](Data &part) {
@@ -219,7 +206,7 @@ dead_page(Request &request)
 	const int first = static_cast<int>(request.integer("from", 0, 0, INT32_MAX - dead_queues_per_page));
 	Result queues;
 
-	needing_right("admin", [&] { queues = queries::queues_with_dead_letters(request.db()); });
+	needing_right("reader", [&] { queues = queries::queues_with_dead_letters(request.db()); });
 
 	Data data = {{"is_empty", queues.empty()}, {"queue_count", counted(queues.size(), "queue")}};
 
@@ -261,10 +248,11 @@ download(Request &request)
 	if (!is_csv && format != "ndjson")
 		throw UsageError("invalid format \"" + format + "\"", "Valid formats are ndjson and csv.");
 	/* now an error can still become a page */
-	needing_right("admin", [&] { request.db().run(Statement("SELECT ").append(selection.page(request.db(), {}, 1))); });
+	needing_right("reader",
+				  [&] { request.db().run(Statement("SELECT ").append(selection.page(request.db(), {}, 1))); });
 	/* a file cannot carry a warning */
 	request.db().require_all_nodes("a download");
-	return Response::download(file_name_for(selection.queue, format),
+	return Response::download(file_name_for((request.mask.is_on() ? "masked-" : "") + selection.queue, format),
 							  is_csv ? "text/csv; charset=utf-8" : "application/x-ndjson",
 							  [&request, selection, is_csv](const Response::Write &write) {
 								  RowPrinter printer(is_csv ? RowFormat::csv : RowFormat::ndjson);

@@ -8,6 +8,7 @@
 #include "base/text.h"
 #include "output/units.h"
 #include "output/values.h"
+#include "queries/search.h"
 #include "queries/messages.h"
 #include "queries/waits.h"
 #include "ui/figures.h"
@@ -135,7 +136,7 @@ fill_timeline(Connection &db, Data &timeline, const Row &job)
 
 /* The button beside the explanation. */
 Data
-remedy_of(const Request &request, Remedy remedy, const Row &job)
+remedy_of(Request &request, Remedy remedy, const Row &job)
 {
 	const std::string queue = job["queue"].text();
 	const auto button = [](const char *label, const Data &url) {
@@ -153,7 +154,7 @@ remedy_of(const Request &request, Remedy remedy, const Row &job)
 			return button("Change the key's limit",
 						  request.action("limit", {{"queue", queue}, {"key", job["key"].text()}}));
 		case Remedy::see_workers:
-			return button("See the workers", Url("/queue", {{"name", queue}}));
+			return button("See the workers", Url("/workers", {{"queue", queue}}));
 		case Remedy::see_status:
 			return button("See the overview", Url("/"));
 		default:
@@ -192,6 +193,7 @@ fill_job(Request &request, Data &data, const Row &job)
 	data["correct"] = action(can_change, "correct");
 	data["cancel"] = action(can_change || state == "running", is_dead ? "discard-dead" : "cancel-job");
 	data["is_letter"] = is_dead;
+	data["shown_arguments"] = json_of(job["arguments"]);
 	data["shown_result"] = json_of(job["result"]);
 	data["took"] = duration_of(job["duration"]);
 	fill_timeline(request.db(), data["timeline"], job);
@@ -238,7 +240,7 @@ fill_groups(Request &request, Data &groups, const Row &message)
 
 /* A timer of a log, or a dead letter whose message the log no longer has. */
 void
-fill_outside_log(const Request &request, Data &data, const Row &row)
+fill_outside_log(Request &request, Data &data, const Row &row)
 {
 	const std::string queue = row["queue"].text();
 	const bool is_dead = row["state"].view() == "dead";
@@ -312,7 +314,9 @@ message_page(Request &request)
 		if (row[i].view().size() < most_text)
 			data["found"][found->result.column_name(i)] = row[i];
 	data["noun"] = is_job ? "Job" : "Message";
-	data["short_id"] = id.substr(id.size() - 8);
+	data["short_id"] = short_id(row["message_id"].text());
+	if (is_job && !row["type"].is_null() && !request.db().is_before_1_3())
+		data["type_page"] = Url("/type", {{"queue", queue}, {"name", row["type"].text()}});
 	data["siblings"] =
 		Url("/messages", {{"queue", queue}, {is_job ? "key" : "partition", row[is_job ? "key" : "partition"].text()}});
 	fill_content(request, data, row);

@@ -4,9 +4,12 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/text.h"
 #include "output/units.h"
 #include "queries/messages.h"
+#include "queries/search.h"
 #include "ui/figures.h"
+#include "ui/type_figures.h"
 
 namespace queen::cli::ui
 {
@@ -29,7 +32,10 @@ constexpr int examined_per_call = 100'000;
 constexpr std::int64_t few_messages = 20'000;
 constexpr size_t few_queues = 100;
 
-constexpr const char *filters[] = {"search", "id", "key", "partition", "error"};
+constexpr int queues_with_causes = 4;
+constexpr size_t longest_headline = 500;
+
+constexpr const char *filters[] = {"search", "id", "type", "cause", "key", "partition", "error"};
 
 using Counts = std::map<std::string, std::optional<std::int64_t>>;
 
@@ -48,6 +54,7 @@ class Search
 	void fill_tabs(Data &data);
 	void fill_rows(Data &data);
 	void fill_actions(Data &data) const;
+	void fill_causes(Data &cards) const;
 
   private:
 	Counts exact_counts();
@@ -67,12 +74,17 @@ class Search
 	Time::time_point deadline_;
 	int shown_ = 0;
 	bool lacks_right_ = false;
+	bool is_incomplete_ = false; /* in one of all queues */
 };
 
 Search::Search(Request &request)
 	: request_(request), db_(request.db()), queue_(request.text("queue")), queues_(queue_names(db_, queue_))
 {
 	is_filtered_ = std::ranges::any_of(filters, [&](const char *name) { return request.text(name).has_value(); });
+	for (const char *name : {"error", "cause"})
+		request.mask.check(name, request.text(name).value_or(""));
+	selection_.type = request.text("type");
+	selection_.cause = request.text("cause");
 	selection_.key = request.text("key");
 	selection_.partition = request.text("partition");
 	selection_.error = request.text("error");
@@ -80,8 +92,16 @@ Search::Search(Request &request)
 		selection_.add_states(*state);
 	if (const OptionalText id = request.text("id"))
 		selection_.ids = {*id};
-	if (const OptionalText text = request.text("search"))
-		add_search_or_id(db_, queue_, selection_, *text);
+
+	const std::string text = request.text("search").value_or("");
+
+	if (request.mask.is_on() && (is_uuid(text) || is_short_id(text)))
+		selection_.ids = {text};
+	else if (!text.empty())
+	{
+		request.mask.check("search", text);
+		add_search_or_id(db_, queue_, selection_, text);
+	}
 }
 
 Url
@@ -170,6 +190,8 @@ Search::fill_tabs(Data &data)
 			data["collected_at"] = {};
 		}
 	data["tabs"].add({{"label", "All"}, {"url", first_page().with("state", {})}, {"current", !current}, {"count", ""}});
+	if (current == failed_states)
+		data["tabs"].add({{"label", "Retrying or dead"}, {"url", first_page()}, {"current", true}, {"count", ""}});
 	for (std::string state : message_states)
 	{
 		const std::optional<std::int64_t> count = counts[state];
@@ -197,10 +219,13 @@ Search::add_row(Data &rows, const Row &row, Source source)
 	const bool is_dead = state == "dead";
 	const bool can_run = is_job && (state == "scheduled" || state == "retrying");
 	const bool can_cancel = is_job && is_unfinished(state) && !is_dead;
+	/* that column has more of the error, and Python names its exception last */
+	const Cell error = row[is_dead || state == "retrying" ? "_why" : "last_error"];
 	Data &item = rows.add({
 		{"url", Url("/message", {{"queue", queue}, {"id", id}, {"partition", row["partition"].optional()}})},
-		/* ids begin with their time, so their ends tell them apart */
-		{"short_id", id.substr(id.size() - 8)},
+		{"short_id", short_id(id)},
+		{"arguments", row["_arguments"]},
+		{"last_error", row["last_error"].is_null() ? "" : abridged(error_headline(error.view()), longest_headline)},
 		{"queue_url", first_page().with("queue", queue)},
 		{"took", duration_of(row["duration"])},
 		{"tries", row["attempts"].integer() > 1 ? counted(row["attempts"].integer(), "attempt") : ""},
@@ -211,7 +236,7 @@ Search::add_row(Data &rows, const Row &row, Source source)
 	});
 
 	for (const char *column : {"queue", "message_id", "state", "key", "partition", "msg_offset", "consumer_group",
-							   "created_at", "wait_detail", "wait_until", "last_error", "_content"})
+							   "created_at", "wait_detail", "wait_until", "type"})
 		item[column] = row[column];
 	shown_++;
 }
@@ -260,6 +285,7 @@ Search::read_all_queues(Data &data)
 	for (const QueueName &queue : queues_)
 	{
 		bool has_more = false;
+		bool has_stopped = false;
 
 		if (after && queue.name <= *after)
 			continue;
@@ -270,9 +296,13 @@ Search::read_all_queues(Data &data)
 			for (const Row &row : page.rows)
 				add_row(data["rows"], row, part.source);
 			has_more |= page.after.has_value();
+			has_stopped |= page.stopped_early;
 		}
+		is_incomplete_ |= has_stopped;
 		if (has_more)
-			data["rows"].add({{"more", first_page().with("queue", queue.name)}, {"queue", queue.name}});
+			data["rows"].add({{"more", first_page().with("queue", queue.name)},
+							  {"queue", queue.name},
+							  {"has_stopped", has_stopped}});
 		if ((shown_ >= page_rows || Time::now() > deadline_) && &queue != &queues_.back())
 		{
 			data["next"] = request_.url.with("after", queue.name);
@@ -291,7 +321,7 @@ Search::fill_rows(Data &data)
 		read_all_queues(data);
 	data["has_rows"] = !data["rows"].empty();
 	data["shown"] = human_count(shown_);
-	data["stopped_early"] = !data["next"].empty() && shown_ < page_rows;
+	data["stopped_early"] = is_incomplete_ || (!data["next"].empty() && shown_ < page_rows);
 	data["first"] = request_.text("after") || request_.text("part") ? Data(first_page()) : Data();
 	data["lacks_right"] = lacks_right_;
 	data["no_queues"] = queues_.empty();
@@ -314,8 +344,9 @@ Search::fill_actions(Data &data) const
 										{"key", selection_.key},
 										{"partition", selection_.partition},
 										{"error", selection_.error},
-										{"containing", selection_.containing},
-										{"matching", selection_.matching},
+										{"type", selection_.type},
+										{"cause", selection_.cause},
+										{"search", request_.text("search")},
 										{"all", is_filtered_ || states ? OptionalText() : "yes"}});
 	};
 
@@ -331,6 +362,27 @@ Search::fill_actions(Data &data) const
 	data["has_actions"] = !data["retry_all"].empty() || !data["cancel_all"].empty();
 }
 
+/* The causes know no other filter than the type, and must not count what the list leaves out. */
+void
+Search::fill_causes(Data &cards) const
+{
+	const OptionalText state = request_.text("state");
+	const auto narrows = [&](const char *name) { return name != std::string_view("type") && request_.text(name); };
+
+	if (db_.is_before_1_3() || !state || request_.text("after") || std::ranges::any_of(filters, narrows))
+		return;
+	if (queue_ && !queues_[0].is_log)
+		for (const char *failed : {"retrying", "dead"})
+			if (selection_.has_state(failed))
+				add_cause_card(cards, request_, {*queue_, selection_.type, failed});
+	if (!queue_ && state == "retrying")
+		for (const Row row :
+			 db_.run(Statement("SELECT queue FROM queen.describe_queues() WHERE kind = 'work' AND retrying > 0 "
+							   "ORDER BY retrying DESC, queue LIMIT ")
+						 .value(queues_with_causes)))
+			add_cause_card(cards, request_, {row["queue"].text(), selection_.type, "retrying"});
+}
+
 Response
 messages_page(Request &request)
 {
@@ -340,6 +392,11 @@ messages_page(Request &request)
 				 {"chosen_state", request.text("state")},
 				 {"queue_page", Url("/queue", {{"name", queue}})},
 				 {"everywhere", request.url.with("queue", {}).with("part", {}).with("after", {})},
+				 {"type_page", queue && request.text("type")
+								   ? Data(Url("/type", {{"queue", queue}, {"name", request.text("type")}}))
+								   : Data()},
+				 {"chosen_type", request.text("type")},
+				 {"has_rare_filter", request.text("key") || request.text("partition") || request.text("error")},
 				 {"unfiltered", Url("/messages", {{"queue", queue}})}};
 
 	for (const char *name : filters)
@@ -353,10 +410,21 @@ messages_page(Request &request)
 		search.fill_rows(list);
 		search.fill_tabs(list);
 		search.fill_actions(list);
+		search.fill_causes(data["cause_cards"]);
 		for (const Row row : request.db().run(
 				 Statement("SELECT queue FROM queen.describe_queues() LIMIT ").value(std::int64_t{most_suggestions})))
 			data["suggestions"].add({{"name", row["queue"]}});
 	});
+
+	Data ignored;
+
+	/* a consumer may not read the statistics */
+	if (!request.db().is_before_1_3() && request.has_right("stat_job_types", queue))
+		request.part(ignored, [&](Data &) {
+			for (const Row row :
+				 job_types(request.db(), {.queue = queue, .order_by = "completed", .max_rows = page_rows}))
+				data["type_suggestions"].add({{"name", row["type"].optional().value_or(no_type)}});
+		});
 	return Response::page("messages", queue ? "Messages of " + *queue : "Messages", data);
 }
 

@@ -3,8 +3,11 @@
  *
  * It must cost the same with any number of queues, jobs and partitions, so it asks for sums and for the first few of a list.
  */
+#include <algorithm>
+
 #include "output/units.h"
 #include "ui/figures.h"
+#include "ui/type_figures.h"
 
 namespace queen::cli::ui
 {
@@ -15,9 +18,40 @@ namespace
 constexpr int busiest_queues = 8;
 constexpr int unattended_queues = 3;
 
-Data
-totals_of(Row sum)
+/* So many more are read, in case they are Celery's own. */
+constexpr int spare_queues = 8;
+
+/* Celery's heartbeats, commands and replies succeed whatever becomes of its tasks. */
+bool
+is_internal(Row queue)
 {
+	constexpr std::string_view names[] = {"celery.answers", "celery.bindings", "celery.replies",
+										  "celery.revoked", "celery.started",  "celery.exchange.celeryev"};
+	const std::string_view name = queue["queue"].view();
+
+	return std::ranges::count(names, name) > 0 || (name.starts_with("celery.exchange.") && name.ends_with(".pidbox"));
+}
+
+Result
+throughput_of(Connection &db, const std::vector<Row> &internal)
+{
+	std::vector<std::string> names(internal.size());
+
+	std::ranges::transform(internal, names.begin(), [](Row queue) { return queue["queue"].text(); });
+	return db.run(Statement("SELECT t.* FROM unnest(").array(names).sql("::text[]) q, queen.throughput(q) t"));
+}
+
+Data
+totals_of(Row sum, const std::vector<Row> &internal)
+{
+	const auto rate = [&](const char *column) {
+		double left_out = 0;
+
+		for (const Row queue : internal)
+			left_out += queue[column].number();
+		return rate_of(sum[column], left_out);
+	};
+
 	return {{"queues", counted(sum["queues"].integer(), "queue")},
 			{"workers", workers_of(sum["consumers"])},
 			{"paused", sum["paused"].integer() > 0 ? count_of(sum["paused"]) : Data()},
@@ -28,23 +62,27 @@ totals_of(Row sum)
 			{"retrying", count_of(sum["retrying"])},
 			{"dead", count_of(sum["dead"])},
 			{"has_dead", sum["dead"].integer() > 0},
-			{"added_rate", rate_of(sum["added_rate"])},
-			{"completed_rate", rate_of(sum["completed_rate"])},
+			{"added_rate", rate("added_rate")},
+			{"completed_rate", rate("completed_rate")},
 			{"failed_rate", rate_of(sum["failed_rate"])},
 			{"collected", time_of(sum["collected_at"])}};
 }
 
 void
-add_statistics(Data &data, Request &request)
+add_statistics(Data &data, Request &request, const Result &busiest)
 {
 	Connection &db = request.db();
+	std::vector<Row> internal;
 
+	for (const Row queue : busiest)
+		if (is_internal(queue))
+			internal.push_back(queue);
 	request.part(data["totals"], [&](Data &part) {
 		const Result sum = queries::queue_totals(db);
 
 		if (sum[0]["queues"].is_null())
 			return;
-		part["sum"] = totals_of(sum[0]);
+		part["sum"] = totals_of(sum[0], internal);
 		data["is_outdated"] = is_outdated(request, sum[0]["collected_at"]);
 		if (sum[0]["unattended"].integer() == 0)
 			return;
@@ -57,7 +95,7 @@ add_statistics(Data &data, Request &request)
 				 [&](Data &part) { part["is_well"] = add_findings(part, request, std::nullopt) == 0; });
 	request.part(data["throughput"], [&](Data &part) {
 		part["is_shown"] = true;
-		add_charts(part, queries::total_throughput(db), 1);
+		add_charts(part, queries::total_throughput(db), 1, {throughput_of(db, internal), discarded_jobs(db, {})});
 	});
 }
 
@@ -66,20 +104,21 @@ overview_page(Request &request)
 {
 	Data data = {{"create", request.action("create-queue")}};
 	bool has_statistics = false;
+	Queues queues = {Result()};
 
 	request.part(data["busiest"], [&](Data &part) {
-		Queues queues = find_queues(request.db(), {.order_by = "rate", .max_rows = busiest_queues});
+		queues = find_queues(request.db(), {.order_by = "rate", .max_rows = busiest_queues + spare_queues});
 
 		/* Only the order of names has the queues that no collection has seen. */
 		if (queues.rows.empty())
-			queues = find_queues(request.db(), {.max_rows = busiest_queues});
-		part = queue_table(request, queues, busiest_queues);
+			queues = find_queues(request.db(), {.max_rows = busiest_queues + spare_queues});
+		part = queue_table(request, queues, busiest_queues, is_internal);
 		data["is_empty"] = queues.rows.empty();
 		data["handicap"] = queues.handicap ? Data{{"problem", *queues.handicap}} : Data();
 		has_statistics = !queues.handicap;
 	});
 	if (has_statistics)
-		add_statistics(data, request);
+		add_statistics(data, request, queues.rows);
 	return Response::page("overview", "Overview", data);
 }
 

@@ -1,7 +1,8 @@
 /*
  * queue.cpp: the page of one queue, of either kind.
  *
- * It must cost the same with any number of queues, jobs and partitions. Only where there are no statistics does it count.
+ * It must cost the same with any number of queues, jobs and partitions. Only where there are no statistics does it count,
+ * and only the list of workers reads leases.
  */
 #include <fmt/format.h>
 
@@ -11,6 +12,8 @@
 #include "output/units.h"
 #include "output/values.h"
 #include "ui/figures.h"
+#include "ui/type_figures.h"
+#include "ui/worker_tables.h"
 
 namespace queen::cli::ui
 {
@@ -19,6 +22,7 @@ namespace
 {
 
 constexpr int listed_rows = 20;
+constexpr int listed_types = 10;
 constexpr int most_rows = 1000;
 
 /* With more partitions times groups, queen.list_blocked returns only the worst of each group. */
@@ -52,6 +56,7 @@ class QueuePage
 	void add_limits(Data &part);
 	void add_key_limits(Data &part);
 	void add_workers(Data &part);
+	void add_types(Data &part);
 	void add_options(Data &part);
 
 	int rows_of(const char *list) const;
@@ -123,7 +128,7 @@ QueuePage::add_history(Data &part, const Period &period)
 						   .named("period", period.label)
 						   .named("step", fmt::format("{} minutes", period.step_minutes))
 						   .sql(")")),
-			   period.step_minutes);
+			   period.step_minutes, {is_log_ ? Result() : discarded_jobs(db_, name_)});
 }
 
 void
@@ -238,17 +243,15 @@ void
 QueuePage::add_workers(Data &part)
 {
 	part["is_unknown"] = queue_["consumers"].is_null();
-	add_rows(part, "workers", queries::workers_of(db_, name_, rows_of("workers") + 1), [&](Row row) -> Data {
-		return {{"application", row["application_name"]},
-				{"pid", row["pid"]},
-				{"node", db_.spans_cluster() ? row["node"] : Data()},
-				{"worker_role", row["role"]},
-				{"group", row["consumer_group"]},
-				{"state", row["state"]},
-				{"held", count_of(row["held"])},
-				{"taken", count_of(row["taken"])},
-				{"last_take", time_of(row["last_take"])}};
-	});
+	part["details_url"] = Url("/workers", {{"queue", name_}});
+	add_worker_tables(part, request_, name_, listed_rows);
+}
+
+void
+QueuePage::add_types(Data &part)
+{
+	part["list_url"] = Url("/types", {{"queue", name_}});
+	add_type_table(part, db_, {.queue = name_, .max_rows = listed_types});
 }
 
 void
@@ -314,6 +317,8 @@ QueuePage::data(const Period &period)
 
 	request_.part(data["attention"], [&](Data &into) { add_findings(into, request_, name_); });
 	request_.part(data["history"], [&](Data &into) { add_history(into, period); });
+	if (!is_log_ && !db_.is_before_1_3())
+		part("types", &QueuePage::add_types);
 	part("sessions", &QueuePage::add_workers);
 	part("limits", &QueuePage::add_limits);
 	if (!is_log_)

@@ -3,8 +3,8 @@
  */
 #include "actions/action.h"
 #include "output/values.h"
+#include "queries/job_types.h"
 #include "queries/managed_queues.h"
-#include "queries/messages.h"
 #include "ui/figures.h"
 
 namespace queen::cli::ui
@@ -16,9 +16,6 @@ namespace
 constexpr int rows_per_page = 50;
 constexpr int queues_per_page = 10;
 constexpr int timers_per_queue = 5;
-
-constexpr Sql content_columns =
-	TASK_NAME_SQL " || left(message::text, 200) AS message, octet_length(payload) AS bytes ";
 
 /* A job that was postponed is scheduled without being a timer. */
 constexpr Sql or_has_postponed_jobs = " OR CASE WHEN kind = 'work' THEN EXISTS "
@@ -42,8 +39,8 @@ find_rules(Request &request, const OptionalText &queue)
 	const OptionalText after_queue = queue ? queue : request.text("rules_queue");
 	const auto query = [&](const Statement &queues) {
 		return Statement("SELECT queue, timer_key, cron, timezone, next_at, last_at, last_error, ")
-			.sql(content_columns)
-			.sql("FROM (SELECT queue FROM ")
+			.append(queries::brief_content(request.db()))
+			.sql(" FROM (SELECT queue FROM ")
 			.append(queues)
 			.sql(" WHERE queue COLLATE \"C\" >= ")
 			.value(after_queue.value_or(""))
@@ -85,7 +82,8 @@ add_rules(Data &part, Request &request, const OptionalText &queue)
 						  {"due", time_of(rule["next_at"])},
 						  {"last", time_of(rule["last_at"])},
 						  {"error", rule["last_error"]},
-						  {"content", excerpt_of(rule)},
+						  {"type", rule["type"]},
+						  {"arguments", rule["_arguments"]},
 						  {"run", request.action("run-cron", {{"queue", name}, {"timer", key}})},
 						  {"remove", request.action("remove-cron", {{"queue", name}, {"timer", key}})}});
 		if (i + 1 == rows_per_page && rules.size() > rows_per_page)
@@ -97,14 +95,15 @@ add_rules(Data &part, Request &request, const OptionalText &queue)
 
 /* Only for the jobs of a work queue does SQL have the order of time. */
 Statement
-timers_query(const std::string &queue, bool as_jobs, const OptionalText &key, const OptionalText &after, int max_rows)
+timers_query(Connection &db, const std::string &queue, bool as_jobs, const OptionalText &key, const OptionalText &after,
+			 int max_rows)
 {
 	if (as_jobs)
 		return Statement("SELECT timer_key, message_id, run_at AS deliver_at, resume_after, NULL AS partition, "
 						 "CASE WHEN wait_reason = 'timer_failed' THEN last_error END AS last_error, "
 						 "headers ? 'queen_cron' AND timer_key IS NOT NULL AS is_of_rule, ")
-			.sql(content_columns)
-			.sql("FROM queen.list_jobs(")
+			.append(queries::brief_content(db))
+			.sql(" FROM queen.list_jobs(")
 			.value(queue)
 			.sql(", 'scheduled'")
 			.named("after", after)
@@ -113,11 +112,11 @@ timers_query(const std::string &queue, bool as_jobs, const OptionalText &key, co
 
 	Statement query = Statement("SELECT t.timer_key, t.message_id, t.deliver_at, t.timer_key AS resume_after, "
 								"nullif(t.partition, 'Default') AS partition, t.last_error, false AS is_of_rule, ")
-						  .sql(content_columns);
+						  .append(queries::brief_content(db));
 
 	if (key)
-		return query.sql("FROM queen.peek_timer(").value(queue).sql(", ").value(*key).sql(") t");
-	return query.sql("FROM queen.list_timers(")
+		return query.sql(" FROM queen.peek_timer(").value(queue).sql(", ").value(*key).sql(") t");
+	return query.sql(" FROM queen.list_timers(")
 		.value(queue)
 		.named("after_key", after)
 		.named("max_rows", max_rows)
@@ -127,7 +126,7 @@ timers_query(const std::string &queue, bool as_jobs, const OptionalText &key, co
 }
 
 Data
-timer_row(const Request &request, const std::string &queue, const Row &timer, bool as_job)
+timer_row(Request &request, const std::string &queue, const Row &timer, bool as_job)
 {
 	const std::string id = timer["message_id"].text();
 	const OptionalText key = timer["timer_key"].optional();
@@ -140,7 +139,8 @@ timer_row(const Request &request, const std::string &queue, const Row &timer, bo
 			{"is_late", seconds_since(timer["deliver_at"].view()) > 60},
 			{"partition", timer["partition"]},
 			{"error", timer["last_error"]},
-			{"content", excerpt_of(timer)},
+			{"type", timer["type"]},
+			{"arguments", timer["_arguments"]},
 			{"run", as_job ? request.action("run-job", {{"queue", queue}, {"id", id}})
 						   : request.action("run-timer", {{"queue", queue}, {"timer", key}})},
 			{"cancel", as_job ? request.action("cancel-job", {{"queue", queue}, {"id", id}})
@@ -153,7 +153,8 @@ add_timers(Data &part, Request &request, const std::string &queue, bool is_work,
 {
 	const OptionalText key = request.text("key");
 	const bool as_jobs = is_work && !key && !request.db().is_before_1_2();
-	const Result timers = request.db().run(timers_query(queue, as_jobs, key, request.text("after"), max_rows + 1));
+	const Result timers =
+		request.db().run(timers_query(request.db(), queue, as_jobs, key, request.text("after"), max_rows + 1));
 
 	part["is_by_time"] = as_jobs;
 	for (int i = 0; i < timers.size(); i++)
@@ -223,7 +224,7 @@ schedules_page(Request &request)
 	const OptionalText queue = request.text("queue");
 	Data data = {{"queue", queue}};
 	const auto part = [&](const char *name, const std::function<void(Data &)> &fill) {
-		request.part(data[name], [&](Data &target) { needing_right("admin", [&] { fill(target); }); });
+		request.part(data[name], [&](Data &target) { needing_right("reader", [&] { fill(target); }); });
 	};
 
 	part("rules", [&](Data &rules) { add_rules(rules, request, queue); });

@@ -1,0 +1,243 @@
+/*
+ * mask.cpp: keeps arguments from the browser. See mask.h.
+ *
+ * A list has only the beginning of each message, which no JSON parser accepts, so the text is scanned here.
+ */
+#include "ui/mask.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/text.h"
+#include "output/values.h"
+#include "ui/http.h"
+
+namespace queen::cli::ui
+{
+
+namespace
+{
+
+constexpr const char *masked_text = "[masked]";
+constexpr const char *masked_json = "\"[masked]\"";
+constexpr size_t error_bytes_for_cause = 64 * 1024;
+
+bool
+is_one_of(std::string_view word, std::initializer_list<std::string_view> words)
+{
+	return std::ranges::find(words, word) != words.end();
+}
+
+std::string
+in_lower_case(std::string_view text)
+{
+	std::string lower(text);
+
+	std::ranges::transform(lower, lower.begin(), [](unsigned char byte) { return std::tolower(byte); });
+	return lower;
+}
+
+/* The string, word or sign with which a text begins. */
+std::string_view
+first_token(std::string_view json)
+{
+	size_t end = 1;
+
+	if (!json.starts_with('"'))
+		return json.substr(0, std::max(end, json.find_first_of("{}[],:\" \t\r\n")));
+	while (end < json.size() && json[end] != '"')
+		end += json[end] == '\\' ? 2 : 1;
+	return json.substr(0, end + 1);
+}
+
+std::string_view
+first_value(std::string_view json)
+{
+	size_t end = 0;
+
+	for (int depth = 0; end < json.size() && (end == 0 || depth > 0);)
+	{
+		depth += json[end] == '{' || json[end] == '[' ? 1 : json[end] == '}' || json[end] == ']' ? -1 : 0;
+		end += first_token(json.substr(end)).size();
+	}
+	return json.substr(0, end);
+}
+
+/*
+ * Replaces the values that is_hidden picks. It gets the name of the value's field in lower case, and its first token.
+ * Whatever the server would not write for a jsonb value, such as the bytes of a payload, is replaced as a whole.
+ */
+std::string
+replace_values(std::string_view json, const std::function<bool(const std::string &, std::string_view)> &is_hidden)
+{
+	std::string out;
+	std::string field;
+
+	while (!json.empty())
+	{
+		std::string_view token = first_token(json);
+		const bool is_key = token[0] == '"' && json.substr(token.size()).starts_with(": ");
+
+		if (is_key)
+		{
+			field = in_lower_case(token.substr(1, token.size() - 2));
+			out += token = json.substr(0, token.size() + 2);
+		}
+		else if (is_one_of(token, {"}", "]", ",", " "}))
+			out += token;
+		else if (is_hidden(std::exchange(field, ""), token))
+		{
+			token = first_value(json);
+			out += masked_json;
+		}
+		else if (token[0] == '"' || is_one_of(token, {"{", "[", "true", "false", "null"}) ||
+				 token.find_first_not_of("-.0123456789") == std::string_view::npos)
+			out += token;
+		else
+			return token.size() == json.size() && !out.empty() ? out + "..." : masked_json;
+		json.remove_prefix(token.size());
+	}
+	return out;
+}
+
+/* Frameworks repeat the arguments there, in any notation. */
+std::string
+masked_headers(std::string_view json)
+{
+	bool is_outermost = true;
+
+	return replace_values(json, [&](const std::string &field, std::string_view token) {
+		if (std::exchange(is_outermost, false))
+			return token != "{";
+		return !is_one_of(field, {"queen_type", "queen_key", "queen_cron", "queen_producer", "traceparent"});
+	});
+}
+
+void
+overwrite(const Result &result, int row, int column, std::string text)
+{
+	if (PQsetvalue(const_cast<PGresult *>(result.get()), row, column, text.data(), static_cast<int>(text.size())) == 0)
+		throw std::bad_alloc();
+}
+
+void
+rewrite_column(const Result &result, int column, const std::function<std::string(std::string_view)> &rewrite)
+{
+	for (int row = 0; row < result.size(); row++)
+		if (!result[row][column].is_null())
+			overwrite(result, row, column, rewrite(result[row][column].view()));
+}
+
+/* Errors tend to quote arguments. A cause has a question mark for each value. */
+void
+reduce_to_causes(Connection &db, const Result &result, int column)
+{
+	std::vector<std::string> errors;
+
+	rewrite_column(result, column, [&](std::string_view error) {
+		errors.push_back(abridged(error, error_bytes_for_cause));
+		return masked_text;
+	});
+	if (errors.empty() || db.is_before_1_3())
+		return;
+
+	/* the quotes keep the call on a proxy */
+	const Result causes =
+		db.run(Statement("SELECT \"queen\".error_cause(e) AS cause FROM unnest(").array(errors).sql("::text[]) e"));
+	int next = 0;
+
+	rewrite_column(result, column, [&](std::string_view) { return causes[next++][0].text(); });
+}
+
+} // namespace
+
+Mask::Mask(std::string_view what)
+{
+	for (size_t at = 0, end = 0; end != std::string_view::npos; at = end + 1)
+	{
+		end = what.find(',', at);
+
+		std::string name = in_lower_case(what.substr(at, end - at));
+
+		name.erase(name.find_last_not_of(' ') + 1);
+		name.erase(0, name.find_first_not_of(' '));
+		/* a pattern would match nothing, and so mask nothing */
+		if (name.empty() || name.find_first_of("*?|\"\\") != std::string::npos)
+			throw UsageError(
+				"invalid value \"" + std::string(what) + "\" for option --mask",
+				"It must be \"all\", \"errors\", or parts of the names of fields, such as passw,token,email.");
+		/* lists show the arguments without the names of the frameworks' fields that hold them */
+		is_total_ |= name == "all" || std::string_view("arguments,kwargs").find(name) != std::string_view::npos;
+		names_.push_back(name);
+	}
+}
+
+bool
+Mask::is_on() const
+{
+	return !names_.empty();
+}
+
+bool
+Mask::hides_causes() const
+{
+	return std::ranges::count(names_, "errors") > 0;
+}
+
+bool
+Mask::is_secret(const std::string &field, std::string_view value) const
+{
+	const std::string text = value.starts_with('"') ? in_lower_case(value) : "";
+
+	/* Celery sends outcomes as messages, and puts arguments that are not plain JSON into "body", in base64 */
+	if (is_one_of(field, {"result", "exception", "traceback"}) ||
+		(field == "body" && !text.empty() && text.find(' ') == std::string::npos))
+		return true;
+	/* a string can have fields too: JSON, a query, or Python's repr */
+	return std::ranges::any_of(names_, [&](const std::string &name) {
+		return field.find(name) != std::string::npos || text.find_first_of(":=", text.find(name)) != std::string::npos;
+	});
+}
+
+std::string
+Mask::masked_fields(std::string_view json) const
+{
+	return is_total_ ? masked_json : replace_values(json, std::bind_front(&Mask::is_secret, this));
+}
+
+void
+Mask::apply(Connection &db, const Result &result) const
+{
+	for (int column = 0; column < result.columns(); column++)
+	{
+		const std::string_view name = result.column_name(column);
+		const bool is_error = name.ends_with("error") || name == "_why";
+		const bool is_json = ValueType(result.column_type(column)).kind == ValueKind::json;
+
+		/* the message of a problem is a text */
+		if ((name == "message" && is_json) || is_one_of(name, {"arguments", "_arguments"}))
+			rewrite_column(result, column, std::bind_front(&Mask::masked_fields, this));
+		else if (name == "headers")
+			rewrite_column(result, column, masked_headers);
+		else if (name == "payload" || name == "result" || (hides_causes() && (is_error || name.ends_with("cause"))))
+			rewrite_column(result, column, [&](std::string_view) { return is_json ? masked_json : masked_text; });
+		else if (is_error)
+			reduce_to_causes(db, result, column);
+	}
+}
+
+void
+Mask::check(const std::string &parameter, const std::string &value) const
+{
+	if (!is_on() || value.empty())
+		return;
+	if (is_one_of(parameter, {"containing", "matching", "headers", "error", "search"}) ||
+		(hides_causes() && parameter == "cause"))
+		throw Refusal(403, "contents and errors cannot be searched, because they are masked",
+					  "Select by id, type or key. queen ui was started with --mask.");
+	if (parameter == "do" && value == "correct")
+		throw Refusal(403, "a message cannot be corrected here, because it is masked",
+					  "queen ui was started with --mask.");
+}
+
+} // namespace queen::cli::ui

@@ -1,0 +1,181 @@
+/*
+ * type_figures.cpp: what several pages show of job types. See type_figures.h.
+ */
+#include "ui/type_figures.h"
+
+#include <cmath>
+#include <numeric>
+
+#include "output/units.h"
+#include "ui/figures.h"
+
+namespace queen::cli::ui
+{
+
+namespace
+{
+
+constexpr int few_job_causes = 5;
+constexpr int most_job_causes = 1000;
+constexpr int examined_for_causes = 20'000;
+
+std::int64_t
+sum_of(const Series &series)
+{
+	const auto add = [](double sum, const std::optional<double> &sample) { return sum + sample.value_or(0); };
+
+	return std::llround(std::accumulate(series.samples.begin(), series.samples.end(), 0.0, add));
+}
+
+Data
+cause_row(Request &request, const CauseSelection &selection, Row row)
+{
+	const bool is_dead = selection.state == std::string_view("dead");
+	const OptionalText cause = row["cause"].optional();
+	const std::string type = row["type"].optional().value_or(queries::no_type);
+	const auto action = [&](const char *name) {
+		return request.action(name, {{"queue", selection.queue},
+									 {"state", is_dead ? OptionalText() : selection.state},
+									 {"type", type},
+									 {"cause", cause}});
+	};
+	Data data = {
+		{"cause", cause},
+		{"type", selection.type ? Data() : row["type"]},
+		{"count", count_of(row["count"])},
+		{"first", time_of(row["first_failed_at"])},
+		{"last", time_of(row["last_failed_at"])},
+		{"url", cause ? Url("/messages",
+							{{"queue", selection.queue}, {"state", selection.state}, {"type", type}, {"cause", cause}})
+					  : request.url.with("causes", "all")}};
+
+	data[is_dead ? "retry" : "run"] = action(is_dead ? "retry-dead" : "run-jobs");
+	data[is_dead ? "discard" : "cancel"] = action(is_dead ? "discard-dead" : "cancel-jobs");
+	return data;
+}
+
+} // namespace
+
+std::vector<Series>
+type_series(Row type)
+{
+	const auto samples = [&](const char *column) {
+		Samples all;
+
+		for (const OptionalText &count : type[column].elements())
+			all.emplace_back(std::stod(count.value_or("0")));
+		return all;
+	};
+
+	return {{"Completed", "completed", Mark::bars, samples("completed_by_minute")},
+			{"Failed", "failed", Mark::bars, samples("failed_by_minute")}};
+}
+
+Data
+type_figures(Row type)
+{
+	const std::string queue = type["queue"].text();
+	const std::string name = type["type"].optional().value_or(queries::no_type);
+	const std::string_view state = type["state"].view();
+	/* "other" is the sum of the types for which there was no room */
+	const Url jobs("/messages", {{"queue", queue}, {"type", name == "other" ? OptionalText() : name}});
+	const std::vector<Series> series = type_series(type);
+	Data data = {{"name", type["type"].is_null() ? "Jobs without a type"
+						  : name == "other"		 ? "Other types"
+												 : name},
+				 {"is_plural", type["type"].is_null() || name == "other"},
+				 {"url", Url("/type", {{"queue", queue}, {"name", name}})},
+				 {"queue", queue},
+				 {"queue_url", Url("/queue", {{"name", queue}})},
+				 {"jobs_url", jobs},
+				 {"trouble", state == "ok" ? "" : state},
+				 {"is_failing", state == "failing"},
+				 {"since", time_of(type["state_since"])},
+				 {"error", type["last_error"]},
+				 {"error_at", time_of(type["last_error_at"])},
+				 {"bars", Data::html(small_bars_html(series))},
+				 {"recently_completed", human_count(sum_of(series[0]))},
+				 {"recently_failed", human_count(sum_of(series[1]))}};
+
+	for (const auto &[column, states] :
+		 {std::pair("completed", "completed"), {"failed", failed_states}, {"dead", "dead"}, {"postponed", "scheduled"}})
+		data[column] = {{"count", count_of(type[column])}, {"url", jobs.with("state", states)}};
+	for (const char *column : {"wait_p50", "wait_p95", "wait_p99", "run_p50", "run_p95", "run_p99"})
+		data[column] = type[column].is_null() ? "" : human_duration(type[column].number());
+	return data;
+}
+
+std::int64_t
+add_type_table(Data &part, Connection &db, const queries::TypeSelection &selection)
+{
+	const Result types = queries::job_types(db, selection);
+	const std::int64_t total = types.empty() ? 0 : types[0]["_total"].integer();
+
+	for (const Row type : types)
+		part["rows"].add(type_figures(type));
+	part["has_rows"] = !types.empty();
+	part["is_empty"] = types.empty();
+	part["names_queues"] = !selection.queue;
+	part["total"] = human_count(total);
+	return total;
+}
+
+Result
+discarded_jobs(Connection &db, const OptionalText &queue)
+{
+	if (db.is_before_1_3())
+		return Result();
+	return db.run(Statement("WITH s AS (SELECT queue, state, completed_by_minute FROM queen.stat_job_types(")
+					  .value_or_null(queue)
+					  .sql(") WHERE tenant = ")
+					  .sql(queries::own_tenant)
+					  .sql("), f AS (SELECT DISTINCT queue FROM s WHERE state = 'failing' LIMIT 20), "
+						   "m AS (SELECT queue, minute, sum(n) AS succeeded FROM f JOIN s USING (queue), "
+						   "unnest(completed_by_minute) WITH ORDINALITY u (n, minute) GROUP BY 1, 2) "
+						   "SELECT start_at, 0 AS added, least(failed, completed - succeeded) AS completed "
+						   "FROM f, queen.throughput(f.queue) WITH ORDINALITY t, m "
+						   "WHERE (m.queue, minute) = (f.queue, t.ordinality) AND completed > succeeded"));
+}
+
+void
+add_cause_card(Data &cards, Request &request, const CauseSelection &selection)
+{
+	const bool wants_all = request.text("causes") == "all";
+	Data card;
+
+	if (request.mask.hides_causes())
+		return;
+	request.part(card, [&](Data &part) {
+		const Result causes = queries::job_causes(request.db(), selection.queue, selection.state, selection.type,
+												  wants_all ? most_job_causes : few_job_causes,
+												  wants_all ? INT32_MAX : examined_for_causes);
+		std::int64_t total = 0;
+		std::int64_t largest = 1;
+		bool is_partial = false;
+
+		if (causes.empty())
+			return;
+		for (const Row cause : causes)
+		{
+			total += cause["count"].integer();
+			largest = std::max(largest, cause["count"].integer());
+			is_partial |= cause["count"].is_null();
+		}
+		for (const Row cause : causes)
+			if (!cause["count"].is_null())
+				part["causes"].add(cause_row(request, selection, cause))["share"] =
+					share_of(cause["count"].integer(), largest);
+		part["total"] = human_count(total) + (is_partial ? "+" : "");
+		part["has_causes"] = total > 0;
+		part["is_partial"] = is_partial;
+		part["count_all"] = request.url.with("causes", "all");
+	});
+	if (card.empty())
+		return;
+	card["tone"] = selection.state;
+	card["is_dead"] = selection.state == std::string_view("dead");
+	card["of_queue"] = request.text("queue") ? "" : selection.queue;
+	cards.add(card);
+}
+
+} // namespace queen::cli::ui
