@@ -17,7 +17,9 @@ import type {
   QueenOptions, QueueKind, QueueName, QueueOptions,
 } from './types';
 
-const SHARED_JOB_OPTIONS = ['priority', 'delay', 'deliverAt', 'ttl', 'key', 'onDuplicate', 'maxAttempts', 'headers'];
+const SHARED_JOB_OPTIONS = [
+  'priority', 'delay', 'deliverAt', 'ttl', 'key', 'onDuplicate', 'maxAttempts', 'headers', 'type',
+];
 const JOB_OPTIONS = [...SHARED_JOB_OPTIONS, 'dedupKey'];
 const SHARED_PUSH_OPTIONS = ['partition', 'headers'];
 const PUSH_MANY_OPTIONS = [...SHARED_PUSH_OPTIONS, 'dedupKey'];

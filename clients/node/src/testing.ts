@@ -4,10 +4,11 @@ import { AssertionError } from 'node:assert';
 import { AsyncResource } from 'node:async_hooks';
 import { inspect } from 'node:util';
 import { Client, type ClientBase, type ClientConfig, type Pool } from 'pg';
-import { checkOptions, warnOnce } from './checks';
+import { checked, checkOptions, textOf, warnOnce } from './checks';
 import { isEnvelope, peek, peekJob } from './codec';
 import { clientConfig } from './config';
 import { decode, toJson } from './encoding';
+import { typeField } from './job-type';
 import { codecOf } from './queen';
 import { Retry } from './signals';
 import { AdminCalls } from './sql/admin';
@@ -50,14 +51,23 @@ function contains(whole: unknown, part: unknown): boolean {
   return Object.entries(part).every(([name, value]) => contains((whole as Record<string, unknown>)[name], value));
 }
 
+export interface SearchOptions extends QueenOptions {
+  /** Only jobs of this type. */
+  type?: string;
+}
+
+/** A message for the assertion may stand in their place, as in node:assert. */
+const searchOf = (options: SearchOptions) => (typeof options === 'object' ? checked(options, ['codec', 'type']) : {});
+
 /** The jobs that are ready, scheduled or waiting for a retry, and whose messages contain `containing` (like `@>`). */
 export async function enqueuedJobs(
-  transaction: Database, queue: string, containing?: unknown, options: QueenOptions = {},
+  transaction: Database, queue: string, containing?: unknown, options: SearchOptions = {},
 ): Promise<JobInfo[]> {
   const json = containing === undefined ? undefined : toJson(containing, 'the expected message');
-  // A message for the assertion may stand here, as in node:assert.
-  const codec = typeof options === 'object' ? codecOf(options) : undefined;
-  const stored = await new AdminCalls(executorOf(transaction)).waitingJobs(queue, codec ? undefined : json);
+  const { type, ...rest } = searchOf(options);
+  const codec = codecOf(rest);
+  const waiting = await new AdminCalls(executorOf(transaction)).waitingJobs(queue, codec ? undefined : json);
+  const stored = type === undefined ? waiting : waiting.filter((job) => job.type === textOf(type));
   if (!codec) return stored;
   const jobs = await Promise.all(stored.map((job) => peekJob(codec, job)));
   if (json === undefined) return jobs;
@@ -65,24 +75,27 @@ export async function enqueuedJobs(
   return jobs.filter(({ message }) => contains(message, part) || (Array.isArray(message) && message.includes(part)));
 }
 
-function expectation(queue: string, containing: unknown): string {
-  return `in queue "${queue}"${containing === undefined ? '' : ` that contains ${inspect(containing, { depth: 5 })}`}`;
+function expectation(queue: string, containing: unknown, { type }: SearchOptions): string {
+  const place = `${type === undefined ? '' : `of type ${inspect(type)} `}in queue "${queue}"`;
+  return containing === undefined ? place : `${place} that contains ${inspect(containing, { depth: 5 })}`;
 }
 
-const messagesOf = (jobs: JobInfo[]) => inspect(jobs.map((job) => job.message), { depth: 5, maxArrayLength: 20 });
+const messagesOf = (jobs: JobInfo[]) => inspect(
+  jobs.map(({ type, message }) => (type === undefined ? message : { type, message })), { depth: 5, maxArrayLength: 20 });
 
 /** Asserts that such a job waits, and returns the first. */
 export async function assertEnqueued(
-  transaction: Database, queue: string, containing?: unknown, options: QueenOptions = {},
+  transaction: Database, queue: string, containing?: unknown, options: SearchOptions = {},
 ): Promise<JobInfo> {
   const [job] = await enqueuedJobs(transaction, queue, containing, options);
   if (job) return job;
-  const found = messagesOf(await enqueuedJobs(transaction, queue, undefined, options));
-  throw new AssertionError({ message: `expected a job ${expectation(queue, containing)}, but found ${found}` });
+  const found = messagesOf(await enqueuedJobs(transaction, queue, undefined, { codec: options.codec }));
+  const message = `expected a job ${expectation(queue, containing, options)}, but found ${found}`;
+  throw new AssertionError({ message });
 }
 
 export async function assertNotEnqueued(
-  transaction: Database, queue: string, containing?: unknown, options: QueenOptions = {},
+  transaction: Database, queue: string, containing?: unknown, options: SearchOptions = {},
 ): Promise<void> {
   const jobs = await enqueuedJobs(transaction, queue, containing, options);
   if (jobs.length === 0 && containing !== undefined) {
@@ -91,7 +104,8 @@ export async function assertNotEnqueued(
   }
   if (jobs.length === 0) return;
   const found = messagesOf(jobs);
-  throw new AssertionError({ message: `expected no job ${expectation(queue, containing)}, but found ${found}` });
+  const message = `expected no job ${expectation(queue, containing, options)}, but found ${found}`;
+  throw new AssertionError({ message });
 }
 
 export interface RunJobsOptions {
@@ -106,6 +120,7 @@ export interface RunJobsOptions {
 export interface JobReport {
   queue: string;
   id: string;
+  type?: string;
   message: unknown;
   outcome: 'completed' | 'failed' | 'dead' | 'postponed';
   result?: unknown;
@@ -215,6 +230,7 @@ async function reportOf({ source, taken, verdict }: JobHold, stored: unknown): P
   return {
     queue: source.queue,
     id: taken.id,
+    ...typeField(taken.headers),
     message: await peek(source.codec, stored),
     outcome: OUTCOMES[outcome],
     ...(result !== undefined && { result: await peek(source.codec, JSON.parse(result)) }),

@@ -28,6 +28,8 @@ export interface QueenOptions {
 }
 
 export interface EnqueueOptions {
+  /** What the job does, such as `send_invoice`. Lists, statistics and alerts go by it. */
+  type?: string;
   priority?: Priority;
   delay?: Duration;
   deliverAt?: Date;
@@ -58,7 +60,8 @@ export interface PushOptions extends PushManyOptions {
 /** The same options for all messages, or a function that returns those of each. */
 export type OptionsForMany<Options, T> = Omit<Options, 'dedupKey'> | ((message: T, index: number) => Options);
 
-export interface CronOptions extends Pick<EnqueueOptions, 'priority' | 'ttl' | 'key' | 'maxAttempts' | 'headers'> {
+export interface CronOptions
+  extends Pick<EnqueueOptions, 'type' | 'priority' | 'ttl' | 'key' | 'maxAttempts' | 'headers'> {
   /** The kind of the queue; the default is `work`. */
   kind?: QueueKind;
   timezone?: string;
@@ -95,6 +98,8 @@ export type JobState =
 export interface JobInfo<T = unknown> {
   id: string;
   queue: string;
+  /** Absent if the job has none. */
+  type?: string;
   state: JobState;
   message: T;
   headers: MessageHeaders;

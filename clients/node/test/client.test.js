@@ -40,7 +40,7 @@ test('every way to push keeps JSON values and bytes as they are, and in order', 
 test('the options of a job arrive, whether it is enqueued alone or with others', async () => {
   const queue = await workQueue();
   const deliverAt = new Date('2100-01-02T03:04:05.678Z');
-  const options = { priority: 'high', key: 'a "b", c\\', maxAttempts: 7, headers: { from: 'me' } };
+  const options = { priority: 'high', key: 'a "b", c\\', maxAttempts: 7, headers: { from: 'me' }, type: 'mail' };
   const ways = [
     (more) => queen.enqueue(queue, 1, { ...options, ...more }),
     async (more) => (await queen.enqueueMany(queue, [1, 2], { ...options, ...more }))[1],
@@ -49,6 +49,7 @@ test('the options of a job arrive, whether it is enqueued alone or with others',
   for (const enqueue of ways) {
     const job = await queen.getJob(queue, await enqueue({ ttl: '2 hours' }));
     assert.deepEqual([job.priority, job.key, job.maxAttempts, job.headers.from], ['high', options.key, 7, 'me']);
+    assert.deepEqual([job.type, job.headers.queen_type], ['mail', 'mail']);
     assert.equal(Math.round((job.expiresAt - job.createdAt) / 3600e3), 2);
     assert.deepEqual((await queen.getJob(queue, await enqueue({ deliverAt }))).runAt, deliverAt);
     const delayed = await queen.getJob(queue, await enqueue({ delay: 5 * 3600e3 }));

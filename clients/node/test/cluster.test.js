@@ -188,20 +188,20 @@ test('mistakes get clear errors', async (t) => {
 test('the outbox commits with the transaction', async (t) => {
   const cluster = createCluster(t);
   const [queue, log, seen] = [unique(), unique(), []];
-  const see = ({ message, key, partition }) => seen.push(`${message} ${key ?? partition}`);
+  const see = ({ message, key, partition, type = '' }) => seen.push(`${message} ${key ?? partition}${type}`);
   await clusterWorker(t).work(queue, see).consume(log, see).start();
   await connected(asShop(), async (client) => {
     for (const end of ['ROLLBACK', 'COMMIT']) {
       await client.query('BEGIN');
       await assert.rejects(cluster.outbox(client).push(log, Buffer.alloc(1)), /only JSON/);
       await assert.rejects(cluster.outbox(client).enqueue(queue, 1, { maxAttempts: 1 }), /unknown option/);
-      await cluster.outbox(client).enqueue(queue, end, { key: 'k', priority: 'high', ttl: '1 h', dedupKey: end });
+      await cluster.outbox(client).enqueue(queue, end, { key: 'k', priority: 'high', ttl: '1 h', dedupKey: end, type: 't' });
       await cluster.outbox(client).push(log, end, { partition: 'p', headers: { a: 1 } });
       await client.query(end);
     }
   });
   await until(() => seen.length === 2);
-  assert.deepEqual(seen.sort(), ['COMMIT k', 'COMMIT p']);
+  assert.deepEqual(seen.sort(), ['COMMIT kt', 'COMMIT p']);
 });
 
 test('work, completion and new messages commit together on the node', async (t) => {

@@ -72,3 +72,21 @@ test("a handler's transaction on its node is a savepoint", (t) => withRollback(p
   await assertEnqueued(tx, next, 1);
   await assertNotEnqueued(tx, next, 0);
 }));
+
+test('handlers, assertions and reports know the type of a job', () => withRollback(pool, async (tx) => {
+  const queue = unique();
+  await queen.using(tx).enqueueMany(queue, [1, 2], (n) => ({ type: n === 2 ? 'welcome' : undefined }));
+  await assert.rejects(queen.using(tx).enqueue(queue, 3, { type: {} }), TypeError);
+  assert.equal((await assertEnqueued(tx, queue, undefined, { type: 'welcome' })).message, 2);
+  await assertNotEnqueued(tx, queue, 1, { type: 'welcome' });
+  await assert.rejects(assertEnqueued(tx, queue, 2, { type: 'refund' }), /of type 'refund' .* found .*'welcome'/);
+  const reports = await runJobs(tx, new Worker().work(queue, (job) => job.type));
+  assert.deepEqual(reports.map(({ type, result }) => [type, result]), [[undefined, undefined], ['welcome', 'welcome']]);
+}));
+
+test('the jobs of cron rules have their type', async (t) => {
+  const queue = await workQueue();
+  await queen.declareCron(queue, 'declared', '0 0 29 2 *', 1, { type: 'report' });
+  await createWorker(t).work(queue, () => {}).cron(queue, 'own', '0 0 29 2 *', 2, { type: 'report' }).start();
+  assert.equal((await enqueuedJobs(pool, queue, undefined, { type: 'report' })).length, 2);
+});

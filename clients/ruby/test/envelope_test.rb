@@ -33,6 +33,7 @@ class EnvelopeTest < QueenTest
     work_off
     stored = jobs + jobs("slow")
     assert_equal ["mirror"], stored.map { |job| job["message"]["queen_codec"] }.uniq
+    assert_equal ["ScriptJob"], stored.map { |job| job["headers"]["queen_type"] }.uniq
     assert_no_match "secret", stored.to_json
     work_off(["slow"])
     assert_equal [*values, "secret"].map(&:inspect).sort, all_seen.sort

@@ -200,7 +200,7 @@ class WorkerTest < QueenTest
     script { NoteJob.set(queue: "next").perform_later("x") }
     ScriptJob.set(headers: trace.merge("own" => 1)).perform_later
     work_off
-    assert_equal trace, jobs("next").first["headers"]
+    assert_equal trace, jobs("next").first["headers"].except("queen_type")
   end
 
   test "queue_options are declared, over earlier declarations and the defaults" do

@@ -12,7 +12,9 @@ import { BucketMap } from './map';
 import { Router } from './router';
 import { nodeTransactions } from './transaction';
 
-const OUTBOX_JOB_OPTIONS = ['priority', 'delay', 'deliverAt', 'ttl', 'key', 'dedupKey', 'onDuplicate', 'headers'];
+const OUTBOX_JOB_OPTIONS = [
+  'priority', 'delay', 'deliverAt', 'ttl', 'key', 'dedupKey', 'onDuplicate', 'headers', 'type',
+];
 
 /** Sends jobs and messages straight to the nodes of a cluster. Each node commits its part of a call by itself. */
 export class Cluster<Queues = AnyQueues> extends Queen<Queues> {

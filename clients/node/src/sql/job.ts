@@ -1,3 +1,4 @@
+import { typeField } from '../job-type';
 import type { JobInfo, MessageHeaders } from '../types';
 import { sql } from './statement';
 
@@ -15,5 +16,5 @@ export function toJobInfo(text: string): JobInfo {
     JSON.parse(text) as Omit<JobInfo, 'headers'> & { payload: string | null; headers: MessageHeaders | null };
   if (payload !== null) job.message = Buffer.from(payload, 'base64');
   for (const name of TIMES) job[name] &&= new Date(job[name]);
-  return { ...job, headers: headers ?? {} };
+  return { ...job, ...typeField(headers), headers: headers ?? {} };
 }

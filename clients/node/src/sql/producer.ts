@@ -2,6 +2,7 @@ import { kindOf, textOf, warnOnce } from '../checks';
 import { interval } from '../duration';
 import { toJson, type Encoded } from '../encoding';
 import { QueenError } from '../errors';
+import { typedHeaders } from '../job-type';
 import { withTrace } from '../tracing';
 import type {
   CancelResult, CronOptions, EnqueueOptions, JobInfo, MessageHeaders, PushManyOptions, PushOptions, QueueKind,
@@ -79,14 +80,14 @@ function jobJson({ json, base64 }: Encoded, options: EnqueueOptions): string {
     dedup_key: keyField(options.dedupKey),
     on_duplicate: onDuplicateOf(options),
     max_attempts: countField(options.maxAttempts),
-    headers: withTrace(options.headers) ?? null,
+    headers: withTrace(typedHeaders(options)) ?? null,
   }, 'the options');
   return json === undefined ? fields : `{"message":${json},${fields.slice(1)}`;
 }
 
 export const CRON_OPTIONS = [
   'kind', 'timezone', 'misfire', 'skipWhile', 'dedupKey', 'partition', 'priority', 'ttl', 'key', 'maxAttempts',
-  'headers',
+  'headers', 'type',
 ];
 
 /** The argument `options` of queen.declare_cron. */
@@ -124,7 +125,7 @@ export class ProducerCalls extends Calls {
   protected readonly right = 'producer';
 
   async enqueue(queue: string, messages: Encoded[], options: EnqueueOptions): Promise<string[]> {
-    const headers = headersJson(withTrace(options.headers));
+    const headers = headersJson(withTrace(typedHeaders(options)));
     const rest = named({
       ...contents(messages),
       ...timing(options),
@@ -189,7 +190,7 @@ export class ProducerCalls extends Calls {
       ...timing(options),
       ...terms(options),
       partition: options.partition,
-      headers: cast(headersJson(withTrace(options.headers)), 'jsonb'),
+      headers: cast(headersJson(withTrace(typedHeaders(options))), 'jsonb'),
       dedup_key: options.dedupKey,
     })})::text WHERE ${IS_PROXY}`);
     if (!rows.length) throw new QueenError('the database is not a proxy, so nothing would forward its outbox', '55000');
@@ -220,7 +221,7 @@ export class ProducerCalls extends Calls {
       timezone: options.timezone,
       misfire: options.misfire,
       partition: options.partition,
-      headers: cast(headersJson(options.headers), 'jsonb'),
+      headers: cast(headersJson(typedHeaders(options)), 'jsonb'),
       key: options.key,
       options: cast(forJobs && toJson(forJobs, 'the options'), 'jsonb'),
     })})`;

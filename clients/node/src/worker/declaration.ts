@@ -3,6 +3,7 @@ import { seal } from '../codec';
 import { SECOND } from '../duration';
 import { encode, toJson } from '../encoding';
 import { messageOf, QueenError, translate } from '../errors';
+import { typedHeaders } from '../job-type';
 import { cronJobOptions, headersJson, keyField } from '../sql/producer';
 import type { Codec, CronOptions } from '../types';
 import { VERSION } from '../version';
@@ -15,7 +16,8 @@ import type { Source } from './source';
 const OWNER = { declared_by: 'pg-queen' };
 
 export function ruleOf(queue: string, name: string, cron: string, message: unknown, options: CronOptions): Rule {
-  const { kind = 'work', timezone, misfire, partition, key, headers } = options;
+  const { kind = 'work', timezone, misfire, partition, key } = options;
+  const headers = typedHeaders(options);
   const { base64: payload } = encode(message);
   if (!['work', 'log'].includes(kind)) throw new TypeError("kind must be 'work' or 'log'");
   headersJson(headers);

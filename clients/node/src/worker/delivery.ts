@@ -3,6 +3,7 @@ import { sendSealed } from '../codec';
 import { milliseconds, type Duration } from '../duration';
 import { toJson } from '../encoding';
 import { Interruption, QueenError } from '../errors';
+import { typeField } from '../job-type';
 import { ConsumerCalls } from '../sql/consumer';
 import { bind, type Begin } from '../sql/database';
 import type { Database } from '../sql/drivers';
@@ -105,6 +106,10 @@ export class Job<T = unknown> extends Delivery<T> {
     this.priority = hold.taken.priority;
     this.key = typeof key === 'string' ? key : null;
     this.#hold = hold;
+  }
+
+  get type(): string | undefined {
+    return typeField(this.headers).type;
   }
 
   get enqueuedAt(): Date {

@@ -29,6 +29,8 @@ from ._encoding import (
     to_json,
     to_name,
     to_options,
+    type_in,
+    with_type,
 )
 from ._tracing import with_trace
 from .errors import EncodeError, warn
@@ -87,6 +89,7 @@ class NewJob:
     ttl: Duration | None = None
     max_attempts: int | None = None
     headers: Headers | None = None
+    type: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,6 +133,10 @@ class JobInfo:
     application_name: str | None
     producer: str | None
     timer_key: str | None
+
+    @property
+    def type(self) -> str | None:
+        return type_in(self.headers)
 
 
 def first_value(rows: Rows) -> Any:
@@ -227,9 +234,11 @@ def enqueue(
     ttl: Duration | None = None,
     max_attempts: int | None = None,
     headers: Headers | None = None,
+    type: str | None = None,
     codec: CodecOption = DEFAULT,
 ) -> Call[UUID]:
     """Adds a job to a work queue in the connection's transaction, and returns its id."""
+    headers = with_type(headers, type)
     _warn_without_dedup_key(on_duplicate, [dedup_key])
     return Call(
         "SELECT (queen.enqueue_array(%s::text, messages => ARRAY[%s::text], payloads => ARRAY[%s::bytea],"
@@ -256,13 +265,14 @@ def enqueue_many(
     ttl: Duration | None = None,
     max_attempts: int | None = None,
     headers: Headers | None = None,
+    type: str | None = None,
     codec: CodecOption = DEFAULT,
 ) -> Call[list[UUID]]:
     """Adds a job for each message or NewJob in one statement, and returns their ids in the same order."""
     elements = _listed(messages)
     if not elements:
         return _NO_IDS
-    plain = NewJob(None)
+    headers, plain = with_type(headers, type), NewJob(None)
     own = [element if isinstance(element, NewJob) else plain for element in elements]
     contents = _contents((it.message if isinstance(it, NewJob) else it for it in elements), codec)
     special = [job for job in own if job is not plain]
@@ -290,7 +300,7 @@ def enqueue_many(
             to_name(queue),
             _array(text for text, _ in contents),
             _array(payload for _, payload in contents),
-            _each_headers(headers, (job.headers for job in own)),
+            _each_headers(headers, (with_type(job.headers, job.type) for job in own)),
             _array(to_name(job.dedup_key) for job in own),
             _array(to_name(job.key) for job in own),
             *(to_name(key), _priority(priority), interval(ttl), interval(delay), timestamp(deliver_at)),
@@ -324,7 +334,7 @@ def _job_object(content: tuple[str | None, bytes | None], job: NewJob, shared: N
         "on_duplicate": _on_duplicate(option("on_duplicate")),
         "ttl": interval(option("ttl")),
         "max_attempts": option("max_attempts"),
-        "headers": _merged(shared.headers, job.headers) or None,
+        "headers": _merged(shared.headers, with_type(job.headers, job.type)) or None,
     }
     text, payload = content
     field = f'"message":{text}' if payload is None else f'"payload":"\\\\x{payload.hex()}"'
@@ -410,9 +420,11 @@ def enqueue_outbox(
     on_duplicate: OnDuplicate = "drop",
     ttl: Duration | None = None,
     headers: Headers | None = None,
+    type: str | None = None,
     codec: CodecOption = DEFAULT,
 ) -> Call[None]:
     """Stores a job in the connection's transaction on a cluster's proxy, which takes it to a node after the commit."""
+    headers = with_type(headers, type)
     _warn_without_dedup_key(on_duplicate, [dedup_key])
     return Call(
         "SELECT queen_cluster.enqueue_outbox(%s::text, %s::text::jsonb, headers => %s::text::jsonb, key => %s::text,"
@@ -536,6 +548,7 @@ def declare_cron(
     skip_while: Literal["waiting", "unfinished"] | None = None,
     partition: str | None = None,
     dedup_key: str | None = None,
+    type: str | None = None,
     codec: CodecOption = DEFAULT,
 ) -> Call[Literal["scheduled", "rescheduled", "too_late"]]:
     """Declares a rule that enqueues a message again and again, or with a partition, pushes it to a log."""
@@ -552,7 +565,7 @@ def declare_cron(
         [
             *(to_name(queue), to_name(name), cron, *_content(message, codec), str(timezone)),
             *(to_choice(misfire, "once", "skip"), to_name(partition) or "Default"),
-            *(to_headers(headers), to_name(key), to_json(options) if options else None),
+            *(to_headers(with_type(headers, type)), to_name(key), to_json(options) if options else None),
         ],
         first_value,
     )

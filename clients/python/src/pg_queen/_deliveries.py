@@ -12,6 +12,7 @@ from uuid import UUID
 from . import _calls
 from ._codec import Codec
 from ._drivers import Connection, commits_at_once, execute, execute_async
+from ._encoding import type_in
 from .errors import Lost, NotAllowed, NotInstalled, TransactionWarning, WrongNode, sqlstate, warn
 
 T = TypeVar("T")
@@ -92,6 +93,10 @@ class Job(Delivery[T]):
     @property
     def key(self) -> str | None:
         return self._text_header("queen_key")
+
+    @property
+    def type(self) -> str | None:
+        return type_in(self.headers)
 
     @property
     def receipt(self) -> UUID:

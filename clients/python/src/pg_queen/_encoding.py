@@ -16,6 +16,8 @@ from .errors import EncodeError
 Duration: TypeAlias = float | timedelta
 Headers: TypeAlias = Mapping[str, Any]
 
+TYPE_HEADER = "queen_type"
+
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
 # After an even number of backslashes, "u0000" is ordinary text.
@@ -51,6 +53,16 @@ def to_content(message: object) -> tuple[str | None, bytes | None]:
 
 def to_headers(headers: Headers | None) -> str | None:
     return to_json(dict(headers)) if headers else None
+
+
+def with_type(headers: Headers | None, name: str | None) -> Headers | None:
+    """As a header, the type also reaches a server of version 1.2."""
+    return headers if name is None else {**(headers or {}), TYPE_HEADER: to_name(name)}
+
+
+def type_in(headers: Headers) -> str | None:
+    name = headers.get(TYPE_HEADER)
+    return name if isinstance(name, str) else None
 
 
 def seconds(duration: Duration) -> float:

@@ -9,6 +9,7 @@ import threading
 import uuid
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import nullcontext
+from dataclasses import replace
 from difflib import get_close_matches
 from functools import partial
 from typing import Any, TypeAlias, TypeVar
@@ -19,7 +20,7 @@ from ._calls import Call, JobInfo, Priority
 from ._codec import DEFAULT, CodecOption, is_envelope
 from ._deliveries import Job, Message
 from ._drivers import Connection, awaitable, blocking, execute, execute_async
-from ._encoding import Headers, to_name
+from ._encoding import Headers, to_name, with_type
 from ._threads import run_now
 from ._worker.handling import Resolve, awaited, handle
 from ._worker.leases import UNSTARTED, Lease
@@ -47,9 +48,14 @@ _WAITING = "scheduled, ready, retrying"
 _ANY: Any = object()
 
 
-def _enqueued_jobs(queue: str, *, codec: CodecOption = DEFAULT) -> Call[list[JobInfo]]:
+def _of_type(jobs: list[JobInfo], name: str | None) -> list[JobInfo]:
+    return jobs if name is None else [job for job in jobs if job.type == to_name(name)]
+
+
+def _enqueued_jobs(queue: str, *, type: str | None = None, codec: CodecOption = DEFAULT) -> Call[list[JobInfo]]:
     """Returns the jobs that wait in a queue: the ready ones, then those that are retrying or scheduled."""
-    return _calls.list_jobs(queue, _WAITING, codec)
+    call = _calls.list_jobs(queue, _WAITING, codec)
+    return replace(call, parse=lambda rows: _of_type(call.parse(rows), type))
 
 
 def _contains(value: object, part: object) -> bool:
@@ -59,24 +65,31 @@ def _contains(value: object, part: object) -> bool:
 
 
 def _assert_enqueued(
-    queue: str, containing: object = _ANY, *, count: int | None = None, codec: CodecOption = DEFAULT
+    queue: str,
+    containing: object = _ANY,
+    *,
+    count: int | None = None,
+    type: str | None = None,
+    codec: CodecOption = DEFAULT,
 ) -> Call[list[JobInfo]]:
     """Asserts that a job waits in the queue, or exactly count jobs, and returns them.
 
-    With containing, only jobs with that message count. A dict need not have all the keys of the message.
+    With containing or type, only such jobs count. A dict need not have all the keys of the message.
     """
     call = _enqueued_jobs(queue, codec=codec)
 
     def check(rows: _calls.Rows) -> list[JobInfo]:
         jobs = call.parse([row for row in rows if row[0]])
-        found = [job for job in jobs if containing is _ANY or _contains(job.message, containing)]
-        if not found and any(is_envelope(job.message) for job in jobs):
+        typed = _of_type(jobs, type)
+        found = [job for job in typed if containing is _ANY or _contains(job.message, containing)]
+        if not found and any(is_envelope(job.message) for job in typed):
             raise AssertionError(f"queue {queue!r} has jobs that could not be decoded for comparison: pass their codec")
         is_met = bool(found) if count is None else len(found) == count
         if not is_met:
             wanted = "a job" if count is None else f"{count} job{'' if count == 1 else 's'}"
-            which = "" if containing is _ANY else f" containing {containing!r}"
-            shown = "".join(f"\n  {job.message!r}" for job in jobs[:20])
+            which = "" if type is None else f" of type {type!r}"
+            which += "" if containing is _ANY else f" containing {containing!r}"
+            shown = "".join(f"\n  {job.message!r}" + (f" ({job.type})" if job.type else "") for job in jobs[:20])
             others = [name for job, name, _ in rows if not job and name != to_name(queue)]
             if not jobs and (similar := get_close_matches(to_name(queue), others)):
                 shown = f"; queues with similar names: {', '.join(map(repr, similar))}"
@@ -89,9 +102,11 @@ def _assert_enqueued(
     return Call(sql, call.params, check, only_looks=True)
 
 
-def _assert_not_enqueued(queue: str, containing: object = _ANY, *, codec: CodecOption = DEFAULT) -> Call[list[JobInfo]]:
-    """Asserts that no job waits in the queue, or none with that message."""
-    return _assert_enqueued(queue, containing, count=0, codec=codec)
+def _assert_not_enqueued(
+    queue: str, containing: object = _ANY, *, type: str | None = None, codec: CodecOption = DEFAULT
+) -> Call[list[JobInfo]]:
+    """Asserts that no job waits in the queue, or none with that message and type."""
+    return _assert_enqueued(queue, containing, count=0, type=type, codec=codec)
 
 
 enqueued_jobs = blocking(_enqueued_jobs)
@@ -261,10 +276,16 @@ def _made_up(queue: str, attempt: int, headers: Headers | None) -> dict[str, Any
 
 
 def make_job(
-    message: T, *, queue: str = "test", attempt: int = 1, priority: Priority = "medium", headers: Headers | None = None
+    message: T,
+    *,
+    queue: str = "test",
+    attempt: int = 1,
+    priority: Priority = "medium",
+    headers: Headers | None = None,
+    type: str | None = None,
 ) -> Job[T]:
     """Returns a job to call a handler with, without a database. Its complete does nothing."""
-    return Job(message=message, priority=priority, **_made_up(queue, attempt, headers))
+    return Job(message=message, priority=priority, **_made_up(queue, attempt, with_type(headers, type)))
 
 
 def make_message(

@@ -143,6 +143,13 @@ def make_app(url="queen://", **settings):
         if not self.request.retries:
             self.retry(exc=OSError("the bank is away"), **options)
 
+    @task("retry_silently")
+    def retry_silently(self):
+        try:
+            return {}["iban"]
+        except KeyError:
+            self.retry(countdown=3600)
+
     @task("give_up", max_retries=1)
     def give_up(self, card):
         raise self.retry(countdown=0)
@@ -214,6 +221,10 @@ def make_app(url="queen://", **settings):
         if not is_open(token):
             raise ValueError("no stock")
         return 1
+
+    @task("autoretry_later", autoretry_for=[ZeroDivisionError], default_retry_delay=3600)
+    def autoretry_later(self):
+        return 1 / 0
 
     @task("trace_id")
     def trace_id(self):

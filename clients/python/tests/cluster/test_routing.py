@@ -72,9 +72,10 @@ def test_the_outbox_commits_with_the_transaction(rig, db, cluster, name, other):
     pg_queen.declare_queue(cluster, name)
     for n in (1, 2):
         with db.transaction(force_rollback=n == 1):
-            pg_queen.enqueue_outbox(db, name, n, key="k", delay=3600, priority="high")
+            pg_queen.enqueue_outbox(db, name, n, key="k", delay=3600, priority="high", type="mail")
             pg_queen.push_outbox(db, other.name, n, partition="p")
     assert until(lambda: sum(rig.jobs(name), [])) == until(lambda: rig.proxy.session().drain(other.name)) == [2]
+    assert db.execute("SELECT headers->>'queen_type' FROM queen_cluster.list_jobs(%s)", [name]).fetchone() == ("mail",)
     with pytest.raises(pg_queen.EncodeError, match="only JSON"):
         pg_queen.push_outbox(db, name, b"")
 

@@ -10,6 +10,8 @@ module Queen
 
     attr_reader :queue, :message_id, :group, :partition, :offset, :successors, :time_limit
     attr_accessor :idempotency_key, :retries_exhausted
+    # The error that discard_on, retry_on or rescue_from has handled.
+    attr_accessor :rescued
     # The message with which a continuation goes on, as a field of queen.enqueue_many.
     attr_accessor :progress
 

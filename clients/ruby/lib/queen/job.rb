@@ -112,7 +112,7 @@ module Queen
     end
 
     def queen_inherited_options
-      headers = @queen.headers.reject { |name, _| name.start_with?("queen_") }
+      headers = @queen.headers.reject { |name, _| name.start_with?("queen_") && name != NewJob::TYPE }
       headers["last_error"] = Outcome.summary(queen_error) if queen_error
       { key: @queen.key, max_attempts: @queen.headers["queen_max_attempts"].to_s[/\A[1-9]\d{0,4}\z/], headers: }
         .merge(@queen_options || {})

@@ -38,7 +38,9 @@ module Queen
     # A handler of rescue_from may call retry_job without passing the error.
     def rescue_with_handler(exception)
       @queen_rescued = exception
-      super unless exception.is_a?(Verdict) || exception.is_a?(Interrupt)
+      return if exception.is_a?(Verdict) || exception.is_a?(Interrupt)
+
+      super.tap { |handled| @queen&.rescued = exception if handled }
     ensure
       @queen_rescued = nil
     end

@@ -10,6 +10,7 @@ module Queen
         queen.enqueue_many(q.batch ->> 0, q.batch -> 1) WITH ORDINALITY j (message_id, duplicate, n)
       ORDER BY q.n, j.n
     SQL
+    TYPE = "queen_type"
     PRIORITIES = %w[high medium low].freeze
     ON_DUPLICATE = %w[drop replace error].freeze
 
@@ -17,7 +18,7 @@ module Queen
 
     class << self
       def build(queue, content, priority: nil, delay: nil, deliver_at: nil, key: nil, dedup_key: nil,
-                on_duplicate: nil, ttl: nil, max_attempts: nil, headers: nil)
+                on_duplicate: nil, ttl: nil, max_attempts: nil, headers: nil, type: nil)
         options = {
           priority: Codec.choice(:priority, priority, PRIORITIES),
           delay: delay && Codec.interval(delay),
@@ -27,7 +28,7 @@ module Queen
           on_duplicate: Codec.choice(:on_duplicate, on_duplicate, ON_DUPLICATE),
           ttl: ttl && Codec.interval(ttl),
           max_attempts: max_attempts && Integer(max_attempts),
-          headers: Tracing.inject(Codec.plain(headers || {})).presence
+          headers: headers_of(headers, type).presence
         }
         new(Codec.name(queue), Envelope.seal(content).merge(options.compact))
       end
@@ -38,7 +39,8 @@ module Queen
                  time_limit: Codec.time_limit(options[:time_limit]), **notes }.compact
         data = data.except("provider_job_id")
         data["queen"] = kept.stringify_keys if kept.any?
-        build(job.queue_name, Codec.dump_job(data), priority: priority_of(job.priority), **options.except(:time_limit))
+        options = { **options.except(:time_limit), headers: { TYPE => data["job_class"], **options[:headers].to_h } }
+        build(job.queue_name, Codec.dump_job(data), priority: priority_of(job.priority), **options)
       end
 
       # Yields message_id and duplicate for each job, in their order, once they are written. The queues are sorted, so
@@ -61,6 +63,13 @@ module Queen
         return "medium" if number.nil? || medium.cover?(number.to_i)
 
         medium.begin && number.to_i < medium.begin ? "high" : "low"
+      end
+
+      private
+
+      def headers_of(given, type)
+        headers = Tracing.inject(Codec.plain(given || {}))
+        type ? headers.merge(TYPE => Codec.name(type)) : headers
       end
     end
 

@@ -13,10 +13,10 @@ module Queen
     attr_reader :kind, :error
 
     class << self
-      # Code that returns has succeeded, unless it has asked Active Job for a retry.
+      # Code that returns completes its job, unless it has asked for a retry. A discarded job still counts as failed.
       def of_return(delivery)
         first, *others = delivery.successors
-        return new(:complete, delivery) unless first
+        return new(:complete, delivery, error: delivery.rescued && describe(delivery.rescued)) unless first
 
         error = first.error ? describe(first.error) : "the job has called retry_job"
         if first.job.queue != delivery.queue || first.redefined || first.delay > LONGEST_DELAY

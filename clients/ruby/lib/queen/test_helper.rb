@@ -133,7 +133,7 @@ module Queen
     def queen_job(row, data)
       delivery = Delivery.new(row)
       EnqueuedJob.new(job_class: data["job_class"], args: ActiveJob::Arguments.deserialize(data.fetch("arguments", [])),
-                      id: delivery.message_id, headers: delivery.headers, error: row["last_error"],
+                      id: delivery.message_id, headers: delivery.headers.except(NewJob::TYPE), error: row["last_error"],
                       run_at: row["run_at"] && Time.zone.at(queen_due_at(row, data)),
                       **row.slice("queue", "state", "priority", "key").symbolize_keys)
     end

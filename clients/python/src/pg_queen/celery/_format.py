@@ -2,6 +2,7 @@
 
 A task is the message {"task": …, "args": …, "kwargs": …, "task_id": …}. What else kombu needs is in the header "kombu".
 A codec encodes the whole message, into which the headers that show arguments then move.
+The job's type, which is the task's name, stays readable.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from typing import Any
 from kombu.utils import json as kombu_json
 
 from .._codec import Codec, seal, unseal
+from .._encoding import TYPE_HEADER
 from ..errors import EncodeError, storable
 from ._calls import Entry, Job, to_json
 
@@ -54,6 +56,11 @@ class Parts:
     @property
     def is_task(self) -> bool:
         return isinstance(self.headers.get("task"), str) and "id" in self.headers
+
+    @property
+    def is_old_task(self) -> bool:
+        """Version 1 of Celery's protocol has everything in the body."""
+        return "correlation_id" in self.properties and "reply_to" in self.properties
 
 
 def _is_refused(text: str) -> bool:
@@ -116,6 +123,14 @@ def _task_message(parts: Parts, body: Any, headers: dict[str, Any]) -> dict[str,
     return message
 
 
+def _type_of(parts: Parts, body: Any) -> object:
+    if TYPE_HEADER in parts.headers:
+        return parts.headers[TYPE_HEADER]
+    if parts.is_task:
+        return parts.headers["task"]
+    return body.get("task") if parts.is_old_task and isinstance(body, dict) else None
+
+
 def _seal(codec: Codec, job: dict[str, Any], envelope: dict[str, Any]) -> bool:
     """Changes both, unless the codec leaves the message as it is."""
     hidden = _REVEALING_HEADERS if envelope.get("is_task", True) else ()
@@ -140,6 +155,8 @@ def encode(parts: Parts, options: dict[str, Any], codec: Codec | None) -> str:
     headers = dict(parts.headers)
     outer = {name: headers.pop(name) for name in _TRACE_HEADERS if isinstance(headers.get(name), str)}
     body, orders = (readable := _as_jsonb(parts)) or (None, [])
+    if isinstance(job_type := _type_of(parts, body), str):
+        outer[TYPE_HEADER] = job_type
     envelope: dict[str, Any] = {"exchange": parts.exchange, "routing_key": parts.routing_key}
     if parts.is_task:
         job["message"] = _task_message(parts, body, headers)
@@ -225,6 +242,8 @@ def decode(row: Job | Entry, codec: Codec | None) -> Parts:
             parts.content_type, parts.content_encoding = "application/data", "binary"
     elif envelope.get("is_task", True) and isinstance(message, dict) and isinstance(message.get("task"), str):
         _read_task(message, parts, key)
+        if stored.get(TYPE_HEADER, message["task"]) != message["task"]:
+            parts.headers[TYPE_HEADER] = stored[TYPE_HEADER]  # for its retries
     else:
         parts.body = json.dumps(message)
     return parts

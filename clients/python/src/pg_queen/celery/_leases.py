@@ -125,9 +125,9 @@ class Lease:
             if on_settle:
                 on_settle()
 
-    def repeat(self, **fields: Any) -> None:
+    def repeat(self, error: str = "rejected by its consumer", **fields: Any) -> None:
         """Only the first time uses an attempt, by which the next delivery is known to be a redelivery."""
-        self.settle("requeue" if self.job.is_redelivery else "retry", "rejected by its consumer", delay=0, **fields)
+        self.settle("postpone" if self.job.is_redelivery else "retry", error, delay=0, **fields)
 
     def abandon(self) -> None:
         if self.is_dispatched:

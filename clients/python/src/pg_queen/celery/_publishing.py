@@ -90,19 +90,14 @@ def _options(parts: Parts, lowest_first: bool) -> dict[str, Any]:
         if eta := parts.headers.get("eta"):
             moment = datetime.fromisoformat(str(eta).replace("Z", "+00:00"))
             options["deliver_at"] = (moment if moment.tzinfo else moment.replace(tzinfo=timezone.utc)).isoformat()
-    elif properties.get("expiration") and not _is_old_task(parts):
+    elif properties.get("expiration") and not parts.is_old_task:
         options["ttl"] = max(int(properties["expiration"]) / 1000, 1)
     return options
 
 
-def _is_old_task(parts: Parts) -> bool:
-    """Version 1 of Celery's protocol has everything in the body."""
-    return "correlation_id" in parts.properties and "reply_to" in parts.properties
-
-
 def publish(database: Database, settings: Settings, parts: Parts) -> bool:
     """Returns false if no queue is bound for a message that is not a task."""
-    is_task = parts.is_task or _is_old_task(parts)
+    is_task = parts.is_task or parts.is_old_task
     is_transient = parts.properties.get("delivery_mode") == 1
     is_event = is_transient and not is_task and "hostname" in parts.headers
     is_notice = is_event or parts.exchange.endswith(".pidbox")

@@ -9,6 +9,7 @@ from typing import Any
 from celery import signals
 from celery._state import get_current_worker_task
 
+from .._encoding import TYPE_HEADER
 from .._tracing import is_tracing
 from ..errors import Error
 from ._format import Parts
@@ -64,6 +65,8 @@ def continue_current_task(parts: Parts) -> bool:
     for name in ("traceparent", "tracestate"):
         if value := request.get(name):
             headers.setdefault(name, value)
+    if hasattr(request, TYPE_HEADER):
+        headers.setdefault(TYPE_HEADER, request.get(TYPE_HEADER))
     return True
 
 

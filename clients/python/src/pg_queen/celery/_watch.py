@@ -45,9 +45,20 @@ RETRIED = "celery.exceptions.Retry: the task has asked for a retry"
 _LONGEST_STACK = 16000
 # Celery's MaxRetriesExceededError ends with the task's arguments, which may take any number of lines.
 _ARGUMENTS = re.compile(r"(Can\\?'t retry [^\n]*?\]) args:.*", re.DOTALL)
+_CHAINED = re.compile(r"(.*)\n\n(?:During handling of the|The) above exception[^\n]*:\n\n", re.DOTALL)
+_RETRY_CLASS = "celery.exceptions.Retry"
 
 # By delivery tag.
 watches: WeakValueDictionary[str, Watch] = WeakValueDictionary()
+
+
+def _without_retry(summary: str, stack: str) -> tuple[str, str]:
+    """A stack's last exception is taken for the cause, so it must be the task's error, and not Celery's Retry."""
+    if not (chained := _CHAINED.match(stack)):
+        frames, found, _ = stack.rpartition(f"\n{_RETRY_CLASS}")
+        return summary, f"{frames}\n{summary}" if found else stack
+    handled = re.search(r"\n(\S.*)", chained[1].rpartition("Traceback (most recent call last):")[2])
+    return handled[1][:2000] if handled and summary.startswith(_RETRY_CLASS) else summary, chained[1]
 
 
 def error_of(info: Any, hide_arguments: bool = False) -> tuple[BaseException, str]:
@@ -59,6 +70,8 @@ def error_of(info: Any, hide_arguments: bool = False) -> tuple[BaseException, st
     else:
         summary = describe(shown).partition("\n")[0]
     stack = str(info.traceback).rstrip()
+    if isinstance(error, Retry):
+        summary, stack = _without_retry(summary, stack)
     if hide_arguments:
         summary, stack = (_ARGUMENTS.sub(r"\1", text) for text in (summary, stack))
     return error, storable(f"{summary}\n{stack[-_LONGEST_STACK:]}")
@@ -186,10 +199,13 @@ class Watch:
 
     def _complete_or_retry(self, error: str) -> None:
         ending, lease = self._ending, self.lease
-        if ending.retries:
-            lease.settle(error=error, **ending.retry(lease.job.queue, self._request.message.properties))
-        else:
-            lease.settle("complete", **ending.fields())
+        if not ending.retries:
+            return lease.settle("complete", **ending.fields())
+        report = {"error": error, **ending.retry(lease.job.queue, self._request.message.properties)}
+        is_polling = self._request.type == "celery.chord_unlock" and error.startswith(_RETRY_CLASS)
+        if is_polling and report["outcome"] == "retry":
+            report.update(outcome="postpone", error="the chord waits for its tasks")
+        return lease.settle(**report)
 
     def _settle_killed(self) -> None:
         if self._is_revoked:
@@ -238,11 +254,11 @@ class Watch:
             elif is_killed or self._is_interrupted:
                 self._settle_killed()
             elif self._ending.has_expected_error:
-                lease.settle("complete", **self._ending.fields())
+                lease.settle("complete", text, **self._ending.fields())
             elif not self._is_requeued:
                 lease.settle("fail", text, **self._ending.fields())
             elif isinstance(error, Reject):
-                lease.repeat(**self._ending.fields())
+                lease.repeat(text, **self._ending.fields())
             else:
                 lease.settle("retry", text, **self._ending.fields())
 

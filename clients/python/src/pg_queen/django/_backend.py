@@ -22,7 +22,7 @@ import pg_queen
 from pg_queen._calls import Priority
 from pg_queen._codec import check_codec, default_codec, is_envelope
 from pg_queen._django import connection_for
-from pg_queen._encoding import to_name
+from pg_queen._encoding import TYPE_HEADER, to_name
 from pg_queen.errors import sqlstate
 
 from ._dedup import scoped_key, tasks_with_key, warn_of_shared_key
@@ -131,6 +131,7 @@ class QueenBackend(BaseTaskBackend):
         options = {name: value for name, value in getattr(task, "job_options", {}).items() if name != "dedup_scope"}
         if options.get("dedup_key") is not None and (scope := self._dedup_scope(task)):
             options["dedup_key"] = scoped_key(options["dedup_key"], scope, task.module_path)
+        options["headers"] = {TYPE_HEADER: task.module_path, **(options.get("headers") or {})}
         return options
 
     def _dedup_scope(self, task: Task) -> str | None:

@@ -17,6 +17,7 @@ class CodecTests(TestCase):
             self.assertEqual(repr(tasks.echo.get_result(result.id).return_value), repr([[value], {}]))
             job = job_of(result)
             self.assertEqual([job[name]["queen_codec"] for name in ("message", "result")], ["reverse"] * 2)
+            self.assertEqual(job["headers"]["queen_type"], "shop.tasks.echo")
             self.assertNotIn("secret", str(job))
 
     def test_without_the_codec_a_task_fails_and_its_result_says_why(self):

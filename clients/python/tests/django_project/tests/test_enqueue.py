@@ -14,7 +14,7 @@ from pg_queen.django import QueenBackend, options
 from pg_queen.django._dedup import tasks_with_key
 from pg_queen.django.testing import assert_enqueued, assert_not_enqueued, enqueued_tasks, run_tasks
 
-from .support import job_of
+from .support import job_of, sql
 
 FUTURE = datetime(2999, 1, 2, 3, 4, 5, 6, tzinfo=UTC)
 
@@ -36,6 +36,13 @@ class EnqueueTests(TestCase):
             transaction.set_rollback(True)
         self.assertEqual(other.get_result(result.id), result)
         self.assertEqual(len(pg_queen.testing.enqueued_jobs(connections["other"], "anything")), 1)
+
+    def test_a_task_has_its_path_as_its_type(self):
+        results = [tasks.echo.enqueue(), tasks.echo.using(run_after=FUTURE, headers={"a": 1}).enqueue()]
+        derived = sql("SELECT queen.job_type(message, headers - 'queen_type') FROM queen.list_jobs('default')")
+        self.assertEqual(derived, [("shop.tasks.echo",)] * 2)
+        results += [tasks.echo.enqueue("\0"), tasks.echo.using(headers={"queen_type": "own"}).enqueue()]
+        self.assertEqual([job_of(it)["headers"]["queen_type"] for it in results], [*["shop.tasks.echo"] * 3, "own"])
 
     def test_the_message_is_readable_json(self):
         job = job_of(tasks.echo.enqueue(1, subject="Hi", to="a"))

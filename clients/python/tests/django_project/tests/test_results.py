@@ -104,9 +104,10 @@ class ResultTests(TestCase):
 
     def test_a_task_sees_its_key_headers_and_idempotency_key(self):
         result = ran(tasks.describe_job.using(key="acme", headers={"a": 1}).enqueue())
+        headers = {"a": 1, "queen_key": "acme", "queen_type": "shop.tasks.describe_job"}
         self.assertEqual(
             result.return_value,
-            {"key": "acme", "headers": {"a": 1, "queen_key": "acme"}, "idempotency_key": place_of(result)[1]},
+            {"key": "acme", "headers": headers, "idempotency_key": place_of(result)[1]},
         )
         self.assertIsNone(current_job())
 

@@ -125,7 +125,7 @@ class RunningWorkerTests(TransactionTestCase):
         ((job_id,),) = sql("SELECT message_id FROM queen.list_jobs('default') WHERE timer_key = %s", rules[0][0])
         sql("SELECT queen.run_job('default', %s)", job_id)
         job = self.wait_for_job(job_id)
-        self.assertEqual((job.result, job.priority), ("leaped", "low"))
+        self.assertEqual((job.result, job.priority, job.type), ("leaped", "low", "shop.tasks.leap_day"))
 
     def wait_for_job(self, job_id):
         wait_until(lambda: pg_queen.get_job(connection, "default", job_id).state in ("completed", "retrying", "dead"))
