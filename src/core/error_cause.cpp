@@ -89,9 +89,10 @@ up_to(Text text, std::size_t end)
 bool
 introduces_name(Text word)
 {
-	return is_one_of(word, {"argument", "attribute", "class",	 "code",	"column", "constraint", "error", "function",
-							"in",		"index",	 "invoke",	 "message", "method", "module",		"named", "property",
-							"reading",	"reason",	 "relation", "table",	"type",	  "variable"});
+	return is_one_of(word,
+					 {"argument", "attribute", "class",	  "code",	"column",	"constraint", "err",	"error",
+					  "function", "in",		   "index",	  "invoke", "message",	"method",	  "module", "msg",
+					  "named",	  "property",  "reading", "reason", "relation", "table",	  "type",	"variable"});
 }
 
 /* A status such as "HTTP 503" tells causes apart. rest follows the word. */
@@ -156,6 +157,10 @@ closing_quote(Text text)
 bool
 is_whole_message(Text before, Text rest)
 {
+	/* "queen work" puts this before a program's message */
+	if (before.starts_with("exit status ") && before.find(": ") != none)
+		before = from(before, before.find(": ") + 2);
+
 	const Text name = up_to(before, before.find_first_of(" ("));
 	const Text after = from(before, name.size());
 

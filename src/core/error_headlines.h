@@ -13,6 +13,9 @@
 namespace queen::core
 {
 
+/* "queen work" has chosen the headlines itself, and puts the program's output below this line. */
+inline constexpr std::string_view error_output_heading = "--- standard error ---";
+
 struct ErrorHeadlines
 {
 	std::string_view main;
@@ -33,6 +36,8 @@ error_headlines(std::string_view error)
 		const std::size_t indent = whole.find_first_not_of(" \t\r|+");
 
 		error.remove_prefix(std::min(whole.size() + 1, error.size()));
+		if (whole == error_output_heading && !found.main.empty())
+			break;
 		if (indent == none)
 			continue;
 

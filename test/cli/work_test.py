@@ -35,16 +35,18 @@ def inputs(db):
     """a program gets the message on standard input, and the rest in variables"""
     message = '{"n": 12345678901234567890.10, "text": "$(touch hacked) `touch hacked` é"}'
     headers = json.dumps({"tracestate": TRACESTATE, "traceparent": TRACEPARENT})
-    job = db.value("SELECT queen.enqueue('jobs', %s, key => 'a b')", message)
+    job = db.value("SELECT queen.enqueue('jobs', %s, key => 'a b', headers => %s)", message, '{"queen_type": "$(a)"}')
     pushed = db.value("SELECT queen.push_bytes('log', %s, 'p; é', %s)", bytes(range(256)), headers)
     with Worker(db, *BOTH, "-g", "billing", "-n", "2", "--", *RECORD,
-                QUEEN_PARTITION="old", TRACEPARENT="old") as worker:
+                QUEEN_PARTITION="old", QUEEN_TYPE="old", TRACEPARENT="old") as worker:
         worker.end()
         equal((worker.directory / "jobs.input").read_text(), message + "\n")
         equal((worker.directory / "log.input").read_bytes(), bytes(range(256)))
         equal(variables(worker, "jobs"), {
             "QUEEN_QUEUE": "jobs", "QUEEN_MESSAGE_ID": job, "QUEEN_IDEMPOTENCY_KEY": job, "QUEEN_ATTEMPT": "1",
-            "QUEEN_CONTENT_TYPE": "application/json", "QUEEN_KEY": "a b", "QUEEN_HEADERS": '{"queen_key": "a b"}'})
+            "QUEEN_CONTENT_TYPE": "application/json", "QUEEN_KEY": "a b", "QUEEN_TYPE": "$(a)",
+            "QUEEN_HEADERS": '{"queen_key": "a b", "queen_type": "$(a)"}'})
+        contains([row["type"] for row in worker.log()], "$(a)")
         equal(variables(worker, "log"), {
             "QUEEN_QUEUE": "log", "QUEEN_MESSAGE_ID": pushed, "QUEEN_IDEMPOTENCY_KEY": pushed, "QUEEN_ATTEMPT": "1",
             "QUEEN_CONTENT_TYPE": "application/octet-stream", "QUEEN_GROUP": "billing", "QUEEN_PARTITION": "p; é",
@@ -53,13 +55,13 @@ def inputs(db):
         row = next(row for row in worker.log() if row["queue"] == "log")
         assert row.pop("duration") > 0 and db.value("SELECT isfinite(%s::timestamptz)", row.pop("time"))
         equal(row, {"queue": "log", "message_id": pushed, "key": None, "consumer_group": "billing", "partition": "p; é",
-                    "msg_offset": 0, "attempt": 1, "outcome": "completed", "error": None})
+                    "msg_offset": 0, "attempt": 1, "outcome": "completed", "error": None, "type": None})
 
 
 @test
 def odd_headers(db):
     """headers that no variable could hold do not make a message fail"""
-    headers = {"large": "x" * 3_000_000, "traceparent": "y" * 200_000, "tracestate": "a\nb"}
+    headers = {"large": "x" * 3_000_000, "traceparent": "y" * 200_000, "tracestate": "a\nb", "queen_type": "z" * 200_000}
     create(db)
     send(db, None, headers=headers)
     with Worker(db, *BOTH, "-n", "2", "--", *RECORD) as worker:

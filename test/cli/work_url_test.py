@@ -33,7 +33,8 @@ def drain(db, endpoint, *arguments, **options):
 def request(db):
     """a POST has the message, its idempotency key and its trace context, and connections are kept"""
     headers = {"tracestate": TRACESTATE, "traceparent": TRACEPARENT}
-    job = db.value("SELECT queen.enqueue('jobs', '{\"n\": 1.10}', key => 'alice')")
+    job = db.value("SELECT queen.enqueue('jobs', '{\"n\": 1.10}', key => 'alice', headers => %s)",
+                   json.dumps({"queen_type": "mail\r\nX-Shop: 8"}))
     pushed = db.value("SELECT queen.push_bytes('log', %s, 'p', %s)", bytes(range(256)) * 5000, json.dumps(headers))
     db.sql("SELECT queen.push_bytes('log', '', 'p')")
     with Endpoint() as endpoint:
@@ -44,7 +45,7 @@ def request(db):
     for got, expected in [
             (first, {"Content-Type": "application/json", "Idempotency-Key": job, "webhook-id": job,
                      "Queen-Queue": "jobs", "Queen-Key": "alice", "Queen-Partition": None, "traceparent": None,
-                     "webhook-signature": None}),
+                     "webhook-signature": None, "Queen-Type": "mail%0D%0AX-Shop: 8"}),
             (second, {"Content-Type": "application/octet-stream", "Idempotency-Key": pushed, "Queen-Message-Id": pushed,
                       "Queen-Group": "hooks", "Queen-Partition": "p", "Queen-Offset": "0", "Queen-Attempt": "1",
                       "Queen-Headers": json.dumps(headers), "X-Shop": "7", "Expect": None, **headers})]:

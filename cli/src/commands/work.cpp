@@ -104,19 +104,8 @@ json_line(const Task &task, const char *outcome)
 	add("outcome", outcome);
 	add("duration", fmt::format("{:.6f}", std::chrono::duration<double>(task.duration).count()), false);
 	add("error", task.verdict.error);
+	add("type", delivery.type);
 	return line + "}\n";
-}
-
-/* A program's output is on the terminal already, so its last line is enough. */
-std::string
-shortened(const std::string &error)
-{
-	const size_t cause_end = error.find(": ");
-	const size_t last_break = error.rfind('\n');
-
-	if (error.starts_with("HTTP") || last_break == std::string::npos || last_break < cause_end)
-		return error;
-	return error.substr(0, cause_end + 2) + error.substr(last_break + 1);
 }
 
 std::string
@@ -129,10 +118,10 @@ text_line(const Task &task, const char *outcome)
 	const auto column = [](const std::string &text) { return text.empty() ? "" : "  " + for_terminal(text); };
 
 	return time_now(false) + "  " + coloured(fmt::format("{:9}", word), colour) + column(delivery.queue) +
-		   column(delivery.message_id) + column(place) +
+		   column(delivery.message_id) + column(delivery.type) + column(place) +
 		   column(human_duration(std::chrono::duration<double>(task.duration).count())) +
 		   column(delivery.attempt != "1" || word == "failed" ? "attempt " + delivery.attempt : "") +
-		   column(shortened(task.verdict.error)) + "\n";
+		   column(std::string(error_headline(task.verdict.error))) + "\n";
 }
 
 /* Unset unless the option is given. */
@@ -197,9 +186,9 @@ const CommandEntry work_entry({
 		"work takes, stops work whose job is cancelled or whose lease is lost, reconnects, and prints a line for each "
 		"message. A message may be delivered twice, but its idempotency key stays the same.\n"
 		"A program gets the message on standard input, and QUEEN_QUEUE, QUEEN_MESSAGE_ID, QUEEN_IDEMPOTENCY_KEY, "
-		"QUEEN_ATTEMPT, QUEEN_CONTENT_TYPE, QUEEN_HEADERS, QUEEN_KEY, QUEEN_GROUP, QUEEN_PARTITION, QUEEN_OFFSET, "
+		"QUEEN_ATTEMPT, QUEEN_CONTENT_TYPE, QUEEN_HEADERS, QUEEN_TYPE, QUEEN_KEY, QUEEN_GROUP, QUEEN_PARTITION, QUEEN_OFFSET, "
 		"QUEEN_TRACEPARENT and QUEEN_TRACESTATE in its environment. Exit status 0 completes the message, 65 makes it a dead "
-		"letter at once, and any other has it retried, with the end of standard error as its error.\n"
+		"letter at once, and any other has it retried, with an error that is taken from standard error.\n"
 		"A URL gets a POST. Status 2xx completes the message, 410 or 422 makes it a dead letter at once, and any other has it "
 		"retried; Retry-After says when. While the URL cannot be reached, or answers 429, 502, 503 or 504, the worker "
 		"pauses and uses up no attempts. With a secret from --secret-file or QUEEN_WEBHOOK_SECRET, requests are signed as "

@@ -16,6 +16,7 @@
 #include <ctime>
 
 #include "base/error.h"
+#include "worker/error_text.h"
 #include "worker/signature.h"
 
 namespace queen::cli
@@ -264,6 +265,7 @@ class EndpointHandler : public Handler
 			{"Queen-Queue: ", percent_encoded(delivery.queue)},
 			{"Queen-Message-Id: ", delivery.message_id},
 			{"Queen-Attempt: ", delivery.attempt},
+			{"Queen-Type: ", percent_encoded(delivery.type)},
 			{"Queen-Key: ", percent_encoded(delivery.key)},
 			{"Queen-Group: ", percent_encoded(delivery.group)},
 			{"Queen-Partition: ", percent_encoded(delivery.partition)},
@@ -332,9 +334,7 @@ class EndpointHandler : public Handler
 		for (const std::string &credential : endpoint_->credentials)
 			for (size_t at = 0; (at = body_.find(credential, at)) != std::string::npos; at += credential.size())
 				std::fill_n(body_.begin() + static_cast<std::ptrdiff_t>(at), credential.size(), '*');
-		body_.resize(std::min(body_.size(), longest_quotation));
-		body_.erase(body_.find_last_not_of(" \t\r\n") + 1);
-		return body_.empty() ? "" : ": " + body_;
+		return quote_response(std::string_view(body_).substr(0, longest_quotation));
 	}
 
 	std::string

@@ -25,6 +25,7 @@
 #include "base/error.h"
 #include "base/signals.h"
 #include "base/text.h"
+#include "worker/error_text.h"
 #include "worker/guard.h"
 
 namespace queen::cli
@@ -36,7 +37,6 @@ namespace
 /* Linux refuses to start a program with a variable of 128 kB. */
 constexpr size_t longest_variable = 64 * 1024;
 
-constexpr size_t longest_error = 2000;
 constexpr size_t most_output = 10 * 1024 * 1024;
 constexpr size_t chunk_size = 64 * 1024;
 
@@ -95,6 +95,7 @@ environment_for(const Delivery &delivery)
 		{"QUEEN_IDEMPOTENCY_KEY=", delivery.idempotency_key},
 		{"QUEEN_ATTEMPT=", delivery.attempt},
 		{"QUEEN_CONTENT_TYPE=", delivery.content_type()},
+		{"QUEEN_TYPE=", delivery.type},
 		{"QUEEN_KEY=", delivery.key},
 		{"QUEEN_GROUP=", delivery.group},
 		{"QUEEN_PARTITION=", delivery.partition},
@@ -147,7 +148,7 @@ file_with(std::initializer_list<std::string_view> parts)
 class Output
 {
   public:
-	explicit Output(Log &log) : log_(log)
+	Output(Log &log, size_t kept) : log_(log), kept_(kept)
 	{
 		int ends[2];
 
@@ -169,7 +170,8 @@ class Output
 		if (size <= 0)
 			return false;
 		tail_.append(chunk, size);
-		tail_.erase(0, tail_.size() - std::min(tail_.size(), longest_error));
+		if (tail_.size() > 2 * kept_)
+			tail_.erase(0, tail_.size() - kept_);
 		if (total_ <= most_output)
 		{
 			total_ += size;
@@ -191,13 +193,10 @@ class Output
 			show((unshown_ += '\n').size());
 	}
 
-	/* The end of the output, to follow the cause of a failure. */
 	std::string
 	quoted() const
 	{
-		const std::string text = tail_.substr(0, tail_.find_last_not_of(" \t\r\n") + 1);
-
-		return text.empty() ? "" : ": " + text;
+		return quote_error_output(tail_);
 	}
 
 	Descriptor reader;
@@ -212,6 +211,7 @@ class Output
 	}
 
 	Log &log_;
+	const size_t kept_;
 	std::string tail_;
 	std::string unshown_;
 	size_t total_ = 0;
@@ -284,7 +284,8 @@ has_ended(pid_t pid)
 class Run
 {
   public:
-	Run(Program &program, const Task &task) : program_(program), task_(task), output_(program.log), errors_(program.log)
+	Run(Program &program, const Task &task)
+		: program_(program), task_(task), output_(program.log, 0), errors_(program.log, searched_error_output)
 	{
 	}
 
@@ -415,13 +416,14 @@ class Run
 	Verdict
 	after_exit(int status)
 	{
+		if (status == 0)
+			return {Verdict::completed};
+
 		const std::string error = fmt::format("exit status {}{}", status, errors_.quoted());
 
 		/* so say env, shells and the dynamic linker */
 		if (status == 126 || status == 127)
 			return {Verdict::missing, error};
-		if (status == 0)
-			return {Verdict::completed};
 		return {status == EX_DATAERR ? Verdict::hopeless : Verdict::failed, error};
 	}
 

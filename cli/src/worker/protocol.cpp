@@ -21,7 +21,7 @@ namespace
 
 using namespace std::chrono_literals;
 
-constexpr size_t longest_key = 255;
+constexpr size_t longest_name = 255;
 constexpr size_t longest_trace_header = 512;
 
 std::string
@@ -103,6 +103,7 @@ delivery_of(const JsonParts &fields)
 	const JsonPart payload = field("payload", "payloads");
 	const JsonPart headers = field("headers", "headers");
 	const JsonParts header(headers.json);
+	const JsonPart type = header["queen_type"];
 	const std::string traceparent = trace_header(header["traceparent"]);
 
 	return {
@@ -110,7 +111,8 @@ delivery_of(const JsonParts &fields)
 		.message_id = id.text(),
 		.idempotency_key = (idempotency_key.is_null() ? id : idempotency_key).text(),
 		.attempt = fields["attempt"].text(),
-		.key = is_job ? first_characters(header["queen_key"].text(), longest_key) : "",
+		.type = is_job && type.json.starts_with('"') ? first_characters(type.text(), longest_name) : "",
+		.key = is_job ? first_characters(header["queen_key"].text(), longest_name) : "",
 		.group = fields["group"].text(),
 		.partition = fields["partition"].text(),
 		.offset = fields["offset"].text(),

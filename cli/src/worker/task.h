@@ -21,6 +21,7 @@ struct Delivery
 	std::string message_id;
 	std::string idempotency_key;
 	std::string attempt;
+	std::string type;
 	std::string key;
 	std::string group;
 	std::string partition;
