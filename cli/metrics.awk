@@ -18,7 +18,7 @@
 
 in_query { print; next }
 
-/^    - [a-z_]+: \{ usage: "(LABEL|GAUGE|COUNTER)", description: "[^"\\]*" \}$/ {
+/^    - [a-z_]+: \{ usage: "(LABEL|GAUGE|COUNTER|HISTOGRAM)", description: "[^"\\]*" \}$/ {
 	split($0, quoted, "\"")
 	printf "\t{\"%s\", \"%s\", \"%s\"},\n", substr($2, 1, length($2) - 1), tolower(quoted[2]), quoted[4]
 	next

@@ -1,5 +1,65 @@
 # Alerts for Prometheus on the metrics of queen_exporter.yaml: name this file in rule_files of prometheus.yml. docs/monitoring.md has the metrics.
 groups:
+  # The summaries look the cause up. As a label, it would end the alert and begin another whenever the error changes.
+  - name: queen_failures
+    interval: 15s
+    rules:
+      # without "for", because the server has already waited for queen.failing_after
+      - alert: QueenJobsFail
+        expr: max without (state, cause) (queen_job_type_trouble_seconds{state="failing"})
+        annotations:
+          summary: >-
+            Jobs{{ with $labels.type }} of type {{ . }}{{ end }} fail in queue {{ $labels.queue }}
+            {{- range printf "topk(1, queen_job_type_trouble_seconds{instance=%q, datname=%q, tenant=%q, queue=%q, type=%q})"
+            $labels.instance $labels.datname $labels.tenant $labels.queue $labels.type | query }}{{ with .Labels.cause }}: {{ . }}{{ end }}{{ end }}
+          description: "Most attempts have failed for {{ humanizeDuration $value }}. queen status and the overview of queen ui lead to the jobs."
+
+      # for failures that are spread over many types, for logs, and before ALTER EXTENSION queen UPDATE to 1.3
+      - alert: QueenMostAttemptsFail
+        expr: |
+          (
+            max without (cause) (queen_queue_trouble_failures)
+            or sum without (priority) (increase(queen_queue_rejections_total{priority!=""}[2m]) - increase(queen_queue_messages_completed_total[2m])) >= 10
+            or increase(queen_group_rejections_total[2m]) - increase(queen_group_messages_completed_total[2m]) >= 10
+          ) unless ignoring (type, state, cause) last_over_time(queen_job_type_trouble_seconds{state="failing"}[3m])
+        for: 30s
+        annotations:
+          summary: >-
+            Most attempts{{ with $labels.consumer_group }} of group {{ . }}{{ end }} fail in queue {{ $labels.queue }}
+            {{- range printf "topk(1, queen_queue_trouble_failures{instance=%q, datname=%q, tenant=%q, queue=%q})"
+            $labels.instance $labels.datname $labels.tenant $labels.queue | query }}{{ with .Labels.cause }}: {{ . }}{{ end }}{{ end }}
+          description: "queen.list_job_causes() groups the errors of jobs, and pg_stat_queen_blocked has those of a log."
+
+      - alert: QueenJobsAreOnlyPostponed
+        expr: max without (state, cause) (queen_job_type_trouble_seconds{state="postponed"}) > 600
+        annotations:
+          summary: >-
+            Jobs{{ with $labels.type }} of type {{ . }}{{ end }} are only ever postponed in queue {{ $labels.queue }}
+            {{- range printf "topk(1, queen_job_type_trouble_seconds{instance=%q, datname=%q, tenant=%q, queue=%q, type=%q})"
+            $labels.instance $labels.datname $labels.tenant $labels.queue $labels.type | query }}{{ with .Labels.cause }}: {{ . }}{{ end }}{{ end }}
+          description: "None has succeeded for {{ humanizeDuration $value }}. Postponing uses up no attempt, so they never become dead letters."
+
+  - name: queen_scrapes
+    rules:
+      # A target is known by the name of its job, or by its metrics of the last day. The last line finds a job that has lost all its targets.
+      - alert: QueenMetricsAreMissing
+        expr: |
+          up{job=~".*queen.*"} == 0
+          or (up and on (job, instance) (last_over_time(queen_collector_queues[1d]) or last_over_time(queen_scrape_failed_queries[1d]))
+            unless on (job, instance) queen_collector_queues)
+          or (count by (job) (last_over_time(queen_collector_queues[1d])) unless on (job) (up or queen_collector_queues))
+        for: 2m
+        annotations:
+          summary: "No metrics of queen arrive from {{ or $labels.instance $labels.job }}, so its other alerts are silent"
+          description: "The exporter or its database is down, its role is refused, or queen is not preloaded. The exporter's log has the error."
+
+      - alert: QueenMetricsAreIncomplete
+        expr: queen_scrape_failed_queries > 0 or (pg_exporter_last_scrape_error == 1 and on (job, instance) queen_collector_queues)
+        for: 2m
+        annotations:
+          summary: "Queries of {{ $labels.instance }} fail, so some alerts of queen are silent"
+          description: "The scraping role needs pg_monitor. The exporter's log has the error."
+
   - name: queen
     rules:
       - alert: QueenConsumersAreBehind
@@ -48,14 +108,21 @@ groups:
           summary: "Failing messages hold up group {{ $labels.consumer_group }} of queue {{ $labels.queue }}"
           description: "queen.lag() shows which partitions are blocked. Each waits until its message succeeds or becomes a dead letter."
 
+      # increase() misses the value that a new queue's series begins with. That counts here, unless the whole target is new.
       - alert: QueenMessagesDie
-        expr: increase(queen_queue_messages_dead_lettered_total[15m]) > 0
+        expr: |
+          increase(queen_queue_messages_dead_lettered_total[15m]) > 0
+          or (queen_queue_messages_dead_lettered_total > 0 unless last_over_time(queen_queue_messages_dead_lettered_total[1h] offset 15m)
+            unless on (instance, datname) (queen_collector_queues unless queen_collector_queues offset 15m))
         annotations:
           summary: "Messages of queue {{ $labels.queue }} became dead letters"
           description: "queen.list_dead() has them with their errors."
 
       - alert: QueenJobsExpire
-        expr: increase(queen_queue_expirations_total[15m]) > 0
+        expr: |
+          increase(queen_queue_expirations_total[15m]) > 0
+          or (queen_queue_expirations_total > 0 unless last_over_time(queen_queue_expirations_total[1h] offset 15m)
+            unless on (instance, datname) (queen_collector_queues unless queen_collector_queues offset 15m))
         annotations:
           summary: "Jobs of queue {{ $labels.queue }} reached the end of their time to live before they were done"
           description: "Consumers are gone or too slow, or the queue is paused. queen.list_dead() has those that were kept: see the option on_expiry."
@@ -68,7 +135,10 @@ groups:
           description: "Its name is a typing error, its consumers have never worked, or nobody needs it. It keeps messages from being deleted until queen.unsubscribe()."
 
       - alert: QueenTimersFail
-        expr: increase(queen_timer_failed_attempts_total[15m]) > 0
+        expr: |
+          increase(queen_timer_failed_attempts_total[15m]) > 0
+          or (queen_timer_failed_attempts_total > 0 unless last_over_time(queen_timer_failed_attempts_total[1h] offset 15m)
+            unless on (instance, datname) (queen_collector_queues unless queen_collector_queues offset 15m))
         annotations:
           summary: "Timers of queue {{ $labels.queue }} could not be delivered"
           description: "queen.list_timers() has last_error."

@@ -74,6 +74,87 @@ queen_jobs:
     - replaced_total: { usage: "COUNTER", description: "Jobs that gave way to a newer one with the same dedup_key" }
     - discarded_total: { usage: "COUNTER", description: "Jobs that expired and left no dead letter" }
 
+# These five families need version 1.3. Applications choose their types, so each query has a LIMIT; together they give at most 11,001 series.
+queen_job_type:
+  query: |
+    SELECT pg_catalog.current_database() AS datname, CASE WHEN t.tenant <> '00000000-0000-0000-0000-000000000000' THEN t.tenant::text END AS tenant,
+      CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(t.queue, 'SQL_ASCII'), 'escape') ELSE t.queue END AS queue,
+      CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(t.type, 'SQL_ASCII'), 'escape') ELSE t.type END AS type,
+      t.completed AS completed_total, t.failed AS failed_total, t.dead AS dead_total, t.postponed AS postponed_total
+    FROM queen.stat_job_types() t ORDER BY t.completed + t.failed + t.postponed DESC, t.stats_reset, t.type LIMIT 1000
+  metrics:
+    - datname: { usage: "LABEL", description: "Database" }
+    - tenant: { usage: "LABEL", description: "Tenant, if it is not the one of sessions that have none" }
+    - queue: { usage: "LABEL", description: "Queue" }
+    - type: { usage: "LABEL", description: "Job type; none for jobs without one" }
+    - completed_total: { usage: "COUNTER", description: "Jobs that were completed" }
+    - failed_total: { usage: "COUNTER", description: "Attempts that failed, timed out or rolled back" }
+    - dead_total: { usage: "COUNTER", description: "Jobs that became dead letters" }
+    - postponed_total: { usage: "COUNTER", description: "Deliveries that were put off without using up an attempt" }
+
+queen_job:
+  query: |
+    SELECT pg_catalog.current_database() AS datname, CASE WHEN t.tenant <> '00000000-0000-0000-0000-000000000000' THEN t.tenant::text END AS tenant,
+      CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(t.queue, 'SQL_ASCII'), 'escape') ELSE t.queue END AS queue,
+      CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(t.type, 'SQL_ASCII'), 'escape') ELSE t.type END AS type,
+      pg_catalog.trim_array(t.bucket_bounds, 1) AS wait_seconds, pg_catalog.trim_array(t.wait_buckets, 1) AS wait_seconds_bucket, t.wait_total AS wait_seconds_sum,
+      t.wait_buckets[pg_catalog.cardinality(t.wait_buckets)] AS wait_seconds_count,
+      pg_catalog.trim_array(t.bucket_bounds, 1) AS run_seconds, pg_catalog.trim_array(t.run_buckets, 1) AS run_seconds_bucket, t.run_total AS run_seconds_sum,
+      t.run_buckets[pg_catalog.cardinality(t.run_buckets)] AS run_seconds_count
+    FROM (SELECT * FROM queen.stat_job_types() ORDER BY completed + failed + postponed DESC, stats_reset, type LIMIT 200) t
+  metrics:
+    - datname: { usage: "LABEL", description: "Database" }
+    - tenant: { usage: "LABEL", description: "Tenant, if it is not the one of sessions that have none" }
+    - queue: { usage: "LABEL", description: "Queue" }
+    - type: { usage: "LABEL", description: "Job type; none for jobs without one" }
+    - wait_seconds: { usage: "HISTOGRAM", description: "Time from when a job was due until its delivery" }
+    - run_seconds: { usage: "HISTOGRAM", description: "Time from a delivery until its worker reported success or failure" }
+
+queen_counted:
+  query: |
+    SELECT pg_catalog.current_database() AS datname, count(*) AS job_types FROM queen.stat_job_types()
+  metrics:
+    - datname: { usage: "LABEL", description: "Database" }
+    - job_types: { usage: "GAUGE", description: "Rows of pg_stat_queen_job_types; the busiest 1,000 have counters, and 200 histograms" }
+
+# The queues take turns, so that one with many failing types hides no other.
+queen_job_type_trouble:
+  query: |
+    SELECT pg_catalog.current_database() AS datname, CASE WHEN t.tenant <> '00000000-0000-0000-0000-000000000000' THEN t.tenant::text END AS tenant,
+      CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(t.queue, 'SQL_ASCII'), 'escape') ELSE t.queue END AS queue,
+      CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(t.type, 'SQL_ASCII'), 'escape') ELSE t.type END AS type,
+      CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(t.cause, 'SQL_ASCII'), 'escape') ELSE t.cause END AS cause,
+      t.state, greatest(EXTRACT(epoch FROM pg_catalog.clock_timestamp() - t.state_since), 0) AS seconds
+    FROM (SELECT tenant, queue, type, state, state_since, CASE WHEN last_error_at >= state_since THEN last_cause END AS cause,
+        pg_catalog.row_number() OVER (PARTITION BY tenant, queue ORDER BY state, state_since, type) AS turn
+      FROM queen.stat_job_types() WHERE state <> 'ok') t
+    WHERE t.turn <= 20 ORDER BY t.turn, t.state, t.state_since LIMIT 500
+  metrics:
+    - datname: { usage: "LABEL", description: "Database" }
+    - tenant: { usage: "LABEL", description: "Tenant, if it is not the one of sessions that have none" }
+    - queue: { usage: "LABEL", description: "Queue" }
+    - type: { usage: "LABEL", description: "Job type; none for jobs without one" }
+    - state: { usage: "LABEL", description: "failing or postponed" }
+    - cause: { usage: "LABEL", description: "The last error, with question marks for what varies" }
+    - seconds: { usage: "GAUGE", description: "For how long jobs of the type have mostly failed, or have only been postponed; absent otherwise" }
+
+queen_queue_trouble:
+  query: |
+    SELECT pg_catalog.current_database() AS datname, CASE WHEN t.tenant <> '00000000-0000-0000-0000-000000000000' THEN t.tenant::text END AS tenant,
+      CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(t.queue, 'SQL_ASCII'), 'escape') ELSE t.queue END AS queue,
+      CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(t.cause, 'SQL_ASCII'), 'escape') ELSE t.cause END AS cause,
+      t.failures
+    FROM (SELECT tenant, queue, (pg_catalog.array_agg(last_cause ORDER BY last_error_at DESC NULLS LAST))[1] AS cause,
+        sum(failed_by_minute[59] + failed_by_minute[60]) AS failures, sum(completed_by_minute[59] + completed_by_minute[60]) AS completions
+      FROM queen.stat_job_types() GROUP BY tenant, queue) t
+    WHERE t.failures >= t.completions + 10 ORDER BY t.failures DESC LIMIT 100
+  metrics:
+    - datname: { usage: "LABEL", description: "Database" }
+    - tenant: { usage: "LABEL", description: "Tenant, if it is not the one of sessions that have none" }
+    - queue: { usage: "LABEL", description: "Queue" }
+    - cause: { usage: "LABEL", description: "The last error, with question marks for what varies" }
+    - failures: { usage: "GAUGE", description: "Failed attempts in this minute and the last, if they lead the completions by ten; absent otherwise" }
+
 queen_consumer:
   query: |
     SELECT pg_catalog.current_database() AS datname, CASE WHEN q.tenant <> '00000000-0000-0000-0000-000000000000' THEN q.tenant::text END AS tenant,

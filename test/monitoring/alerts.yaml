@@ -310,3 +310,107 @@ tests:
           - {labels: '{alertname="QueenListenerIsRefused"}', value: 1}
           - {labels: '{alertname="QueenQueuesDiffer"}', value: 1}
           - {labels: '{alertname="QueenClusterIsNotExamined"}', value: 1}
+
+  - name: a type fails with changing causes, which is one alert, and none for its queue
+    interval: 1m
+    input_series:
+      - {series: 'queen_job_type_trouble_seconds{queue="jobs", type="<b>\"}{{.}}", state="failing", cause="no stock"}', values: '_ 15+60x2 stale'}
+      - {series: 'queen_job_type_trouble_seconds{queue="jobs", type="<b>\"}{{.}}", state="failing", cause="no card"}', values: '_ _ _ _ 195+60x2 stale'}
+      - {series: 'queen_queue_rejections_total{queue="jobs", priority="medium"}', values: '0+100x6 600x9'}
+      - {series: 'queen_queue_messages_completed_total{queue="jobs", priority="medium"}', values: '0x16'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: [{labels: '{alertname="QueenJobsFail"}', value: 1}]}
+      - {expr: *firing, eval_time: 7m, exp_samples: []}
+      - {expr: 'count(count_over_time(ALERTS{alertstate="firing"}[1h]))', eval_time: 15m, exp_samples: [{labels: '{}', value: 1}]}
+    alert_rule_test:
+      - alertname: QueenJobsFail
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {queue: jobs, type: '<b>"}{{.}}'}
+            exp_annotations:
+              summary: 'Jobs of type <b>"}{{.}} fail in queue jobs: no card'
+              description: Most attempts have failed for 3m 15s. queen status and the overview of queen ui lead to the jobs.
+
+  - name: a work queue and a group fail for ten minutes; another queue retries one job in a hundred
+    interval: 1m
+    input_series:
+      - {series: 'queen_queue_rejections_total{queue="jobs", priority="medium"}', values: '0+100x10 1000x9'}
+      - {series: 'queen_queue_messages_completed_total{queue="jobs", priority="medium"}', values: '0+10x20'}
+      - {series: 'queen_group_rejections_total{queue="orders", consumer_group="billing"}', values: '0+100x10 1000x9'}
+      - {series: 'queen_group_messages_completed_total{queue="orders", consumer_group="billing"}', values: '0x20'}
+      - {series: 'queen_queue_rejections_total{queue="mail", priority="medium"}', values: '0+100x20'}
+      - {series: 'queen_queue_messages_completed_total{queue="mail", priority="medium"}', values: '0+10000x20'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 2m, exp_samples: [{labels: '{alertname="QueenMostAttemptsFail"}', value: 2}]}
+      - {expr: *firing, eval_time: 12m, exp_samples: []}
+
+  - name: the failures of a queue are spread over its types
+    interval: 1m
+    input_series:
+      - {series: 'queen_queue_trouble_failures{queue="jobs", cause="no stock"}', values: '12x5'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: [{labels: '{alertname="QueenMostAttemptsFail"}', value: 1}]}
+    alert_rule_test:
+      - alertname: QueenMostAttemptsFail
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {queue: jobs}
+            exp_annotations:
+              summary: 'Most attempts fail in queue jobs: no stock'
+              description: queen.list_job_causes() groups the errors of jobs, and pg_stat_queen_blocked has those of a log.
+
+  - name: jobs without a type are only postponed, without a reason
+    interval: 1m
+    input_series:
+      - {series: 'queen_job_type_trouble_seconds{queue="jobs", state="postponed"}', values: '0+60x20'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 10m, exp_samples: []}
+      - {expr: *firing, eval_time: 11m, exp_samples: [{labels: '{alertname="QueenJobsAreOnlyPostponed"}', value: 1}]}
+    alert_rule_test:
+      - alertname: QueenJobsAreOnlyPostponed
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {queue: jobs}
+            exp_annotations:
+              summary: 'Jobs are only ever postponed in queue jobs'
+              description: None has succeeded for 11m 0s. Postponing uses up no attempt, so they never become dead letters.
+
+  - name: a target never answers, stops answering, loses its database, or vanishes; one is not queen's, and one has moved
+    interval: 1m
+    input_series:
+      - {series: 'up{job="queen", instance="a"}', values: '0x9'}
+      - {series: 'up{job="db", instance="b"}', values: '1 0x8'}
+      - {series: 'queen_scrape_failed_queries{job="db", instance="b"}', values: '0 stale'}
+      - {series: 'up{job="db", instance="c"}', values: '1x9'}
+      - {series: 'queen_collector_queues{job="db", instance="c"}', values: '1 stale'}
+      - {series: 'queen_collector_queues{job="pods", instance="d"}', values: '1 stale'}
+      - {series: 'up{job="web", instance="e"}', values: '0x9'}
+      - {series: 'queen_collector_queues{job="db", instance="f"}', values: '1 stale'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: []}
+      - {expr: *firing, eval_time: 3m, exp_samples: [{labels: '{alertname="QueenMetricsAreMissing"}', value: 4}]}
+
+  - name: queries fail
+    interval: 1m
+    input_series:
+      - {series: 'queen_scrape_failed_queries{instance="a"}', values: '3x9'}
+      - {series: 'pg_exporter_last_scrape_error{instance="b"}', values: '1x9'}
+      - {series: 'queen_collector_queues{instance="b"}', values: '1x9'}
+      - {series: 'pg_exporter_last_scrape_error{instance="c"}', values: '1x9'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: []}
+      - {expr: *firing, eval_time: 2m, exp_samples: [{labels: '{alertname="QueenMetricsAreIncomplete"}', value: 2}]}
+
+  - name: a new queue begins with its failures, but those that a new Prometheus finds are old
+    interval: 1m
+    input_series:
+      - {series: 'queen_collector_queues', values: '1x60'}
+      - {series: 'queen_worker_running', values: '1x60'}
+      - {series: 'queen_queue_messages_dead_lettered_total{queue="old"}', values: '50x60'}
+      - {series: 'queen_queue_messages_dead_lettered_total{queue="new"}', values: '_x30 50x30'}
+      - {series: 'queen_queue_expirations_total{queue="new"}', values: '_x30 50x30'}
+      - {series: 'queen_timer_failed_attempts_total{queue="new"}', values: '_x30 50x30'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - {expr: *firing, eval_time: 30m, exp_samples: [{labels: '{alertname="QueenMessagesDie"}', value: 1}, {labels: '{alertname="QueenJobsExpire"}', value: 1}, {labels: '{alertname="QueenTimersFail"}', value: 1}]}
+      - {expr: *firing, eval_time: 46m, exp_samples: []}

@@ -14,12 +14,12 @@ PROMTOOL = sys.argv[1]
 
 
 def exported() -> set[str]:
-    family, names = "", set()
+    family, names = "", {"queen_scrape_failed_queries"}
     for line in open("monitoring/queen_exporter.yaml", encoding="utf-8"):
         if found := re.match(r"(queen_\w+):$", line):
             family = found[1]
-        elif found := re.match(r'    - (\w+): { usage: "(?:GAUGE|COUNTER)"', line):
-            names.add(f"{family}_{found[1]}")
+        elif found := re.match(r'    - (\w+): { usage: "(GAUGE|COUNTER|HISTOGRAM)"', line):
+            names.add(f"{family}_{found[1]}" + "_bucket" * (found[2] == "HISTOGRAM"))
     return names
 
 

@@ -4,34 +4,27 @@ queues are busy and healthy, then with dead consumers, a misspelt group, a poiso
 Inside tools/with_server.sh; prints "ok …" and "not ok …".
 """
 import json
-import os
 import re
-import socket
-import subprocess
 import sys
-import tempfile
 import time
-import urllib.parse
-import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 import psycopg2
 
-TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-BIN = os.path.join(TOP, "build", "unpacked", "usr", "bin")
-MONITORING = os.path.join(TOP, "monitoring")
-PATIENCE = int(os.environ.get("PG_TEST_TIMEOUT_DEFAULT", 180))   # seconds; only a failure takes that long
+from prometheus import MONITORING, PATIENCE, RULES, ask, running_prometheus
+
 # Seconds in place of minutes, and fewer transactions. alerts.yaml tests the real thresholds.
-QUICKER = {r"for: \d+m": "for: 1s", r"> 600\b": "> 3", r"> 1e6": "> 100", r"\[1[05]m\]": "[6s]"}
+QUICKER = {r"for: \d+m": "for: 1s", r"> 600\b": "> 3", r"> 1e6": "> 100", r"\[1[05]m\]": "[6s]",
+           r"interval: \d+s": "interval: 1s"}
 # all that may fire once things are broken, by name and subject
 ALERTS = {
     "QueenConsumersAreBehind orders/shipping", "QueenNothingIsCompleted orders/shipping",
     "QueenConsumersAreBehind mails", "QueenNothingIsCompleted mails", "QueenConsumersLoseMessages mails",
     "QueenGroupIsUnused orders/biling",
     "QueenPartitionIsBlocked orders/audit",
-    "QueenMessagesDie jobs",
+    "QueenMessagesDie jobs", "QueenJobsFail jobs",
     "QueenHorizonIsHeld backend",
 }
 # by the metric in a query of the dashboard: whose lines are above zero then
@@ -60,6 +53,13 @@ PANELS = {
     "queen_jobs_scheduled": set(),
     "queen_jobs_running": {"jobs"},
     "queen_jobs_retrying": set(),
+    "queen_job_type_trouble_seconds": {"jobs"},
+    "queen_job_type_failed_total": {"jobs"},
+    "queen_job_type_completed_total": {"jobs", "mails"},
+    "queen_job_type_dead_total": {"jobs"},
+    "queen_job_type_postponed_total": set(),
+    "queen_job_wait_seconds_bucket": {"jobs", "mails"},
+    "queen_job_run_seconds_bucket": {"jobs", "mails"},
 }
 Sql = Callable[[str], None]
 failed = 0
@@ -71,41 +71,10 @@ def check(right: object, what: str) -> None:
     print("ok" if right else "not ok", what, flush=True)
 
 
-def free_port() -> int:
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return int(s.getsockname()[1])
-
-
 def connect() -> Any:
     conn = psycopg2.connect(dbname="postgres")
     conn.autocommit = True
     return conn
-
-
-def start(directory: str, exporter_port: int, port: int) -> Iterator[subprocess.Popen[bytes]]:
-    source = f"host={os.environ['PGHOST']} port={os.environ['PGPORT']} user=watcher dbname=postgres"
-    alerts = Path(MONITORING, "queen_alerts.yaml").read_text("utf-8")
-    for slow, quick in QUICKER.items():
-        alerts = re.sub(slow, quick, alerts)
-    Path(directory, "alerts.yaml").write_text(alerts, "utf-8")
-    config = os.path.join(directory, "prometheus.yml")
-    with open(config, "w", encoding="utf-8") as f:
-        intervals = {"scrape_interval": "1s", "evaluation_interval": "1s"}
-        json.dump({"global": intervals, "rule_files": ["alerts.yaml"], "scrape_configs": [
-            {"job_name": "queen", "static_configs": [{"targets": [f"127.0.0.1:{exporter_port}"]}]}]}, f)  # is YAML
-    log = open(os.path.join(directory, "log"), "w", encoding="utf-8")
-    yield subprocess.Popen(["queen", "metrics", "-d", source, "--listen", str(exporter_port)], stdout=log, stderr=log)
-    yield subprocess.Popen(
-        [os.path.join(BIN, "prometheus"), f"--config.file={config}", f"--storage.tsdb.path={directory}/data",
-         f"--web.listen-address=127.0.0.1:{port}"], stdout=log, stderr=log)
-
-
-def ask(port: int, query: str) -> Any:
-    """The series that a query returns."""
-    address = f"http://127.0.0.1:{port}/api/v1/query?" + urllib.parse.urlencode({"query": query})
-    with urllib.request.urlopen(address, timeout=PATIENCE) as answer:
-        return json.load(answer)["data"]["result"]
 
 
 def subject(series: Any) -> str:
@@ -131,7 +100,7 @@ def dashboard() -> Iterator[tuple[str, str, str]]:
 
 def prepare(sql: Sql) -> None:
     sql("CREATE EXTENSION IF NOT EXISTS queen")
-    sql("CREATE ROLE watcher LOGIN IN ROLE pg_monitor")
+    sql("CREATE ROLE watcher LOGIN IN ROLE pg_monitor; ALTER ROLE watcher SET queen.failing_after = 0")
     sql("""SELECT queen.create_queue('orders'),
         queen.create_queue('jobs', 'work', '{"retry_delay": 0, "max_delivery_attempts": 2}')""")
     sql("SELECT queen.schedule('orders', d, '1', delay => d::interval) FROM unnest('{0 s, 1 day}'::text[]) d")
@@ -166,10 +135,7 @@ def watch(port: int, sql: Sql, other_session: Sql) -> None:
     def expect(what: str, look: Callable[[], object], expected: object) -> None:
         end = time.monotonic() + (3 if failed else PATIENCE)
         while True:
-            try:
-                found = look()
-            except OSError as e:    # Prometheus is starting
-                found = e
+            found = look()
             if found == expected or time.monotonic() > end:
                 return check(found == expected, what if found == expected else f"{what}: found {found}")
             work(sql, broken)
@@ -180,7 +146,9 @@ def watch(port: int, sql: Sql, other_session: Sql) -> None:
            lambda: above_zero(port, "count_over_time(queen_queue_ready_messages[5m]) > 7"), QUEUES)
     expect("healthy: no alert fires", lambda: firing(port), set())
     for title, metric, query in dashboard():
-        expect(f"healthy: {title}: {metric} has data", lambda: bool(ask(port, query)), True)
+        has_data = "trouble" not in metric
+        expect(f"healthy: {title}: {metric} has {'' if has_data else 'no '}data",
+               lambda: bool(ask(port, query)), has_data)
     break_things(sql, other_session)
     broken = True
     expect("broken: each fault sets off its own alerts, and no others", lambda: firing(port), ALERTS)
@@ -190,21 +158,14 @@ def watch(port: int, sql: Sql, other_session: Sql) -> None:
 
 
 def main() -> None:
-    with tempfile.TemporaryDirectory() as directory:
-        sql, other_session = connect().cursor().execute, connect().cursor().execute
-        prepare(sql)
-        exporter_port, port = free_port(), free_port()
-        processes = list(start(directory, exporter_port, port))
-        try:
-            watch(port, sql, other_session)
-        finally:
-            for process in processes:
-                process.terminate()
-                process.wait()
-        if failed:
-            with open(os.path.join(directory, "log"), encoding="utf-8") as f:
-                print(f.read()[-3000:])
-    sys.exit(failed > 0)
+    sql, other_session = connect().cursor().execute, connect().cursor().execute
+    prepare(sql)
+    rules = RULES
+    for slow, quick in QUICKER.items():
+        rules = re.sub(slow, quick, rules)
+    with running_prometheus("user=watcher dbname=postgres", rules, "1s") as port:
+        watch(port, sql, other_session)
+        sys.exit(failed > 0)
 
 
 main()

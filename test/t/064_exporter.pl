@@ -98,6 +98,8 @@ sub scrape
 	{
 		if ($line =~ /^# (TYPE|HELP) (\w+) (.*)/) { ($1 eq 'TYPE' ? \%type : \%help)->{$2} = $3; next; }
 		my ($name, $labels, $value) = $line =~ /^(\w+)(?:\{(.*)\})? (\S+)$/ or die "not a sample: $line";
+		# a histogram is represented by its count
+		if ($name =~ /^(\w+)_(bucket|sum|count)$/ && ($type{$1} // '') eq 'histogram') { next if $2 ne 'count'; $name = $1; }
 		my @labels;
 		push @labels, "$1=$2" while ($labels // '') =~ /(\w+)="((?:[^"\\]|\\.)*)"/g;
 		my $key = join(' ', sort grep { !/^server=|=$/ } @labels);
@@ -121,12 +123,13 @@ foreach my $line (split /\n/, slurp_file($file))
 {
 	$block = $1 if $line =~ /^(\w+):$/;
 	next if ($block // '') =~ /^queen_cluster/;    # only on a proxy: test/cli/proxy_test.py
+	next if ($block // '') =~ /_trouble$/;         # only while jobs fail: test/cli/metrics_test.py
 	next unless $line =~ /^    - (\w+): \{ usage: "(\w+)", description: "(.+)" \}$/;
 	if ($2 eq 'LABEL') { $labels{$block}{$1} = 1; }
 	else { $usage{"${block}_$1"} = lc $2; $block_of{"${block}_$1"} = $block; }
 }
 cmp_ok(scalar keys %usage, '>=', 50, 'the file has metrics');
-my %bound = map { $_ => 1 } qw(datname tenant queue priority consumer_group worker task relname holder);
+my %bound = map { $_ => 1 } qw(datname tenant queue priority consumer_group worker task relname holder type);
 is(join(' ', sort grep { !$bound{$_} } map { keys %$_ } values %labels), '', 'no label but those whose values are bounded');
 is(join(' ', sort grep { !$usage{$_} } grep { /^queen_/ } keys %{ $s->{series} }), '', 'nothing comes that the file does not name');
 is(join(' ', sort grep { !$s->{series}{$_} } keys %usage), '', 'all comes that it names');
@@ -159,6 +162,8 @@ my %want = (
 	'group consumer_group=busy queue=clicks' => { deliveries_total => 7, redeliveries_total => 1, messages_completed_total => 3, rejections_total => 2, messages_dead_lettered_total => 1,
 		in_flight_messages => 2, ready_messages => 2, blocked_messages => 0, paused => 0 },
 	'group consumer_group=idle \"group\" queue=clicks' => { paused => 1, deliveries_total => 0, ready_messages => 8, in_flight_messages => 0, oldest_in_flight_age_seconds => 0 },
+	'job_type queue=orders' => { completed_total => 2, failed_total => 1, postponed_total => 0 },
+	'job queue=orders' => { wait_seconds => 4, run_seconds => 3 },
 	'collector' => { failures_total => 0, queues => 3, left_out_queues => 0, left_out_groups => 0 },
 	'worker worker=keeper' => { running => 1, failures_in_a_row => 0 },
 	'worker worker=pulse' => { running => 1 },

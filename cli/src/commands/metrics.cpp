@@ -28,7 +28,7 @@ plain(int status, std::string text)
 
 /* Each scrape connects anew, and so notices a restart, a failover and an update. */
 void
-serve(const ui::Endpoint &endpoint, const ConnectionOptions &options)
+serve(const ui::Endpoint &endpoint, const ConnectionOptions &options, bool with_causes)
 {
 	ui::HttpServer server(endpoint.host, endpoint.port);
 	std::mutex one_at_a_time;
@@ -44,7 +44,8 @@ serve(const ui::Endpoint &endpoint, const ConnectionOptions &options)
 			/* a web page could reach the loopback interface under a name of its own */
 			if (ui::is_loopback(endpoint.host) && !ui::is_loopback(ui::host_of(request.header("host"))))
 				return plain(403, "Use the name localhost.\n");
-			if (request.method != "GET" || request.target.substr(0, request.target.find('?')) != "/metrics")
+			if ((request.method != "GET" && request.method != "HEAD") ||
+				request.target.substr(0, request.target.find('?')) != "/metrics")
 				return plain(404, "The metrics are at /metrics.\n");
 
 			const std::lock_guard lock(one_at_a_time);
@@ -55,7 +56,7 @@ serve(const ui::Endpoint &endpoint, const ConnectionOptions &options)
 
 				connection.time_limit = query_time;
 
-				Scrape scrape = scrape_metrics(connection);
+				Scrape scrape = scrape_metrics(connection, with_causes);
 
 				report(scrape.failures.empty() ? "" : scrape.failures.front().what());
 				return plain(200, std::move(scrape.text));
@@ -72,16 +73,18 @@ serve(const ui::Endpoint &endpoint, const ConnectionOptions &options)
 ExitStatus
 run_metrics(const Arguments &arguments)
 {
+	const bool with_causes = !arguments.has("no-causes");
+
 	if (const OptionalText listen = arguments.text("listen"))
 	{
 		/* the server need not be up yet */
 		if (arguments.has("password"))
 			arguments.connect();
-		serve(ui::endpoint_of(*listen, metrics_port), arguments.connection_options());
+		serve(ui::endpoint_of(*listen, metrics_port), arguments.connection_options(), with_causes);
 		return ExitStatus::ok;
 	}
 
-	const Scrape scrape = scrape_metrics(*arguments.connect());
+	const Scrape scrape = scrape_metrics(*arguments.connect(), with_causes);
 
 	write_output(output_is_terminal() ? for_terminal(scrape.text, true) : scrape.text);
 	if (!scrape.failures.empty())
@@ -98,10 +101,12 @@ const CommandEntry metrics_entry({
 	.summary = "print or serve the metrics for Prometheus",
 	.description =
 		"Prints the metrics of the database in Prometheus' text format. Connect as a member of pg_monitor.\n"
-		"A proxy adds the metrics of its cluster. Those of queues are each server's own, so scrape the nodes too.\n"
+		"A proxy adds the metrics of its cluster. Those of queues and job types are each server's own, so scrape the nodes too.\n"
 		"With --listen, serves them at /metrics until it is stopped. Anyone who reaches the port sees the names "
-		"and figures of the queues, but no message. While the database is down, the answer is 503.",
-	.options = {{"listen", 0, "[ADDRESS:]PORT", "serve them here; a port alone is on 127.0.0.1"}},
+		"and figures of the queues and job types, and why jobs are failing, but no message. "
+		"While the database is down, the answer is 503.",
+	.options = {{"listen", 0, "[ADDRESS:]PORT", "serve them here; a port alone is on 127.0.0.1"},
+				{"no-causes", 0, nullptr, "leave out the label \"cause\", which has words of errors"}},
 	.examples = {{"Print them once", "queen metrics -d shop"},
 				 {"For a Prometheus on another machine", "queen metrics -d shop -U prometheus --listen 0.0.0.0:8433"}},
 	.run = run_metrics,

@@ -14,7 +14,7 @@ namespace
 struct Column
 {
 	const char *name;
-	std::string_view usage; /* label, gauge or counter */
+	std::string_view usage; /* label, gauge, counter or histogram */
 	const char *help;
 };
 
@@ -37,13 +37,14 @@ families()
 
 /* Prometheus takes an empty label for none. */
 std::string
-labels_of(const Family &family, const Row &row)
+labels_of(const Family &family, const Row &row, bool with_causes)
 {
 	std::string out;
 
 	for (const Column &column : family.columns)
 	{
-		if (column.usage != "label" || row[column.name].view().empty())
+		if (column.usage != "label" || row[column.name].view().empty() ||
+			(!with_causes && std::string_view(column.name) == "cause"))
 			continue;
 		out += fmt::format("{}{}=\"", out.empty() ? "{" : ",", column.name);
 		for (const char c : row[column.name].view())
@@ -57,13 +58,39 @@ labels_of(const Family &family, const Row &row)
 	return out.empty() ? out : out + '}';
 }
 
+/* Takes the next element off the text of an array of numbers. */
+std::string_view
+take_number(std::string_view &array)
+{
+	const std::string_view number = array.substr(1, array.find_first_of(",}", 1) - 1);
+
+	array.remove_prefix(number.size() + 1);
+	return number;
+}
+
+/* As for the exporter, the column has the finite bounds, and those that end in _bucket, _sum and _count have the rest. */
 void
-append_family(std::string &out, const Family &family, const Result &rows)
+append_histogram(std::string &out, const std::string &name, std::string_view labels, const Row &row,
+				 const std::string &column)
+{
+	const auto part = [&](const char *suffix) { return row[(column + suffix).c_str()].view(); };
+	const auto add_bucket = [&](std::string_view bound, std::string_view count) {
+		out += fmt::format("{}_bucket{},le=\"{}\"}} {}\n", name, labels.substr(0, labels.size() - 1), bound, count);
+	};
+
+	for (std::string_view bounds = part(""), counts = part("_bucket"); bounds.size() > 1;)
+		add_bucket(take_number(bounds), take_number(counts));
+	add_bucket("+Inf", part("_count"));
+	out += fmt::format("{0}_sum{1} {2}\n{0}_count{1} {3}\n", name, labels, part("_sum"), part("_count"));
+}
+
+void
+append_family(std::string &out, const Family &family, const Result &rows, bool with_causes)
 {
 	std::vector<std::string> labels;
 
 	for (const Row row : rows)
-		labels.push_back(labels_of(family, row));
+		labels.push_back(labels_of(family, row, with_causes));
 	for (const Column &column : family.columns)
 	{
 		if (column.usage == "label" || rows.empty())
@@ -73,7 +100,9 @@ append_family(std::string &out, const Family &family, const Result &rows)
 
 		out += fmt::format("# HELP {0} {1}\n# TYPE {0} {2}\n", name, column.help, column.usage);
 		for (int i = 0; i < rows.size(); i++)
-			if (const Cell value = rows[i][column.name]; !value.is_null())
+			if (column.usage == "histogram")
+				append_histogram(out, name, labels[i], rows[i], column.name);
+			else if (const Cell value = rows[i][column.name]; !value.is_null())
 				out += fmt::format("{}{} {}\n", name, labels[i], value.view() == "Infinity" ? "+Inf" : value.view());
 	}
 }
@@ -81,7 +110,7 @@ append_family(std::string &out, const Family &family, const Result &rows)
 } // namespace
 
 Scrape
-scrape_metrics(Connection &connection)
+scrape_metrics(Connection &connection, bool with_causes)
 {
 	Scrape scrape;
 	size_t asked = 0;
@@ -96,14 +125,14 @@ scrape_metrics(Connection &connection)
 		asked++;
 		try
 		{
-			append_family(scrape.text, family, connection.run(family.query));
+			append_family(scrape.text, family, connection.run(family.query), with_causes);
 		}
 		catch (const Error &error)
 		{
 			if (error.status != ExitStatus::failed)
 				throw;
 			/* an older version lacks the function, and has no such metrics */
-			if (!connection.is_before_1_2() || error.sqlstate != "42883")
+			if (!connection.is_before_1_3() || error.sqlstate != "42883")
 				scrape.failures.push_back(error);
 		}
 	}

@@ -16,7 +16,7 @@ struct Scrape
 };
 
 /* Throws if no query succeeds. */
-Scrape scrape_metrics(Connection &connection);
+Scrape scrape_metrics(Connection &connection, bool with_causes);
 
 } // namespace queen::cli
 
