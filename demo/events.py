@@ -12,8 +12,9 @@ NO_KEY = "(none)"
 
 # the variables of make, and the options of queen send that they stand for
 OPTIONS = {"KEY": "--key-from", "ENCODING": "--encoding", "SEPARATOR": "--separator", "HEADER": "--header-line",
-           "EVENTS": "--root"}
+           "EVENTS": "--root", "SHEET": "--sheet"}
 FOR_TABLES = {"SEPARATOR", "HEADER"}
+ACCEPT_ALL = "--accept=short-rows,long-rows,multiline-cells,cell-errors,hidden-rows,rounded-numbers"
 ICONV_NAMES = {"mac-roman": "macintosh", "mac-latin2": "mac-centraleurope", "mac-iceland": "mac-is"}
 
 
@@ -34,7 +35,7 @@ class Event(NamedTuple):
 def in_terms_of_make(text: str) -> str:
     """What the program says, with variables for its options, and without advice that no variable can follow."""
     text = re.sub(r"--input bytes to .*, or (?=--input lines)", "", text).replace("--input lines", "SEPARATOR=none")
-    text = re.sub(r"(?<=[.:] )[A-Z][^.\n]*--(input|no-quotes|skip-bad|resume-after).*", "", text)
+    text = re.sub(r"(?<=[.:] )[A-Z][^.\n]*--(accept|input|no-quotes|skip-bad|resume-after).*", "", text)
     for variable, option in OPTIONS.items():
         text = re.sub(rf"(?:options? |(?<=[A-Z] and )){option}\b", variable, text)
         text = text.replace(f"{option} ", f"{variable}=").replace(option, variable)
@@ -43,7 +44,7 @@ def in_terms_of_make(text: str) -> str:
 
 def dry_run(path: str, options: List[str]) -> List[str]:
     """The command that reads a file."""
-    return ["queen", "send", "--dry-run", *options, "--", "events", path]
+    return ["queen", "send", "--dry-run", ACCEPT_ALL, *options, "--", "events", path]
 
 
 def likely_answers(path: str, options: List[str]) -> List[str]:

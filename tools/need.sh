@@ -33,7 +33,7 @@ usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|
 [ $# -gt 0 ] || die "$usage"
 
 build=(make compiler server client headers zstd xxhash libpq)
-cli=(make compiler pkg-config libpq-pc curl ssl archive zlib simdjson cpp-httplib fmt csv kainjow-mustache xxhash)
+cli=(make compiler pkg-config libpq-pc curl ssl archive zlib bz2 lzma zstd expat1 uchardet simdjson cpp-httplib fmt csv kainjow-mustache xxhash)
 test=("${cli[@]}" gtest tap psycopg2 psycopg3 node-pg pgbouncer exporter plproxy repack cron)
 sanitizers=(gtest clang)
 lint=("${cli[@]}" clang clang-format clang-tidy perl binutils git shellcheck flake8 mypy promtool)
@@ -129,6 +129,10 @@ works() {
 		curl) provides 'libcurl >= 7.84' curl/curl.h ;;
 		ssl) provides libcrypto openssl/hmac.h ;;
 		archive) provides libarchive archive.h ;;
+		bz2) includes bzlib.h && links -lbz2 ;;
+		lzma) provides liblzma lzma.h ;;
+		expat1) provides expat expat.h ;;
+		uchardet) includes uchardet/uchardet.h && links -luchardet ;;
 		simdjson) provides 'simdjson >= 3' simdjson.h ;;
 		cpp-httplib) provides 'cpp-httplib >= 0.11' httplib.h && includes brotli/decode.h && includes zlib.h ;;
 		fmt) provides 'fmt >= 9' fmt/format.h ;;
@@ -220,7 +224,7 @@ for part in "${missing[@]}"; do
 		server) packages+=("postgresql-$PG_MAJOR") ;;
 		client) packages+=("postgresql-client-$PG_MAJOR") ;;
 		headers) packages+=("postgresql-server-dev-$PG_MAJOR") ;;
-		zstd | lz4 | xxhash | gtest | benchmark | ssl | archive | simdjson | fmt | csv | kainjow-mustache) packages+=("lib$part-dev") ;;
+		zstd | lz4 | xxhash | gtest | benchmark | ssl | archive | bz2 | lzma | expat1 | uchardet | simdjson | fmt | csv | kainjow-mustache) packages+=("lib$part-dev") ;;
 		zlib) packages+=(zlib1g-dev) ;;
 		node) packages+=(nodejs) ;;
 		libpq | libpq-pc) packages+=(libpq-dev) ;;

@@ -37,8 +37,6 @@ command_named(const std::string &name)
 		{"stats", "Use \"queen status\", \"queen ls\" or \"queen throughput\"."},
 		{"list", "Use \"queen ls\"."},
 		{"create", "Use \"queen send --create\", or in SQL: SELECT queen.create_queue('QUEUE', 'work');"},
-		{"purge", "Only SQL does that: SELECT queen.purge_queue('QUEUE');"},
-		{"drop", "Only SQL does that: SELECT queen.drop_queue('QUEUE');"},
 	};
 
 	for (const Command &command : all_commands())
@@ -111,6 +109,11 @@ run_and_report(int argc, char **argv)
 		report("detail", error.detail);
 		report("hint", error.hint);
 		return error.status;
+	}
+	catch (const std::bad_alloc &)
+	{
+		std::fputs("queen: error: out of memory\n", stderr);
+		return ExitStatus::failed;
 	}
 	catch (const std::exception &error)
 	{

@@ -10,21 +10,17 @@ import json
 import lzma
 import os
 import random
-import subprocess
 import sys
 import tarfile
-import tempfile
-import traceback
-import zipfile
 from pathlib import Path
 from unittest import mock
 
-from harness import PATIENCE, contains, equal, test, tests
+from harness import contains, equal, test
+from reading import FOLDER, fails, keys, lines, main, messages, notes, payloads, run
 
 sys.path.append(str(Path(__file__).parents[2] / "demo"))
 import events as demo_input  # noqa: E402
 
-FOLDER = tempfile.TemporaryDirectory()
 ROWS = [{"id": "007", "customer": "Anna Müller", "city": "Köln", "sum": "1,50"},
         {"id": "008", "customer": "Bo \"B\" Li", "city": "York; UK", "sum": "=1+1"},
         {"id": "009", "customer": "Anna Müller", "city": "Bonn\nam Rhein", "sum": "12345678901234567890.10"}]
@@ -37,38 +33,6 @@ def table(separator, rows=ROWS, end="\r\n"):
         return '"' + text.replace('"', '""') + '"' if any(c in text for c in f'{separator}"\n') else text
 
     return "".join(separator.join(map(cell, row)) + end for row in [list(rows[0]), *(row.values() for row in rows)])
-
-
-def run(name, content, *options, key=None, status=0):
-    """The name "-" is a pipe."""
-    content = content if isinstance(content, bytes) else content.encode()
-    if name != "-":
-        Path(FOLDER.name, name).write_bytes(content)
-    done = subprocess.run(["queen", "send", "q", name, "--dry-run", *options, *(["--key-from", key] if key else [])],
-                          input=content if name == "-" else b"", cwd=FOLDER.name, capture_output=True, timeout=PATIENCE,
-                          env={**os.environ, "PGHOST": FOLDER.name})
-    assert done.returncode == status, f"{name} {content[:200]!r} {options}: status {done.returncode}, {done.stderr!r}"
-    return done
-
-
-def column(name):
-    return lambda *arguments, **options: [json.loads(line)[name] for line in run(*arguments,
-                                                                                 **options).stdout.splitlines()]
-
-
-messages, keys, lines = column("message"), column("key"), column("line")
-
-
-def payloads(*arguments, **options):
-    return [bytes.fromhex(text[2:]) for text in column("payload")(*arguments, **options)]
-
-
-def notes(*arguments, **options):
-    return run(*arguments, **options).stderr.decode()
-
-
-def fails(parts, *arguments, status=1, **options):
-    contains(notes(*arguments, status=status, **options), *parts)
 
 
 @test
@@ -101,7 +65,7 @@ def wrapped():
     equal(messages("-", json.dumps({"hits": {"hits": ROWS}}, indent=1)), ROWS)
     text = json.dumps({"count": 3, "results": ROWS, "links": [{"next": 2}]})
     fails(["--root results for the 3 objects", "--root links for the 1 object", "--root . "], "a.json", text)
-    fails(["--root results", "--root . "], "a.json", json.dumps({"count": 3, "results": ROWS}))
+    fails(["--root results", "--root . "], "a.json", json.dumps({"shop": 3, "results": ROWS}))
     fails(["--root events"], "a.json", '{"events": []}')
     fails(["--root data"], "-", '{"data": [], "total": 0}')
     fails(["expected a JSON object, but found 5"], "a.json", '{"events": [{"a": 1}, 5]}')
@@ -110,9 +74,26 @@ def wrapped():
     equal(messages("a.json", text, "--root", "."), [json.loads(text)])
     equal(messages("a.json", '{"n": 0, "r\\u00e9s": []}', "--root", "rés"), [])
     fails(["--root nothing", "has nothing there"], "a.json", text, "--root", "nothing")
-    contains(notes("a.json", text + '\n{"error": 503}\n' + text, "--root", "results"),
+    contains(notes("a.json", text + '\n{"count": 0}\n' + text, "--root", "results"),
              '1 value without "results"; left out (first in line 2)')
     fails(["--root x is for JSON"], "a.csv", table(","), "--root", "x")
+
+
+@test
+def envelopes():
+    """JSON: the answer of an API has messages, and an order with its items is one"""
+    for envelope in ({"count": 3, "next": None, "results": ROWS}, {"object": "list", "data": ROWS, "has_more": False},
+                     {"users": ROWS, "meta": {"per_page": 50, "shop": 1}}, {"@odata.context": "x", "value": ROWS},
+                     {"type": "FeatureCollection", "features": ROWS}, {"data": ROWS, "errors": []},
+                     {"took": 1, "_shards": {"failed": 0}, "hits": {"total": {"value": 3}, "hits": ROWS}}):
+        equal(messages("-", json.dumps(envelope)), ROWS)
+    for record in ({"order": 1, "items": ROWS}, {"id": 7, "total": 30, "lineItems": ROWS, "tags": []},
+                   {"to": "ann", "attachments": ROWS}, {"id": 7, "items": []}):
+        equal(messages("-", json.dumps(record)), [record])
+    for doubtful in ({"total": 30, "status": "paid", "items": ROWS}, {"id": 7, "users": ROWS}, {"errors": ROWS},
+                     {"id": 7, "page": 1, "items": ROWS}, {"data": ROWS, "errors": [{"code": 1}]},
+                     {"page": 9, "users": []}):
+        fails(["which are the messages?"], "-", json.dumps(doubtful))
 
 
 @test
@@ -120,7 +101,8 @@ def wrapped_large():
     """JSON: what follows a large array in its object is not left out silently"""
     array = json.dumps([{"text": "x" * 100000}] * 100)
     contains(notes("-", '{"events": %s}' % array, "--format", "table"), "would send 100 messages")
-    for rest in (', "next": 2}', '}\n{"events": []}'):
+    contains(notes("-", '{"count": 100, "events": %s, "next": null}' % array, "--format", "table"), "send 100 messages")
+    for rest in (', "later": [{"a": 2}]}', '}\n{"events": []}'):
         fails(["--root events"], "-", '{"events": %s%s' % (array, rest), "--format", "table")
 
 
@@ -217,8 +199,8 @@ def separators():
         for name in ("a.csv", "a.txt", "-"):
             equal(messages(name, table(separator)), ROWS)
         equal(keys("a.csv", table(separator), key="customer"), [row["customer"] for row in ROWS])
-    equal(lines("a.csv", table(",", ROWS[2:] + ROWS[:2]) + ",,,\r\n\r\n1,2"), [2, 4, 5, 8])
-    equal(messages("a.csv", "id,tags,note\n1,a;b,x\n2,c;d\n3,e;f\n")[1:],
+    equal(lines("a.csv", table(",", ROWS[2:] + ROWS[:2]) + ",,,\r\n\r\n1,2,,"), [2, 4, 5, 8])
+    equal(messages("a.csv", "id,tags,note\n1,a;b,x\n2,c;d\n3,e;f\n", "--accept", "short-rows")[1:],
           [{"id": "2", "tags": "c;d"}, {"id": "3", "tags": "e;f"}])
     equal(messages("a.csv", "May, 2026\n\nid;sum\n1;1,50\n2;2,50\n"),
           [{"id": "1", "sum": "1,50"}, {"id": "2", "sum": "2,50"}])
@@ -262,11 +244,12 @@ def column_names():
     fails(["2 columns of that name", "--key-from 2 or --key-from 4"], "a.csv", text, key="name")
     equal(messages("a.csv", "id,\"full\nname\",\n1,x,\n"), [{"id": "1", "full name": "x"}])
     text = "id,name,city\n1\n2,Bob,Ulm,x,,y\n3,Cy,Bonn,,\n"
-    equal(messages("a.csv", text),
+    ragged = "--accept=short-rows,long-rows"
+    equal(messages("a.csv", text, ragged),
           [{"id": "1"}, {"id": "2", "name": "Bob", "city": "Ulm", "column 4": "x", "column 6": "y"},
            {"id": "3", "name": "Cy", "city": "Bonn"}])
-    contains(notes("a.csv", text), "1 row with fewer cells than there are columns (first in line 2)",
-             "1 row with more cells")
+    contains(notes("a.csv", text, ragged), "1 row with fewer cells than there are columns (first in line 2)",
+             "2 rows with more cells")
     equal(messages("a.csv", "id, name, city\n1, \"Li, Bo\", York\n"), [{"id": "1", "name": "Li, Bo", "city": "York"}])
     equal(messages("a.csv", "id,name\n1, Bo\n"), [{"id": "1", "name": " Bo"}])
     equal(messages("a.txt", " id \t name\n1\tAnn\n"), [{"id": "1", "name": "Ann"}])
@@ -325,7 +308,7 @@ def unlike_names():
     equal(messages("a.csv", 2 * "\ufeffname,city\nAnn,York\n"), 2 * [{"name": "Ann", "city": "York"}])
     equal(lines("a.csv", "name,age\nAnn,n/a\nBob,5\nCy,7\n"), [2, 3, 4])
     equal(lines("a.csv", "name,zip\nAnn,SW1\nBob,123\nCy,456\n\x1a"), [2, 3, 4])
-    equal(lines("a.csv", "a,b\na,b,\na,b,c\n", "--header-line", "1"), [3])
+    equal(lines("a.csv", "a,b\na,b,\na,b,c\n", "--header-line", "1", "--accept", "long-rows"), [3])
 
 
 @test
@@ -361,7 +344,7 @@ def quotes():
     equal(messages("a.csv", "id,size\n1,5\" wide\n"), [{"id": "1", "size": "5\" wide"}])
     equal(messages("a.tsv", 'id\ttext\n1\t"Hi" she said\n', "--no-quotes"), [{"id": "1", "text": '"Hi" she said'}])
     equal(messages("a.csv", table(",", end="\r")), ROWS)
-    fails(["line 3:", "0xFC"], "a.csv", b"id,name\r1,Ann\r2,M\xfcller\r")
+    fails(["line 3:", "0x9F"], "a.csv", b"id,name\r1,Ann\r2,M\x9fller\r")
 
 
 @test
@@ -409,12 +392,12 @@ def unicode():
 
 @test
 def other_encodings():
-    """encodings: others have to be named"""
+    """encodings: others can be named"""
     rows = [{"id": "1", "name": "x" * 100}] * 3000 + [{"id": "2", "name": "Müller"}]
     for name, text, line in (("a.csv", table(",", rows), 3002),
                              ("a.ndjson", "\n".join(json.dumps(row, ensure_ascii=False) for row in rows), 3001)):
         raw = text.encode("windows-1252")
-        fails([f"line {line}:", "0xFC", "--encoding windows-1252", "Müller"], name, raw)
+        fails([f"line {line}:", "0xFC", "--encoding windows-1252", "Müller"], name, raw, "--encoding", "utf-8")
         equal(messages(name, raw, "--encoding", "windows-1252"), rows)
     for encoding, text in (("latin_1", "ü"), ("latin-1", "ü"), ("cp1252", "€"), ("mac_roman", "ü"), ("shift_jis", "日本"),
                            ("utf-16-le", "日本"), ("utf-8-sig", "ü"), ("iso8859_15", "€"), ("euc_kr", "한")):
@@ -425,15 +408,55 @@ def other_encodings():
 
 
 @test
+def code_pages():
+    """encodings: a table's code page is recognized if that is safe, and else the user sees the readings"""
+    def rows_of(text):
+        return [{"id": str(n), "text": part} for n, part in enumerate(text.split("|"))]
+
+    for encoding, text in (
+            ("cp1252", "Müller|Straße|José|£25|12 €|it’s “fine”"), ("cp1252", ("x" * 1000 + "|") * 300 + "Köln"),
+            ("cp1251", "Заказ оплачен и передан в службу доставки|Покупатель просит позвонить ему завтра утром|"
+                       "Товара нет на складе, ждём новую партию"),
+            ("cp932", "ご注文の商品は本日発送いたしました。|お支払いの確認がとれませんので、ご連絡ください。|"
+                      "在庫がないため、入荷までしばらくお待ちください。")):
+        raw = table(",", rows_of(text)).encode(encoding)
+        equal(messages("-", raw), rows_of(text))
+        contains(notes("a.csv", raw), "the text is read as")
+    for encoding, text in (("macintosh", "Köln"), ("macintosh", "María"), ("macintosh", "don’t"), ("cp850", "Malmö"),
+                           ("cp850", "Nestlé"), ("windows-1250", "Dvořák"), ("windows-1250", "Łódź")):
+        fails(["line 2", f"--encoding {encoding:13} 0,{text}"], "a.csv", table(",", rows_of(text)).encode(encoding))
+    for encoding, text in (("cp1251", "Иван"), ("cp1254", "Yılmaz"), ("gbk", "北京")):
+        fails(["line 2", "--encoding"], "a.csv", table(",", rows_of(text)).encode(encoding))
+    start = table(",", rows_of("Köln" + ("|" + "x" * 1000) * 600))
+    for first, second in (("cp1252", "utf-8"), ("utf-8", "cp1252"), ("cp1252", "macintosh")):
+        fails(["line 603", "--encoding"], "a.csv", start.encode(first) + "7,Müller\n".encode(second))
+
+
+def zstd_frame(data, window_log=20):
+    """With one block that is not compressed."""
+    return b"\x28\xb5\x2f\xfd\0" + bytes([window_log - 10 << 3]) + (len(data) << 3 | 1).to_bytes(3, "little") + data
+
+
+def pzstd_frame(data):
+    return b"P*M\x18\4\0\0\0" + len(zstd_frame(data)).to_bytes(4, "little") + zstd_frame(data)
+
+
+@test
 def packed():
     """packed files are unpacked, also from a pipe, and refused if they are not whole"""
     text = table(",").encode()
-    for pack in (gzip.compress, bz2.compress, lzma.compress):
+    for pack in (gzip.compress, bz2.compress, lzma.compress, zstd_frame, pzstd_frame):
         equal(messages("a.csv.gz", pack(text)), ROWS)
         equal(messages("-", pack(text[:50]) + pack(text[50:])), ROWS)
         equal(messages("-", pack(b"")), [])
-        for length in (12, 60, -3):
+        for length in (5, 12, 60, -3):
             fails(["could not unpack a.csv.gz", "truncated"], "a.csv.gz", pack(text)[:length])
+        whole = pack(GOOD.encode())
+        for rest in (whole[:1], whole[:5], whole[:12], b"x" + whole[1:], GOOD.encode()):
+            fails(["could not unpack"], "-", whole + rest)
+        if pack not in (zstd_frame, pzstd_frame):
+            equal(lines("-", 2 * pack(GOOD.encode().rjust(1 << 19))), [1, 2])
+    equal(messages("-", zstd_frame(text, window_log=30)), ROWS)
     stored = gzip.compress(text, compresslevel=0)
     fails(["damaged"], "a.csv.gz", stored.replace(b"Anna", b"Anne"))
     fails(["damaged"], "a.csv.gz", stored + text)
@@ -444,11 +467,7 @@ def packed():
 
 @test
 def foreign():
-    """workbooks, archives and other binary files are refused"""
-    for member, parts in (("[Content_Types].xml", ["Excel workbook", "CSV"]), ("mimetype", ["OpenDocument", "CSV"])):
-        with zipfile.ZipFile(data := io.BytesIO(), "w") as archive:
-            archive.writestr(member, "application/vnd.oasis.opendocument.spreadsheet")
-        fails(parts, "a.csv", data.getvalue())
+    """archives and other binary files are refused"""
     with tarfile.open(fileobj=(data := io.BytesIO()), mode="w:gz") as archive:
         archive.addfile(tarfile.TarInfo("a.csv"))
     fails(["tar archive"], "a.tgz", data.getvalue())
@@ -483,6 +502,7 @@ def demo():
     equal(read("a.csv", "a,b\n", SEPARATOR="none"), [("(none)", None, b"a,b")])
     equal(read("a.json", '{"n": 1, "d": [{"k": 7.0}]}', EVENTS="d", KEY="k"), [("7", {"k": 7.0}, None)])
     contains(read("a.csv", "17,Ann\n18,Bob\n"), "HEADER=1 if", "HEADER=0 if")
+    equal(read("a.csv", "k,n\n7,8\n9\n")[1], ("(none)", {"k": "9"}, None))
     contains(read("a.log", GOOD + "x\n"), "line 2")
     equal(read("a.json", '{"d": [{"k": 7}]}', HEADER="1", EVENTS="d"), [("(none)", {"k": 7}, None)])
     equal(read("a.csv", "k,n\n7,8\n", HEADER="1", EVENTS="d"), [("(none)", {"k": "7", "n": "8"}, None)])
@@ -509,21 +529,6 @@ def random_tables():
                                                                              "utf-16-be"]))
         got = messages(draw.choice(["a.csv", "-"]), draw.choice([bytes, gzip.compress])(data))
         assert got == rows, f"{text!r} was read as {got!r}"
-
-
-def main():
-    """As the harness's, but without a database for each test."""
-    failed = False
-    for function in tests:
-        title = f"read: {function.__doc__}"
-        if os.environ.get("ONLY", "") in title:
-            try:
-                function()
-                print("ok", title, flush=True)
-            except Exception:
-                failed = True
-                print("not ok", title, traceback.format_exc(), sep=" ", flush=True)
-    sys.exit(failed)
 
 
 main()

@@ -1,10 +1,15 @@
 """queen send with a server: what arrives, what does not, and what it says."""
 # tier: more
+import bz2
 import json
+import lzma
+import os
+import resource
 import signal
 import subprocess
 import tempfile
 import types
+import zlib
 from pathlib import Path
 
 from harness import PATIENCE, Database, Pooler, contains, equal, main, test, until
@@ -129,6 +134,55 @@ def job_types(db):
     contains(db.error("send", "work", "--type-from=tsak", "--type=T", input=numbered(2)), "no message has")
     contains(db.error("send", "log", "-m1", "--type=T", status=2), "--type", "log queue")
     contains(db.error("send", "work", "-m1", "--type=T", '--headers={"queen_type": "U"}', status=2), "queen_type")
+
+
+@test
+def packed_pipe(db):
+    """with --commit-every, what a packed pipe has brought is committed while it stays open"""
+    packer = zlib.compressobj(wbits=31)
+    for name, pack, end in (("gz", lambda data: packer.compress(data) + packer.flush(zlib.Z_SYNC_FLUSH), packer.flush),
+                            ("bz2", bz2.compress, bytes), ("xz", lzma.compress, bytes)):
+        with start(db, name, "--create=work", "--commit-every=100") as process:
+            for count in (5, 10):
+                process.stdin.write(pack(numbered(5).encode()))
+                assert until(lambda: len(arrived(db, "work", queue=name)) == count)
+            process.communicate(end(), PATIENCE)
+            equal(process.returncode, 0)
+
+
+@test
+def listings(db):
+    """the rows of queen's own lists are not taken for messages"""
+    for message in ('{"order": 1}', "[1, 2]"):
+        db.sql("SELECT queen.enqueue('mail', %s)", message)
+    db.sql("SELECT queen.enqueue_bytes('mail', 'x'), queen.push('log', '{}')")
+    lists = [db.queen("ls", queue).stdout for queue in ("log", "mail")]
+    db.sql("SELECT queen.fail(message_id, receipt, 'bad') FROM queen.dequeue('mail', 3)")
+    dead = db.queen("dead", "mail", "--list").stdout
+    for text in (*lists, dead, db.queen("dead", "mail", "--list", "--format=csv").stdout,
+                 json.dumps(db.rows("dead", "mail", "--list"), indent=1)):
+        contains(db.error("send", "mail", input=text), "line 1", "--root message", "Nothing was sent")
+    contains(db.error("send", "mail", "--root=message", input=dead), "bytes", "--skip-bad")
+    db.queen("send", "mail", "--root=message", "--skip-bad", input=dead)
+    equal(sorted(arrived(db, "work", "message::text", "mail")), ["[1, 2]", '{"order": 1}'])
+    equal(db.rows("send", "log", "--root=.", input=dead)[0]["sent"], 3)
+
+
+@test
+def lack_of_memory(db):
+    """lack of memory is an error with a line, which --skip-bad does not pass over"""
+    if "sanitized" in os.environ["QUEEN_PROGRAM"]:  # a sanitizer cannot start under a limit
+        return
+    create(db)
+    large = "x" * (12 << 20)
+    for text in ("id,text\n1,a\n2," + large + "\n", '{"a": 1}\n{"a": 2}\n{"a": "%s"}\n' % large):
+        for megabytes in (14, 26, 38, 50):
+            with start(db, "work", "--skip-bad") as process:
+                resource.prlimit(process.pid, resource.RLIMIT_DATA, (megabytes << 20,) * 2)
+                errors = process.communicate(text.encode(), PATIENCE)[1].decode()
+            contains(errors, "standard input, line ", "out of memory", "Nothing was sent")
+            equal(process.returncode, 1)
+    equal(arrived(db, "work"), [])
 
 
 @test

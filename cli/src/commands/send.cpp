@@ -9,6 +9,7 @@
 #include "input/json_parts.h"
 #include "input/json_value.h"
 #include "input/layout.h"
+#include "input/words.h"
 
 namespace queen::cli
 {
@@ -19,7 +20,7 @@ namespace
 constexpr std::initializer_list<const char *> for_log_queues = {"partition", "partition-from"};
 constexpr std::initializer_list<const char *> for_work_queues = {
 	"key", "key-from", "priority", "ttl", "max-attempts", "on-duplicate", "type", "type-from"};
-constexpr std::initializer_list<const char *> for_tables = {"separator", "header-line", "no-quotes"};
+constexpr std::initializer_list<const char *> for_tables = {"separator", "header-line", "no-quotes", "sheet"};
 
 const char *
 first_given(const Arguments &arguments, std::initializer_list<const char *> options)
@@ -57,14 +58,42 @@ separator_of(const std::string &text)
 	return text[0];
 }
 
+constexpr const char *acceptable =
+	"short-rows, long-rows, multiline-cells, cell-errors, hidden-rows or rounded-numbers";
+
+Accepted
+accepted_by(const Arguments &arguments)
+{
+	static const std::map<std::string_view, bool Accepted::*> members = {
+		{"short-rows", &Accepted::short_rows},			 {"long-rows", &Accepted::long_rows},
+		{"multiline-cells", &Accepted::multiline_cells}, {"cell-errors", &Accepted::cell_errors},
+		{"hidden-rows", &Accepted::hidden_rows},		 {"rounded-numbers", &Accepted::rounded_numbers}};
+	Accepted accepted;
+
+	for (const std::string &list : arguments.all("accept"))
+		for (size_t at = 0; at <= list.size();)
+		{
+			const std::string word = list.substr(at, list.find(',', at) - at);
+			const auto found = members.find(trimmed(word));
+
+			if (found == members.end())
+				throw UsageError("--accept " + word + " is not known", fmt::format("It is {}.", acceptable));
+			accepted.*found->second = true;
+			at += word.size() + 1;
+		}
+	return accepted;
+}
+
 ReadOptions
 read_options(const Arguments &arguments)
 {
 	static const std::map<std::string, InputKind> kinds = {{"auto", InputKind::unknown},  {"json", InputKind::json},
 														   {"ndjson", InputKind::ndjson}, {"csv", InputKind::csv},
 														   {"tsv", InputKind::csv},		  {"lines", InputKind::lines},
-														   {"bytes", InputKind::bytes}};
-	const std::string kind = arguments.choice("input", {"auto", "json", "ndjson", "csv", "tsv", "lines", "bytes"});
+														   {"bytes", InputKind::bytes},	  {"copy", InputKind::copy},
+														   {"xlsx", InputKind::workbook}, {"ods", InputKind::workbook}};
+	const std::string kind =
+		arguments.choice("input", {"auto", "json", "ndjson", "csv", "tsv", "copy", "xlsx", "ods", "lines", "bytes"});
 	const auto only_if = [&](bool fits, std::initializer_list<const char *> options) {
 		if (const char *option = first_given(arguments, options); option != nullptr && !fits)
 			throw UsageError(fmt::format("option --{} cannot be used with {}", option,
@@ -72,22 +101,29 @@ read_options(const Arguments &arguments)
 	};
 	ReadOptions options = {kinds.at(kind), filled(arguments, "encoding").value_or("")};
 	const bool is_file = !arguments.has("message");
+	const bool may_be_text_table = is_file && is_among(kind, "auto csv tsv copy");
+	const bool may_be_workbook = is_file && is_among(kind, "auto xlsx ods");
 
-	only_if(is_file && (kind == "auto" || options.kind == InputKind::csv), for_tables);
+	only_if(may_be_text_table, {"separator", "no-quotes"});
+	only_if(may_be_workbook, {"sheet"});
+	only_if(may_be_text_table || may_be_workbook, {"header-line"});
 	only_if(is_file && (kind == "auto" || kind == "json"), {"root"});
 	only_if(is_file && kind != "bytes", {"encoding"});
 	only_if(is_file || kind == "auto" || kind == "json" || kind == "bytes", {"input"});
 	for (const char *option : for_tables)
 		arguments.at_most_one_of({option, "root"});
-	if (const OptionalText separator = filled(arguments, "separator"); separator || kind == "tsv")
+	if (const OptionalText separator = filled(arguments, "separator"); separator || kind == "tsv" || kind == "copy")
 	{
-		options.kind = InputKind::csv;
+		if (kind == "auto")
+			options.kind = InputKind::csv;
 		options.separator = separator_of(separator.value_or("tab"));
 	}
 	if (arguments.has("header-line"))
 		options.header_line = arguments.integer("header-line", 0, 0, INT32_MAX);
 	options.has_quotes = !arguments.has("no-quotes");
 	options.root = filled(arguments, "root");
+	options.sheet = filled(arguments, "sheet");
+	options.accepted = accepted_by(arguments);
 	options.is_in_a_hurry = arguments.has("commit-every");
 	return options;
 }
@@ -242,9 +278,9 @@ const CommandEntry send_entry({
 	2,
 	"send a message, or a file of messages",
 	"Sends the messages of FILE, or of standard input, to a log queue or a work queue, in their order. It finds out "
-	"whether they are JSON objects, the rows of a table or lines of text, and unpacks gzip, bzip2, xz and zstd. A row "
-	"becomes a JSON object whose values are strings; a line of text is sent as bytes. Where the input can be read in "
-	"two ways, it stops and names the option that decides.\n\n"
+	"whether they are JSON objects, the rows of a table or workbook, or lines of text, and unpacks gzip, bzip2, xz and "
+	"zstd. A row becomes a JSON object whose values are strings; a line of text is sent as bytes. Where the input looks "
+	"damaged or can be read in two ways, it stops and names the option that decides.\n\n"
 	"All messages are sent in one transaction. If a line is bad, the error names it, and nothing is sent. On a proxy, "
 	"they go straight to the nodes: jobs to one node, and a log's messages in a transaction on each. These commit when "
 	"all nodes have accepted their part, so only a failure during the commits can leave some messages sent.\n\n"
@@ -272,17 +308,20 @@ const CommandEntry send_entry({
 		{"commit-every", 0, "N", "commit after every N messages, and promptly if they come from a slow pipe"},
 		{"resume-after", 0, "N", "pass over the first N messages, which an earlier run has sent"},
 		{"skip-bad", 0, nullptr, "report bad messages, and send the others"},
-		{"input", 0, "FORMAT", "json, ndjson, csv, tsv, lines, or bytes for all the input as one message"},
+		{"accept", 0, "WHAT", acceptable, true},
+		{"input", 0, "FORMAT",
+		 "json, ndjson, csv, tsv, copy, xlsx, ods, lines, or bytes for all the input as one message"},
 		{"encoding", 0, "ENCODING", "of a file that is not in Unicode, such as windows-1252"},
 		{"separator", 0, "SEPARATOR", "between columns: comma, semicolon, tab, pipe, or the character"},
 		{"header-line", 0, "N", "the line with the column names; 0 if there is none"},
 		{"no-quotes", 0, nullptr, "take quotes in a table as ordinary characters"},
+		{"sheet", 0, "SHEET", "the name or number of a workbook's sheet"},
 		{"root", 0, "PATH", "where the messages are in a JSON object; . for the object itself"},
 		format_option,
 	},
 	{
 		{"Enqueue one job", R"(queen send emails -m '{"to": "ann@example.com"}' --type Welcome)"},
-		{"See how a spreadsheet's file is read", "queen send orders orders.csv --dry-run"},
+		{"See how a workbook is read", "queen send orders orders.xlsx --sheet May --dry-run"},
 		{"Send events, in order for each user",
 		 "queen send events events.ndjson.gz --create log --partition-from user.id"},
 		{"Follow a log file", "tail -F app.log | queen send logs --input lines --commit-every 1000"},

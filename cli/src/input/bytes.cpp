@@ -3,52 +3,23 @@
  */
 #include "input/bytes.h"
 
-#include <archive.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include <zlib.h>
 
 #include <algorithm>
 #include <cstring>
 #include <string_view>
 
-#include "base/error.h"
 #include "base/signals.h"
+#include "input/words.h"
 
 namespace queen::cli
 {
 
 namespace
 {
-
-using namespace std::string_view_literals;
-
-struct Packing
-{
-	const char *name;
-	std::string_view magic; /* "?" is any byte */
-	int (*enable)(archive *);
-};
-
-constexpr Packing packings[] = {
-	{"gzip", "\x1f\x8b", nullptr}, /* by zlib, because libarchive ignores its checksum */
-	{"bzip2", "BZh?1AY&SY", archive_read_support_filter_bzip2},
-	{"bzip2", "BZh?\x17rE8P\x90", archive_read_support_filter_bzip2}, /* of an empty file */
-	{"xz", "\3757zXZ\0"sv, archive_read_support_filter_xz},
-	{"zstd", "\x28\xb5\x2f\xfd", archive_read_support_filter_zstd},
-};
-
-/* As far as both go. */
-bool
-agrees(std::string_view magic, std::string_view start)
-{
-	for (size_t i = 0; i < std::min(magic.size(), start.size()); i++)
-		if (magic[i] != '?' && magic[i] != start[i])
-			return false;
-	return true;
-}
 
 bool
 wait_for(int descriptor, Moment deadline)
@@ -68,8 +39,7 @@ wait_for(int descriptor, Moment deadline)
 } // namespace
 
 Bytes::Bytes(const std::string &path, Unpack unpack)
-	: name(path == "-" ? "standard input" : path), may_be_packed_(unpack == Unpack::yes),
-	  archive_(nullptr, archive_read_free)
+	: name(path == "-" ? "standard input" : path), may_be_packed_(unpack == Unpack::yes)
 {
 	struct stat status = {};
 
@@ -128,120 +98,68 @@ void
 Bytes::look_for_packing()
 {
 	std::string start;
-	const Packing *found = nullptr;
+	char byte = 0;
 
 	may_be_packed_ = false;
-	do
+	while (read_stored(&byte, 1) == 1)
 	{
-		char byte = 0;
-
-		if (read_stored(&byte, 1) == 0)
-		{
-			found = std::end(packings);
+		packing_ = find_packing(start += byte);
+		if (packing_ == nullptr || start.size() == packing_->magic.size())
 			break;
-		}
-		start += byte;
-		found = std::find_if(std::begin(packings), std::end(packings),
-							 [&](const Packing &packing) { return agrees(packing.magic, start); });
-	} while (found != std::end(packings) && start.size() < found->magic.size());
+	}
 	first_ = start;
-	if (found == std::end(packings))
-		return;
-
-	const auto read_block = [](archive *, void *data, const void **block) -> la_ssize_t {
-		auto &self = *static_cast<Bytes *>(data);
-
-		*block = self.block_.data();
-		try
-		{
-			return static_cast<la_ssize_t>(self.read_stored(self.block_.data(), self.block_.size()));
-		}
-		catch (const std::exception &)
-		{
-			self.failure_ = std::current_exception();
-			return -1;
-		}
-	};
-	archive_entry *entry = nullptr;
-
-	packing_ = found->name;
-	block_.resize(1 << 16);
-	if (found->enable == nullptr)
+	/* "BZh9" may be a word; more of a magic number is a truncated file */
+	if (has_ended_ && start.size() <= (is_ascii(start) ? 4 : 1))
+		packing_ = nullptr;
+	if (packing_ != nullptr)
 	{
-		gzip_.reset(new z_stream(), [](z_stream *stream) {
-			inflateEnd(stream);
-			delete stream;
-		});
-		if (inflateInit2(gzip_.get(), 16 + MAX_WBITS) != Z_OK)
-			throw std::bad_alloc();
-		return;
+		packed_block_.resize(1 << 16);
+		unpacked_block_.resize(1 << 18);
 	}
-	archive_.reset(archive_read_new());
-	found->enable(archive_.get());
-	archive_read_support_format_raw(archive_.get());
-	archive_read_support_format_empty(archive_.get());
-	if (archive_read_open(archive_.get(), this, nullptr, read_block, nullptr) != ARCHIVE_OK ||
-		archive_filter_count(archive_.get()) < 2)
-		throw_damaged(archive_error_string(archive_.get()));
-
-	const int status = archive_read_next_header(archive_.get(), &entry);
-
-	if (status == ARCHIVE_EOF)
-	{
-		archive_.reset();
-		has_ended_ = true;
-	}
-	else if (status != ARCHIVE_OK)
-		throw_damaged(archive_error_string(archive_.get()));
 }
 
-void
-Bytes::throw_damaged(const char *why)
+Error
+Bytes::damage() const
 {
-	if (failure_)
-		std::rethrow_exception(failure_);
-
-	Error error("could not unpack " + name + ": the " + packing_ + " data is " +
-					(has_ended_ ? "truncated or damaged" : "damaged"),
-				"Check that the file was written or copied to its end.");
-
-	if (why != nullptr)
-		error.detail = why;
-	throw Error(std::move(error));
+	return Error("could not unpack " + name + ": the " + packing_->name + " data is " +
+					 (has_ended_ ? "truncated or damaged" : "damaged"),
+				 "Check that the file was written or copied to its end.");
 }
 
-/* Joined files follow each other, perhaps with zeros between them. */
-size_t
-Bytes::read_gzip(char *to, size_t most)
+/* Returns true once there are unpacked bytes, or at the end. Streams follow each other, perhaps with zeros between. */
+bool
+Bytes::unpack_by(Moment deadline)
 {
-	z_stream &stream = *gzip_;
-
-	stream.next_out = reinterpret_cast<Bytef *>(to);
-	stream.avail_out = static_cast<uInt>(most);
-	while (stream.avail_out == most)
+	while (unpacked_.empty())
 	{
-		if (stream.avail_in == 0)
+		check_for_stop();
+		while (!unpacker_ && !packed_.empty() && packed_[0] == 0)
+			packed_ = packed_.subspan(1);
+		if (!unpacker_ && !packed_.empty())
+			unpacker_ = packing_->begin();
+		/* zstd fails if it is called too often in vain */
+		if (unpacker_ && (!packed_.empty() || may_have_output_))
 		{
-			stream.next_in = reinterpret_cast<Bytef *>(block_.data());
-			stream.avail_in = static_cast<uInt>(read_stored(block_.data(), block_.size()));
-		}
-		if (stream.avail_in == 0 && stream.total_in == 0)
-			break;
-		if (stream.total_in == 0 && *stream.next_in == 0)
-		{
-			stream.next_in++;
-			stream.avail_in--;
+			std::span<char> room = unpacked_block_;
+			const Unpacker::State state = unpacker_->step(packed_, room);
+
+			if (state == Unpacker::State::damaged)
+				throw damage();
+			if (state == Unpacker::State::ended)
+				unpacker_.reset();
+			unpacked_ = {unpacked_block_.data(), room.data()};
+			may_have_output_ = !unpacked_.empty();
 			continue;
 		}
-
-		const int status = inflate(&stream, Z_NO_FLUSH);
-
-		if (status == Z_STREAM_END)
-			inflateReset(&stream);
-		else if (status != Z_OK)
-			throw_damaged(stream.msg);
+		if (!is_stored_ready_by(deadline))
+			return false;
+		packed_ = {packed_block_.data(), read_stored(packed_block_.data(), packed_block_.size())};
+		if (packed_.empty() && unpacker_)
+			throw damage();
+		if (packed_.empty())
+			break;
 	}
-	return most - stream.avail_out;
+	return true;
 }
 
 size_t
@@ -249,23 +167,32 @@ Bytes::read(char *to, size_t most)
 {
 	if (may_be_packed_)
 		look_for_packing();
-	if (!archive_ && !gzip_)
+	if (packing_ == nullptr)
 		return read_stored(to, most);
-	check_for_stop();
-	if (gzip_)
-		return read_gzip(to, most);
+	unpack_by(Moment::max());
 
-	const la_ssize_t count = archive_read_data(archive_.get(), to, most);
+	const size_t count = unpacked_.copy(to, most);
 
-	if (count < 0)
-		throw_damaged(archive_error_string(archive_.get()));
-	return static_cast<size_t>(count);
+	unpacked_.remove_prefix(count);
+	return count;
+}
+
+bool
+Bytes::is_stored_ready_by(Moment deadline) const
+{
+	return has_ended_ || !first_.empty() || wait_for(descriptor_, deadline);
 }
 
 bool
 Bytes::is_ready_by(Moment deadline)
 {
-	return archive_ || gzip_ || has_ended_ || !first_.empty() || wait_for(descriptor_, deadline);
+	return packing_ != nullptr ? unpack_by(deadline) : is_stored_ready_by(deadline);
+}
+
+int
+Bytes::seekable_descriptor() const
+{
+	return size >= 0 && packing_ == nullptr ? descriptor_ : -1;
 }
 
 } // namespace queen::cli

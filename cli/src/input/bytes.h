@@ -6,12 +6,11 @@
 
 #include <chrono>
 #include <cstdint>
-#include <exception>
 #include <memory>
 #include <string>
 
-struct archive;
-struct z_stream_s;
+#include "base/error.h"
+#include "input/unpacker.h"
 
 namespace queen::cli
 {
@@ -36,8 +35,11 @@ class Bytes
 	/* Waits for at least one byte; 0 at the end. Throws Interrupted, and Error for a damaged or truncated archive. */
 	size_t read(char *to, size_t most);
 
-	/* Waits until read has something to return, but no longer than that. Packed input counts as always ready. */
+	/* Waits until read has something to return, but no longer than that. */
 	bool is_ready_by(Moment deadline);
+
+	/* For a reader that must seek; -1 unless this is a regular file that is not packed. */
+	int seekable_descriptor() const;
 
 	std::string name;		   /* the path, or "standard input" */
 	std::int64_t size = -1;	   /* of the file as it is stored; -1 for a pipe or a terminal */
@@ -45,19 +47,22 @@ class Bytes
 
   private:
 	size_t read_stored(char *to, size_t most);
-	size_t read_gzip(char *to, size_t most);
 	void look_for_packing();
-	[[noreturn]] void throw_damaged(const char *why);
+	bool unpack_by(Moment deadline);
+	bool is_stored_ready_by(Moment deadline) const;
+	Error damage() const;
 
 	int descriptor_ = 0;
 	bool may_be_packed_;
 	bool has_ended_ = false;
 	std::string first_; /* read to tell the packing, and not yet passed on */
-	const char *packing_ = nullptr;
-	std::string block_;
-	std::exception_ptr failure_; /* which must not pass through libarchive */
-	std::unique_ptr<archive, int (*)(archive *)> archive_;
-	std::shared_ptr<z_stream_s> gzip_;
+	const Packing *packing_ = nullptr;
+	std::unique_ptr<Unpacker> unpacker_; /* null between two streams */
+	std::string packed_block_;
+	std::string unpacked_block_;
+	std::span<char> packed_; /* what is left of those */
+	std::string_view unpacked_;
+	bool may_have_output_ = false; /* the unpacker, without more input */
 };
 
 } // namespace queen::cli

@@ -20,7 +20,7 @@ length_of_line(std::string_view text, char line_end)
 	return end + (text.substr(end).starts_with("\r\n") ? 2 : 1);
 }
 
-RowParser::RowParser(Dialect dialect, bool is_strict) : is_strict_(is_strict)
+RowParser::RowParser(Dialect dialect, bool is_strict) : dialect_(dialect), is_strict_(is_strict)
 {
 	csv_init(&parser_, CSV_REPALL_NL | (is_strict ? CSV_STRICT : 0));
 	csv_set_delim(&parser_, dialect.separator);
@@ -45,14 +45,61 @@ RowParser::parse(std::string_view text)
 	const auto on_cell = [](void *cell, size_t size, void *data) noexcept {
 		auto &self = *static_cast<RowParser *>(data);
 
-		self.ends_.push_back(self.text_.append(static_cast<const char *>(cell), size).size());
+		try
+		{
+			self.ends_.push_back(self.text_.append(static_cast<const char *>(cell), size).size());
+		}
+		catch (const std::bad_alloc &)
+		{
+			self.is_out_of_memory_ = true;
+		}
 	};
 	const auto on_row = [](int, void *data) noexcept { static_cast<RowParser *>(data)->state_ = State::row; };
 	const size_t done = csv_parse(&parser_, text.data(), text.size(), on_cell, on_row, this);
 
-	if (done < text.size() && csv_error(&parser_) != CSV_EPARSE)
+	if (is_out_of_memory_ || (done < text.size() && csv_error(&parser_) != CSV_EPARSE))
 		throw std::bad_alloc();
 	return done;
+}
+
+RowParser::State
+RowParser::split_escaped(std::string_view line)
+{
+	constexpr std::string_view escapes = "bfnrtv\\";
+	constexpr std::string_view meanings = "\b\f\n\r\t\v\\";
+
+	line = line.substr(0, line.find_last_not_of("\r\n") + 1);
+	cells.clear();
+	text_.clear();
+	text_.reserve(line.size()); /* the cells point into it */
+	if (line == "\\.")
+		return State::row;
+	for (size_t at = 0; at <= line.size(); at++)
+	{
+		const size_t first = at;
+		const size_t begin = text_.size();
+		bool is_valid = true;
+
+		for (; at < line.size() && line[at] != dialect_.separator; at++)
+			if (line[at] != '\\')
+				text_ += line[at];
+			else if (at + 1 == line.size())
+				is_valid = false;
+			else
+			{
+				const size_t known = escapes.find(line[++at]);
+
+				is_valid &= known != std::string_view::npos || line[at] == dialect_.separator;
+				text_ += known != std::string_view::npos ? meanings[known] : line[at];
+			}
+		if (line.substr(first, at - first) == null_cell)
+			cells.emplace_back(null_cell);
+		else if (is_valid || !is_strict_)
+			cells.push_back(std::string_view(text_).substr(begin));
+		else
+			return State::bad_escape;
+	}
+	return State::row;
 }
 
 RowParser::State
@@ -60,6 +107,8 @@ RowParser::feed(std::string_view line)
 {
 	const bool has_end = line.ends_with('\n') || line.ends_with('\r');
 
+	if (dialect_.has_escapes)
+		return split_escaped(line);
 	if (state_ != State::in_quotes)
 	{
 		text_.clear();

@@ -10,6 +10,8 @@
 #include <string_view>
 #include <vector>
 
+#include "input/cells.h"
+
 namespace queen::cli
 {
 
@@ -17,8 +19,19 @@ struct Dialect
 {
 	char separator;
 	bool has_quotes = true;
-	bool is_spaced = false; /* spaces around cells are not part of them */
+	bool is_spaced = false;	  /* spaces around cells are not part of them */
+	bool is_aligned = false;  /* psql's table of one column */
+	bool has_escapes = false; /* COPY's text format */
 };
+
+/* A null of COPY is this very string. An equal one elsewhere is text. */
+inline constexpr char null_cell[] = "\\N";
+
+inline bool
+is_null(std::string_view cell)
+{
+	return cell.data() == null_cell;
+}
 
 /* The length of the first line with its CR, LF or CRLF; npos if it has no end. line_end is the more usual one. */
 size_t length_of_line(std::string_view text, char line_end);
@@ -31,6 +44,7 @@ class RowParser
 		row,		/* is complete */
 		in_quotes,	/* it goes on in the next line */
 		stray_text, /* follows a closing quote; the row is given up */
+		bad_escape, /* one that COPY does not write; likewise */
 	};
 
 	RowParser(Dialect dialect, bool is_strict);
@@ -42,14 +56,17 @@ class RowParser
 	State feed(std::string_view line);
 
 	/* Of the last complete row. */
-	std::vector<std::string_view> cells;
+	Cells cells;
 
   private:
 	size_t parse(std::string_view text);
+	State split_escaped(std::string_view line);
 
 	csv_parser parser_ = {};
+	const Dialect dialect_;
 	const bool is_strict_;
 	State state_ = State::row;
+	bool is_out_of_memory_ = false; /* no exception may pass through libcsv */
 	std::string text_;
 	std::vector<size_t> ends_;
 };

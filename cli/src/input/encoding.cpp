@@ -4,11 +4,11 @@
 #include "input/encoding.h"
 
 #include <fmt/format.h>
-#include <iconv.h>
 
 #include <algorithm>
 
 #include "base/text.h"
+#include "input/code_page.h"
 #include "input/words.h"
 
 namespace queen::cli
@@ -60,26 +60,32 @@ convert_from_named(Stream &in, const std::string &name)
 		   in.convert_from(bare == "macroman" ? "macintosh" : bare);
 }
 
+/* How a piece of text reads in the encodings that it is most likely to have. */
 std::string
-as_windows_1252(std::string text)
+readings_of(std::string_view text, const std::string &likely)
 {
-	iconv_t converter = iconv_open("UTF-8//IGNORE", "WINDOWS-1252");
-	std::string converted(3 * text.size(), 0);
-	char *in = text.data();
-	char *out = converted.data();
-	size_t left = text.size();
-	size_t room = converted.size();
+	std::vector<std::string> readings;
+	std::string hint;
 
-	if (reinterpret_cast<std::intptr_t>(converter) == -1)
-		return text;
-	iconv(converter, &in, &left, &out, &room);
-	iconv_close(converter);
-	return converted.erase(converted.size() - room);
+	for (const char *encoding : {"windows-1252", "windows-1250", "macintosh", "cp850", likely.c_str()})
+	{
+		const CodePage page(encoding);
+		std::optional<std::string> reading = page.convert(text);
+
+		/* the piece may end in the middle of a character */
+		if (!reading && text.size() > 20)
+			reading = page.convert(text.substr(0, text.size() - 1));
+		if (!reading || std::ranges::count(readings, *reading) > 0)
+			continue;
+		readings.push_back(*reading);
+		hint += fmt::format("\n  --encoding {:<13} {}", encoding, *reading);
+	}
+	return hint;
 }
 
 } // namespace
 
-void
+bool
 choose_encoding(Stream &in, const std::string &wanted)
 {
 	for (const auto &[mark, encoding] : marks)
@@ -89,17 +95,19 @@ choose_encoding(Stream &in, const std::string &wanted)
 		in.consume(mark.size());
 		if (encoding != nullptr && !in.convert_from(encoding))
 			throw Error(std::string("iconv cannot convert from ") + encoding);
-		return;
+		return true;
 	}
 	if (wanted.empty())
 	{
-		if (const char *encoding = utf16_without_mark(in.window()))
-			in.convert_from(encoding);
+		const char *const encoding = utf16_without_mark(in.window());
+
+		return encoding != nullptr && in.convert_from(encoding);
 	}
-	else if (!convert_from_named(in, wanted))
+	if (!convert_from_named(in, wanted))
 		throw UsageError("--encoding " + wanted + " is not known",
 						 "There are, for example, windows-1252 (Excel in western Europe and America), windows-1251, "
 						 "iso-8859-15, macintosh and shift_jis. \"iconv -l\" lists all.");
+	return true;
 }
 
 Error
@@ -110,13 +118,14 @@ not_utf8(const Stream &in, std::int64_t line, std::string_view text)
 	for (std::string_view rest = text; !rest.empty() && take_character(rest) != invalid_character;)
 		at = text.size() - rest.size();
 
-	const size_t from = std::max(text.find_last_of("\r\n", at) + 1, at - std::min<size_t>(at, 30));
+	const size_t from = std::max(text.find_last_of("\r\n", at) + 1, at - std::min<size_t>(at, 20));
+	const std::string_view piece =
+		text.substr(0, text.find_first_of(std::string_view("\r\n\0", 3), at)).substr(from, 50);
 
 	return in.error_at(line + std::count(text.begin(), text.begin() + at, in.line_end),
 					   fmt::format("the byte 0x{:02X} is not UTF-8", static_cast<unsigned char>(text.at(at))),
-					   fmt::format("With --encoding windows-1252, as Excel often saves, it reads \"{}\". If that is "
-								   "wrong, name another encoding.",
-								   excerpt(as_windows_1252(std::string(text.substr(from, 60))), 180)));
+					   "Name the encoding in which this reads correctly, or another that \"iconv -l\" lists:" +
+						   readings_of(piece, likely_encoding(in.window().substr(0, 2048))));
 }
 
 } // namespace queen::cli

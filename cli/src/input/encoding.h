@@ -9,8 +9,11 @@
 namespace queen::cli
 {
 
-/* Makes the stream deliver UTF-8 without a byte order mark. A mark overrides wanted, which may be empty. */
-void choose_encoding(Stream &in, const std::string &wanted);
+/*
+ * Makes the stream deliver UTF-8 without a byte order mark. A mark overrides wanted, which may be empty. Returns false if
+ * UTF-8 is only assumed.
+ */
+bool choose_encoding(Stream &in, const std::string &wanted);
 
 /* For a text that begins in that line and is not UTF-8. */
 Error not_utf8(const Stream &in, std::int64_t line, std::string_view text);

@@ -11,6 +11,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "input/cells.h"
+#include "input/envelope.h"
 #include "input/json_value.h"
 #include "input/words.h"
 #include "output/units.h"
@@ -26,9 +28,6 @@ constexpr int end_of_input = -1;
 /* How much of the first object is held in memory to find out whether it is a message or has the messages. */
 constexpr size_t survey_most = 8 << 20;
 
-constexpr std::string_view usual_roots[] = {"data",		"events",  "features", "hits", "items",
-											"messages", "records", "results",  "rows", "value"};
-
 struct SyntaxError : Error
 {
 	explicit SyntaxError(const Error &error) : Error(error)
@@ -38,13 +37,6 @@ struct SyntaxError : Error
 
 struct SurveyEnds
 {
-};
-
-struct Survey
-{
-	std::vector<std::pair<std::string, std::int64_t>> arrays; /* of objects: the path, and how many */
-	std::int64_t others = 0;
-	bool is_whole = true;
 };
 
 /* Where a value ends, or where it turns out that it does not. */
@@ -133,10 +125,13 @@ class JsonFile
 
 	void skip();
 	void survey(const std::string &path);
+	bool look_ahead(const std::function<void()> &look);
+	bool begins_with_listing();
 	std::string find_root();
 	Error which_root() const;
 	bool ends_its_line(size_t at);
 	void message();
+	void listed_message();
 	void walk(std::string_view path, bool is_element);
 
 	Reading &reading_;
@@ -151,7 +146,9 @@ class JsonFile
 	int depth_ = 0;
 	bool is_surveying_ = false;
 	Survey survey_;
-	bool has_found_root_ = false; /* in the current value at the top */
+	bool has_found_root_ = false;  /* in the current value at the top */
+	bool has_found_error_ = false; /* likewise */
+	bool is_listing_ = false;
 };
 
 int
@@ -335,26 +332,66 @@ JsonFile::survey(const std::string &path)
 {
 	if (peek() == '{')
 		return each_member([&](const std::string &name) { survey(path.empty() ? name : path + "." + name); });
+
+	bool is_other = true;
+
 	if (peek() != '[')
+		step_over_value();
+	else
 	{
-		step_over_value();
-		survey_.others++;
-		return;
+		is_other = false;
+		survey_.arrays.push_back({path});
+		each_part(']', [&] {
+			survey_.arrays.back().objects += peek() == '{';
+			is_other = survey_.arrays.back().objects == 0;
+			step_over_value();
+		});
+		if (is_other)
+			survey_.arrays.pop_back();
 	}
+	if (is_other && survey_.others.size() < Survey::most_others)
+		survey_.others.push_back(path.substr(0, 1000));
+}
 
-	bool is_empty = true;
+/* Consumes nothing. Returns false if that would take too much memory. */
+bool
+JsonFile::look_ahead(const std::function<void()> &look)
+{
+	bool is_whole = true;
 
-	survey_.arrays.emplace_back(path, 0);
-	each_part(']', [&] {
-		is_empty = false;
-		survey_.arrays.back().second += peek() == '{';
-		step_over_value();
+	is_surveying_ = true;
+	try
+	{
+		look();
+	}
+	catch (const SurveyEnds &)
+	{
+		is_whole = false;
+	}
+	catch (const SyntaxError &)
+	{
+		/* the reading will come to it */
+	}
+	is_surveying_ = false;
+	at_ = 0;
+	depth_ = 0;
+	return is_whole;
+}
+
+bool
+JsonFile::begins_with_listing()
+{
+	std::vector<std::string> names;
+
+	look_ahead([&] {
+		take('[');
+		if (peek() == '{')
+			each_member([&](const std::string &name) {
+				names.push_back(name);
+				skip();
+			});
 	});
-	if (!is_empty && survey_.arrays.back().second == 0)
-	{
-		survey_.arrays.pop_back();
-		survey_.others++;
-	}
+	return is_listing(names);
 }
 
 Error
@@ -377,14 +414,6 @@ JsonFile::which_root() const
 std::string
 JsonFile::find_root()
 {
-	const auto is_filled = [](const auto &array) { return array.second > 0; };
-	/* an answer without results must not become a message */
-	const auto may_be_root = [&](const auto &array) {
-		const std::string name = in_lower_case(array.first.substr(array.first.rfind('.') + 1));
-
-		return is_filled(array) ||
-			   std::find(std::begin(usual_roots), std::end(usual_roots), name) != std::end(usual_roots);
-	};
 	const auto is_alone = [&] {
 		while (reading_.options.is_in_a_hurry && trimmed(in_.window().substr(at_)).empty())
 		{
@@ -395,38 +424,27 @@ JsonFile::find_root()
 		}
 		return peek() == end_of_input;
 	};
-	bool is_wrapped = true;
+	bool is_wrapped = false;
 
 	if (!may_be_wrapped_ || peek() != '{')
 		return "";
-	is_surveying_ = true;
-	try
-	{
+	survey_.is_whole = look_ahead([&] {
 		survey("");
 		is_wrapped = !survey_.arrays.empty() && is_alone();
-	}
-	catch (const SurveyEnds &)
-	{
-		survey_.is_whole = false;
-	}
-	catch (const SyntaxError &)
-	{
-		/* the reading will come to it */
-		is_wrapped = false;
-	}
-	is_surveying_ = false;
-	at_ = 0;
-	depth_ = 0;
-
-	const bool has_one_part = survey_.arrays.size() == 1 && survey_.others == 0;
-
-	if (!is_wrapped || ((!has_one_part || !survey_.is_whole) &&
-						std::none_of(survey_.arrays.begin(), survey_.arrays.end(), may_be_root)))
+	});
+	if (!is_wrapped && survey_.is_whole)
 		return "";
-	if (!has_one_part || !is_filled(survey_.arrays[0]))
+
+	const std::optional<std::string> root = root_of(survey_);
+
+	if (!root)
 		throw which_root();
-	reading_.notes.push_back("the messages are the objects in \"" + survey_.arrays[0].first + "\"");
-	return survey_.arrays[0].first;
+	if (!root->empty())
+		reading_.notes.push_back("the messages are the objects in \"" + *root + "\"" +
+								 (survey_.others.empty() ? "" : "; left out: " + listed(survey_.others, 5)));
+	else if (std::ranges::any_of(survey_.arrays, [](const Survey::Array &array) { return array.objects > 0; }))
+		reading_.notes.emplace_back("the whole object is one message; --root sends the elements of an array in it");
+	return *root;
 }
 
 /* Or does another object follow? Otherwise what seems to be a message is only the beginning of a bad line. */
@@ -442,7 +460,7 @@ void
 JsonFile::message()
 {
 	const bool is_line = has_lines_ && depth_ == 0;
-	const bool is_wanted = takes_any_ || peek() == '{';
+	const bool is_wanted = takes_any_ || is_listing_ || peek() == '{';
 	const Extent extent = is_wanted || !is_line ? scan() : Extent{0};
 	std::optional<Error> error;
 
@@ -476,6 +494,18 @@ JsonFile::message()
 		at_ = extent.end;
 }
 
+/* It is one message, even if it is an array. */
+void
+JsonFile::listed_message()
+{
+	has_found_root_ = true;
+	if (peek() != 'n')
+		return message();
+	reading_.refuse(in_.error_at(in_.line(), "the listed message is null or consists of bytes",
+								 "Say --skip-bad to leave such messages out."));
+	skip();
+}
+
 void
 JsonFile::walk(std::string_view path, bool is_element)
 {
@@ -493,9 +523,12 @@ JsonFile::walk(std::string_view path, bool is_element)
 		message();
 	else
 		each_member([&](const std::string &name) {
-			if (const auto below = path_below(path, name))
+			has_found_error_ |= name == "error" || name == "errors";
+			if (is_listing_ && name == path)
+				listed_message();
+			else if (const auto below = path_below(path, name))
 				walk(*below, false);
-			else if (!survey_.is_whole)
+			else if (!survey_.is_whole && !is_envelope_member(name) && std::ranges::count(survey_.others, name) == 0)
 				throw which_root();
 			else
 				skip();
@@ -505,10 +538,18 @@ JsonFile::walk(std::string_view path, bool is_element)
 void
 JsonFile::read()
 {
+	const bool has_listing = peek() != end_of_input && begins_with_listing();
+
+	if (has_listing && !reading_.options.root && !takes_any_)
+		throw in_.error_at(
+			in_.line(), "this is a row in which queen lists a message, not the message itself",
+			"Say --root message to send the messages without their headers, or --root . to send the whole rows. \"queen dead QUEUE --retry\" puts dead letters back with their headers.");
+
 	std::string root = reading_.options.root ? *reading_.options.root : find_root();
 
 	root.erase(0, root.find_first_not_of('.'));
 	root.erase(root.find_last_not_of('.') + 1);
+	is_listing_ = has_listing && root == "message";
 	reading_.kind = root.empty() ? "JSON" : "JSON in \"" + root + "\"";
 
 	std::int64_t with_root = 0;
@@ -519,9 +560,14 @@ JsonFile::read()
 	{
 		const std::int64_t line = in_.line();
 
+		has_found_error_ = false;
 		walk(root, false);
 		if (std::exchange(has_found_root_, false))
 			with_root++;
+		/* a server has given it in place of one page */
+		else if (has_found_error_)
+			reading_.refuse(in_.error_at(line, "this object has an error instead of \"" + root + "\"",
+										 "Say --skip-bad to send the other messages."));
 		else if (without_root++ == 0)
 			first_without = line;
 		take(',');
@@ -530,7 +576,6 @@ JsonFile::read()
 	}
 	if (!root.empty() && with_root == 0)
 		throw Error("--root " + root + ": " + in_.bytes.name + " has nothing there");
-	/* such as the error that a server has given in place of one page */
 	if (without_root > 0)
 		reading_.notes.push_back(fmt::format("{} without \"{}\"; left out (first in line {})",
 											 counted(without_root, "value"), root, first_without));

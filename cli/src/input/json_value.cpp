@@ -42,7 +42,7 @@ is_json_number(std::string_view token)
 {
 	const char *at = token.begin();
 	const auto take = [&](char one, char other) { return at < token.end() && (*at == one || *at == other) && ++at; };
-	const auto digits = [&] {
+	const auto take_digits = [&] {
 		const char *const first = at;
 
 		while (at < token.end() && *at >= '0' && *at <= '9')
@@ -51,22 +51,11 @@ is_json_number(std::string_view token)
 	};
 
 	take('-', '-');
-	if (!(take('0', '0') || digits()) || (take('.', '.') && !digits()))
+	if (!(take('0', '0') || take_digits()) || (take('.', '.') && !take_digits()))
 		return false;
-	if (take('e', 'E') && (take('+', '-'), !digits()))
+	if (take('e', 'E') && (take('+', '-'), !take_digits()))
 		return false;
 	return at == token.end();
-}
-
-/* 7 and 7.0 are one customer, although pandas writes the second as soon as one value is missing. */
-std::string_view
-without_empty_fraction(std::string_view number)
-{
-	const size_t point = number.find('.');
-
-	return point != std::string_view::npos && number.find_first_not_of('0', point + 1) == std::string_view::npos
-			   ? number.substr(0, point)
-			   : number;
 }
 
 /* simdjson finds these before it knows where it is. */
@@ -100,7 +89,12 @@ struct JsonChecker::Walk
 	open(std::string_view text)
 	{
 		copy.assign("[").append(text).append("]").append(simdjson::SIMDJSON_PADDING, ' ');
-		return parser.iterate(copy.data(), text.size() + 2, copy.size()).get(document);
+
+		const simdjson::error_code error = parser.iterate(copy.data(), text.size() + 2, copy.size()).get(document);
+
+		if (error == simdjson::MEMALLOC)
+			throw std::bad_alloc();
+		return error;
 	}
 
 	const char *

@@ -7,7 +7,6 @@
 
 #include <algorithm>
 #include <map>
-#include <set>
 #include <span>
 #include <utility>
 
@@ -19,18 +18,7 @@ namespace queen::cli
 namespace
 {
 
-/* One that is not blank. */
-struct SampleRow
-{
-	std::int64_t line; /* where it begins */
-	std::vector<std::string> cells;
-	size_t filled = 0; /* cells with something in them */
-	size_t width = 0;  /* up to the last of those */
-};
-
 using Rows = std::span<const SampleRow>;
-
-constexpr std::string_view digits = "0123456789";
 
 /* Excel takes the separator from a first line such as sep=; */
 char
@@ -45,37 +33,50 @@ declared_separator(std::string_view text)
 	return text[at];
 }
 
+/* Only \N tells COPY's text format from TSV. If it has quoted cells or other backslashes too, the reading will ask. */
+Dialect
+dialect_of(const Reading &reading, const Sample &sample, char separator)
+{
+	const ReadOptions &options = reading.options;
+	const Dialect plain = {separator, options.has_quotes};
+	const Dialect copy = {.separator = separator, .has_quotes = false, .has_escapes = true};
+	RowParser parser(copy, true);
+	bool has_null = false;
+	const auto is_quoted = [](std::string_view cell) { return cell.starts_with('"') && cell.ends_with('"'); };
+
+	if (options.kind == InputKind::copy)
+		return copy;
+	if (separator != '\t' || options.separator != 0)
+		return plain;
+	for (const std::string_view line : sample.lines)
+	{
+		if (parser.feed(line) != RowParser::State::row ||
+			(options.has_quotes && std::ranges::any_of(parser.cells, is_quoted)))
+			return plain;
+		has_null |= std::ranges::any_of(parser.cells, is_null);
+	}
+	return has_null ? copy : plain;
+}
+
 /* Mistakes are left to the reading of the table. */
 std::vector<SampleRow>
-rows_of(const Reading &reading, const Sample &sample, char separator, bool is_spaced = false)
+rows_of(const Reading &reading, const Sample &sample, Dialect dialect)
 {
-	RowParser parser({separator, reading.options.has_quotes, is_spaced}, false);
+	RowParser parser(dialect, false);
 	std::vector<SampleRow> rows;
 	std::int64_t line = 1;
 	std::int64_t begun = 1;
 
-	for (std::string_view rest = sample.text; !rest.empty() && rows.size() < 2000;)
+	for (std::string_view rest = sample.text; !rest.empty() && rows.size() < most_sample_rows;)
 	{
 		const std::string_view text = rest.substr(0, length_of_line(rest, reading.in.line_end));
 		const bool is_declaration = rest.size() == sample.text.size() && declared_separator(rest) != 0;
 
 		rest.remove_prefix(text.size());
 		line += text.find(reading.in.line_end) != std::string_view::npos;
-		if (parser.feed(is_declaration ? "\n" : text.substr(text.starts_with(byte_order_mark) ? 3 : 0)) !=
+		if (parser.feed(is_declaration ? "\n" : text.substr(text.starts_with(byte_order_mark) ? 3 : 0)) ==
 			RowParser::State::row)
-			continue;
-
-		SampleRow row = {std::exchange(begun, line), {parser.cells.begin(), parser.cells.end()}};
-
-		for (size_t i = 0; i < row.cells.size(); i++)
-		{
-			if (trimmed(row.cells[i]).empty())
-				continue;
-			row.filled++;
-			row.width = i + 1;
-		}
-		if (row.filled > 0 && !is_rule(parser.cells) && !is_row_count(parser.cells))
-			rows.push_back(std::move(row));
+			add_sample_row(rows, std::exchange(begun, line), parser.cells);
 	}
 	return rows;
 }
@@ -95,56 +96,21 @@ usual_width(Rows rows)
 	return usual;
 }
 
+/* The smaller one of two that are equally usual. */
+size_t
+usual_cells(Rows rows)
+{
+	std::map<size_t, size_t> counts = {{0, 0}};
+
+	for (const SampleRow &row : rows)
+		counts[row.cells.size()]++;
+	return std::ranges::max_element(counts, {}, [](const auto &entry) { return entry.second; })->first;
+}
+
 size_t
 count_of_width(Rows rows, size_t width)
 {
 	return std::count_if(rows.begin(), rows.end(), [&](const SampleRow &row) { return row.width == width; });
-}
-
-/* An amount, a date or a time, too. */
-bool
-is_number(std::string_view cell)
-{
-	std::string text(trimmed(cell));
-
-	for (const std::string_view sign : {"$", "€", "£", "’", "\u00a0", "\u202f"})
-		for (size_t at = 0; (at = text.find(sign)) != std::string::npos;)
-			text.erase(at, sign.size());
-
-	std::string_view rest = trimmed(text);
-
-	if (rest.find_first_of("-+(") == 0)
-		rest = trimmed(rest.substr(1));
-	if (!rest.empty() && is_one_of(rest.back(), "Z%)"))
-		rest.remove_suffix(1);
-	if (rest.starts_with('.'))
-		rest.remove_prefix(1);
-	if (const size_t last = rest.find_last_not_of("0123456789+-");
-		last < rest.size() - 1 && is_one_of(rest[last], "eE"))
-		rest = rest.substr(0, last);
-	return rest.find_first_of(digits) == 0 && rest.find_first_not_of("0123456789.,:/ 'T+-") == std::string_view::npos;
-}
-
-/* What a column is called where nothing else tells that this is a table: a few words, and perhaps a unit. */
-bool
-is_plain_name(std::string_view name)
-{
-	const auto is_letter = [](char byte) { return (byte & 0x80) != 0 || std::isalpha(byte) != 0 || byte == '_'; };
-	const size_t unit = name.find_first_of("([");
-	size_t gaps = 0;
-
-	if (unit != std::string_view::npos && is_one_of(name.back(), ")]") && name.size() - unit <= 22)
-		name = name.substr(0, name.substr(0, unit).find_last_not_of(' ') + 1);
-	if (name.empty() || !is_letter(name[0]))
-		return false;
-	for (size_t i = 1; i < name.size(); i++)
-	{
-		if (is_one_of(name[i], " ./") && i + 1 < name.size() && !is_one_of(name[i + 1], " ./"))
-			gaps++;
-		else if (!is_letter(name[i]) && !is_one_of(name[i], "0123456789#%$-"))
-			return false;
-	}
-	return gaps <= 4;
 }
 
 Rows
@@ -163,15 +129,6 @@ is_over_numbers(const SampleRow &row, Rows below)
 				if (i < other.cells.size() && is_number(other.cells[i]))
 					return true;
 	return false;
-}
-
-bool
-is_missing(std::string_view cell)
-{
-	static const std::set<std::string> words = {"",	  "-",	 "?",	 "\\n",	 "#n/a",   "n/a",
-												"na", "nan", "none", "null", "unknown"};
-
-	return words.contains(in_lower_case(trimmed(cell)));
 }
 
 /* The same, but with nothing else in that column, so that the text can hardly be one of its values. */
@@ -202,27 +159,24 @@ has_digits(const SampleRow &row)
 					   [](const std::string &cell) { return cell.find_first_of(digits) != std::string::npos; });
 }
 
-/* As ORD-17 and ORD-18 do. */
 bool
-differ_only_in_digits(std::string one, std::string other)
+has_usual_name(const SampleRow &row)
 {
-	const auto is_digit = [](char byte) { return is_one_of(byte, digits); };
-
-	return std::erase_if(one, is_digit) > 0 && std::erase_if(other, is_digit) > 0 && one == other;
+	return std::ranges::any_of(row.cells, is_usual_name);
 }
 
-/* No column is called so. */
-bool
-is_address_or_id(std::string_view cell)
+Cells
+values_in(Rows rows, size_t column)
 {
-	const size_t at = cell.find('@');
+	Cells values;
 
-	return cell.find("://") != std::string_view::npos ||
-		   (at != std::string_view::npos && at > 0 && cell.find('.', at) != std::string_view::npos) ||
-		   (cell.size() >= 24 && cell.find_first_not_of("0123456789abcdefABCDEF-") == std::string_view::npos);
+	for (const SampleRow &row : rows)
+		if (column < row.cells.size() && !is_missing(row.cells[column]))
+			values.push_back(trimmed(row.cells[column]));
+	return values;
 }
 
-/* Is the row like those below it: numbers over numbers, addresses over addresses, or much the same text? */
+/* Is the row like those below it: numbers over numbers, addresses over addresses, or ids of one kind? */
 bool
 is_like_data(const SampleRow &row, Rows below)
 {
@@ -238,7 +192,12 @@ is_like_data(const SampleRow &row, Rows below)
 				differ_only_in_digits(row.cells[i], other.cells[i]) ||
 				(row.cells[i] == other.cells[i] && !trimmed(row.cells[i]).empty()))
 				return true;
-	return false;
+
+	size_t alike = 0;
+
+	for (size_t i = 0; i < row.cells.size(); i++)
+		alike += is_built_like(trimmed(row.cells[i]), values_in(below, i));
+	return 3 * alike >= row.filled && !has_usual_name(row);
 }
 
 /* Has the user named one of its cells as a column? A number may as well mean a position. */
@@ -309,7 +268,7 @@ is_name_above(const Reading &reading, Rows rows, char separator)
 }
 
 const SampleRow &
-find_names(const Reading &reading, Rows rows, char separator)
+find_names(const Reading &reading, Rows rows, Dialect dialect)
 {
 	const size_t width = usual_width(rows);
 	const size_t first = first_full_row(rows);
@@ -317,8 +276,16 @@ find_names(const Reading &reading, Rows rows, char separator)
 
 	if (has_field(row, reading.options) && row.filled >= width)
 		return row;
-	if (first == 1 && is_name_above(reading, rows, separator))
+	if (first == 1 && is_name_above(reading, rows, dialect.separator))
 		return rows[0];
+	/* above a single column, a title has as many cells as the name */
+	if (row.filled == 1 && rows.size() > 2 && rows[1].line > row.line + 1 && has_usual_name(rows[1]) &&
+		!has_field(row, reading.options))
+	{
+		if (!has_field(rows[1], reading.options))
+			throw which_line(reading, row, rows[1]);
+		return rows[1];
+	}
 	for (size_t i = first + 1; i < std::min(rows.size(), first + 101); i++)
 	{
 		const SampleRow &other = rows[i];
@@ -337,7 +304,13 @@ find_names(const Reading &reading, Rows rows, char separator)
 			(is_over_numbers(other, rows_below(rows, i)) || (row.width < width && !has_field(row, reading.options))))
 			throw which_line(reading, row, other);
 	}
-	if (!has_field(row, reading.options) && is_like_data(row, rows_below(rows, first)))
+
+	const Rows below = rows_below(rows, first);
+	/* COPY writes no names unless it is told to */
+	const bool may_be_data = dialect.has_escapes && (std::ranges::count(row.cells, null_cell) > 0 ||
+													 (!has_usual_name(row) && !is_over_only_numbers(row, below)));
+
+	if (!has_field(row, reading.options) && (may_be_data || is_like_data(row, below)))
 		throw reading.in.error_at(
 			row.line, "are these the names of the columns, or is it the first message: " + listed(row.cells, 5) + "?",
 			fmt::format("Say --header-line {} if they are names, or --header-line 0 if there are none.", row.line));
@@ -365,13 +338,12 @@ check_below_names(const Reading &reading, Rows rows)
 	const size_t width = usual_width(rows);
 
 	/* R leaves out the first name, so that all others would go to the wrong cells */
-	if (names.cells.size() < width)
+	if (names.cells.size() < width && !reading.options.accepted.long_rows)
 		throw reading.in.error_at(
 			names.line,
 			fmt::format("most rows have {} cells, and this one names only {}: {}", width, names.cells.size(),
 						listed(names.cells, 5)),
-			fmt::format("Add what is missing, or say --header-line {} if these are the names of the first columns.",
-						names.line));
+			"Add what is missing, or say --accept long-rows if these are the names of the first columns.");
 	if (is_like_units(row, below) ||
 		(below.size() > 1 && row.cells != names.cells && !has_digits(row) && is_over_only_numbers(row, below)))
 		throw reading.in.error_at(
@@ -426,6 +398,48 @@ may_be_table(const Reading &reading, Rows rows, char separator)
 			(separator == '\t' && !below.empty() && !is_like_data(rows[first], below)));
 }
 
+/* As psql prints it: the name between spaces, and dashes below. */
+bool
+is_aligned_column(const Sample &sample)
+{
+	return sample.lines.size() > 1 && sample.lines[0].starts_with(' ') &&
+		   sample.lines[1].size() > sample.lines[0].size() &&
+		   sample.lines[1].find_first_not_of('-') == std::string_view::npos && is_plain_name(trimmed(sample.lines[0]));
+}
+
+/* Throws if lines of text may as well be a table of one column, whose name or nulls must not become messages. */
+void
+check_for_one_column(const Reading &reading, const Sample &sample)
+{
+	const std::vector<SampleRow> rows = rows_of(reading, sample, {'\t', reading.options.has_quotes});
+
+	if (rows.empty() || usual_width(rows) > 1)
+		return;
+
+	const std::string_view first = trimmed(rows[0].cells[0]);
+	const Cells values = values_in(rows_below(rows, 0), 0);
+	const auto is_no_name = [](std::string_view value) {
+		return is_number(value) || (value.find(' ') == std::string_view::npos &&
+									value.find_first_of("0123456789@./") != std::string_view::npos);
+	};
+	const bool stands_out = is_plain_name(first) && !is_no_name(first) && std::ranges::all_of(values, is_no_name);
+
+	if (std::ranges::count(sample.lines, null_cell) > 0)
+		throw Error("is " + reading.in.bytes.name + " the output of COPY, or lines of text?",
+					"Say --input copy if \\N means null, or --input lines to send each line as bytes.");
+	if (is_row_count({sample.lines.back()}) ||
+		(!values.empty() && (stands_out || (is_usual_name(first) && first.find(' ') == std::string_view::npos))))
+		throw reading.in.error_at(rows[0].line,
+								  "is this the name of a column, or the first message: " + excerpt(first) + "?",
+								  "Say --input csv if it is a name, or --input lines to send each line as bytes.");
+}
+
+bool
+has_gap(std::string_view line)
+{
+	return trimmed(line).find("  ") != std::string_view::npos;
+}
+
 /* 0 if this is no table. */
 char
 find_separator(const Reading &reading, const Sample &sample)
@@ -433,16 +447,21 @@ find_separator(const Reading &reading, const Sample &sample)
 	const ReadOptions &options = reading.options;
 	const bool has_tabs = sample.extension == ".tsv" || sample.extension == ".tab";
 	const bool is_table = has_tabs || sample.extension == ".csv" || options.kind == InputKind::csv;
-	/* how many rows it separates, how many into equally many cells, how many at the end, and a field among the names */
-	std::tuple<size_t, size_t, size_t, bool> best_score = {};
+	/*
+	 * Whether all rows are even, how many rows it separates, how many into equally many cells, how many at the end, and a
+	 * field among the names.
+	 */
+	std::tuple<bool, size_t, size_t, size_t, bool> best_score = {};
 	std::vector<char> best;
 	bool is_in_doubt = false;
 
 	if (const char declared = declared_separator(sample.text))
 		return declared;
+	if (is_aligned_column(sample))
+		return '\t';
 	for (const auto &[name, separator] : usual_separators)
 	{
-		const std::vector<SampleRow> rows = rows_of(reading, sample, separator);
+		const std::vector<SampleRow> rows = rows_of(reading, sample, dialect_of(reading, sample, separator));
 		const size_t width = usual_width(rows);
 		const bool is_named = begins_with_field(rows, options);
 
@@ -455,7 +474,8 @@ find_separator(const Reading &reading, const Sample &sample)
 			continue;
 
 		const auto last_whole = std::find_if(rows.rbegin(), rows.rend(), [](const auto &row) { return row.width < 2; });
-		const decltype(best_score) score = {rows.size() - count_of_width(rows, 1), count_of_width(rows, width),
+		const decltype(best_score) score = {rows.size() > 2 && count_of_width(rows, width) == rows.size(),
+											rows.size() - count_of_width(rows, 1), count_of_width(rows, width),
 											last_whole - rows.rbegin(), is_named};
 
 		if (score > best_score)
@@ -473,17 +493,77 @@ find_separator(const Reading &reading, const Sample &sample)
 	if (!is_table && is_in_doubt && !options.header_line)
 		throw Error("is " + reading.in.bytes.name + " a table, or lines of text?",
 					"Say --input csv to send each row as a JSON object, or --input lines to send each line as bytes.");
+	if (!is_table && !options.header_line)
+		check_for_one_column(reading, sample);
 	if (!is_table)
 		return 0;
 
 	/* a table whose columns are mostly empty, or that has only one */
 	for (const auto &[name, separator] : usual_separators)
-		if (const auto rows = rows_of(reading, sample, separator); !rows.empty() && rows[0].filled > 1)
+		if (const auto rows = rows_of(reading, sample, {separator, options.has_quotes});
+			!rows.empty() && rows[0].filled > 1)
 			return separator;
+	if (sample.lines.size() > 2 && 3 * std::ranges::count_if(sample.lines, has_gap) > 2 * std::ssize(sample.lines))
+		throw Error(reading.in.bytes.name + " seems to have columns that are aligned with spaces",
+					"Save it with commas or tabs, or say --separator tab if there is only one column.");
 	return has_tabs ? '\t' : ',';
 }
 
+/* Null if the table has none. */
+const SampleRow *
+row_of_names(const Reading &reading, Rows rows, Dialect dialect)
+{
+	const std::optional<std::int64_t> line = reading.options.header_line;
+
+	/* without a row, a quote is never closed or all is blank */
+	if (line == 0 || rows.empty())
+		return nullptr;
+	if (!line)
+		return &find_names(reading, rows, dialect);
+
+	const auto given = std::ranges::find(rows, *line, &SampleRow::line);
+
+	if (given == rows.end())
+		throw Error(fmt::format("--header-line {}: no row of {} begins in that line", *line, reading.in.bytes.name),
+					"It is the number of the line with the column names, or 0 if there is none.");
+	return &*given;
+}
+
+Layout
+layout_of(const Reading &reading, Rows rows, Dialect dialect, const SampleRow *names)
+{
+	if (names == nullptr)
+		return {dialect, 1, false, false, usual_width(rows), usual_cells(rows)};
+
+	const Rows table(std::ranges::lower_bound(rows, names->line, {}, &SampleRow::line), rows.end());
+
+	if (!reading.options.header_line && table.size() > 1)
+		check_below_names(reading, table);
+	return {dialect,
+			names->line,
+			true,
+			table.size() < rows.size(),
+			usual_width(table),
+			usual_cells(table.subspan(table.empty() ? 0 : 1))};
+}
+
 } // namespace
+
+void
+add_sample_row(std::vector<SampleRow> &rows, std::int64_t line, const Cells &cells)
+{
+	SampleRow row = {line, {cells.begin(), cells.end()}};
+
+	for (size_t i = 0; i < cells.size(); i++)
+	{
+		if (is_blank(cells[i]))
+			continue;
+		row.filled++;
+		row.width = i + 1;
+	}
+	if (row.filled > 0 && !is_rule(cells) && !is_row_count(cells))
+		rows.push_back(std::move(row));
+}
 
 const char *
 name_of_separator(char separator)
@@ -492,46 +572,6 @@ name_of_separator(char separator)
 		if (separator == usual)
 			return name;
 	return nullptr;
-}
-
-bool
-is_rule(const std::vector<std::string_view> &cells)
-{
-	const auto is_drawn = [](std::string_view cell) {
-		return cell.find_first_not_of("-+: ") == std::string_view::npos;
-	};
-	const auto is_long = [](std::string_view cell) { return cell.find("---") != std::string_view::npos; };
-
-	return std::all_of(cells.begin(), cells.end(), is_drawn) && std::any_of(cells.begin(), cells.end(), is_long);
-}
-
-bool
-is_row_count(const std::vector<std::string_view> &cells)
-{
-	if (cells.size() != 1 || !cells[0].starts_with('('))
-		return false;
-
-	const std::string_view words = cells[0].substr(std::min(cells[0].find_first_not_of(digits, 1), cells[0].size()));
-
-	return words == " row)" || words == " rows)" || words == " row affected)" || words == " rows affected)";
-}
-
-std::string
-clean_name(std::string_view cell)
-{
-	std::string name;
-
-	while (!cell.empty())
-	{
-		const size_t invisible = cell.starts_with(byte_order_mark) ? 3 : cell.starts_with("\u00a0") ? 2 : 0;
-
-		if (invisible == 0 && !is_one_of(cell[0], white_space))
-			name += cell[0];
-		else if (invisible != 3 && !name.ends_with(' '))
-			name += ' ';
-		cell.remove_prefix(std::max<size_t>(invisible, 1));
-	}
-	return std::string(trimmed(name));
 }
 
 std::optional<Layout>
@@ -543,41 +583,38 @@ find_layout(const Reading &reading, const Sample &sample)
 	if (separator == 0)
 		return std::nullopt;
 
-	const std::vector<SampleRow> rows = rows_of(reading, sample, separator);
-	Layout layout = {
-		{separator, options.has_quotes}, declared_separator(sample.text) != 0 ? 2 : 1, false, false, usual_width(rows)};
+	Dialect dialect = dialect_of(reading, sample, separator);
 
-	/* without a row, a quote is never closed or all is blank */
-	if (options.header_line == 0 || rows.empty())
-		return layout;
+	dialect.is_aligned = options.separator == 0 && is_aligned_column(sample);
+	dialect.has_quotes &= !dialect.is_aligned;
 
-	const auto given =
-		std::find_if(rows.begin(), rows.end(), [&](const SampleRow &row) { return row.line == options.header_line; });
+	const std::vector<SampleRow> rows = rows_of(reading, sample, dialect);
+	const SampleRow *const names = row_of_names(reading, rows, dialect);
 
-	if (options.header_line && given == rows.end())
-		throw Error(fmt::format("--header-line {}: no row of {} begins in that line", *options.header_line,
-								reading.in.bytes.name),
-					"It is the number of the line with the column names, or 0 if there is none.");
+	dialect.is_spaced =
+		dialect.is_aligned ||
+		(names != nullptr && names->width > 1 && separator != ' ' &&
+		 std::all_of(names->cells.begin() + 1, names->cells.begin() + static_cast<std::ptrdiff_t>(names->width),
+					 [](const auto &cell) { return cell.starts_with(' '); }));
 
-	const SampleRow &names = options.header_line ? *given : find_names(reading, rows, separator);
+	/* once more, because a quote after a space may now begin a cell */
+	Layout layout = layout_of(reading, rows_of(reading, sample, dialect), dialect, names);
 
-	layout.first_line = names.line;
-	layout.has_names = true;
-	layout.has_titles = &names != rows.data();
-	layout.dialect.is_spaced =
-		names.width > 1 && separator != ' ' &&
-		std::all_of(names.cells.begin() + 1, names.cells.begin() + static_cast<std::ptrdiff_t>(names.width),
-					[](const auto &cell) { return cell.starts_with(' '); });
-	if (!options.header_line)
-	{
-		/* once more, because a quote after a space may now begin a cell */
-		std::vector<SampleRow> table = rows_of(reading, sample, separator, layout.dialect.is_spaced);
-
-		std::erase_if(table, [&](const SampleRow &row) { return row.line < names.line; });
-		if (table.size() > 1)
-			check_below_names(reading, table);
-	}
+	if (names == nullptr && declared_separator(sample.text) != 0)
+		layout.first_line = 2;
 	return layout;
+}
+
+Layout
+layout_of_sheet(const Reading &reading, std::vector<SampleRow> rows)
+{
+	const Dialect none = {0};
+	const size_t width = usual_width(rows);
+
+	/* as in its CSV */
+	for (SampleRow &row : rows)
+		row.cells.resize(std::max(row.cells.size(), width));
+	return layout_of(reading, rows, none, row_of_names(reading, rows, none));
 }
 
 } // namespace queen::cli

@@ -22,20 +22,29 @@ struct Layout
 	std::int64_t first_line; /* of the names, or else of the rows */
 	bool has_names;
 	bool has_titles; /* something is above the names */
-	size_t width;	 /* of most rows */
+	size_t width;	 /* of most rows, up to their last value */
+	size_t cells;	 /* of most rows, with the empty ones */
 };
+
+/* One that is not blank. */
+struct SampleRow
+{
+	std::int64_t line; /* where it begins */
+	std::vector<std::string> cells;
+	size_t filled = 0; /* cells with something in them */
+	size_t width = 0;  /* up to the last of those */
+};
+
+inline constexpr size_t most_sample_rows = 2000;
+
+/* Unless it is blank, or only drawn. */
+void add_sample_row(std::vector<SampleRow> &rows, std::int64_t line, const Cells &cells);
 
 /* Nothing if this is no table. Throws if it can be read in two ways. */
 std::optional<Layout> find_layout(const Reading &reading, const Sample &sample);
 
-/* The dashes below the names, as psql and Markdown draw them. */
-bool is_rule(const std::vector<std::string_view> &cells);
-
-/* "(3 rows)", which psql and sqlcmd print below a table. */
-bool is_row_count(const std::vector<std::string_view> &cells);
-
-/* A column's name with single spaces for all its white space. */
-std::string clean_name(std::string_view cell);
+/* Its separator is 0. */
+Layout layout_of_sheet(const Reading &reading, std::vector<SampleRow> rows);
 
 } // namespace queen::cli
 

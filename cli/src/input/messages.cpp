@@ -12,6 +12,7 @@
 #include "input/json_value.h"
 #include "input/table_file.h"
 #include "input/words.h"
+#include "input/workbook/workbook_file.h"
 
 namespace queen::cli
 {
@@ -33,7 +34,7 @@ word_of(std::string_view line, size_t number)
 		if (word.empty())
 			break;
 	}
-	return is_utf8(word) ? std::string(word) : for_terminal(word);
+	return is_utf8(word) ? std::string(as_key(word)) : for_terminal(word);
 }
 
 void
@@ -69,33 +70,75 @@ take_bytes(Reading &reading, std::string_view bytes)
 	reading.take({1, bytes, false});
 }
 
-/* Logs have escape sequences, and runs of zero bytes after a crash. */
+/* Logs have escape sequences, and runs of zero bytes after a crash. Files from DOS end with Ctrl-Z. */
 bool
 is_binary(std::string_view text)
 {
 	const size_t controls = std::count_if(text.begin(), text.end(), [](char byte) {
-		return (byte > 0 && byte < '\a') || (byte > '\r' && byte < '\x1b');
+		return (byte > 0 && byte < '\a') || (byte > '\r' && byte < '\x1a');
 	});
 
 	return 50 * controls > text.size();
 }
 
-/* The input has turned out to be no table and no JSON. */
+/* Not every tag counts: columns can be called <DATE>, and a log's lines can begin with <info>. */
+bool
+is_markup(const Sample &sample)
+{
+	const std::string start = in_lower_case(trimmed(sample.lines[0]).substr(0, 20));
+
+	return start.starts_with("<!--") || start.starts_with("<error><") ||
+		   (start.starts_with('<') && is_among(start.substr(1, start.find_first_of(" />") - 1),
+											   "?xml !doctype html head body meta script table br h1"));
+}
+
+bool
+is_named_as_workbook(const Sample &sample)
+{
+	return is_among(sample.extension, ".xlsx .xlsm .xls .ods");
+}
+
+constexpr const char *as_bytes_hint =
+	"Say --input bytes to send it as one message, or --input lines for one from each line.";
+
+/* A failed download has the name of the file that was wanted. */
 void
 check_for_text(const Reading &reading, const Sample &sample)
 {
+	/* a table may have control characters, even as its separator */
+	if (reading.options.separator == 0 && is_binary(sample.text) && !is_utf8(sample.text))
+		throw Error(reading.in.bytes.name + " is not text", as_bytes_hint);
+	if (is_markup(sample))
+		throw reading.in.error_at(reading.in.line(sample.text.find('<')),
+								  "this is XML or HTML: " + excerpt(trimmed(sample.lines[0])), as_bytes_hint);
+}
+
+/* The input has turned out to be no table and no JSON. */
+void
+check_for_lines(const Reading &reading, const Sample &sample)
+{
 	const std::string &name = reading.in.bytes.name;
-	const std::string start = in_lower_case(trimmed(sample.lines[0]).substr(0, 20));
-	constexpr const char *hint =
-		"Say --input bytes to send it as one message, or --input lines for one from each line.";
 
 	if (reading.options.header_line)
 		throw Error(fmt::format("--header-line {}: {} does not look like a table", *reading.options.header_line, name),
 					"If it is one, say what is between its columns, as in --separator comma.");
 	if (is_binary(sample.text))
-		throw Error(name + " is not text", hint);
-	if (start.starts_with("<?xml") || start.starts_with("<html") || start.starts_with("<!doctype"))
-		throw Error(name + " is XML or HTML", hint);
+		throw Error(name + " is not text", as_bytes_hint);
+	if (is_named_as_workbook(sample))
+		throw reading.in.error_at(1, "this is text, not a workbook: " + excerpt(sample.lines[0]),
+								  "Say --input csv if it is a table, or --input lines to send each line as bytes.");
+}
+
+/* Such as {"error": "unauthorized"} in orders.csv */
+void
+check_for_misnamed_json(const Reading &reading, const Sample &sample)
+{
+	const auto begins_object = [](std::string_view line) { return line.starts_with('{'); };
+
+	if (!reading.options.root && (is_named_as_workbook(sample) || is_among(sample.extension, ".csv .tsv")) &&
+		begins_object(sample.lines[0]) && std::ranges::count_if(sample.lines, begins_object) == 1)
+		throw reading.in.error_at(1, "this is a JSON object, not a table: " + excerpt(sample.lines[0]),
+								  "Say --input json to send it.");
 }
 
 } // namespace
@@ -116,6 +159,11 @@ read_messages(Reading &reading)
 
 	const Sample sample = take_sample(in, options);
 
+	if (sample.is_workbook)
+		return read_workbook(reading);
+	if (options.kind == InputKind::workbook || options.sheet)
+		throw Error(in.bytes.name + " is not a workbook",
+					fmt::format("Leave out {} to have its format recognized.", options.sheet ? "--sheet" : "--input"));
 	reading.kind = "empty";
 	if (sample.lines.empty())
 		return;
@@ -126,13 +174,19 @@ read_messages(Reading &reading)
 	if (options.kind == InputKind::unknown && sample.lines[0].starts_with(R"({"type":"queue","format":"queen-export")"))
 		throw Error(in.bytes.name + " is the export of a queue",
 					"\"queen import\" loads it. Say --input ndjson to send each of its lines as a message.");
-	if (options.kind == InputKind::json || (options.kind == InputKind::unknown && looks_like_json(sample)))
+	if (options.kind == InputKind::json)
 		return read_json(reading, sample);
+	if (options.kind == InputKind::unknown && looks_like_json(sample))
+	{
+		check_for_misnamed_json(reading, sample);
+		return read_json(reading, sample);
+	}
 	if (options.root)
 		throw Error(fmt::format("--root {} is for JSON, which {} is not", *options.root, in.bytes.name));
-	if (const std::optional<Layout> layout = find_layout(reading, sample))
-		return read_table(reading, *layout);
 	check_for_text(reading, sample);
+	if (const std::optional<Layout> layout = find_layout(reading, sample))
+		return read_table(reading, *layout, sample.is_encoding_known);
+	check_for_lines(reading, sample);
 	reading.notes.emplace_back("each line is a message of bytes, because this is neither JSON nor a table");
 	read_lines(reading);
 }

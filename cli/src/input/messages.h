@@ -1,5 +1,5 @@
 /*
- * messages.h: the messages in a file as people have it: JSON, a table or lines of text. docs/files.md has the rules.
+ * messages.h: the messages in a file as people have it: JSON, a table, a workbook or text. docs/files.md has the rules.
  */
 #ifndef QUEEN_CLI_INPUT_MESSAGES_H
 #define QUEEN_CLI_INPUT_MESSAGES_H
@@ -13,6 +13,9 @@ namespace queen::cli
 
 /* The server takes no larger message. */
 inline constexpr size_t largest_message = size_t{256} << 20;
+
+/* A quote that is never closed must not pull the rest of the file into memory. */
+inline constexpr size_t longest_row = size_t{64} << 20;
 
 /* The route, the dedup key and the type. */
 inline constexpr size_t most_fields = 3;
@@ -36,8 +39,21 @@ enum class InputKind
 	json,
 	ndjson,
 	csv,
+	copy,
+	workbook,
 	lines,
 	bytes,
+};
+
+/* What looks like damage, but is to be sent. */
+struct Accepted
+{
+	bool short_rows = false;
+	bool long_rows = false;
+	bool multiline_cells = false;
+	bool cell_errors = false;
+	bool hidden_rows = false;
+	bool rounded_numbers = false;
 };
 
 /* What the user has said. The rest is found out. */
@@ -49,6 +65,8 @@ struct ReadOptions
 	bool has_quotes = true;
 	std::optional<std::int64_t> header_line;
 	std::optional<std::string> root;
+	std::optional<std::string> sheet;
+	Accepted accepted;
 	std::vector<Field> fields;
 
 	/* Decide from what a slow pipe has brought so far, rather than wait for more. */

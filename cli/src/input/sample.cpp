@@ -7,6 +7,7 @@
 
 #include "input/encoding.h"
 #include "input/words.h"
+#include "input/workbook/workbook_file.h"
 
 namespace queen::cli
 {
@@ -16,8 +17,6 @@ namespace
 
 using namespace std::string_view_literals;
 
-constexpr size_t sample_size = 1 << 18;
-
 struct Foreign
 {
 	size_t at;
@@ -26,19 +25,16 @@ struct Foreign
 	const char *hint;
 };
 
-constexpr const char *save_as_csv = "Save the sheet as CSV (UTF-8).";
 constexpr const char *export_as_text = "Export its rows as CSV or JSON.";
 
 constexpr Foreign foreign_formats[] = {
-	{30, "mimetypeapplication/vnd.oasis", "an OpenDocument file", save_as_csv},
-	{0, "PK\x03\x04", "an Excel workbook or a zip archive",
-	 "Save the sheet as CSV (UTF-8), or unpack the archive, as with \"unzip -p\"."},
-	{0, "\xd0\xcf\x11\xe0", "an old Excel workbook", save_as_csv},
 	{257, "ustar\0"sv, "a tar archive", "Unpack it."},
 	{257, "ustar  \0"sv, "a tar archive", "Unpack it."},
 	{0, "7z\xbc\xaf", "a 7-Zip archive", "Unpack it."},
 	{0, "PAR1\x15", "a Parquet file", export_as_text},
 	{0, "SQLite format 3\0"sv, "an SQLite database", export_as_text},
+	{0, "version https://git-lfs.", "a pointer of Git LFS", "Fetch the file itself with \"git lfs pull\"."},
+	{0, "PGCOPY\n\xff", "in the binary format of COPY", export_as_text},
 	{0, "%PDF-", "a PDF file", "Say --input bytes to send it as one message."},
 };
 
@@ -61,7 +57,7 @@ is_enough_in_a_hurry(std::string_view text, const ReadOptions &options)
 
 	if (lines.empty() || lines.find_first_of("\r\n") != std::string_view::npos)
 		return !lines.empty();
-	if (options.kind == InputKind::csv)
+	if (options.kind == InputKind::csv || options.kind == InputKind::copy)
 		return options.header_line == 0;
 	return options.kind != InputKind::unknown || is_one_of(lines[0], "{[") ||
 		   lines.find_first_of(",;\t|") == std::string_view::npos;
@@ -111,14 +107,16 @@ Sample
 take_sample(Stream &in, const ReadOptions &options)
 {
 	fill(in, options);
+	if (may_be_workbook(in.window()))
+		return {.is_workbook = true};
 	for (const Foreign &foreign : foreign_formats)
 		if (in.window().size() > foreign.at && in.window().substr(foreign.at).starts_with(foreign.magic))
 			throw Error(in.bytes.name + " is " + foreign.what, foreign.hint);
-	choose_encoding(in, options.encoding);
 
+	const bool is_encoding_known = choose_encoding(in, options.encoding);
 	const bool is_all = fill(in, options);
 	const size_t blank = std::min(in.window().find_first_not_of(white_space), in.window().size());
-	Sample sample = {in.window().substr(0, blank + sample_size), {}, extension_of(in.bytes.name)};
+	Sample sample = {in.window().substr(0, blank + sample_size), {}, extension_of(in.bytes.name), is_encoding_known};
 
 	in.line_end = line_end_of(sample.text);
 	if (const size_t last = sample.text.rfind(in.line_end);

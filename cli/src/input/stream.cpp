@@ -88,7 +88,7 @@ Stream::more()
 		void *const larger = std::realloc(buffer_.get(), wanted + padding);
 
 		if (larger == nullptr)
-			throw error_at(line_, "out of memory");
+			throw std::bad_alloc();
 		std::ignore = buffer_.release();
 		buffer_.reset(static_cast<char *>(larger));
 		capacity_ = wanted;
@@ -153,6 +153,14 @@ Stream::convert_from(const std::string &encoding)
 	unconverted_ = window();
 	end_ = begin_;
 	return true;
+}
+
+Error
+Stream::out_of_memory() const
+{
+	return error_at(
+		line_, "out of memory",
+		"A message needs up to ten times its size, and a file from \"zstd --long\" up to 2 GB. Raise the memory limit of this process or its container.");
 }
 
 Error

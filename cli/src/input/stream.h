@@ -59,6 +59,9 @@ class Stream
 	/* "NAME, line N: what" */
 	Error error_at(std::int64_t line, const std::string &what, std::string hint = {}) const;
 
+	/* What std::bad_alloc means to the user. */
+	Error out_of_memory() const;
+
 	Bytes bytes; /* has the name, and the figures for a progress line */
 	char line_end = '\n';
 

@@ -1,5 +1,5 @@
 /*
- * table_file.h: CSV and its relatives. Each row becomes a JSON object with the names of the columns; cells stay text.
+ * table_file.h: the rows of CSV and its relatives, which it passes on to a table.
  */
 #ifndef QUEEN_CLI_INPUT_TABLE_FILE_H
 #define QUEEN_CLI_INPUT_TABLE_FILE_H
@@ -9,7 +9,7 @@
 namespace queen::cli
 {
 
-void read_table(Reading &reading, const Layout &layout);
+void read_table(Reading &reading, const Layout &layout, bool is_encoding_known);
 
 } // namespace queen::cli
 

@@ -197,6 +197,19 @@ all_were_bad(const Stream &in)
 	return Error("every message of " + in.bytes.name + " was skipped");
 }
 
+void
+reporting_memory(const Stream &in, const std::function<void()> &work)
+{
+	try
+	{
+		work();
+	}
+	catch (const std::bad_alloc &)
+	{
+		throw in.out_of_memory();
+	}
+}
+
 } // namespace
 
 void
@@ -236,8 +249,10 @@ send_messages(const Servers &servers, Stream &in, const SendPlan &plan)
 	}
 	try
 	{
-		intake.read();
-		commit();
+		reporting_memory(in, [&] {
+			intake.read();
+			commit();
+		});
 		if (sender.committed.accepted == 0 && skipped > 0)
 			throw all_were_bad(in);
 		if (sender.committed.accepted == 0 && plan.to.is_new)
@@ -326,8 +341,10 @@ preview_messages(Stream &in, const SendPlan &plan)
 	});
 
 	in.on_alarm = print_page;
-	intake.read();
-	print_page();
+	reporting_memory(in, [&] {
+		intake.read();
+		print_page();
+	});
 	if (intake.passed == 0 && intake.skipped > 0)
 		throw all_were_bad(in);
 	note("read as " + intake.reading.kind);

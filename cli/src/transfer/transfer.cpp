@@ -8,7 +8,7 @@
 
 #include "base/signals.h"
 #include "base/text.h"
-#include "input/words.h"
+#include "input/encoding.h"
 #include "output/terminal.h"
 #include "output/units.h"
 
@@ -195,13 +195,15 @@ std::string
 load(Connection &connection, Stream &in, const ImportOptions &options)
 {
 	/* before the transaction, which would hold a pooler's connection while the export waits for one */
+	while (in.window().size() < 64 && in.more())
+		;
+	/* some editors add a byte order mark, and PowerShell redirects output as UTF-16 */
+	choose_encoding(in, "");
+
 	std::optional<Line> line = in.next_line();
 
 	if (!line)
 		throw Error(in.bytes.name + " is empty", "Nothing was imported.");
-	/* some editors add one */
-	if (line->text.starts_with(byte_order_mark))
-		line->text.remove_prefix(byte_order_mark.size());
 	check_text(in, *line);
 
 	const std::string queue = options.queue ? *options.queue : exported_name(connection, *line);
@@ -272,6 +274,10 @@ import_queue(Connection &connection, Stream &in, const ImportOptions &options)
 	{
 		amend(in, error);
 		throw;
+	}
+	catch (const std::bad_alloc &)
+	{
+		throw in.out_of_memory();
 	}
 }
 

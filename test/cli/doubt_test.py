@@ -1,0 +1,132 @@
+"""queen send refuses a damaged or doubtful file, and the option that it names makes it read the file."""
+# tier: more
+from harness import contains, equal, test
+from reading import fails, keys, lines, main, messages, notes, payloads
+
+START = "id,name,note\n1,Ann,x\n"
+
+
+@test
+def ragged():
+    """a row with too few or too many cells is refused"""
+    for rest, cells, accept, good in (("2,Miller, Bob,y\n3,Cy,z\n", 4, "long-rows", [2, 4]),
+                                      ("2,Miller, Bob,\n3,Cy,z\n", 4, "long-rows", [2, 4]),
+                                      ("2,B", 2, "short-rows", [2]),
+                                      ("2,Bob\nMiller,y\n3,Cy,z\n", 2, "short-rows", [2, 5])):
+        for options in ([], ["--header-line=1"], ["--header-line=0"], ["--accept=cell-errors"]):
+            fails([f"line 3: the row has {cells} cells instead of 3: 2, ", f"--accept {accept}"], "a.csv", START + rest,
+                  *options)
+        equal(len(lines("a.csv", START + rest, "--accept", accept)), 1 + len(rest.splitlines()))
+        equal(lines("a.csv", START + rest, "--skip-bad"), good)
+    for text in ("id,name\n1,Ann,\n2,Bob,\n", "id,name,\n1,Ann\n2,Bob\n", "id,name,\n1,Ann,x\n2,Bob,\n"):
+        equal(lines("a.csv", text), [2, 3])
+    fails(["--accept all", "short-rows"], "a.csv", START, "--accept=all", status=2)
+
+
+@test
+def other_rows():
+    """footnotes and the rows of another table are not sent under these names"""
+    text = START + "2,Bob,y\n,,\nSource: our shop,,\nAll prices in EUR,,\n"
+    fails(["line 5", "footnote", "--header-line 1"], "a.csv", text)
+    equal(lines("a.csv", text, "--skip-bad"), [2, 3])
+    equal(lines("a.csv", text, "--header-line=1"), [2, 3, 5, 6])
+    equal(lines("a.csv", text + "3,Cy,z\n"), [2, 3, 5, 6, 7])
+    fails(["line 33", "another table"], "a.csv", START + "1,Ann,x\n" * 30 + "name,id,note\nBob,2,y\n", "--skip-bad")
+
+
+@test
+def failed_downloads():
+    """what a failed download leaves under a table's name is refused"""
+    for name in ("a.csv", "a.tsv", "a.xlsx"):
+        for text, parts in (("\n<!DOCTYPE html>\n<html>\n<p>Log in</p>\n", ["line 2", "HTML", "--input lines"]),
+                            ('<?xml version="1.0"?>\n<Error>AccessDenied</Error>', ["line 1", "XML"]),
+                            ("<br />\n<b>Warning</b>\n", ["HTML"]),
+                            ('{"error": "unauthorized"}', ["line 1", "--input json"]),
+                            ("version https://git-lfs.example/spec/v1\noid sha256:1\nsize 2\n", ["git lfs pull"])):
+            fails(parts, name, text)
+    fails(["HTML"], "-", "<html>\n<p>Log in</p>\n", "--input=tsv")
+    fails(["not a workbook"], "a.xlsx", "404: Not Found")
+    equal(messages("a.csv", "<DATE>,<OPEN>\n1,2\n"), [{"<DATE>": "1", "<OPEN>": "2"}])
+    pages = '{"data": [{"a": 1}]}\n{"error": 503}\n{"data": [{"a": 2}], "error": null}\n'
+    fails(["line 2", "error instead", "--skip-bad"], "-", pages, "--root=data")
+    equal(lines("-", pages, "--root=data", "--skip-bad"), [1, 3])
+
+
+@test
+def first_id():
+    """the first of a list of ids is not taken for the column's name"""
+    for values in ("cus_NffrFeHib cus_Q8xkLmTac cus_9s6XKzki3", "dQwxwgWgXcQ oHg5SJYRHA0 y6120QOlsfU", "DE FR US",
+                   "a3f9c1e b77d0aa c0ffee1", "cat.jpg dog.png", "/srv/a /srv/b", "example.com example.org",
+                   "AB123 XY777 QQ001"):
+        text = values.replace(" ", "\n")
+        fails(["line 1", "--header-line 0 if"], "a.csv", text)
+        for name in ("id", "cus_id", "ID", "stripeCustomerId", "thing"):
+            equal(messages("a.csv", f"{name}\n{text}"), [{name: value} for value in values.split()])
+    fails(["--header-line 0 if"], "a.csv", "cus_NffrFe2Hib,Ann\ncus_Q8xkLmTac,Bob\n")
+    fails(["--header-line 1 or --header-line 3"], "a.csv", "Our customers\n\nname\nAnn\nBob\n")
+
+
+@test
+def only_column():
+    """the name of the only column does not become a message"""
+    for text in ("email\nann@example.com\nbob@example.com\n", "n\n1\n2\n", "last_name\nLi\nMiller\n",
+                 "who\nAnn\nBob\n(2 rows)\n", '"id"\n"a"\n"b"\n'):
+        fails(["line 1", "--input csv", "--input lines"], "-", text)
+        equal(lines("-", text, "--input=csv"), [2, 3])
+    equal(messages("-", '  who   \n--------\n Li, Bo\n "Al" B\n(2 rows)\n\n'), [{"who": "Li, Bo"}, {"who": '"Al" B'}])
+    for text in (b"ann@example.com\nbob@example.com\n", b"apple\npear\n", b"started\nlistening on port 80\n"):
+        equal(payloads("-", text), text.splitlines())
+
+
+@test
+def stray_quotes():
+    """the rows between two stray quotes do not become one cell"""
+    for name, text in (("a.tsv", 'id\ttext\n1\t"I came\n2\tfine\n3\tand left"\n4\tok\n'),
+                       ("a.csv", 'id,city,n\n1,",5\n2,Ulm,6\n3,",7\n4,Ulm,8\n')):
+        fails(["line 2", "to line 4", "--no-quotes", "--accept multiline-cells"], name, text, "--skip-bad")
+        equal(lines(name, text, "--no-quotes"), [2, 3, 4, 5])
+        equal(lines(name, text, "--accept=multiline-cells"), [2, 5])
+    equal(lines("a.tsv", 'id\ttext\n1\t"I came\nand left"\n'), [2])
+    equal(lines("a.csv", 'id,address\n1,"Mill Road\nYork, UK"\n'), [2])
+
+
+@test
+def misleading_separators():
+    """a table inside a cell does not decide the separator, and aligned columns are not taken for one"""
+    equal(lines("a.csv", 'id,text\n1,a\n2,"See:\nid|key|n\n1|a|5\n2|b|6\n3|c|7\n4|d|8"\n'), [2, 3])
+    text = "id  name\n1   Ann\n2   Bob\n"
+    fails(["aligned with spaces", "--separator tab"], "a.csv", text)
+    equal(lines("a.csv", text, "--separator=tab"), [2, 3])
+
+
+@test
+def numeric_keys():
+    """7 and 7.0 are one key, and a key that a spreadsheet has rounded is refused"""
+    cells = ["7", "7.0", "-7.00", "007", "7.50", "v1.0", "1.0.0", "7.000"]
+    expected = ["7", "7", "-7", *cells[3:]]
+    equal(keys("a.csv", "\n".join(["id", *cells]), key="id"), expected)
+    equal(keys("a.log", "\n".join(cells), key="1"), expected)
+    equal(messages("a.csv", "id\n7.0\n", key="id"), [{"id": "7.0"}])
+    fails(["line 2", "1.23457E+11", "--accept rounded-numbers"], "a.csv", "id\n1.23457E+11\n", key="id")
+    equal(keys("a.csv", "id\n1.23457E+11\n", "--accept=rounded-numbers", key="id"), ["1.23457E+11"])
+
+
+@test
+def copy_format():
+    """COPY's nulls and escapes are decoded, and never sent as text by mistake"""
+    text = 'id\ttext\n1\t\\N\n2\t"a\\tb\\nc\\\\\n3\t\\\\N\n4\t\n'
+    rows = [{"id": str(n), "text": cell} for n, cell in enumerate([None, '"a\tb\nc\\', "\\N", ""], 1)]
+    equal(messages("-", text + "\\.\n"), rows)
+    contains(notes("a.tsv", text), "COPY")
+    equal(keys("-", text, "--key=none", key="text")[::2], ["none", "\\N"])
+    equal(messages("-", "id|text\r\n1|a\\|b\r\n", "--input=copy", "--separator=pipe"), [{"id": "1", "text": "a|b"}])
+    equal(messages("-", "id\ttext\n1\t\\N\n", "--input=tsv"), [{"id": "1", "text": "\\N"}])
+    equal(messages("-", "id\ttext\n1\tC:\\new\n"), [{"id": "1", "text": "C:\\new"}])
+    for above in ("1\tC:\\data\n", '1\t"a"\n', ("1\t" + "x" * 1000 + "\n") * 300):
+        fails(["mean null?", "--input copy", "--input tsv"], "-", "id\ttext\n" + above + "2\t\\N\n")
+    fails(["line 2", "backslash"], "-", "id\ttext\n1\tC:\\data\n", "--input=copy")
+    fails(["--header-line 0 if"], "-", "Ann\tYork\nBob\t\\N\nCy\tUlm\n")
+    fails(["--input copy"], "-", "Ann\n\\N\n")
+
+
+main()
