@@ -312,6 +312,9 @@ import_lines(Import *in, const ImportArguments *arguments, const char *at, const
 		stop = (const char *) memchr(at, '\n', (Size) (end - at));
 		stop = stop != nullptr ? stop : end;
 		state->line_number++;
+		/* some editors add a byte order mark */
+		if (state->line_number == 1 && stop - at >= 3 && memcmp(at, "\xef\xbb\xbf", 3) == 0)
+			at += 3;
 		if (std::all_of(at, stop, [](char c) { return c == ' ' || c == '\t' || c == '\r'; }))
 			continue;
 		if (ended)

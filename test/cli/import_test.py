@@ -139,6 +139,8 @@ def damage(database):
             contains(copy.error("import", input=damaged), *expected)
         equal(copy.sql("SELECT * FROM queen.list_queues()"), [])
         copy.queen("import", input=b"\xef\xbb\xbf" + text.replace(b"\n", b"\r\n\n"))
+        copy.queen("import", "--queue", "from_powershell", input=text.decode().encode("utf-16"))
+        assert copy.value("SELECT queen.import_queue('by_sql', %s)", "\ufeff" + text.decode())
 
 
 @test
