@@ -117,7 +117,7 @@ test('names, messages and errors stay text, in the page and in downloads', async
   const page = await t.open('/dead');
 
   await click(page, 'Show the letters');
-  assert.match(await page.locator('#letters').innerText(), /<img src=x onerror=alert\(1\)>'"&x=\\x1b[^]*2 bytes/);
+  assert.match(await page.locator('#letters').innerText(), /<img src=x onerror=alert\(1\)>'"&x=\\x1b[^]*\\000\\377/);
   assert.equal(await page.locator('main img, main h1 b').count(), 0);
 
   const [name, csv] = await download(page, 'CSV');

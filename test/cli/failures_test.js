@@ -16,7 +16,7 @@ test('the overview names a failing type, one click shows its jobs by cause, and 
     + deaths('mail', 'Invoice', 2, 'no address') + retries('mail', 'Invoice', 3, 'no tax rate') + COLLECT);
   const page = await t.open('/', AT_ONCE);
 
-  assert.match(await textOf(page, '.finding:has-text("Invoice")'), /^Invoice is failing no tax rate In queue "mail", since .* 9 failed, 0 completed/);
+  assert.match(await textOf(page, '.finding:has-text("Invoice")'), /^Invoice is failing no tax rate Began .+ · queue mail · 9 failures/);
   assert.doesNotMatch(await textOf(page, '#attention'), /Receipt/);
   await follow(page, '#attention', 'Its jobs');
   assert.deepEqual(await types(page, '#results'), Array(9).fill('Invoice'));
@@ -44,14 +44,16 @@ test('types are searched and paged, and one has its chart, times and causes; nam
 
   t.sql(`SELECT count(queen.enqueue('mail', '1', headers => jsonb_build_object('queen_type', 'T' || n))) FROM generate_series(100, 159) n;
     SELECT count(queen.complete(message_id, receipt)) FROM queen.dequeue('mail', 60);
-    ${completions('mail', name, 2)} ${deaths('mail', name, 9, name)} ${retries('mail', undefined, 1, 'untyped')} ${COLLECT}`);
+    ${completions('mail', name, 2)} ${deaths('mail', name, 9, name)}
+    SELECT queen.enqueue('mail', '{"job_class": "OldJob", "job_id": "1", "arguments": [7]}');
+    SELECT queen.retry(message_id, receipt, '1 hour', 'untyped') FROM queen.dequeue('mail'); ${COLLECT}`);
   const page = await t.open('/types', AT_ONCE);
 
   assert.deepEqual((await rowsOf(page, '#list'))[0].slice(0, 4), [`${shown} failingmail`, '', '2', '9']);
   await follow(page, '#list', 'Next');
   assert.equal((await rowsOf(page, '#list')).length, 12);
   await follow(page, '#list', 'untyped');
-  assert.equal((await rowsOf(page, '#results')).length, 1);
+  assert.match(await textOf(page, '#results'), /OldJob \[7\].*untyped/);
   await page.goto('/types?search=t14&order=run');
   assert.equal((await rowsOf(page, '#list')).length, 10);
   await page.goto('/queue?name=mail');
@@ -115,7 +117,7 @@ test('a process is one worker, however many sessions it has', async (t) => {
 
 test('a search that stops early says so, and can go on', async (t) => {
   t.sql(`SELECT queen.push('log', '"needle"');
-    SELECT count(queen.push_batch('log', to_jsonb(array_fill(0, '{1000}')))) FROM generate_series(1, 110)`);
+    SELECT count(*) FROM generate_series(1, 110) n, queen.push_batch('log', to_jsonb(array_fill(n, '{1000}')))`);
   const page = await t.open('/messages?search=needle');
 
   assert.match(await textOf(page, '#results'), /has not reached the end/);

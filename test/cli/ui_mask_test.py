@@ -58,7 +58,7 @@ def fields(db):
     equal(having(pages, SECRET), [])
     equal({link.partition("?")[0] for link in having(pages, "in plain sight")},
           {"/messages", "/message", "/dead", "/dead/download", "/schedules", "/action"})
-    contains(pages["/"], "PasswordJob", "no account")
+    contains(pages["/messages"], "PasswordJob", "no account")
     letter = json.loads(pages["/dead/download?queue=mail&format=ndjson"].splitlines()[0])
     equal(letter["message"]["arguments"], [{**FIELDS, "user": {"Password_1": "[masked]"}, "url": "[masked]"}])
 

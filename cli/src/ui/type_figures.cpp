@@ -56,6 +56,12 @@ cause_row(Request &request, const CauseSelection &selection, Row row)
 
 } // namespace
 
+OptionalText
+filter_for_type(const std::string &name)
+{
+	return name == "other" || name == queries::no_type ? OptionalText() : name;
+}
+
 std::vector<Series>
 type_series(Row type)
 {
@@ -77,13 +83,12 @@ type_figures(Row type)
 	const std::string queue = type["queue"].text();
 	const std::string name = type["type"].optional().value_or(queries::no_type);
 	const std::string_view state = type["state"].view();
-	/* "other" is the sum of the types for which there was no room */
-	const Url jobs("/messages", {{"queue", queue}, {"type", name == "other" ? OptionalText() : name}});
+	const Url jobs("/messages", {{"queue", queue}, {"type", filter_for_type(name)}});
 	const std::vector<Series> series = type_series(type);
 	Data data = {{"name", type["type"].is_null() ? "Jobs without a type"
 						  : name == "other"		 ? "Other types"
 												 : name},
-				 {"is_plural", type["type"].is_null() || name == "other"},
+				 {"is_plural", !filter_for_type(name)},
 				 {"url", Url("/type", {{"queue", queue}, {"name", name}})},
 				 {"queue", queue},
 				 {"queue_url", Url("/queue", {{"name", queue}})},
@@ -94,8 +99,7 @@ type_figures(Row type)
 				 {"error", type["last_error"]},
 				 {"error_at", time_of(type["last_error_at"])},
 				 {"bars", Data::html(small_bars_html(series))},
-				 {"recently_completed", human_count(sum_of(series[0]))},
-				 {"recently_failed", human_count(sum_of(series[1]))}};
+				 {"recent_failures", counted(sum_of(series[1]), "failure")}};
 
 	for (const auto &[column, states] :
 		 {std::pair("completed", "completed"), {"failed", failed_states}, {"dead", "dead"}, {"postponed", "scheduled"}})

@@ -14,6 +14,12 @@ namespace queen::cli::ui
 /* The parameter "state" for the jobs whose last attempt has failed. */
 inline constexpr const char *failed_states = "retrying,dead";
 
+/*
+ * The filter that finds the jobs of a row of the statistics. There is none for "other", which is a sum, nor for the jobs
+ * without a type: those of a library of version 1.2 are counted there, although the lists know their types.
+ */
+OptionalText filter_for_type(const std::string &name);
+
 /* A row of queries::job_types, with its links. */
 Data type_figures(Row type);
 

@@ -65,13 +65,13 @@ check_mask(const Request &request, const ActionParameters &of_form = {})
 }
 
 Data
-data_of(const ActionInput &input, bool is_first)
+data_of(const ActionInput &input, bool has_focus)
 {
 	Data data = {{"name", input.name},
 				 {"label", input.label},
 				 {"value", Data::exact(input.value)},
 				 {"help", input.help},
-				 {"is_first", is_first},
+				 {"has_focus", has_focus},
 				 {"is_multiline", input.is_multiline || input.value.find('\n') != std::string::npos},
 				 {"has_choices", !input.choices.empty()}};
 
@@ -110,8 +110,9 @@ confirmation(const Request &request, const Preview &preview, const Data &problem
 							{"type", job.type},
 							{"arguments", job.arguments},
 							{"error", job.error}});
+	/* the focus would scroll a phone past the sample */
 	for (const ActionInput &input : preview.inputs)
-		data["inputs"].add(data_of(input, &input == &preview.inputs.front()));
+		data["inputs"].add(data_of(input, preview.sample.empty() && &input == &preview.inputs.front()));
 	return Response::page("action", preview.title, std::move(data));
 }
 

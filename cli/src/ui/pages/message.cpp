@@ -180,14 +180,16 @@ fill_job(Request &request, Data &data, const Row &job)
 												{"back", back}});
 	};
 
-	data["why"] = {{"question", can_change},
-				   {"tone", is_dead					 ? "error"
-							: explanation.is_trouble ? "warning"
-							: state == "completed"	 ? "ok"
-													 : "info"},
-				   {"sentence", explanation.why},
-				   {"advice", explanation.advice},
-				   {"remedy", remedy_of(request, explanation.remedy, job)}};
+	data["why"] = {
+		{"question", can_change},
+		{"tone", is_dead				  ? "error"
+				 : explanation.is_trouble ? "warning"
+				 : state == "completed"	  ? "ok"
+										  : "info"},
+		{"sentence", explanation.why},
+		{"headline", state == "completed" ? "" : abridged(error_headline(job["last_error"].view()), most_dumped)},
+		{"advice", explanation.advice},
+		{"remedy", remedy_of(request, explanation.remedy, job)}};
 	data["run"] = action(can_run, is_dead ? "retry-dead" : "run-job");
 	data["later"] = action(can_change, "run-job", "10 minutes");
 	data["correct"] = action(can_change, "correct");

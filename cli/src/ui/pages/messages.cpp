@@ -323,6 +323,7 @@ Search::fill_rows(Data &data)
 	data["shown"] = human_count(shown_);
 	data["stopped_early"] = is_incomplete_ || (!data["next"].empty() && shown_ < page_rows);
 	data["first"] = request_.text("after") || request_.text("part") ? Data(first_page()) : Data();
+	data["wants_failed"] = request_.text("state") == failed_states;
 	data["lacks_right"] = lacks_right_;
 	data["no_queues"] = queues_.empty();
 	data["is_filtered"] = is_filtered_;

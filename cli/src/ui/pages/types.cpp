@@ -108,7 +108,7 @@ type_page(Request &request)
 		data["reset"] = time_of(found[0]["stats_reset"]);
 	}
 	for (const char *state : {"retrying", "dead"})
-		add_cause_card(data["cause_cards"], request, {queue, name, state});
+		add_cause_card(data["cause_cards"], request, {queue, filter_for_type(name), state});
 	return Response::page("type", name, data);
 }
 
