@@ -84,15 +84,15 @@ test("the pages show an hour of the demo's shop, and what is wrong with it", asy
 
   await playAnHour(t);
 
-  const overview = await picture('overview', '/', 'light', 566);
+  const overview = await picture('overview', '/', 'light', 578);
   const minutes = await rowsOf(overview, '.chart:has-text("Messages per minute")');
 
   assert.match(await textOf(overview, '#attention'), /Queue "invoices" has no consumer/);
   assert.match(await textOf(overview, '#attention'), /SyncWarehouse is failing HTTP 401/);
   assert.equal(minutes.filter((cells) => /[1-9]/.test(cells[1])).length, 59, 'all minutes but the current one');
   assert.match(await textOf(await picture('queue', '/queue?name=orders', 'dark', 1000), 'main'), /no such product: "discontinued"/);
-  assert.match(await textOf(await picture('types', '/types', 'light', 720), 'main'), /SyncWarehouse failing/);
-  assert.match(await textOf(await picture('type', '/type?queue=webhooks&name=SyncWarehouse', 'dark', 1000), 'main'), /by cause.*HTTP 401/);
+  assert.match(await textOf(await picture('types', '/types', 'light', 686), 'main'), /SyncWarehouse failing/);
+  assert.match(await textOf(await picture('type', '/type?queue=webhooks&name=SyncWarehouse', 'dark', 978), 'main'), /by cause.*HTTP 401/);
   assert.match(await textOf(await picture('dead', '/dead?queue=mail', 'light', 1000), 'main'), /SMTP timeout after \? ms/);
 }, { database: 'shop' });
 

@@ -44,7 +44,7 @@ test('rules and timers of both kinds of queue are shown, run and cancelled', asy
   assert.equal(t.sql("SELECT timer_key FROM queen.list_timers('orders')"), 'z');
   t.sql("SELECT queen.cancel('mail', 'z'), queen.postpone(message_id, receipt, '1 hour') FROM queen.dequeue('mail')");
   await page.reload();
-  assert.deepEqual(await texts(timers('mail'), 'a.mono'), ['"mail a"']);
+  assert.deepEqual(await texts(timers('mail'), 'a code'), ['"mail a"']);
 });
 
 test('pages have each rule and timer once, and a key is found', async (t) => {
@@ -69,11 +69,11 @@ test('pages have each rule and timer once, and a key is found', async (t) => {
   assert.deepEqual(await all('/schedules', '#rules', '#rules tbody th'), [50, 60]);
   assert.deepEqual(await all('/schedules', '#schedules > nav', 'section[aria-label] h2 a'), [10, 13]);
   for (const queue of ['Mail', 'logs']) {
-    assert.deepEqual(await all(`/schedules?queue=${queue}`, '#timers', '#timers a.mono'), [50, 52]);
+    assert.deepEqual(await all(`/schedules?queue=${queue}`, '#timers', '#timers a code'), [50, 52]);
     await page.getByLabel('Key', { exact: true }).fill('t7');
     await page.getByRole('button', { name: 'Find', exact: true }).click();
     await page.waitForURL(/key/);
-    assert.deepEqual(await texts(page, '#timers a.mono'), ['7']);
+    assert.deepEqual(await texts(page, '#timers a code'), ['7']);
   }
 });
 
@@ -87,7 +87,7 @@ test('few rights, a second tenant, and --read-only', async (t) => {
 
   const worker = await t.open('/schedules?queue=mail', { environment: { PGUSER: 'worker' } });
 
-  assert.match(await worker.locator('#rules').innerText(), /admin right/);
+  assert.match(await worker.locator('#rules').innerText(), /reader right/);
   assert.match(await worker.locator('#timers').innerText(), /theirs[^]*cron/);
 
   const tenant = await t.open('/schedules', { args: ['--read-only'], environment: { PGUSER: 'tenant' } });
