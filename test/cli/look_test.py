@@ -9,6 +9,7 @@ import pty
 import re
 import struct
 import subprocess
+import tempfile
 import termios
 import unicodedata
 
@@ -92,7 +93,7 @@ def jobs(db):
           [({"order": 4715}, "ready", "max_in_flight_per_key"), ({"order": 47110}, "scheduled", "scheduled")])
     equal(list(db.rows("ls", "mail")[0]),
           [name for name, in db.sql("SELECT attname::text FROM pg_attribute WHERE attrelid = 'queen.job'::regclass "
-                                    "AND attname <> 'resume_after' ORDER BY attnum")])
+                                    "AND attname <> 'resume_after' ORDER BY attnum")] + ["type", "arguments"])
     for options, orders in ((["--key", "big-corp"], [4715, 4714]), (["--error", "address"], [4711]),
                             (["--id", ids[4715]], [4715]), (["--containing", '{"order": 4714}'], [4714]),
                             (["--matching", "$.order > 5000"], [47110]), (["--priority", "high"], []),
@@ -152,7 +153,7 @@ def tasks(db):
             {"task": "sweep"}, ["args"]]
     ids = [job for job, in db.sql("SELECT queen.enqueue_batch('default', %s)::text", json.dumps(jobs))]
     head, *lines = db.queen("ls", "default", "--format", "table").stdout.decode().splitlines()
-    equal(sorted(line[head.rindex("message"):].split()[0] for line in lines),
+    equal(sorted(line.split()[0] for line in lines),
           ["ReceiptJob", '["args"]', "shop.send", '{"task":'])
     equal([row["message"] for row in db.rows("search", f"default:{ids[1]}")], [jobs[1]])
 
@@ -280,7 +281,7 @@ def table(db):
     db.sql("SELECT queen.fail(message_id, receipt, 'boom') FROM queen.dequeue('q', 3)")
     for columns in 80, 81, 150:
         head, *lines = on_terminal(db, "ls", "q", "--oldest-first", columns=columns, LC_ALL="C").splitlines()
-        equal(sorted(line[:36] for line in lines), ids)
+        equal(sorted(re.search("[-0-9a-f]{36}", line)[0] for line in lines), ids)
         equal({width(line) for line in lines}, {columns})
         equal(("…" in "".join(lines), "attempts" in head), (True, columns == 150))
     contains(on_terminal(db, "ls", "q", NO_COLOR=""), "\x1b[31mdead\x1b[0m")
@@ -370,6 +371,17 @@ def tenants(db):
         equal(column(db.rows("search", "4711", **environment), "message"), [4711])
         equal(db.rows("workers", **environment), [])
         contains(db.error("show", ids[4711], **environment), "no message")
+
+
+@test
+def service_file(db):
+    """the program's timeouts yield to those of a service file"""
+    services = tempfile.NamedTemporaryFile("w", buffering=1)
+    # libpq names a value that it cannot parse, which proves that the value has reached it
+    for keyword in "connect_timeout", "keepalives_idle", "keepalives_interval", "keepalives_count", "tcp_user_timeout":
+        services.write(f"[{keyword}]\nhost=127.0.0.1\nport={db.value('SHOW port')}\n{keyword}=soon\n")
+        contains(db.error("ls", status=3, PGSERVICEFILE=services.name, PGSERVICE=keyword), '"soon"')
+        contains(db.error("ls", "-d", f"service={keyword}", status=3, PGSERVICEFILE=services.name), '"soon"')
 
 
 @test

@@ -146,6 +146,30 @@ def looking(_):
 
 
 @test
+def job_types(_):
+    """types and causes are summed over the nodes, and seek, purge and drop reach them all"""
+    fill("typed")
+    boss = Member(server, "boss")
+    for node in map(Member, nodes):
+        node.sql("""SELECT queen.enqueue('typed', '42', priority => 'high', headers => '{"queen_type": "Sync"}')""")
+        node.sql("SELECT queen.retry(message_id, receipt, '1 hour', 'boom') FROM queen.dequeue('typed')")
+    [row] = boss.rows("types", "typed", "--type", "Sync")
+    equal((row["failed"], sum(row["failed_by_minute"]), len(row["failed_by_minute"]), row["last_error"]),
+          (2, 2, 60, "boom"))
+    equal([(row["type"], row["count"]) for row in boss.rows("retrying", "typed")], [("Sync", 2)])
+    contains(boss.error("retrying", "typed", "--cause", "boom", "--run", "-y", status=0), "Types: 2 Sync")
+    first, _ = boss.column("message_id", "search", "sync 42", "typed")
+    equal(boss.column("count", "cancel", "typed", first[-8:]), [1])
+    contains(boss.error("seek", "typed.log", "-g", "g", "--time", "1d", "-y", status=0), "2 delivered again")
+    equal(boss.column("lag", "ls", "typed.log", "--groups"), [2])
+    for queue, left in ("typed", 2), ("typed.log", 0):
+        contains(boss.error("purge", queue, "-y", status=0), '{"node": 0}', '{"node": 1}')
+        equal(len(boss.rows("ls", queue)), left)
+        boss.queen("drop", queue, "-y")
+        contains(boss.error("ls", queue), "does not exist")
+
+
+@test
 def rights(_):
     """the rights on the nodes and the role's tenant decide"""
     fill("guarded")

@@ -1,4 +1,4 @@
-"""The commands that change something: dead, cancel, run, skip, pause, resume, configure and limit."""
+"""The commands that change something: dead, cancel, run, skip, seek, purge, drop, pause, resume, configure, limit."""
 # tier: more
 import csv
 import io
@@ -327,6 +327,47 @@ def skip_past_retries(db):
     for group, offset in (("audit", 2), ("billing", 1)):
         (row,) = db.rows("skip", "orders", "--group", group, "--partition", "p", "-y")
         contains(row["outcome"], f"offset {offset}")
+
+
+@test
+def seek(db):
+    """seek shows what it would skip or repeat, and moves only its group"""
+    for n in range(4):
+        db.sql("SELECT queen.push('orders', %s, p) FROM unnest('{p,p2}'::text[]) p", json.dumps(f"m{n}"))
+    equal(pop(db, "billing"), pop(db, "audit"))
+    words = ["seek", "orders", "-g", "billing"]
+    third = db.value("SELECT enqueued_at::text FROM queen.peek('orders', 'p', 2)")
+    contains(db.error(*words, "--time", third, status=2), "2 skipped, 2 delivered again", '"m2"  repeated',
+             '"m0"  skipped', "--yes")
+    equal(pop(db, "billing"), [])
+    for options, partitions, messages in ((["--time", third], 2, 2), (["--beginning"], 2, 4),
+                                          (["--offset", "3", "--partition", "p"], 1, 1), (["--end"], 2, 0)):
+        equal((count(db, *words, *options, "--yes"), len(pop(db, "billing"))), (partitions, messages))
+    equal(db.sql("SELECT consumer_group, lag FROM queen.list_groups('orders') ORDER BY 1"), [("audit", 4), ("billing", 0)])
+    contains(db.error(*words, "--offset", "1", "--yes"), 'no partition "Default"')
+    for wrong in words, ["seek", "orders", "--end"], [*words, "--end", "--partition", ""], [*words, "--time", "30"]:
+        db.error(*wrong, "--yes", status=2)
+
+
+@test
+def purge_and_drop(db):
+    """purge and drop show what would be lost, and ask"""
+    kill_jobs(db, "boom")
+    kill_messages(db, "boom")
+    enqueue(db, {"n": 0})
+    for queue, purged, dropped in ("mail", "1 job (1 ready)", "1 dead"), ("orders", "1 message", "Dead letters: 1"):
+        for command, text in ("purge", purged), ("drop", dropped):
+            status, seen = ask(db, f"queen {command} {queue}", answer=b"n\n")
+            contains(seen, text, '{"n": 0}', "cannot be undone", "nothing was changed")
+        db.queen("purge", queue, "--yes")
+        equal([row["state"] for row in db.rows("search", "0", queue)], ["dead"])
+        equal(ask(db, f"queen drop {queue}", answer=b"y\n")[0], 0)
+    equal(db.rows("ls"), [])
+    for command in "purge", "drop":
+        contains(db.error(command, "mail", "--yes"), "There is no queue")
+    equal(count(db, "drop", "mail", "--if-exists"), 0)
+    enqueue(db, 1, queue="unborn", delay="1 day")
+    equal((count(db, "drop", "unborn", "--yes"), db.value("SELECT queen.count_timers('unborn')")), (1, 0))
 
 
 @test
