@@ -73,10 +73,8 @@ Plan::take_sample(const std::function<Statement(std::int64_t)> &rows)
 	std::optional<Result> survey = glance(survey_of(connection, rows(asked)));
 
 	is_bulk = true;
-	if (!survey)
-		facts.push_back({"Sample", "none could be read"});
 	if (!survey || survey->empty())
-		return;
+		return facts.push_back({"Sample", "none could be read"});
 
 	const std::int64_t affordable = most_surveyed_bytes * asked / ((*survey)[0]["bytes"].integer() + 1);
 

@@ -3,7 +3,6 @@
  */
 #include "looking/listing.h"
 #include "output/terminal.h"
-#include "queries/statistics.h"
 
 namespace queen::cli
 {
@@ -24,8 +23,6 @@ list_types(const Arguments &arguments)
 	const auto db = arguments.connect();
 	const Result rows = queries::job_types(*db, selection);
 
-	if (rows.empty() && selection.queue && queries::queue_stats(*db, {selection.queue}).empty())
-		throw queries::no_such_queue(*selection.queue);
 	print_rows(format, rows, type_columns(!selection.queue));
 	if (!rows.empty() && rows[0]["_total"].integer() > rows.size())
 		note_limit(arguments);

@@ -62,15 +62,9 @@ summed_over_nodes(const Statement &rows)
 Statement
 rows_of_types(const Connection &db, const TypeSelection &selection)
 {
-	Statement rows("SELECT * FROM ");
+	Statement rows("SELECT * FROM queen.stat_job_types(");
 
-	if (db.spans_cluster())
-		rows.sql("queen_cluster.pg_stat_queen_job_types");
-	else
-		rows.sql("queen.stat_job_types(").value_or_null(selection.queue).sql(")");
-	rows.sql(" WHERE tenant = ").sql(own_tenant);
-	if (selection.queue)
-		rows.sql(" AND queue = ").value(*selection.queue);
+	rows.value_or_null(selection.queue).sql(") WHERE tenant = ").sql(own_tenant);
 	if (selection.type)
 		rows.sql(" AND coalesce(type, ").value(no_type).sql(") = ").value(*selection.type);
 	if (selection.search)
