@@ -79,7 +79,7 @@ type_of(const Connection &db)
 {
 	if (!db.is_before_1_3())
 		return Statement("queen.job_type(message::jsonb, headers, CASE WHEN payload IS NOT NULL "
-						 "THEN jsonb_build_object('payload', substr(payload, 1, 300)) END)");
+						 "THEN jsonb_build_object('payload', encode(substr(payload, 1, 300), 'base64')) END)");
 	return Statement(
 		"left(coalesce(headers ->> 'queen_type', CASE WHEN message -> 'arguments' IS NOT NULL "
 		"THEN message ->> 'job_class' WHEN message -> 'args' IS NOT NULL THEN message ->> 'task' END), 200)");

@@ -41,7 +41,7 @@ struct TypeSelection
  */
 Result job_types(Connection &db, const TypeSelection &selection);
 
-/* queue, and the columns of queen.list_job_causes. A null cause stands for the rest, a null count for stopping early. */
+/* queue, and queen.list_job_causes without resume_after. A null cause is the rest; a null count, stopping early. */
 Result job_causes(Connection &db, const std::string &queue, const std::string &states, const OptionalText &type,
 				  std::int64_t max_rows, std::int64_t max_examined);
 

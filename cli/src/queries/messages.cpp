@@ -159,9 +159,7 @@ columns_of(const Connection &db, Source source, Shape shape)
 	return Statement(common_columns)
 		.sql("left(last_error, 1000) AS last_error, left(coalesce(CASE WHEN state IN ('retrying', 'dead') THEN "
 			 "last_error END, nullif(wait_reason, state), last_error), 65536) AS _why, ")
-		.append(brief_content(db))
-		.sql(", ")
-		.sql(content_column);
+		.append(brief_content(db));
 }
 
 const char *

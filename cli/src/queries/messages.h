@@ -39,7 +39,6 @@ struct MessageSelection
 
 	/* What people type into a search box: JSON to be contained, a jsonpath, or words and numbers that must all occur. */
 	void add_search(const Connection &db, std::string_view text);
-	void add_search(std::string_view text);
 
 	bool has_state(std::string_view state) const;
 
@@ -99,16 +98,6 @@ Result count_messages(Connection &db, const Part &part, const MessageSelection &
 
 /* Is it an error that a search of many parts passes over: a right is lacking, or the queue has just been dropped? */
 bool is_out_of_reach(const Error &error);
-
-/* What a job of Active Job, Celery or Django runs, and a blank. In the JSON, a list would cut that off. */
-#define TASK_NAME_SQL                                                                          \
-	"coalesce(left(CASE WHEN message -> 'arguments' IS NOT NULL THEN message ->> 'job_class' " \
-	"WHEN message -> 'args' IS NOT NULL THEN message ->> 'task' END, 200) || ' ', '')"
-
-/* The expression that shows the columns message and payload as one short text. */
-inline constexpr Sql content_column =
-	TASK_NAME_SQL " || CASE WHEN length(message::text) > 1000 THEN left(message::text, 1000) || '...' "
-				  "ELSE coalesce(message::text, encode(substr(payload, 1, 1000), 'escape')) END AS _content";
 
 struct FoundMessage
 {

@@ -33,18 +33,6 @@ set_once(OptionalText &criterion, std::string value, const char *name)
 	criterion = std::move(value);
 }
 
-void
-add_search_to(MessageSelection &selection, std::string_view text, bool has_variables)
-{
-	const SearchKind kind = kind_of_search(text);
-
-	if (kind == SearchKind::json)
-		set_once(selection.containing, std::string(text), "containing");
-	else
-		set_once(selection.matching,
-				 kind == SearchKind::words ? predicate_for_words(text, has_variables) : std::string(text), "matching");
-}
-
 } // namespace
 
 void
@@ -64,13 +52,14 @@ MessageSelection::add_states(std::string_view list)
 void
 MessageSelection::add_search(const Connection &db, std::string_view text)
 {
-	add_search_to(*this, text, !db.is_before_1_3());
-}
+	const SearchKind kind = kind_of_search(text);
 
-void
-MessageSelection::add_search(std::string_view text)
-{
-	add_search_to(*this, text, false);
+	if (kind == SearchKind::json)
+		set_once(containing, std::string(text), "containing");
+	else
+		set_once(matching,
+				 kind == SearchKind::words ? predicate_for_words(text, !db.is_before_1_3()) : std::string(text),
+				 "matching");
 }
 
 bool
