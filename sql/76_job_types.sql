@@ -11,12 +11,12 @@ CREATE FUNCTION queen.stat_job_types(queue text DEFAULT NULL, options jsonb DEFA
 	OUT wait_total double precision, OUT run_total double precision, OUT stats_reset timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_job_types';
 COMMENT ON FUNCTION queen.stat_job_types(text, jsonb) IS
-'The rows of pg_stat_queen_job_types. With a queue, it returns only those of that queue of the session''s tenant (42704 if it is unknown). There are no options yet.';
+'The rows of pg_stat_queen_job_types. With a queue, it returns only those of that queue of the session''s tenant (42704 if it is unknown). With the option {"troubled": true}, it leaves out those whose state is "ok".';
 
 CREATE VIEW queen.pg_stat_queen_job_types AS SELECT * FROM queen.stat_job_types();
 COMMENT ON VIEW queen.pg_stat_queen_job_types IS
 'One row for each work queue and each type of job that it has delivered. It is read from shared memory, and is current as of the last commit. No rows on a standby, or if queen is not preloaded. Admins and readers see their own queues and tenant.';
-COMMENT ON COLUMN queen.pg_stat_queen_job_types.type IS 'The header queen_type; null for jobs without it. "other" is the sum of the types that queen.state_job_types has no room for.';
+COMMENT ON COLUMN queen.pg_stat_queen_job_types.type IS 'As queen.job_type returns it; null for jobs without a type. Of a job of more than about 2 kB, only the header queen_type is read. "other" is the sum of the types that queen.state_job_types has no room for.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.state IS '"failing" while most attempts fail, "postponed" while jobs are only ever postponed, and otherwise "ok".';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.state_since IS 'The first of those failures or postponements; null if the state is "ok".';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.completed IS 'Jobs that were completed.';
@@ -30,7 +30,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_job_types.run_p50 IS 'The median of the se
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.run_p95 IS 'Its 95th percentile.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.run_p99 IS 'Its 99th percentile.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.last_completed_at IS 'When a job was last completed.';
-COMMENT ON COLUMN queen.pg_stat_queen_job_types.last_error_at IS 'When an attempt last failed, or was postponed with a reason.';
+COMMENT ON COLUMN queen.pg_stat_queen_job_types.last_error_at IS 'When an attempt last failed with an error. While none fails, the reason for a postponement counts as one.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.last_error IS 'That error without its stack trace, cut at 255 bytes. queen.erase clears it.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.last_cause IS 'Its cause, as queen.list_job_causes shows it.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.completed_by_minute IS 'Completions in each of the last 60 minutes. The last element is the current minute.';

@@ -15,6 +15,7 @@ constexpr std::int64_t one_second = 1'000'000;
 constexpr std::int64_t one_minute = 60 * one_second;
 
 constexpr std::uint32_t failing_lead = 5;
+constexpr std::uint32_t failing_jobs = 3;
 constexpr std::uint32_t failing_queue_lead = 10;
 constexpr std::uint32_t postponed_lead = 10;
 
@@ -29,34 +30,60 @@ constexpr std::int64_t after_retry = 15 * one_minute;
 constexpr std::int64_t after_relief = 30 * one_second;
 constexpr std::int64_t longest_retry = one_minute * 60 * 24;
 
+/* A job that is postponed once, however long, is as good as a scheduled one. */
+constexpr std::int64_t after_first_postponement = 2 * one_minute;
+
 bool
 lasts(const Streak &streak, std::int64_t now)
 {
 	return streak.lead > 0 && now <= streak.until;
 }
 
-void
-worsen(Streak &streak, std::int64_t delay, std::int64_t now)
+/* A time without a bad outcome that is too long to be chance, at the pace of this streak. */
+std::int64_t
+long_pause(const Streak &streak)
 {
+	return std::max(after_relief, (streak.last - streak.since) / static_cast<std::int64_t>(streak.bad) * 8);
+}
+
+void
+worsen(Streak &streak, const JobSample &sample, std::int64_t now)
+{
+	const bool is_first = sample.times <= 1;
+	const std::int64_t life = is_first && sample.outcome == JobOutcome::postponed
+								  ? after_first_postponement
+								  : std::min(sample.delay, longest_retry) + after_retry;
+
 	/* one that has merely lapsed goes on: its jobs may be rare */
-	if (streak.lead == 0 || (streak.is_relieved && !lasts(streak, now)))
+	if (streak.lead == 0 || (streak.is_relieved && now - streak.last > long_pause(streak)))
 	{
 		streak = {};
 		streak.since = now;
 	}
 	streak.since = std::min(streak.since, now);
-	streak.until = std::max(streak.until, now + std::min(delay, longest_retry) + after_retry);
+	streak.last = now;
+	streak.until = std::max(streak.until, now + life);
 	streak.lead = std::min(streak.lead + 1, max_lead);
 	streak.bad++;
+	streak.jobs += is_first;
+	streak.was_reported |= sample.outcome == JobOutcome::failed;
+	streak.withdrawn = 0;
 	streak.is_relieved = false;
-	streak.is_confirmed |= now - streak.since >= mishap;
 }
 
 void
-relieve(Streak &streak, std::int64_t now)
+relieve(Streak &streak, std::int64_t grace, std::int64_t now)
 {
-	streak.until = std::min(streak.until, now + after_relief);
+	streak.until = std::min(streak.until, now + grace);
 	streak.is_relieved = true;
+}
+
+void
+withdraw(Streak &streak, const JobSample &sample, std::int64_t now)
+{
+	streak.withdrawn += static_cast<std::uint64_t>(sample.times);
+	if (streak.withdrawn * 2 >= streak.lead)
+		relieve(streak, after_relief, now);
 }
 
 JobMinute &
@@ -74,9 +101,32 @@ current_minute(JobFigures &figures, std::int64_t now)
 }
 
 std::uint64_t
-lately(const JobFigures &figures, std::uint32_t JobMinute::*what, std::int64_t now)
+lately(const JobFigures &figures, std::uint32_t JobMinute::*what, std::int64_t now, int minutes = 2)
 {
-	return std::uint64_t{figures.minute(0, now).*what} + figures.minute(1, now).*what;
+	std::uint64_t sum = 0;
+
+	for (int ago = 0; ago < minutes; ago++)
+		sum += figures.minute(ago, now).*what;
+	return sum;
+}
+
+/* The failure has been added to the streak. */
+bool
+confirms(const JobFigures &figures, const JobSample &failure, std::int64_t now)
+{
+	const Streak &streak = figures.failures;
+	const bool is_reported = failure.outcome == JobOutcome::failed;
+	/* the jobs of one killed worker are noticed one by one, as others find time for them */
+	const bool is_left_over =
+		failure.outcome == JobOutcome::timed_out && failure.duration > now - streak.since + one_second;
+	const bool goes_on = now - streak.since >= mishap && !is_left_over;
+
+	if (streak.jobs >= failing_jobs &&
+		((goes_on && failure.times <= 1) ||
+		 (is_reported && streak.jobs * 10 >= lately(figures, &JobMinute::completed, now))))
+		return true;
+	return (is_reported || goes_on) &&
+		   streak.bad > lately(figures, &JobMinute::completed, now, JobFigures::kept_minutes);
 }
 
 } // namespace
@@ -84,7 +134,7 @@ lately(const JobFigures &figures, std::uint32_t JobMinute::*what, std::int64_t n
 void
 JobFigures::add(const JobSample &sample, std::int64_t now) noexcept
 {
-	if (sample.duration != unknown_duration)
+	if (sample.duration != unknown_duration && sample.outcome <= JobOutcome::failed)
 		(sample.outcome == JobOutcome::started ? waits : runs).add(sample.duration);
 	switch (sample.outcome)
 	{
@@ -95,29 +145,30 @@ JobFigures::add(const JobSample &sample, std::int64_t now) noexcept
 			current_minute(*this, now).completed++;
 			last_completed_at = now;
 			postponements.lead = 0;
-			failures.lead -= failures.lead > 0;
+			if (failures.lead == 0)
+				break;
+			failures.lead--;
 			failures.completed++;
-			relieve(failures, now);
+			relieve(failures, std::min(long_pause(failures), after_retry), now);
 			break;
 		case JobOutcome::failed:
 		case JobOutcome::timed_out:
 		case JobOutcome::rolled_back:
 			failed++;
 			current_minute(*this, now).failed++;
-			worsen(failures, sample.delay, now);
-			failures.is_confirmed |=
-				sample.outcome == JobOutcome::failed && failures.bad * 10 >= lately(*this, &JobMinute::completed, now);
+			worsen(failures, sample, now);
+			failures.is_confirmed = failures.is_confirmed || confirms(*this, sample, now);
 			break;
 		case JobOutcome::postponed:
 			postponed++;
-			worsen(postponements, sample.delay, now);
+			worsen(postponements, sample, now);
 			break;
 		case JobOutcome::dead:
 			dead++;
 			break;
-		case JobOutcome::cancelled:
-			relieve(failures, now);
-			relieve(postponements, now);
+		case JobOutcome::withdrawn:
+			withdraw(failures, sample, now);
+			withdraw(postponements, sample, now);
 			break;
 	}
 }
@@ -146,10 +197,10 @@ QueueFailures::add(const JobFigures &type, std::int64_t now) noexcept
 {
 	failed += lately(type, &JobMinute::failed, now);
 	completed += lately(type, &JobMinute::completed, now);
-	if (!lasts(type.failures, now) || !type.failures.is_confirmed)
+	if (!lasts(type.failures, now) || !type.failures.was_reported)
 		return;
 	since = lead == 0 ? type.failures.since : std::min(since, type.failures.since);
-	lead += type.failures.lead;
+	lead += std::min<std::uint64_t>(type.failures.lead, type.failures.jobs);
 }
 
 bool

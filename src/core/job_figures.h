@@ -19,7 +19,7 @@ enum class JobOutcome : std::uint8_t
 	rolled_back,
 	postponed,
 	dead,
-	cancelled,
+	withdrawn, /* cancelled, replaced, erased or expired after it was tried */
 };
 
 inline constexpr std::int64_t unknown_duration = INT64_MIN;
@@ -27,7 +27,9 @@ inline constexpr std::int64_t unknown_duration = INT64_MIN;
 struct JobSample
 {
 	JobOutcome outcome;
-	std::int64_t duration = unknown_duration; /* of the wait for started, and otherwise of the attempt */
+	std::int32_t times =
+		1; /* the job's attempts so far, with this one; its postponements for postponed; both for withdrawn */
+	std::int64_t duration = unknown_duration; /* of the wait for started, and otherwise since the delivery */
 	std::int64_t delay = 0;					  /* until the job's next attempt */
 };
 
@@ -35,12 +37,16 @@ struct JobSample
 struct Streak
 {
 	std::int64_t since;
-	std::int64_t until; /* it lapses then, unless there is another bad outcome */
+	std::int64_t last;	/* bad outcome */
+	std::int64_t until; /* it lapses then, unless there is another */
 	std::uint64_t bad;
+	std::uint64_t jobs; /* whose first bad outcome is among those */
 	std::uint64_t completed;
-	std::uint32_t lead; /* 0: there is no streak */
-	bool is_confirmed;	/* it is more than one mishap */
-	bool is_relieved;	/* a job has ended well since the last bad outcome */
+	std::uint64_t withdrawn; /* the bad outcomes of the jobs that were withdrawn since the last one */
+	std::uint32_t lead;		 /* 0: there is no streak */
+	bool was_reported;		 /* by a worker, at least once */
+	bool is_confirmed;		 /* it is more than one mishap, or one bad job */
+	bool is_relieved;		 /* since the last bad outcome, a job was completed, or most were withdrawn */
 };
 
 struct JobMinute
@@ -87,7 +93,7 @@ struct JobFigures
 struct QueueFailures
 {
 	std::int64_t since;
-	std::uint64_t lead;
+	std::uint64_t lead;	  /* in jobs, not attempts */
 	std::uint64_t failed; /* these two in the current minute and the one before */
 	std::uint64_t completed;
 

@@ -19,6 +19,7 @@ namespace
 {
 
 constexpr const char *health_names[] = {"ok", "failing", "postponed"};
+constexpr JsonField option_fields[] = {{"troubled", BOOLOID}};
 constexpr int bucket_count = std::size(core::duration_bounds);
 
 /* Of bigint or double precision. */
@@ -64,11 +65,18 @@ percentile_cell(const core::Durations &durations, double fraction)
 	return durations.weight == 0 ? Cell(nullptr) : durations.percentile(fraction);
 }
 
+/* Unlike keep_visible_statistics, this spares building the rows of others. */
+bool
+may_see(FunctionCallInfo fcinfo, const TypeName &name)
+{
+	return sees_all_statistics(fcinfo) || (memcmp(&name.tenant, setting_tenant(), UUID_LEN) == 0 &&
+										   may_use_queue(fcinfo, Right::admin, name_from_cstring(name.queue)));
+}
+
 void
-put_type(FunctionCallInfo fcinfo, const TypeStats &stats, TimestampTz now)
+put_type(FunctionCallInfo fcinfo, const TypeStats &stats, core::JobHealth health, TimestampTz now)
 {
 	const core::JobFigures &figures = stats.figures;
-	const core::JobHealth health = figures.health(setting_failing_after * USECS_PER_SEC, now);
 	const core::Streak &streak = health == core::JobHealth::failing ? figures.failures : figures.postponements;
 	const auto text_cell = [](const char *text) { return Cell(*text != '\0' ? text : nullptr); };
 	const auto time_cell = [](TimestampTz time) { return null_if(time == 0, time); };
@@ -113,9 +121,10 @@ queen_stat_job_types(PG_FUNCTION_ARGS)
 	const TimestampTz now = GetCurrentTimestamp();
 	const Oid install_id = own_install_id();
 	QueueRow only = {};
+	NullableDatum troubled;
 	TypeStats stats;
 
-	check_no_options(fcinfo);
+	json_object_read(PG_ARGISNULL(1) ? nullptr : PG_GETARG_JSONB_P(1), "options", option_fields, &troubled, "option");
 	if (has_filter(fcinfo, 0, "queue"))
 		queue_get(setting_tenant(), queue_argument(fcinfo, Right::admin), &only);
 	InitMaterializedSRF(fcinfo, 0);
@@ -123,8 +132,13 @@ queen_stat_job_types(PG_FUNCTION_ARGS)
 	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen job type", ALLOCSET_DEFAULT_SIZES);
 
 	for (uint32 at = 0; type_table_next(install_id, only.queue_id, &at, &stats);)
-		with_row_context(per_row, [&] { put_type(fcinfo, stats, now); });
-	return keep_visible_statistics(fcinfo);
+	{
+		const core::JobHealth health = stats.figures.health(setting_failing_after * USECS_PER_SEC, now);
+
+		if ((health != core::JobHealth::ok || !DatumGetBool(troubled.value)) && may_see(fcinfo, stats.name))
+			with_row_context(per_row, [&] { put_type(fcinfo, stats, health, now); });
+	}
+	return (Datum) 0;
 }
 
 } // namespace queen

@@ -63,6 +63,10 @@ is(shown('handled', 'completed, failed, dead, last_error'), '0|1|0|discarded', '
 is(sql(q{SELECT rejected FROM queen.stat_events() JOIN queen.queues USING (queue_id) WHERE name = 'handled'}), 1, '... for its queue, too');
 sql(q{SELECT work('names', NULL, 1), work('names', '', 1), work('names', repeat('x', 200) || n, 1, repeat('y', 100000)) FROM generate_series(1, 2) n});
 is(shown('names', 'length(type), completed, failed, length(last_error)'), "200|0|2|255\n|4|0|", 'long types and errors are cut, and an empty type is none');
+sql(q{SELECT queen.enqueue('bare', '{"task": "shop.add", "args": []}'), queen.enqueue_array('bare', ARRAY['{"job_class": "MailJob", "arguments": []}']);
+	SELECT queen.dequeue('bare', 2)});
+is(shown('bare', 'type'), "MailJob\nshop.add", 'the jobs of frameworks need no header');
+sql(q{SELECT queen.drop_queue('bare')});
 
 my $locker = background($node);
 
@@ -83,7 +87,9 @@ advance_clock(15);
 is( problems('severity, message, detail, round(extract(epoch FROM now() - since))'),
 	'warning|Queue "shop" has failing jobs of type "Invoice"|In 15 seconds, 20 attempts failed, and none succeeded. The last error is "no \u001b[2Jtax rate".|15',
 	'one failing type of five is a problem, with its error and its start');
-sql(q{SELECT work('shop', 'B', 30, 'down')});
+is(sql(q{SELECT type FROM queen.stat_job_types(options => '{"troubled": true}')}), 'Invoice', 'the healthy types can be left out');
+sql(q{SELECT work('shop', 'B', 30, 'down'), add('shop', 'B', 1); SELECT queen.worker_report(NULL, json_build_array(json_build_object(
+	'id', message_id, 'lease', receipt, 'outcome', 'postpone', 'delay', 9000, 'error', 'not the cause'))) FROM queen.dequeue('shop')});
 advance_clock(15);
 like(problems('message, detail'), qr/^Queue "shop" has failing jobs of 2 types\|"B": .*"down". "Invoice": /, 'a queue has one problem for all its types');
 
@@ -107,7 +113,10 @@ sql(q{SELECT queen.reset_state_stats(), add('polls', 'Poll', 10); SELECT queen.p
 advance_clock(45);
 is(problems(), 'notice|Queue "polls" has jobs of type "Poll" that are only ever postponed', 'jobs that are only postponed are noticed');
 advance_clock(600);
-is(problems('severity'), 'warning', '... and become a warning');
+is(problems(), '', '... but not for long, if it happened once');
+sql(q{SELECT queen.run_job(queue, message_id) FROM queen.list_jobs('polls'); SELECT queen.postpone(message_id, receipt, '1 day') FROM queen.dequeue('polls', 10)});
+advance_clock(600);
+is(problems('severity'), 'warning', 'if they are postponed again, that becomes a warning');
 sql(q{SELECT work('polls', 'Poll', 1)});
 is(problems(), '', '... until one is completed');
 
@@ -120,7 +129,11 @@ advance_clock(15);
 is(problems('message'), 'Queue "flood" has failing jobs of type "Broken"', 'a type that fails still gets a row');
 is(shown('calm', 'type'), 'Mail', '... and so do the types of other queues');
 advance_clock(3700);
-sql(q{SELECT work('flood', 'New', 1)}) foreach 1 .. 5;
+foreach (1 .. 5)
+{
+	sql(q{SELECT work('flood', 'New', 1)});
+	advance_clock(1);
+}
 like(shown('flood', 'type'), qr/^New$/m, 'types that have been idle for an hour make room');
 sql(q{SELECT count(work('q' || n, NULL, 1)) FROM generate_series(1, 200) n});
 is(sql(q{SELECT count(*), bool_or(queue = 'q200'), bool_or(state = 'failing') FROM queen.pg_stat_queen_job_types}), '64|t|t',

@@ -66,9 +66,28 @@ TEST_F(JobType, OnePercentOfFailuresIsHealthyAtAnyRate)
 
 TEST_F(JobType, MostlyFailingDoesNotFlicker)
 {
-	run(300, 70, second / 10);
-	EXPECT_EQ(run(100'000, 70, second / 10), 100'000);
-	run(600, 1, second / 100);
+	for (std::int64_t apart : {second / 10, minute})
+	{
+		run(300, 80, apart);
+		EXPECT_EQ(run(10'000, 80, apart), 10'000);
+		run(600, 1, second / 100);
+		EXPECT_EQ(health_after(0), JobHealth::ok);
+	}
+}
+
+TEST_F(JobType, AnOccasionalSuccessDoesNotHideAnHourlyFailure)
+{
+	happen(4, failed, hour);
+	happen(1, completed, hour);
+	happen(2, failed, hour);
+	EXPECT_EQ(health_after(0), JobHealth::failing);
+}
+
+TEST_F(JobType, OneBadJobAmongGoodOnesIsNoProblem)
+{
+	happen(60, completed, minute);
+	for (int attempt = 1; attempt <= 8; attempt++)
+		figures.add({failed, attempt}, now += 5 * second);
 	EXPECT_EQ(health_after(0), JobHealth::ok);
 }
 
@@ -93,9 +112,10 @@ TEST_F(JobType, TheLastFewJobsOfABurstAreNoProblem)
 
 TEST_F(JobType, AWorkerMustBeKilledMoreThanOnce)
 {
-	happen(50, timed_out);
+	for (int i = 0; i < 50; i++)
+		figures.add({timed_out, 1, (30 + i) * second}, now += second);
 	EXPECT_EQ(health_after(minute), JobHealth::ok);
-	happen(1, timed_out);
+	figures.add({timed_out, 2, minute}, now);
 	EXPECT_EQ(health_after(0), JobHealth::failing);
 }
 
@@ -114,16 +134,22 @@ TEST_F(JobType, RareJobsAddUp)
 	EXPECT_EQ(health_after(0), JobHealth::failing);
 }
 
-TEST_F(JobType, OneGoodEndIsEnoughIfNothingFailsAfterIt)
+TEST_F(JobType, OneSuccessIsEnoughIfNothingFailsAfterIt)
 {
-	for (JobOutcome end : {completed, cancelled})
-	{
-		happen(6000, failed, second, hour);
-		happen(1, end);
-		EXPECT_EQ(health_after(31 * second), JobHealth::ok);
-		happen(1, failed);
-		EXPECT_EQ(health_after(minute), JobHealth::ok);
-	}
+	happen(6000, failed, second, hour);
+	happen(1, completed);
+	EXPECT_EQ(health_after(31 * second), JobHealth::ok);
+	happen(1, failed);
+	EXPECT_EQ(health_after(minute), JobHealth::ok);
+}
+
+TEST_F(JobType, MostJobsMustBeWithdrawn)
+{
+	happen(100, failed, second, hour);
+	happen(1, withdrawn);
+	EXPECT_EQ(health_after(minute), JobHealth::failing);
+	happen(99, withdrawn);
+	EXPECT_EQ(health_after(31 * second), JobHealth::ok);
 }
 
 TEST_F(JobType, PostponementsCountUntilACompletion)

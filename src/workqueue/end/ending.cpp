@@ -89,6 +89,13 @@ is_replacement(JobEnd end)
 	return end == JobEnd::replaced || end == JobEnd::superseded;
 }
 
+/* The job goes away, although no attempt has decided its fate. */
+bool
+is_withdrawal(JobEnd end)
+{
+	return end == JobEnd::cancelled || end == JobEnd::replaced || end == JobEnd::expired || end == JobEnd::erased;
+}
+
 /* Every end of a single job passes here, whichever table held it. */
 void
 conclude(const QueueRow *queue, const core::Uuid &id, JobEnd end, bool may_hold_key)
@@ -214,7 +221,7 @@ job_count_unreported(const QueueRow *queue, const MessageRow *row, int32 deliver
 	history_add_unreported(queue, row, deliveries);
 	/* for its type, rollbacks were counted when they happened */
 	if (!row->nulls[message_col_receipt] && row->tag.phase != DeliveryPhase::unstarted)
-		type_note(queue, row, {JobOutcome::timed_out});
+		type_note_attempt(queue, row, JobOutcome::timed_out);
 }
 
 bool
@@ -235,6 +242,8 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 	};
 
 	Assert(end != JobEnd::none && row->log_id == queue->log_id);
+	if (const int32 tries = deliveries + row->returns.uncounted; tries > 0 && is_withdrawal(end))
+		type_note(queue, row, {JobOutcome::withdrawn, tries});
 	if (end == JobEnd::erased)
 		return conclude(queue, id, end, true);
 	if (end == JobEnd::completed)
@@ -245,9 +254,6 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 		count(Event::expired);
 	if (end == JobEnd::cancelled || is_replacement(end))
 		count(end == JobEnd::cancelled ? Event::cancelled : Event::replaced);
-	/* only the end of a job that has been tried may be the end of its type's trouble */
-	if (end == JobEnd::cancelled && deliveries + row->returns.uncounted > 0)
-		type_note(queue, row, {JobOutcome::cancelled});
 	if (end == JobEnd::exhausted || end == JobEnd::failed || (end == JobEnd::expired && !job_may_vanish(queue, row)))
 	{
 		insert_letter(queue, row, end, deliveries);

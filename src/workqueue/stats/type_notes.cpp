@@ -7,6 +7,9 @@
 
 #include "core/error_headlines.h"
 #include "server/memory/kept_array.h"
+#include "message/job_type.h"
+#include "server/memory/row_context.h"
+#include "workqueue/rows/message_content.h"
 
 namespace queen
 {
@@ -24,6 +27,7 @@ struct NotedType
 {
 	TypeName name;
 	TypeError error; /* of the last note that has one */
+	bool has_failed; /* that note is not a postponement */
 	int32 first;	 /* these two are set while its notes are counted */
 	bool in_trouble;
 };
@@ -51,6 +55,15 @@ constinit KeptArray<Forgetting, 4> forgettings = {};
 
 /* The index of a type, by its hash. Only a hint. */
 constinit uint16 hints[256] = {};
+
+/* The stored headers of the last job, if they are short and name its type. Neighbors often have the same. */
+struct LastHeaders
+{
+	int64 queue_id; /* 0: none */
+	uint16 type;
+	char stored[VARATT_SHORT_MAX];
+};
+constinit LastHeaders last_headers = {};
 
 template <Size size>
 void
@@ -91,8 +104,54 @@ find_type(const QueueRow *queue, Name type)
 	strlcpy(added->name.queue, queue->name, sizeof(added->name.queue));
 	added->name.type[std::string_view(type.data, (Size) type.size).copy(added->name.type, max_type_size)] = '\0';
 	added->first = no_note;
-	added->in_trouble = false;
+	added->has_failed = added->in_trouble = false;
 	return hint;
+}
+
+/* Could it be a framework's job that came without the header? Large messages would cost too much to read. */
+bool
+may_have_type_in_message(const MessageRow *row)
+{
+	const MessageColumn column = row->nulls[message_col_message] ? message_col_message_text : message_col_message;
+	const auto *message = (const varlena *) DatumGetPointer(row->values[column]);
+
+	if (row->nulls[column] || VARATT_IS_EXTERNAL(message) || VARATT_IS_COMPRESSED(message))
+		return false;
+
+	const std::string_view bytes(VARDATA_ANY(message), VARSIZE_ANY_EXHDR(message));
+	const auto has = [&](std::string_view word) {
+		return memmem(bytes.data(), bytes.size(), word.data(), word.size()) != nullptr;
+	};
+
+	return has("job_class") || (has("task") && (has("args") || has("task_id")));
+}
+
+uint16
+find_type_of(const QueueRow *queue, const MessageRow *row)
+{
+	static constinit MemoryContext per_job = nullptr;
+	const auto *stored =
+		row->nulls[message_col_headers] ? nullptr : (const varlena *) DatumGetPointer(row->values[message_col_headers]);
+	const Size size =
+		stored != nullptr && VARATT_IS_SHORT(stored) && !VARATT_IS_EXTERNAL(stored) ? VARSIZE_SHORT(stored) : 0;
+	uint16 found;
+
+	if (size > 0 && last_headers.queue_id == queue->queue_id && memcmp(last_headers.stored, stored, size) == 0)
+		return last_headers.type;
+	if (per_job == nullptr)
+		per_job = AllocSetContextCreate(TopMemoryContext, "queen job type", ALLOCSET_SMALL_SIZES);
+	with_row_context(per_job, [&] {
+		const Name type = type_in_headers(stored != nullptr ? DatumGetJsonbP(PointerGetDatum(stored)) : nullptr);
+
+		found = find_type(
+			queue, type.data == nullptr && may_have_type_in_message(row) ? type_in_message(message_jsonb(row)) : type);
+		if (size == 0 || type.data == nullptr)
+			return;
+		last_headers.queue_id = queue->queue_id;
+		last_headers.type = found;
+		memcpy(last_headers.stored, stored, size);
+	});
+	return found;
 }
 
 void
@@ -108,7 +167,9 @@ count_type(NotedType *type, TimestampTz now)
 		stats->figures.add(note->sample, now);
 		with_error = note->has_error ? note : with_error;
 	}
-	if (with_error != nullptr)
+	/* the reason for a postponement must not hide why the type fails */
+	if (with_error != nullptr &&
+		(with_error->sample.outcome != JobOutcome::postponed || stats->figures.failures.lead == 0))
 	{
 		stats->error_at = now;
 		if (with_error->sample.outcome == JobOutcome::rolled_back)
@@ -137,12 +198,12 @@ count_notes(uint32 from, bool committed)
 			continue;
 		if (!committed)
 		{
-			note->sample = {JobOutcome::rolled_back};
+			note->sample.outcome = JobOutcome::rolled_back;
 			note->has_error = true;
 		}
 		note->next = type->first;
 		type->first = (int32) i;
-		type->in_trouble |= note->has_error || note->sample.outcome == JobOutcome::postponed;
+		type->in_trouble |= note->sample.outcome >= JobOutcome::failed && note->sample.outcome <= JobOutcome::postponed;
 	}
 	for (NotedType &type : std::span(types.items, types.count))
 		if (type.first != no_note)
@@ -158,6 +219,7 @@ ended(bool committed)
 		type_table_forget(one.install_id, one.queue_id, one.what);
 	kept_array_clear(&notes);
 	kept_array_clear(&types);
+	last_headers.queue_id = 0;
 	kept_array_clear(&forgettings);
 }
 
@@ -192,33 +254,33 @@ type_note(const QueueRow *queue, const MessageRow *row, const core::JobSample &s
 	{
 		count_notes(0, true);
 		types.count = 0;
+		last_headers.queue_id = 0;
 	}
 
-	const Datum stored = row->values[message_col_headers];
-	Jsonb *headers = row->nulls[message_col_headers] ? nullptr : DatumGetJsonbP(stored);
-	const uint16 type = find_type(queue, type_in_headers(headers));
-	const bool timed_out = sample.outcome == JobOutcome::timed_out;
-	const bool has_error = error != 0 || timed_out || sample.outcome == JobOutcome::failed;
+	const uint16 index = find_type_of(queue, row);
+	NotedType *type = &types.items[index];
+	const bool is_postponed = sample.outcome == JobOutcome::postponed;
+	const bool has_error =
+		(error != 0 || sample.outcome == JobOutcome::timed_out) && !(is_postponed && type->has_failed);
 
-	if (headers != nullptr && JsonbPGetDatum(headers) != stored)
-		pfree(headers);
-	if (error != 0)
+	if (has_error && error != 0)
 	{
 		text *start = DatumGetTextPSlice(error, 0, (int32) core::error_bytes_read);
 
-		set_error(&types.items[type].error, {VARDATA_ANY(start), VARSIZE_ANY_EXHDR(start)});
+		set_error(&type->error, {VARDATA_ANY(start), VARSIZE_ANY_EXHDR(start)});
 		pfree(start);
 	}
 	else if (has_error)
-		set_error(&types.items[type].error, timed_out ? timeout_error : "");
+		set_error(&type->error, timeout_error);
+	type->has_failed |= has_error && !is_postponed;
 	kept_array_reserve(&notes, 1);
-	notes.items[notes.count++] = {sample, GetCurrentSubTransactionId(), no_note, type, has_error};
+	notes.items[notes.count++] = {sample, GetCurrentSubTransactionId(), no_note, index, has_error};
 }
 
 void
-type_note_start(const QueueRow *queue, const MessageRow *row, TimestampTz now)
+type_note_start(const QueueRow *queue, const MessageRow *row, int32 attempt, TimestampTz now)
 {
-	core::JobSample sample = {JobOutcome::started};
+	core::JobSample sample = {JobOutcome::started, attempt};
 
 	/* a job that has come back, and was then put in line with its key, no longer knows when it became due */
 	if (row->in_flight)
@@ -231,9 +293,10 @@ type_note_start(const QueueRow *queue, const MessageRow *row, TimestampTz now)
 void
 type_note_attempt(const QueueRow *queue, const MessageRow *row, JobOutcome outcome, Datum error, int64 delay)
 {
-	core::JobSample sample = {.outcome = outcome, .delay = delay};
+	core::JobSample sample = {outcome, outcome == JobOutcome::postponed ? row->returns.uncounted : row->attempts,
+							  core::unknown_duration, delay};
 
-	if (outcome != JobOutcome::postponed && !row->nulls[message_col_delivered_at])
+	if (!row->nulls[message_col_delivered_at])
 		sample.duration = GetCurrentTimestamp() - DatumGetTimestampTz(row->values[message_col_delivered_at]);
 	type_note(queue, row, sample, error);
 }

@@ -26,9 +26,9 @@ inline constexpr char rollback_error[] = "the transaction that took the job was 
 void type_note(const QueueRow *queue, const MessageRow *row, const core::JobSample &sample, Datum error = 0);
 
 /* A job is delivered. The row is the one from before. */
-void type_note_start(const QueueRow *queue, const MessageRow *row, TimestampTz now);
+void type_note_start(const QueueRow *queue, const MessageRow *row, int32 attempt, TimestampTz now);
 
-/* A worker has ended the attempt that is still in the row. */
+/* The delivery that is still in the row has ended. */
 void type_note_attempt(const QueueRow *queue, const MessageRow *row, JobOutcome outcome, Datum error = 0,
 					   int64 delay = 0);
 

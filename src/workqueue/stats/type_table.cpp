@@ -23,6 +23,9 @@ constexpr uint32 account_count = 1024;
 constexpr int64 stale_after = USECS_PER_HOUR;
 constexpr int eviction_candidates = 16;
 
+/* A search for room holds up the commits of all queues, so one with endless types must not start one for each job. */
+constexpr int64 search_interval = 10'000;
+
 struct Slot
 {
 	TypeStats stats; /* must be first */
@@ -39,6 +42,7 @@ struct TypeTable
 	uint32 touched; /* the slots after these have never been used */
 	uint32 used;
 	uint32 hand;
+	TimestampTz refused_at; /* when a search for room has last failed */
 	Slot *freed;
 	uint32 held[account_count];
 };
@@ -165,20 +169,33 @@ evict(TimestampTz before)
 		release(victim);
 }
 
+/* Only the rows that stand for many types get a slot without room. */
+bool
+lacks_room(const TypeName &name, bool in_trouble)
+{
+	return held_by(name.key) >= (in_trouble ? 2 : 1) * (slot_count() - table->used) && name.type[0] != '\0' &&
+		   strcmp(name.type, other_types) != 0;
+}
+
+TypeKey
+key_of_others(const TypeName &name)
+{
+	return type_key(name.key.install_id, name.key.queue_id, name_from_cstring(other_types));
+}
+
 Slot *
 find_or_assign(const TypeName &name, bool in_trouble, TimestampTz now)
 {
-	const auto has_room = [&] { return held_by(name.key) < (in_trouble ? 2 : 1) * (slot_count() - table->used); };
-
 	if (Slot *slot = *link_of(name.key))
 		return slot;
-	if (!has_room())
+	if (lacks_room(name, in_trouble))
 		evict(now - stale_after);
-	if (!has_room() && name.type[0] != '\0' && strcmp(name.type, other_types) != 0)
+	if (lacks_room(name, in_trouble))
 	{
 		TypeName other = name;
 
-		other.key = type_key(name.key.install_id, name.key.queue_id, name_from_cstring(other_types));
+		table->refused_at = now;
+		other.key = key_of_others(name);
 		strlcpy(other.type, other_types, sizeof(other.type));
 		return find_or_assign(other, in_trouble, now);
 	}
@@ -241,6 +258,8 @@ type_table_lock(const TypeName &name, bool in_trouble, TimestampTz now)
 
 	Slot *slot = *link_of(name.key);
 
+	if (slot == nullptr && lacks_room(name, in_trouble) && std::abs(now - table->refused_at) < search_interval)
+		slot = *link_of(key_of_others(name));
 	if (slot == nullptr)
 	{
 		LWLockRelease(&table->lock.lock);

@@ -38,7 +38,6 @@ struct TypeName
 	char type[max_type_size + 1]; /* empty: none */
 };
 
-/* Both are empty if the worker gave no error. */
 struct TypeError
 {
 	char headline[256];

@@ -243,7 +243,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	event_note_work(take->messages.install_id, take->queue->queue_id, row.priority, Event::delivered, 1);
 	if (deliveries > 0)
 		event_note_work(take->messages.install_id, take->queue->queue_id, row.priority, Event::redelivered, 1);
-	type_note_start(take->queue, &before, take->now);
+	type_note_start(take->queue, &before, row.attempts, take->now);
 	if (take->worker != nullptr)
 		put_worker_delivery(take->worker, take->queue, &row, limit);
 	else
