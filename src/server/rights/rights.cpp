@@ -56,6 +56,7 @@ struct Routine
 	const char *right_of;
 	Oid function;
 	bool is_of_readers;
+	bool is_of_admins; /* even of those of some queues */
 };
 
 struct CallKey
@@ -293,7 +294,9 @@ read_routines(Oid schema)
 	Jsonb *rights = DatumGetJsonbP(jsonb_parse(json));
 	MemoryContext previous = MemoryContextSwitchTo(memory);
 
-	jsonb_each_member(rights, [&](const char *name, JsonbValue *right_of) {
+	jsonb_each_member(rights, [&](const char *name, JsonbValue *value) {
+		const char *right_of = pnstrdup(value->val.string.val, (Size) value->val.string.len);
+		const bool is_of_admins = is_among(right_names, right_of) && !is_among(functions_of_no_queue, name);
 		CatCList *namesakes = SearchSysCacheList1(PROCNAMEARGSNSP, CStringGetDatum(name));
 
 		for (int i = 0; i < namesakes->n_members; i++)
@@ -301,8 +304,7 @@ read_routines(Oid schema)
 			const Form_pg_proc routine = (Form_pg_proc) GETSTRUCT(&namesakes->members[i]->tuple);
 
 			if (routine->pronamespace == schema)
-				read.append({name, pnstrdup(right_of->val.string.val, (Size) right_of->val.string.len), routine->oid,
-							 is_among(functions_of_readers, name)});
+				read.append({name, right_of, routine->oid, is_among(functions_of_readers, name), is_of_admins});
 		}
 		ReleaseSysCacheList(namesakes);
 	});
@@ -312,13 +314,12 @@ read_routines(Oid schema)
 
 /* Is the routine the one that is named, or a part of that right? Statistics can be granted in other ways, and are not. */
 bool
-belongs_to(const Routine &routine, std::string_view asked)
+belongs_to(const Routine &routine, const char *asked)
 {
-	if (asked == routine.name)
-		return true;
-	if (!is_among(right_names, routine.right_of) || is_among(functions_of_no_queue, routine.name))
-		return false;
-	return asked == routine.right_of || asked == "admin" || (asked == "reader" && routine.is_of_readers);
+	const auto is = [&](const char *name) { return strcmp(asked, name) == 0; };
+
+	return is(routine.name) ||
+		   (routine.is_of_admins && (is(routine.right_of) || is("admin") || (routine.is_of_readers && is("reader"))));
 }
 
 /* For this queue, or for some if its data is null, and as some consumer group. */
@@ -330,7 +331,7 @@ may_call(const Routine &routine, Name queue)
 													 : right_of == "consumer" ? Right::consumer
 																			  : Right::admin);
 	const auto applies = [&](const StoredGrant &grant) { return queue.data == nullptr || covers_queue(grant, queue); };
-	const bool checks_queue = routine.is_of_readers || belongs_to(routine, "admin");
+	const bool checks_queue = routine.is_of_readers || routine.is_of_admins;
 
 	return call->is_granted &&
 		   (call->all_queues || !checks_queue || std::any_of(call->grants.begin(), call->grants.end(), applies));
