@@ -318,6 +318,16 @@ def lacking(_):
 
 
 @test
+def type_metrics(_):
+    """each node exports the figures of its own job types, and the proxy does not repeat them"""
+    fill("exported")
+    labels = frozenset({("datname", "app"), ("queue", "exported")})
+    scrapes = [series(Member(each, "watcher").queen("metrics").stdout.decode()) for each in (server, *nodes)]
+    for name in ("queen_job_type_failed_total", "queen_job_run_seconds_count"):
+        equal([scrape.get((name, labels)) for scrape in scrapes], [None, 1, 1])
+
+
+@test
 def hung(_):
     """status, the page and the metrics answer while all nodes hang"""
     server.set("queen_cluster.node_timeout", "1s")

@@ -27,7 +27,8 @@ def finds(db, text, wanted, unwanted, *options):
 @test
 def numbers(db):
     """a number is found whole, and not in uuids, times, fractions or base64"""
-    finds(db, "42", [42, "42", [[42.0]], {"a": {"b": "order-42"}}, "gid://app2/V2/42", "#42.", "7,42", "订单42", "42.pdf"],
+    finds(db, "42",
+          [42, "42", [[42.0]], {"a": {"b": "order-42"}}, "gid://app2/V2/42", "#42.", "7,42", "订单42", "42.pdf"],
           [420, 4.2, -42, "142", "a42f", UUID, JOB_ID, "2026-12-30T10:42:07Z", "10:07:42", "1.42", "42.5", "10.42.0.1",
            {"42": 1}, "ä42", "QUJD" * 40 + "+42/", {"queen_codec": "k", "json": "a+42/b=="}])
     finds(db, "12", ["12 boxes"], ["2026-12-30", "2026-01-12", "12/30/2026", "12.1.2026", "Sat, 12 Dec 2026", "Dec 12"])
@@ -103,7 +104,8 @@ def unfinished(db):
     """a list that has not reached its end says so"""
     db.sql("SELECT queen.enqueue(q, '1') FROM unnest('{a,a,b}'::text[]) q")
     equal(["may be more" in db.error("search", "1", "-n", n, status=0) for n in "123"], [True, True, False])
-    db.sql("""SELECT queen.configure_key('a', n::text, '{"max_in_flight_per_key": 1}') FROM generate_series(0, 100) n""")
+    db.sql("""SELECT queen.configure_key('a', n::text, '{"max_in_flight_per_key": 1}')
+              FROM generate_series(0, 100) n""")
     contains(db.error("show", "a", status=0), "only the first 100")
 
 

@@ -343,7 +343,8 @@ def seek(db):
     for options, partitions, messages in ((["--time", third], 2, 2), (["--beginning"], 2, 4),
                                           (["--offset", "3", "--partition", "p"], 1, 1), (["--end"], 2, 0)):
         equal((count(db, *words, *options, "--yes"), len(pop(db, "billing"))), (partitions, messages))
-    equal(db.sql("SELECT consumer_group, lag FROM queen.list_groups('orders') ORDER BY 1"), [("audit", 4), ("billing", 0)])
+    equal(db.sql("SELECT consumer_group, lag FROM queen.list_groups('orders') ORDER BY 1"),
+          [("audit", 4), ("billing", 0)])
     contains(db.error(*words, "--offset", "1", "--yes"), 'no partition "Default"')
     for wrong in words, ["seek", "orders", "--end"], [*words, "--end", "--partition", ""], [*words, "--time", "30"]:
         db.error(*wrong, "--yes", status=2)

@@ -40,7 +40,8 @@ def lists(db):
         for words in ["ls", "q"], ["search", "42"], ["dead", "--list"]:
             row = table(one, *words)[1]
             equal((row[:2], "OSError: disk full" in row), (["shop.receipt", '[42, {"to": "ann"}]'], True))
-            equal(list(one.rows(*words)[0].items())[-2:], [("type", "shop.receipt"), ("arguments", [42, {"to": "ann"}])])
+            equal(list(one.rows(*words)[0].items())[-2:],
+                  [("type", "shop.receipt"), ("arguments", [42, {"to": "ann"}])])
         for command in "show", "dead":
             equal(table(one, command, "q", id)[:2], [["type", "shop.receipt"], ["arguments", '[42, {"to": "ann"}]']])
     equal(table(db, "dead", "q")[1][:2], ["shop.receipt", "1"])
