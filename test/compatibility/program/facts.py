@@ -43,7 +43,9 @@ def describe_output(subject, text):
     """NDJSON or CSV. Readers of CSV may count columns, so their positions are facts."""
     if text.startswith("{"):
         for row in map(json.loads, text.splitlines()):
-            describe_row(f"{subject}: {row.get('type', '')}", row)
+            # in an export, "type" is the kind of the line; elsewhere it is a job's
+            kind = row.get("type", "") if subject.startswith("queen export") else ""
+            describe_row(f"{subject}: {kind}", row)
     else:
         for position, name in enumerate(next(csv.reader(text.splitlines()), []), 1):
             print(f"{subject}: column {position} is {name}")
