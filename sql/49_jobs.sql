@@ -88,7 +88,7 @@ Arguments:
 Three members of "headers" are computed, here and in all other functions with this criterion. If one is null, it selects nothing.
 
 - queen_type selects the jobs for which queen.job_type returns this string, or with false, those without a type.
-- queen_cause selects the jobs or dead letters of this cause, exactly as queen.list_job_causes shows it. It does not apply to queen.erase or to the messages of a log.
+- queen_cause selects the jobs or dead letters of this cause, exactly as queen.list_job_causes shows it, or with true, those of any cause. It does not apply to queen.erase or to the messages of a log.
 - queen_id_suffix selects those whose message_id ends in these 8 to 12 hexadecimal digits.
 
 Likewise, "matching" can use the variables $queen_type and $queen_id, unless "vars" has them. Such a predicate is also applied to bytes, with null as the message.

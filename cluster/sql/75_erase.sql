@@ -13,8 +13,13 @@ RETURNS bigint LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_te
 		WHERE (SELECT queen_proxy.manages($1, queen_proxy.admin_grants())) AND o.tenant = (SELECT queen_proxy.tenant(true)) AND o.queue = $1
 			AND ($2 IS NULL OR o.job IS NULL AND o.partition = $2)
 			AND ($3 IS NULL OR o.job IS NOT NULL AND coalesce(o.job ->> 'key', o.headers ->> 'queen_key') = $3)
-			AND ($4 IS NULL OR o.message @> $4) AND ($5 IS NULL OR o.headers @> $5)
-			AND ($6 IS NULL OR jsonb_path_match(o.message, $6, coalesce($7, '{}'), true))
+			AND ($4 IS NULL OR o.message @> $4)
+			-- as in src/message/filter.cpp, for a message that has no id yet
+			AND ($5 IS NULL OR CASE WHEN $5 -> 'queen_type' = 'false' OR queen.job_type(NULL, $5) IS NOT NULL
+				THEN queen.job_type(o.message, o.headers) IS NOT DISTINCT FROM queen.job_type(NULL, $5) AND coalesce(o.headers, '{}') @> ($5 - 'queen_type')
+				ELSE o.headers @> $5 END)
+			AND ($6 IS NULL OR jsonb_path_match(o.message, $6,
+				jsonb_build_object('queen_type', queen.job_type(o.message, o.headers), 'queen_id', NULL) || coalesce($7, '{}'), true))
 		RETURNING 1)
 	SELECT queen_proxy.audit_outbox(coalesce($1, ''), count(*)) FROM gone
 $$;

@@ -97,8 +97,7 @@ erase_key_limits(Erasure *erasure)
 	const Filter &filter = erasure->filter;
 	bool removed = false;
 
-	if (filter.key == nullptr || filter.ids.table != nullptr || filter.containing != nullptr ||
-		filter.headers != nullptr || filter.matching != nullptr)
+	if (!filter_is_whole_key(&filter))
 		return;
 	erase_in_steps(erasure, [&](EraseStep *) {
 		removed = override_remove(&erasure->tenant, erasure->queue, key_hash_of(name_from_cstring(filter.key)));

@@ -415,9 +415,10 @@ has_error(const JobChoice *choice, const Job *job)
 }
 
 bool
-meets_cause(Name cause, const Job *job)
+meets_cause(const Filter *filter, const Job *job)
 {
-	return cause.data == nullptr || (job_has_cause(job) && error_has_cause(job->last_error, cause));
+	return (!filter->needs_cause || job_has_cause(job)) &&
+		   (filter->cause.data == nullptr || error_has_cause(job->last_error, filter->cause));
 }
 
 bool
@@ -425,7 +426,7 @@ meets_all_but_filter(const JobChoice *choice, const Job *job)
 {
 	return (choice->states & state_bit(job->state)) != 0 &&
 		   (choice->priority == 0 || choice->priority == job->priority) && has_error(choice, job) &&
-		   meets_cause(choice->filter.cause, job);
+		   meets_cause(&choice->filter, job);
 }
 
 /* Read the scan's row if it is a chosen job. A search spends its time here, so the content is tested first. */

@@ -86,6 +86,18 @@ take_string(Filter *filter, const char *name)
 	return {value->val.string.val, value->val.string.len};
 }
 
+/* The same if it has this value. */
+bool
+take_flag(Filter *filter, const char *name, bool wanted)
+{
+	const JsonbValue *value = jsonb_member(filter->headers, name);
+
+	if (value == nullptr || value->type != jbvBool || value->val.boolean != wanted)
+		return false;
+	filter->headers = jsonb_without(filter->headers, name);
+	return true;
+}
+
 /* A shorter one would select other jobs by chance. */
 const char *
 checked_id_suffix(Name given)
@@ -108,18 +120,18 @@ void
 take_computed_headers(Filter *filter, bool has_errors)
 {
 	const Jsonb *given = filter->headers;
-	const JsonbValue *flag = jsonb_member(filter->headers, type_header);
 	const Name type = take_string(filter, type_header);
 	const Name id_suffix = take_string(filter, "queen_id_suffix");
 
 	filter->type = type_clipped(type.data, type.size);
-	filter->is_untyped = flag != nullptr && flag->type == jbvBool && !flag->val.boolean;
-	if (filter->is_untyped)
-		filter->headers = jsonb_without(filter->headers, type_header);
+	filter->is_untyped = take_flag(filter, type_header, false);
 	if (id_suffix.data != nullptr)
 		filter->id_suffix = checked_id_suffix(id_suffix);
 	if (has_errors)
+	{
 		filter->cause = take_string(filter, "queen_cause");
+		filter->needs_cause = filter->cause.data != nullptr || take_flag(filter, "queen_cause", true);
+	}
 	/* or it would leave out the messages that have no headers */
 	if (filter->headers != given && JB_ROOT_COUNT(filter->headers) == 0)
 		filter->headers = nullptr;
@@ -377,6 +389,14 @@ filter_arguments(FunctionCallInfo fcinfo, const FilterArguments &at)
 	if (filter.is_given)
 		filter.per_message = AllocSetContextCreate(CurrentMemoryContext, "queen filter", ALLOCSET_DEFAULT_SIZES);
 	return filter;
+}
+
+bool
+filter_is_whole_key(const Filter *filter)
+{
+	return filter->key != nullptr && filter->ids.table == nullptr && filter->containing == nullptr &&
+		   filter->headers == nullptr && filter->type.data == nullptr && !filter->is_untyped &&
+		   filter->id_suffix == nullptr && !filter->needs_cause && filter->matching == nullptr;
 }
 
 bool

@@ -27,11 +27,12 @@ struct Filter
 	const char *partition;
 	const char *key;
 	Jsonb *containing;
-	Jsonb *headers; /* without the members that the next four stand for */
+	Jsonb *headers; /* without the members that the next five stand for */
 	Name type;
 	bool is_untyped;
 	const char *id_suffix;
-	Name cause;				  /* the caller tests this one */
+	Name cause; /* the caller tests these two */
+	bool needs_cause;
 	struct varlena *matching; /* a jsonpath */
 	Jsonb *vars;
 	bool binds_type; /* the path has $queen_type or $queen_id, which vars leaves to us */
@@ -68,6 +69,9 @@ struct FilterArguments
 
 /* Check the arguments, and copy them into the current memory context. */
 Filter filter_arguments(FunctionCallInfo fcinfo, const FilterArguments &at);
+
+/* Does it select all jobs of a key? */
+bool filter_is_whole_key(const Filter *filter);
 
 inline constexpr int no_column = -1;
 

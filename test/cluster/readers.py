@@ -54,6 +54,13 @@ def test(site: Site) -> None:
     for call in ("list_outbox('other')", "discard_outbox('mail', '{1}')", "push_outbox('mail', '1')", "dequeue('mail')",
                  "enqueue('mail', '1')", "pause('mail')", "list_job_causes('other')", "grant_reader('ann')"):
         check(f"a reader may not call {call}", reader.sqlstate(f"SELECT {call}"), "42501")
+    p.rows("SELECT push_outbox('mail', jsonb_build_object('job_class', c)) FROM unnest('{A, B, C}'::text[]) c")
+    for criterion, value, left in (("headers", '{"queen_type": "A"}', [None, "B", "C"]),
+                                   ("matching", '$queen_type == "B"', [None, "C"]),
+                                   ("headers", '{"queen_type": false}', ["C"])):
+        p.rows(f"CALL erase('mail', {criterion} => %s)", value)
+        check(f"erasing {value} from the outbox",
+              reader.column("SELECT job_type(message, headers) FROM list_outbox('mail')"), left)
     p.rows("SELECT revoke_reader('ann')")
     check("revoke_reader", reader.sqlstate("SELECT list_jobs('mail')"), "42501")
 

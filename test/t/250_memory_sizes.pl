@@ -32,6 +32,8 @@ sub pending_after
 
 is($sql->($sizes), '8MB 8MB 6MB 4MB 32MB 10000 10000 100000', 'a small server has small caches, and room for all statistics');
 is($sql->($reserved), '8 2', '... which it does not reserve');
+is($sql->(q{SELECT setting, boot_val, context, min_val, max_val FROM pg_settings WHERE name = 'queen.state_job_types'}),
+	'1500|-1|postmaster|-1|1000000', '... and the fewest job types');
 is(pending_after('queen.limits_size = -1', 1), '{}', 'a reload finds -1 unchanged');
 is(pending_after("shared_buffers = 576MB\nqueen.hotlist_size = 3MB\nqueen.throughput_size = 20MB", 2),
 	'{queen.hotlist_size,queen.throughput_size,shared_buffers}', '... and other values pending');

@@ -83,6 +83,13 @@ is(sql(q{SELECT queen.delete_dead('mixed', headers => '{"queen_cause": "other"}'
 is(sql(q{SELECT queen.retry_dead('mixed', headers => '{"queen_type": "A", "queen_cause": "broken"}')}), 5, 'retry_dead by type and cause');
 is(sql(q{SELECT queen.cancel_jobs('mixed', headers => '{"queen_type": "A"}')}), 7, 'cancel_jobs by type');
 
+sql(q{
+	SELECT queen.enqueue('held', m, key => 'k') FROM jsonb_array_elements('[{"job_class": "A"}, {"job_class": "B"}, 1]') m;
+	SELECT queen.configure_key('held', 'k', '{"max_in_flight_per_key": 1}')});
+is(sql("CALL queen.erase('held', key => 'k', headers => '$_->[0]'); SELECT key FROM queen.list_key_limits('held')"),
+	"$_->[1]\nk", "erasing by $_->[0] keeps the key's limits")
+  foreach [ '{"queen_type": "A"}', 1 ], [ '{"queen_type": false}', 1 ], [ '{"queen_id_suffix": "000000000000"}', 0 ];
+
 # ---- the type stays ----
 
 my $worker = q{'00000000-0000-4000-8000-000000000001'};
@@ -144,6 +151,8 @@ is( sql(q{
 			WHERE p.resume_after IS NOT NULL)
 		SELECT sum(count), count(resume_after) FROM page}),
 	'10|3', 'calls that stop early add up');
+sql(q{SELECT queen.run_job(queue, message_id) FROM queen.list_jobs('failing', containing => '1')});
+is(sql(q{SELECT message FROM queen.list_jobs('failing', 'ready', headers => '{"queen_cause": true}')}), 1, 'a retry that is due can be told from a new job');
 is(sql(q{SELECT queen.cancel_jobs('failing', headers => jsonb_build_object('queen_cause', queen.error_cause('timeout after 77 ms')))}), 6, 'cancel_jobs by cause');
 sql(q{
 	SELECT count(*) FROM queen.enqueue_many('many', (SELECT jsonb_agg(jsonb_build_object('message', n, 'type', n::text)) FROM generate_series(1, 10010) n));
