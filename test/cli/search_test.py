@@ -52,7 +52,7 @@ def words(db):
     finds(db, "ann@example.com", ["<ann@example.com>."], ["jo.ann@example.com", "ann@example.com.au"])
     finds(db, '"a*"', ["a*"], ["ab"])
     finds(db, "東京", ["東京都"], ["京都"])
-    for text in "*", "**", "=", 'ann ""':
+    for text in "*", "**", "=", "-", 'ann ""':
         contains(db.error("search", text, status=2), "is empty")
 
 
@@ -63,6 +63,10 @@ def envelopes(db):
         finds(db, "42", [active_job({"_aj_globalid": "gid://app/Order/42"}), task(42), task(order="42"),
                          {**task(), "order": 42}, {"priority": 42}], [active_job(7), task(7)])
         finds(db, "ann", [active_job("ann")], [active_job(7)])
+        named = {"ann": 1, "_aj_ruby2_keywords": ["ann"]}
+        finds(db, "ann", [active_job({**named, "to": to}) for to in ("ann", ["ann"], [[["ann"]]], [{"a": "ann"}])],
+              [active_job(named), active_job([{"a": named}]), active_job({"a": {"_aj_serialized": "Ann"}})])
+        finds(db, "42*", [active_job(["42a"])], [active_job(UUID), {**task(), "retries": 42}])
         finds(db, "invoicejob 7", [active_job(7)], [active_job(8), task(7)])
         for text in JOB_ID, JOB_ID[:8], "*ann*":
             finds(db, text, [active_job()], [task()])

@@ -87,6 +87,8 @@ def retrying(db):
     equal(count(db, "retrying", "q", "--cause", timeout, "--type", "A", "--run"), 3)
     equal([row["count"] for row in db.rows("retrying", "--cause", timeout)], [3, 1])
     equal(count(db, "retrying", "q", "--cause", timeout, "--cancel"), 4)
+    equal(count(db, "retrying", "q", "--all", "--run"), 2)
+    equal([len(db.rows(*words)) for words in (["ls", "--failed"], ["retrying", "--list"])], [2, 2])
     equal(count(db, "retrying", "q", "--all", "--cancel"), 2)
     equal([row["state"] for row in db.rows("ls", "q")], ["ready"])
 

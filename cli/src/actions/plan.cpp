@@ -142,12 +142,12 @@ Plan::glance(const Statement &query) const
 void
 Plan::touch_jobs(const Statement &criteria, const std::string &states)
 {
-	const auto found = look(Statement("SELECT state, count FROM queen.count_jobs(")
-								.value(queue)
-								.append(criteria)
-								.sql(") WHERE count > 0 AND state = ANY (string_to_array(")
-								.value(states)
-								.sql(", ', '))"));
+	const auto found = glance(Statement("SELECT state, count FROM queen.count_jobs(")
+								  .value(queue)
+								  .append(criteria)
+								  .sql(") WHERE count > 0 AND state = ANY (string_to_array(")
+								  .value(states)
+								  .sql(", ', '))"));
 	std::int64_t total = 0;
 	std::string parts;
 

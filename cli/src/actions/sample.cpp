@@ -33,8 +33,8 @@ survey_of(const Connection &db, const Statement &rows)
 			   "SELECT * FROM (SELECT *, count(*) OVER () AS total, sum(size) OVER () AS bytes, "
 			   "count(*) OVER (PARTITION BY type) AS of_type, row_number() OVER (PARTITION BY type ORDER BY n) AS place "
 			   "FROM (SELECT row_number() OVER () AS n, message_id, state, "
-			   "CASE WHEN length(error) > 1000 THEN left(error, 300) || right(error, 700) ELSE error END AS error, "
-			   "coalesce(octet_length(message::text), octet_length(payload)) AS size, ")
+			   "left(error, 65536) AS error, "
+			   "coalesce(octet_length(message::text), octet_length(payload)) + coalesce(octet_length(error), 0) AS size, ")
 		.append(queries::brief_content(db))
 		.sql(" FROM (")
 		.append(rows)

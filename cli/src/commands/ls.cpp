@@ -237,7 +237,7 @@ const CommandEntry ls_entry({
 	options(),
 	{{"All queues", "queen ls"},
 	 {"Which jobs wait in this queue, and what is in them?", "queen ls mail --state ready,retrying,scheduled"},
-	 {"The jobs of one type that have failed", "queen ls default --type InvoiceJob --state retrying,dead"},
+	 {"The jobs of one type that have failed", "queen ls default --type InvoiceJob --failed"},
 	 {"The last 20 messages of a log", "queen ls orders -n 20"},
 	 {"What has died in any queue, of what was sent today?", "queen ls --state dead --since today"},
 	 {"Where is a group behind?", "queen ls orders --partitions --group billing"}},

@@ -14,7 +14,7 @@ namespace
 using namespace queries;
 
 void
-show_retry_causes(Steering &steering, const Arguments &arguments, const std::string &states)
+show_retry_causes(Steering &steering, const Arguments &arguments)
 {
 	const OptionalText queue = arguments.operand(0);
 	const OptionalText cause = arguments.text("cause");
@@ -38,7 +38,7 @@ show_retry_causes(Steering &steering, const Arguments &arguments, const std::str
 			if (name.is_log)
 				continue;
 
-			const Result causes = job_causes(db, name.name, states, arguments.text("type"), limit, INT32_MAX);
+			const Result causes = job_causes(db, name.name, retried_states, arguments.text("type"), limit, INT32_MAX);
 			std::vector<Row> rows;
 
 			for (const Row row : causes)
@@ -78,24 +78,24 @@ retrying(const Arguments &arguments)
 		steering.refuse({"dry-run", "yes"}, "without --run or --cancel");
 
 	/* only a cause tells a retry that is due from a job that has never failed */
-	const std::string states = arguments.has("cause") && !arguments.has("run") ? retried_states : "retrying";
-
+	if (!arguments.has("run"))
+		steering.parameters.try_emplace("cause", any_cause);
 	if (arguments.has("run") || arguments.has("cancel"))
 	{
 		steering.take({"delay"});
-		steering.parameters["state"] = states;
+		steering.parameters["state"] = arguments.has("run") ? "retrying" : retried_states;
 		return steering.perform(arguments.has("run") ? "run-jobs" : "cancel-jobs", true);
 	}
 	if (arguments.has("list"))
 	{
-		MessageSelection selection = {.type = arguments.text("type"), .cause = arguments.text("cause")};
+		MessageSelection selection = {.type = arguments.text("type"), .cause = steering.parameters["cause"]};
 
-		selection.add_states(states);
-		steering.connection().require_1_2("listing messages");
+		selection.add_states(retried_states);
+		steering.connection().require_1_3("listing retries");
 		print_messages(steering.connection(), arguments, arguments.operand(0), selection, arguments.operands.empty());
 	}
 	else
-		show_retry_causes(steering, arguments, retried_states);
+		show_retry_causes(steering, arguments);
 	return ExitStatus::ok;
 }
 
@@ -108,8 +108,7 @@ const CommandEntry retrying_entry({
 	"show retrying jobs by type and cause; run or cancel them",
 	"Counts the jobs that have failed and will be tried again, by their type and the cause of their last error, in a work "
 	"queue or in all. This includes retries that are already due or running.\n\n"
-	"--list, --run and --cancel take the jobs that wait for their retry; with --cause, --list and --cancel also take those "
-	"that are due or running. --run and --cancel need a filter or --all. They show a sample and ask; without a terminal, they need --yes.",
+	"--run and --cancel need a filter or --all. They show a sample and ask; without a terminal, they need --yes.",
 	{
 		{"list", 0, nullptr, "print the jobs instead of their causes"},
 		{"run", 0, nullptr, "retry them now"},

@@ -97,7 +97,9 @@ std::vector<std::string>
 commands_for_jobs(Connection &connection, const std::string &queue, bool are_failing)
 {
 	std::vector<std::string> commands;
-	const std::string states = are_failing ? "retrying,dead" : "scheduled";
+	const std::string filter = !are_failing					? "--state=scheduled"
+							   : connection.is_before_1_3() ? "--state=retrying,dead"
+															: "--failed";
 
 	try
 	{
@@ -105,7 +107,7 @@ commands_for_jobs(Connection &connection, const std::string &queue, bool are_fai
 			 queries::job_types(connection, {.queue = queue, .order_by = "failed", .only_troubled = true}))
 			if ((type["state"].view() == "failing") == are_failing && !type["type"].is_null() &&
 				type["type"].view() != "other" && commands.size() < most_type_commands)
-				commands.push_back(shell_command("ls", {queue}, {"--type", type["type"].text(), "--state", states}));
+				commands.push_back(shell_command("ls", {queue}, {"--type", type["type"].text(), filter}));
 	}
 	catch (const Error &error)
 	{
@@ -114,7 +116,7 @@ commands_for_jobs(Connection &connection, const std::string &queue, bool are_fai
 			throw;
 	}
 	if (commands.empty())
-		commands.push_back(shell_command("ls", {queue}, {"--state", states}));
+		commands.push_back(shell_command("ls", {queue}, {filter}));
 	if (are_failing && !connection.is_before_1_3())
 		commands.push_back(shell_command("retrying", {queue}));
 	return commands;

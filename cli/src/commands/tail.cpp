@@ -93,8 +93,8 @@ tail(const Arguments &arguments)
 	following.id_column = id_column(*db);
 	if (const OptionalText text = search_text(arguments, arguments.text("search")))
 		following.selection.add_search(*db, *text);
-	if (queue.is_log && (arguments.has("state") || arguments.has("error") || arguments.has("cause")))
-		throw UsageError("options --state, --error and --cause are for following a work queue",
+	if (queue.is_log && (arguments.has("state") || arguments.has("error") || following.selection.cause))
+		throw UsageError("options --state, --error, --cause and --failed are for following a work queue",
 						 "\"queen dead\" shows what has failed in a log queue.");
 	check_selection(queue, following.selection);
 	if (following.format == RowFormat::table)

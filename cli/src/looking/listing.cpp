@@ -101,7 +101,8 @@ with_selection_options(std::vector<Option> options, bool for_lists)
 		 {"matching", 0, "JSONPATH", "for whose content this predicate is true"},
 		 {"headers", 0, "JSON", "whose headers contain this object"},
 		 {"error", 0, "TEXT", "whose last error contains this text"},
-		 cause_option});
+		 cause_option,
+		 {"failed", 0, nullptr, "those that have failed and not yet succeeded: being retried, or dead"}});
 	if (for_lists)
 		options.insert(options.end(),
 					   {{"id", 0, "ID", "with this id; may be repeated", true},
@@ -191,6 +192,10 @@ selection_of(Connection &db, const Arguments &arguments, bool for_lists)
 	selection.error = filter("error");
 	selection.type = filter("type");
 	selection.cause = filter("cause");
+	if (arguments.has("failed") && !selection.cause)
+		selection.cause = any_cause;
+	if (arguments.has("failed") && selection.states.empty())
+		selection.add_states(std::string(retried_states) + ", dead");
 	if (!for_lists)
 		return selection;
 	selection.ids = arguments.all("id");

@@ -64,7 +64,11 @@ rows_of_types(const Connection &db, const TypeSelection &selection)
 {
 	Statement rows("SELECT * FROM queen.stat_job_types(");
 
-	rows.value_or_null(selection.queue).sql(") WHERE tenant = ").sql(own_tenant);
+	rows.value_or_null(selection.queue);
+	/* the sum for a cluster needs the nodes on which the type is healthy, too */
+	if (selection.only_troubled && !db.spans_cluster())
+		rows.named("options", R"({"troubled": true})");
+	rows.sql(") WHERE tenant = ").sql(own_tenant);
 	if (selection.type)
 		rows.sql(" AND coalesce(type, ").value(no_type).sql(") = ").value(*selection.type);
 	if (selection.search)
@@ -91,7 +95,7 @@ brief_content(const Connection &db)
 	return type_of(db)
 		.sql(" AS type, (SELECT CASE WHEN length(a) > 1000 THEN left(a, 1000) || '...' ELSE a END FROM left(coalesce(")
 		.sql(arguments_of(db))
-		.sql("::text, encode(substr(payload, 1, 1001), 'escape')), 1001) a) AS _arguments");
+		.sql("::text, 'bytes: ' || encode(substr(payload, 1, 1001), 'escape')), 1001) a) AS _arguments");
 }
 
 Statement

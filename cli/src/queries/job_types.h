@@ -12,13 +12,16 @@ namespace queen::cli::queries
 /* As a filter, it selects the jobs without a type. */
 inline constexpr const char *no_type = "(none)";
 
+/* As a cause, it selects the jobs whose last attempt has failed. */
+inline constexpr const char *any_cause = "(any)";
+
 /* Where a job can be after a failed attempt: waiting for its retry, due, or in its next attempt. */
 inline constexpr const char *retried_states = "retrying, ready, running";
 
 /* These three are over the columns message, payload and headers, and work with every version. */
 Statement type_of(const Connection &db);
 
-/* "… AS type, … AS _arguments": the beginning of the arguments in JSON, or of the bytes. */
+/* "… AS type, … AS _arguments": the beginning of the arguments in JSON, or of the payload after "bytes: ". */
 Statement brief_content(const Connection &db);
 
 /* "… AS type, … AS arguments", for scripts. The arguments are null where they would repeat the message. */

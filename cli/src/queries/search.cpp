@@ -166,22 +166,31 @@ string_test(const Term &term)
 		pattern = fmt::format("(?<!{}){}", fmt::join(neighbours.before, "|"), pattern);
 	if (!term.open_end && !neighbours.after.empty())
 		pattern += fmt::format("(?!{})", fmt::join(neighbours.after, "|"));
-	/* in base64, any short word occurs by chance between + and / */
-	if (term.text.size() < 7 && !(term.open_start && term.open_end))
-		return fmt::format("{} && !({})", like(pattern), like("^(data:[^,]*,)?[0-9a-z+/\\r\\n]{120}"));
+	/* in base64 and in uuids, any short word occurs by chance */
+	if (term.text.size() < short_id_digits && !(term.open_start && term.open_end))
+		return fmt::format("{} && !({})", like(pattern),
+						   like(R"(^(data:[^,]*,)?[0-9a-z+/\r\n]{120}|^\w{8}(-\w{4}){3}-\w{12}$)"));
 	return like(pattern);
 }
 
-/* Is @.key a field of the envelope of Active Job, of Celery or Django, or of a codec? */
-std::string
-envelope_test(bool with_type)
+/* Paths to all values but those of an envelope: of Active Job, of Celery or Django, or of a codec. */
+std::vector<std::string>
+searched_values(bool with_type)
 {
-	return fmt::format(R"(exists($ ? (exists(@.job_class) && exists(@.arguments))) && )"
-					   R"(!(@.key like_regex "^(arguments|job_id{})$") || )"
-					   R"(exists($ ? (exists(@.task) && (exists(@.args) || exists(@.kwargs)))) && )"
-					   R"(@.key like_regex "^(canvas|body|priority|run_after|key_order{})$" || )"
-					   R"(exists($ ? (exists(@.queen_codec))))",
-					   with_type ? "" : "|job_class", with_type ? "|task" : "");
+	const std::string active_job = "$ ? (exists(@.job_class) && exists(@.arguments))";
+	const std::string is_envelope =
+		fmt::format(R"(exists({}) && !(@.key like_regex "^(job_id{})$") || exists($ ? (exists(@.queen_codec))) || )"
+					R"(exists($ ? (exists(@.task) && (exists(@.args) || exists(@.kwargs)))) && @.key like_regex )"
+					R"("^(canvas|body|priority|run_after|key_order|retries|eta|expires|utc|timelimit|group_index|)"
+					R"(callbacks|errbacks|chord{})$")",
+					active_job, with_type ? "|job_class" : "", with_type ? "" : "|task");
+
+	return {R"($ ? (@.type() != "object").**)", "$.keyvalue() ? (!(" + is_envelope + ")).value.**",
+			/* Active Job repeats the names of keys as values, under keys that .** cannot leave out */
+			active_job + ".arguments.**{0 to 1}",
+			active_job + R"(.arguments.** ? (@.type() == "array")[*] ? (@.type() == "array")[*])",
+			active_job + R"(.arguments.** ? (@.type() == "object").keyvalue() ? (@.value.type() != "object" && )"
+						 R"re(!(@.key like_regex "^_aj_(?!globalid)")).value.**{0 to 1})re"};
 }
 
 std::string
@@ -195,9 +204,13 @@ predicate_for(const Term &term, bool has_variables)
 	std::string predicate = fmt::format("exists($.** ? ({}{}))", equal, like(term.text, "iq"));
 
 	if (!(term.open_start && term.open_end) && (term.is_exact || !is_uuid(term.text)))
-		predicate += fmt::format(R"( && (exists($.keyvalue() ? (!({0})).value.** ? ({1})) || )"
-								 R"($.type() != "object" && exists($.** ? ({1}))))",
-								 envelope_test(is_numeric), equal + in_string);
+	{
+		std::vector<std::string> tests;
+
+		for (const std::string &path : searched_values(!is_numeric))
+			tests.push_back(fmt::format("exists({} ? ({}{}))", path, equal, in_string));
+		predicate += fmt::format(" && ({})", fmt::join(tests, " || "));
+	}
 	if (has_variables && !is_numeric)
 		predicate += fmt::format(" || exists($queen_type ? ({}))", in_string);
 	if (has_variables && (is_short_id(term.text) || is_uuid(term.text)))
@@ -217,6 +230,10 @@ kind_of_search(std::string_view text)
 		return SearchKind::json;
 	if (text.starts_with("$.") || text.starts_with("$[") || text.starts_with("exists($"))
 		return SearchKind::jsonpath;
+	/* what unset variables leave of "$a-$b" */
+	if (text.find('"') == std::string_view::npos &&
+		std::ranges::all_of(text, [](unsigned char byte) { return byte < 0x80 && std::isalnum(byte) == 0; }))
+		throw UsageError(empty_search, "To search for punctuation, put it in double quotes.");
 	return SearchKind::words;
 }
 
@@ -239,8 +256,7 @@ as_substrings(std::string_view text)
 	if (kind_of_search(text) != SearchKind::words)
 		return std::string(text);
 	for (const Term &term : terms_of(text))
-		words.push_back(fmt::format("*{0}{1}{2}{0}*",
-									term.text.find_first_of(" \t\r\n") != std::string::npos ? "\"" : "",
+		words.push_back(fmt::format("*{0}{1}{2}{0}*", term.text.find('"') == std::string::npos ? "\"" : "",
 									term.is_exact ? "=" : "", term.text));
 	return fmt::format("{}", fmt::join(words, " "));
 }

@@ -84,7 +84,9 @@ MessageSelection::content_arguments(const Connection &db) const
 		members += ", \"queen_type\": false";
 	else if (type)
 		append_json_string(members += ", \"queen_type\": ", *type);
-	if (cause)
+	if (cause == any_cause)
+		members += ", \"queen_cause\": true";
+	else if (cause)
 		append_json_string(members += ", \"queen_cause\": ", *cause);
 	if (has_short_id())
 		append_json_string(members += ", \"queen_id_suffix\": ", ids[0]);
