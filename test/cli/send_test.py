@@ -195,7 +195,8 @@ def unchanged(db):
     for kind in KINDS:
         db.queen("send", kind, input="\n".join(texts))
         db.queen("send", kind, "-m", texts[0])
-        db.queen("send", kind, "--input", "csv", input='zip;n;"a ""b"""\n007;1,50;"x\r\n\\y"\n1\n')
+        db.queen("send", kind, "--input", "csv", "--accept=short-rows",
+                 input='zip;n;"a ""b"""\n007;1,50;"x\r\n\\y"\n1\n')
         expected = [*texts, texts[0], json.dumps({"zip": "007", "n": "1,50", 'a "b"': "x\r\n\\y"}), '{"zip": "1"}']
         equal(arrived(db, kind, "message::text"), [db.value("SELECT %s::jsonb::text", text) for text in expected])
 
