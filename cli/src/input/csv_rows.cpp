@@ -113,6 +113,17 @@ RowParser::feed(std::string_view line)
 	{
 		text_.clear();
 		ends_.clear();
+		/* libcsv goes byte by byte, so it gets the row only from the first quoted cell on, or its last cell */
+		while (!dialect_.is_spaced && !line.starts_with('"'))
+		{
+			const size_t end = line.find(dialect_.separator);
+
+			if (end == std::string_view::npos || end + 1 == line.size() || line[end + 1] == '\n' ||
+				line[end + 1] == '\r')
+				break;
+			ends_.push_back(text_.append(line.substr(0, end)).size());
+			line.remove_prefix(end + 1);
+		}
 	}
 	state_ = State::in_quotes;
 	for (line.remove_prefix(parse(line)); !line.empty(); line.remove_prefix(parse(line)))
