@@ -29,8 +29,8 @@ def running_prometheus(conninfo: str, rules: str, interval: str) -> Iterator[int
             "scrape_configs": [{"job_name": "queen", "static_configs": [{"targets": [f"127.0.0.1:{exporter_port}"]}]}],
         }))
         for command in (["queen", "metrics", "-d", conninfo, "--listen", str(exporter_port)],
-                        [f"{TOP}/build/unpacked/usr/bin/prometheus", "--config.file=prometheus.yml", "--log.level=warn",
-                         "--storage.tsdb.path=data", f"--web.listen-address=127.0.0.1:{port}"]):
+                        [f"{TOP}/build/unpacked/usr/bin/prometheus", "--config.file=prometheus.yml",
+                         "--log.level=error", "--storage.tsdb.path=data", f"--web.listen-address=127.0.0.1:{port}"]):
             process = subprocess.Popen(command, cwd=directory)
             stack.callback(process.wait, PATIENCE)
             stack.callback(process.terminate)

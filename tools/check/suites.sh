@@ -41,6 +41,7 @@ define tap                quick prove   test       "crashes, standbys, the hot-l
 define cli                quick lines   test       "the program queen, and acting through its pages"
 define regress_hotlist    quick regress build      "every SQL function, with queen preloaded"
 define regress            more  regress build      "every SQL function, without preloading"
+define failing_type       long  lines   $libraries,lint "a job type of each framework fails, and the overview and Prometheus say so"
 define monitoring         more  lines   test,lint  "dashboard and alerts, asked of a real Prometheus"
 define clients_package    more  lines   $libraries "the libraries' packages, installed into empty projects"
 define compatibility_more more  lines   $libraries "names and stored jobs of the released libraries, and their main tests on this server"
@@ -105,6 +106,7 @@ served() { tools/with_program.sh tools/with_server.sh "$@"; }
 suite_docs() { served test/docs/run.sh; }
 suite_docs_pooled() { served test/docs/run.sh --pooled; }
 suite_monitoring() { served -c queen.collect_interval=1s test/monitoring/live.py; }
+suite_failing_type() { served test/monitoring/failing_type.py; }
 suite_soak() { SOAK_SECONDS=${SOAK_SECONDS:-30} tools/soak.sh; }
 
 suite_conformance() { served test/conformance/run.py --quick; }
