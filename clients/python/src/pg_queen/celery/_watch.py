@@ -47,16 +47,22 @@ _LONGEST_STACK = 16000
 _ARGUMENTS = re.compile(r"(Can\\?'t retry [^\n]*?\]) args:.*", re.DOTALL)
 _CHAINED = re.compile(r"(.*)\n\n(?:During handling of the|The) above exception[^\n]*:\n\n", re.DOTALL)
 _RETRY_CLASS = "celery.exceptions.Retry"
+_WRAPPER_CLASS = "celery.utils.serialization.UnpickleableExceptionWrapper"
 
 # By delivery tag.
 watches: WeakValueDictionary[str, Watch] = WeakValueDictionary()
 
 
+def _unwrapped(stack: str, wrapper: str, summary: str) -> str:
+    """A stack's last exception is taken for the cause, so it must be the task's error, and not Celery's stand-in."""
+    frames, found, _ = stack.rpartition(f"\n{wrapper}")
+    return f"{frames}\n{summary}" if found else stack
+
+
 def _without_retry(summary: str, stack: str) -> tuple[str, str]:
-    """A stack's last exception is taken for the cause, so it must be the task's error, and not Celery's Retry."""
+    """A retry that names no error is for the one that the task was handling."""
     if not (chained := _CHAINED.match(stack)):
-        frames, found, _ = stack.rpartition(f"\n{_RETRY_CLASS}")
-        return summary, f"{frames}\n{summary}" if found else stack
+        return summary, _unwrapped(stack, _RETRY_CLASS, summary)
     handled = re.search(r"\n(\S.*)", chained[1].rpartition("Traceback (most recent call last):")[2])
     return handled[1][:2000] if handled and summary.startswith(_RETRY_CLASS) else summary, chained[1]
 
@@ -72,6 +78,8 @@ def error_of(info: Any, hide_arguments: bool = False) -> tuple[BaseException, st
     stack = str(info.traceback).rstrip()
     if isinstance(error, Retry):
         summary, stack = _without_retry(summary, stack)
+    else:
+        stack = _unwrapped(stack, _WRAPPER_CLASS, summary)
     if hide_arguments:
         summary, stack = (_ARGUMENTS.sub(r"\1", text) for text in (summary, stack))
     return error, storable(f"{summary}\n{stack[-_LONGEST_STACK:]}")
