@@ -14,12 +14,13 @@ groups:
             $labels.instance $labels.datname $labels.tenant $labels.queue $labels.type | query }}{{ with .Labels.cause }}: {{ . }}{{ end }}{{ end }}
           description: "Most attempts have failed for {{ humanizeDuration $value }}. queen status and the overview of queen ui lead to the jobs."
 
-      # for failures that are spread over many types, for logs, and before ALTER EXTENSION queen UPDATE to 1.3
+      # For failures that are spread over many types. Counters decide only where the server does not: in logs, and before version 1.3.
       - alert: QueenMostAttemptsFail
         expr: |
           (
             max without (cause) (queen_queue_trouble_failures)
-            or sum without (priority) (increase(queen_queue_rejections_total{priority!=""}[2m]) - increase(queen_queue_messages_completed_total[2m])) >= 10
+            or (sum without (priority) (increase(queen_queue_rejections_total{priority!=""}[2m]) - increase(queen_queue_messages_completed_total[2m])) >= 10
+              unless on (instance, datname) queen_counted_job_types)
             or increase(queen_group_rejections_total[2m]) - increase(queen_group_messages_completed_total[2m]) >= 10
           ) unless ignoring (type, state, cause) last_over_time(queen_job_type_trouble_seconds{state="failing"}[3m])
         for: 30s

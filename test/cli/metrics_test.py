@@ -53,6 +53,7 @@ def as_exporter(db):
     """the series are those of the exporter, and so are the counts of the queues and types"""
     attempt(db, "typed", [None, "welcome"])
     attempt(db, "typed", ODD_TYPES * 5, ODD)
+    attempt(db, "spread", "abcdefghijkl", ODD)
     db.sql(f"ALTER DATABASE {db.name} SET queen.failing_after = 0")
     fill(db)
 
@@ -101,10 +102,18 @@ def odd_types(db):
     found, cause = scrape(db), '=<b>order ?</b> \\ of "?"'
     equal(labels_of(found, "queen_job_type_trouble_seconds", "type", "state", "cause"),
           sorted((name[:66], "failing", cause) for name in ODD_TYPES))
-    equal(labels_of(found, "queen_queue_trouble_failures", "queue", "cause"), [("mail", cause)])
     found = scrape(db, "--no-causes")
     equal(labels_of(found, "queen_job_type_trouble_seconds", "cause"), [("",)] * len(ODD_TYPES))
     assert "order" not in str(found)
+
+
+@test
+def spread_failures(db):
+    """a queue whose failures are spread over its types is in trouble once the server says so"""
+    attempt(db, "spread", "abcdefghijkl", "no stock")
+    attempt(db, "single", "a" * 12, "no stock")
+    equal(labels_of(scrape(db), "queen_queue_trouble_failures", "queue", "cause"), [("spread", "no stock")])
+    assert b"trouble" not in db.queen("metrics", PGOPTIONS="-c queen.failing_after=1h").stdout
 
 
 @test

@@ -61,7 +61,8 @@ def inputs(db):
 @test
 def odd_headers(db):
     """headers that no variable could hold do not make a message fail"""
-    headers = {"large": "x" * 3_000_000, "traceparent": "y" * 200_000, "tracestate": "a\nb", "queen_type": "z" * 200_000}
+    headers = {"large": "x" * 3_000_000, "traceparent": "y" * 200_000, "tracestate": "a\nb",
+               "queen_type": "z" * 200_000}
     create(db)
     send(db, None, headers=headers)
     with Worker(db, *BOTH, "-n", "2", "--", *RECORD) as worker:

@@ -331,9 +331,12 @@ tests:
               summary: 'Jobs of type <b>"}{{.}} fail in queue jobs: no card'
               description: Most attempts have failed for 3m 15s. queen status and the overview of queen ui lead to the jobs.
 
-  - name: a work queue and a group fail for ten minutes; another queue retries one job in a hundred
+  - name: a work queue and a group fail for ten minutes; another queue retries one job in a hundred, and one server sees no problem
     interval: 1m
     input_series:
+      - {series: 'queen_counted_job_types{instance="new"}', values: '1x20'}
+      - {series: 'queen_queue_rejections_total{instance="new", queue="jobs", priority="medium"}', values: '0 60x19'}
+      - {series: 'queen_queue_messages_completed_total{instance="new", queue="jobs", priority="medium"}', values: '0 20x19'}
       - {series: 'queen_queue_rejections_total{queue="jobs", priority="medium"}', values: '0+100x10 1000x9'}
       - {series: 'queen_queue_messages_completed_total{queue="jobs", priority="medium"}', values: '0+10x20'}
       - {series: 'queen_group_rejections_total{queue="orders", consumer_group="billing"}', values: '0+100x10 1000x9'}

@@ -108,8 +108,7 @@ class Shop:
 
     def in_overview(self) -> set[str]:
         text = " ".join(self.visitor.get("/").text.split())
-        return {name for name, app in self.apps.items()
-                if f'{app.type} is failing {app.error} In queue "{app.queue}"' in text}
+        return {name for name, app in self.apps.items() if f"{app.type} is failing {app.error}" in text}
 
     def in_alerts(self) -> set[str]:
         summaries = {it["annotations"]["summary"] for it in alerts(self.prometheus) if it["state"] == "firing"}

@@ -81,7 +81,8 @@ function expectation(queue: string, containing: unknown, { type }: SearchOptions
 }
 
 const messagesOf = (jobs: JobInfo[]) => inspect(
-  jobs.map(({ type, message }) => (type === undefined ? message : { type, message })), { depth: 5, maxArrayLength: 20 });
+  jobs.map(({ type, message }) => (type === undefined ? message : { type, message })),
+  { depth: 5, maxArrayLength: 20 });
 
 /** Asserts that such a job waits, and returns the first. */
 export async function assertEnqueued(

@@ -195,7 +195,8 @@ test('the outbox commits with the transaction', async (t) => {
       await client.query('BEGIN');
       await assert.rejects(cluster.outbox(client).push(log, Buffer.alloc(1)), /only JSON/);
       await assert.rejects(cluster.outbox(client).enqueue(queue, 1, { maxAttempts: 1 }), /unknown option/);
-      await cluster.outbox(client).enqueue(queue, end, { key: 'k', priority: 'high', ttl: '1 h', dedupKey: end, type: 't' });
+      await cluster.outbox(client).enqueue(queue, end,
+        { key: 'k', priority: 'high', ttl: '1 h', dedupKey: end, type: 't' });
       await cluster.outbox(client).push(log, end, { partition: 'p', headers: { a: 1 } });
       await client.query(end);
     }

@@ -29,6 +29,22 @@ class TypeTest < QueenTest
     assert_equal({ "NoteJob" => 4, "own" => 1, "plain" => 1 }, jobs.pluck("headers").pluck("queen_type").tally)
   end
 
+  test "a mail has its mailer and action as its type" do
+    GreetingMailer.with(to: "ada@example.com").hello("Ada").deliver_later(queue: "default")
+    assert_equal "GreetingMailer#hello", jobs.first["headers"]["queen_type"]
+  end
+
+  test "the pauses of a continuation are not counted, and use no attempt" do
+    script do
+      @queen_paused = true # as in Rails 8.1, which older versions lack
+      retry_job(wait: (1.day if executions == 3))
+    end
+    ScriptJob.set(max_attempts: 1).perform_later
+    work_off
+    assert_equal ["scheduled", 3], [jobs.first["state"], jobs.first["message"]["executions"]]
+    assert_equal [[0, 0, 0]], sql("SELECT completed, failed, postponed FROM queen.stat_job_types('default')")
+  end
+
   test "a job that raises counts as failed with its error, however Active Job handles that" do
     configure("default", retry_delay: "1 hour")
     errors = %w[ArgumentError IOError KeyError RangeError RuntimeError TypeError ZeroDivisionError]

@@ -158,6 +158,10 @@ def make_app(url="queen://", **settings):
     def charge(self, amount):
         raise Declined("visa", f"{1 / amount} of it is left")
 
+    @task("decline")
+    def decline(self):
+        raise Declined("visa", "no money")
+
     @task("retry_unpicklable")
     def retry_unpicklable(self):
         raise self.retry(exc=OSError(threading.Lock()), countdown=3600)

@@ -48,7 +48,7 @@ def test_what_the_end_of_a_task_sends_has_its_own_type(app, worker, queue):
         ("retry_silently", [], "KeyError: 'iban'"),
         ("autoretry_later", [], "ZeroDivisionError: division by zero"),
         ("unknown", [], "celery.exceptions.NotRegistered: the worker has no task unknown"),
-        ("charge", [1], "shop.Declined: 1.0 of it is left"),
+        ("decline", [], "shop.Declined: no money"),
     ],
 )
 def test_a_task_that_raises_counts_as_failed_with_its_own_error(app, worker, task, args, error):
@@ -63,8 +63,9 @@ def test_a_task_that_keeps_requeueing_itself_counts_as_postponed(app, worker):
     assert counts_of(worker.queue, "reject")[:3] == (0, 2, 3)
 
 
-def test_a_chord_that_waits_does_not_count_as_failed(app, worker):
+def test_a_chord_that_waits_counts_as_neither_failed_nor_postponed(app, worker):
     waiting = {"interval": 0.2, "result": [app.AsyncResult(unique()).as_tuple()]}
-    app.send_task("celery.chord_unlock", [unique(), app.signature("show")], waiting, queue=worker.queue)
-    until(lambda: sum(counts_of(worker.queue, "celery.chord_unlock")[:3]) >= 2)
-    assert counts_of(worker.queue, "celery.chord_unlock")[:2] == (0, 0)
+    result = app.send_task("celery.chord_unlock", [unique(), app.signature("show")], waiting, queue=worker.queue)
+    query = "SELECT 1 FROM queen.list_jobs(%s) WHERE message->>'task_id' = %s AND headers @@ '$.**.retries > 2'"
+    until(lambda: sql(query, worker.queue, result.id))
+    assert counts_of(worker.queue, "celery.chord_unlock")[:3] == (0, 0, 0)

@@ -39,7 +39,7 @@ module Queen
                  time_limit: Codec.time_limit(options[:time_limit]), **notes }.compact
         data = data.except("provider_job_id")
         data["queen"] = kept.stringify_keys if kept.any?
-        options = { **options.except(:time_limit), headers: { TYPE => data["job_class"], **options[:headers].to_h } }
+        options = { **options.except(:time_limit), headers: { TYPE => type_of(data), **options[:headers].to_h } }
         build(job.queue_name, Codec.dump_job(data), priority: priority_of(job.priority), **options)
       end
 
@@ -66,6 +66,12 @@ module Queen
       end
 
       private
+
+      # As one type, the mailers that work would hide one that fails.
+      def type_of(data)
+        name, arguments = data.values_at("job_class", "arguments")
+        name == "ActionMailer::MailDeliveryJob" ? arguments.first(2).join("#") : name
+      end
 
       def headers_of(given, type)
         headers = Tracing.inject(Codec.plain(given || {}))

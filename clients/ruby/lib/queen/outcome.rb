@@ -24,7 +24,8 @@ module Queen
         end
 
         fields = { delay: bounded(first.delay), send: sends(delivery, others), **revision(first.job.fields) }
-        return new(:postpone, delivery, error: PAUSED, **fields.except(:dedup_key)) if first.paused
+        # A pause has made progress, and many postponements in a row would be a problem.
+        return new(:requeue, delivery, error: PAUSED, **fields.except(:dedup_key)) if first.paused
 
         new(:retry, delivery, error:, extra_attempt: true, **fields)
       end

@@ -212,7 +212,7 @@ class Watch:
         report = {"error": error, **ending.retry(lease.job.queue, self._request.message.properties)}
         is_polling = self._request.type == "celery.chord_unlock" and error.startswith(_RETRY_CLASS)
         if is_polling and report["outcome"] == "retry":
-            report.update(outcome="postpone", error="the chord waits for its tasks")
+            report.update(outcome="requeue", error="the chord waits for its tasks")  # which is not counted
         return lease.settle(**report)
 
     def _settle_killed(self) -> None:
@@ -262,7 +262,7 @@ class Watch:
             elif is_killed or self._is_interrupted:
                 self._settle_killed()
             elif self._ending.has_expected_error:
-                lease.settle("complete", text, **self._ending.fields())
+                lease.settle("complete", **self._ending.fields())
             elif not self._is_requeued:
                 lease.settle("fail", text, **self._ending.fields())
             elif isinstance(error, Reject):
