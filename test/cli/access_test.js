@@ -2,6 +2,9 @@
 // tier: more
 'use strict';
 
+const { execFileSync, spawn } = require('node:child_process');
+const { once } = require('node:events');
+const fs = require('node:fs');
 const axe = require('axe-core');
 const { assert, main, test } = require('./browser');
 const { completions, deaths, retries, startWorker, textOf } = require('./looks');
@@ -72,5 +75,26 @@ test('on a phone, a list shows the error, and the keyboard alone retries the job
   for (const text of ['Invoice {"order": 1}', 'Retry', 'Retry']) await choose(text);
   assert.match(await textOf(page, 'h1'), /^Invoice .* ready$/);
 });
+
+async function onCluster(t) {
+  const cluster = spawn('/usr/bin/python3', ['-B', 'test/cli/small_cluster.py'], { stdio: ['pipe', 'pipe', 'inherit'] });
+  const ended = once(cluster, 'close');
+
+  t.servers.push({ log: '', stop: () => cluster.stdin.end() && ended });
+  const [proxy] = await Promise.race([once(cluster.stdout, 'data'), ended]);
+  const page = await t.open('/cluster', { args: ['-d', String(proxy), '--mask', 'order'] });
+
+  assert.deepEqual(await findings(page), []);
+  for (const [target, text] of [['/cluster', /Nodes up 1/], ['/workers', /postgres idle/], ['/types', /no order \?/],
+    ['/dead?queue=mail', /"\[masked]"} no order \?/]]) {
+    await page.goto(target);
+    assert.match(await textOf(page, 'main'), text);
+    assert.equal(await page.locator('.problem, #sessions, a[href^="/action"]').count(), 0, target);
+  }
+}
+
+if (fs.existsSync(`${String(execFileSync('pg_config', ['--sharedir'])).trim()}/extension/plproxy.control`))
+  test("the cluster's page has no serious finding, and a proxy serves a reader masked pages", onCluster);
+else console.log('ok access: on a cluster # SKIP not available: PL/Proxy');
 
 main();

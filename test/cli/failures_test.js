@@ -32,6 +32,13 @@ test('the overview names a failing type, one click shows its jobs by cause, and 
     await follow(page, 'main', button);
     assert.deepEqual(await types(page, '#sample'), Array(count).fill('Invoice'), button);
   }
+  t.sql(`${attempts('eager', 'Call', 6, "retry(message_id, receipt, '0', 'busy')")}
+    SELECT queen.enqueue('eager', '0', headers => '{"queen_type": "Call"}')`);
+  await page.goto('/');
+  await follow(page, '.finding:has-text("Call is failing")', 'Its jobs');
+  assert.equal((await types(page, '#results')).length, 6, 'retries that are due, but not the new job');
+  await follow(page, '#causes', 'Cancel');
+  assert.match(await textOf(page, '#touches'), /^6 jobs/);
   t.sql(attempts('sms', 'Text', 12, "postpone(message_id, receipt, '1 hour')"));
   await page.goto('/');
   await follow(page, '.finding:has-text("Text is only being postponed")', 'Its jobs');
@@ -45,7 +52,7 @@ test('types are searched and paged, and one has its chart, times and causes; nam
   t.sql(`SELECT count(queen.enqueue('mail', '1', headers => jsonb_build_object('queen_type', 'T' || n))) FROM generate_series(100, 159) n;
     SELECT count(queen.complete(message_id, receipt)) FROM queen.dequeue('mail', 60);
     ${completions('mail', name, 2)} ${deaths('mail', name, 9, name)}
-    SELECT queen.enqueue('mail', '{"job_class": "OldJob", "job_id": "1", "arguments": [7]}');
+    SELECT queen.enqueue('mail', '{"job_class": "OldJob", "job_id": "${'1'.repeat(5000)}", "arguments": [7]}');
     SELECT queen.retry(message_id, receipt, '1 hour', 'untyped') FROM queen.dequeue('mail'); ${COLLECT}`);
   const page = await t.open('/types', AT_ONCE);
 

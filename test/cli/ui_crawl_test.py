@@ -1,6 +1,7 @@
 """Every page that links lead to, under the conditions in which parts of it cannot work."""
 # tier: more
 import contextlib
+import http.client
 import os
 import re
 import subprocess
@@ -84,10 +85,11 @@ def reader(db):
         equal(with_problems(pages), [])
         equal([link for link, page in pages.items() if re.search(r'/action\?|name="do"|admin right', page.body)], [])
         db.sql("SELECT queen.grant_admin('eve', 'orders'), queen.grant_producer('eve', 'mail')")
+        db.sql("REVOKE EXECUTE ON FUNCTION queen.configure FROM eve")
         visitor = site.visitor("eve")
         offered = buttons({link: visitor.get(link) for link in START})
         equal({action for action, queue in offered if queue == "mail"}, {"cancel-job"})
-        contains(offered, ("pause", "orders"))
+        equal([(action, "orders") in offered for action in ("pause", "configure")], [True, False])
 
 
 @test
@@ -104,6 +106,14 @@ def heads(db):
                 head, _, body = link.makefile("rb").read().partition(b"\r\n\r\n")
                 equal((head.split()[1], body), (b"200", b""))
         contains(visitor.get("/").text, 'Paused queue "mail".')
+    with subprocess.Popen(["queen", "metrics", "--listen", "127.0.0.1:0"], env=db.environment, text=True,
+                          stderr=subprocess.PIPE) as metrics:
+        try:
+            client = http.client.HTTPConnection(re.search(r"//(\S+)/metrics", metrics.stderr.readline())[1])
+            client.request("HEAD", "/metrics")
+            equal(client.getresponse().status, 200)
+        finally:
+            metrics.terminate()
 
 
 @test

@@ -23,7 +23,7 @@ def fill(db):
                 "retry(message_id, receipt, '1 hour', %s)"):
         for message in MESSAGES + MESSAGES[:1] * 2:
             db.sql("SELECT queen.enqueue('mail', %s, headers => %s)", json.dumps(message), HEADERS)
-        db.sql("SELECT queen.enqueue_bytes('mail', %s)", SECRET.encode())
+        db.sql("SELECT queen.enqueue_bytes('mail', %s)", json.dumps(SECRET).encode())
         db.sql(f"SELECT queen.{end} FROM queen.dequeue('mail', 10)", ERROR)
     for queue in ("mail", "orders"):
         db.sql("SELECT queen.schedule(%s, 'once', %s, delay => '1 day')", queue, json.dumps(FIELDS))
@@ -65,10 +65,10 @@ def fields(db):
 
 @test
 def all_of_old_version(_):
-    """with --mask all,errors no content or error is shown, but types are, with version 1.2 too"""
+    """with --mask all no content or error is shown, but types are, with version 1.2 too"""
     db = Database(version="1.2")
     fill(db)
-    pages = everything(db, "--mask", "all,errors")
+    pages = everything(db, "--mask", "all")
     equal([having(pages, text) for text in (SECRET, "in plain sight", "no account", "do=correct")], [[]] * 4)
     contains(pages["/messages"], "PasswordJob")
 
@@ -79,12 +79,14 @@ def errors(db):
     for queue in "abcdef":
         db.sql("SELECT queen.enqueue_batch(%s, '[1, 2, 3, 4, 5]')", queue)
         db.sql("SELECT queen.retry(message_id, receipt, '0', %s) FROM queen.dequeue(%s, 5)",
-               f'no account "{f"{SECRET} " * 200}"', queue)
+               f"LoginError: password={SECRET}" if queue == "b" else f'no account "{f"{SECRET} " * 200}"', queue)
     db.sql("SELECT queen.collect()")
-    with Site(db, "--mask", "all", PGOPTIONS="-c queen.failing_after=0") as site:
+    with Site(db, "--mask", "passw", PGOPTIONS="-c queen.failing_after=0") as site:
         pages = {link: site.visitor().get(link).text
-                 for link in ("/?problems=all", "/types", "/messages", "/action?do=cancel-jobs&queue=a&all=yes")}
-    contains(pages["/?problems=all"], "1 more type is failing", 'ueue "f"')
+                 for link in ("/?problems=all", "/types", "/messages", "/messages?queue=b&state=failed",
+                              "/action?do=cancel-jobs&queue=a&all=yes")}
+        contains(site.visitor().get("/messages?cause=password%3Dguess").text, "cannot be searched")
+    contains(pages["/?problems=all"], "1 more type is failing", 'ueue "f"', "LoginError: [masked]")
     equal(having(pages, SECRET), [])
 
 

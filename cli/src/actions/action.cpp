@@ -16,6 +16,7 @@ struct Definition
 	const char *name;
 	void (*plan)(Plan &);
 	const char *right;
+	const char *function;					  /* the one that usually makes the change */
 	std::vector<std::string_view> parameters; /* besides "queue" */
 };
 
@@ -23,42 +24,46 @@ const std::vector<Definition> &
 definitions()
 {
 	static const std::vector<Definition> all = {
-		{"cancel-job", plan_cancel_job, "producer", {"id", "force"}},
+		{"cancel-job", plan_cancel_job, "producer", "cancel_job", {"id", "force"}},
 		{"cancel-jobs",
 		 plan_cancel_jobs,
 		 "admin",
+		 "cancel_jobs",
 		 {"all", "state", "key", "containing", "headers", "matching", "search", "type", "cause", "error", "priority",
 		  "force"}},
-		{"run-job", plan_run_job, "admin", {"id", "delay", "priority"}},
+		{"run-job", plan_run_job, "admin", "run_job", {"id", "delay", "priority"}},
 		{"run-jobs",
 		 plan_run_jobs,
 		 "admin",
+		 "run_job",
 		 {"state", "key", "containing", "headers", "matching", "search", "type", "cause", "error", "priority",
 		  "delay"}},
-		{"correct", plan_correct, "admin", {"id", "message", "payload", "merge", "delay", "priority"}},
+		{"correct", plan_correct, "admin", "run_job", {"id", "message", "payload", "merge", "delay", "priority"}},
 		{"retry-dead",
 		 plan_retry_dead,
 		 "admin",
+		 "retry_dead",
 		 {"id", "all", "cause", "error", "group", "partition", "key", "containing", "headers", "matching", "search",
 		  "type", "since", "before", "max_rows", "delay"}},
 		{"discard-dead",
 		 plan_discard_dead,
 		 "admin",
+		 "delete_dead",
 		 {"id", "all", "cause", "error", "group", "partition", "key", "containing", "headers", "matching", "search",
 		  "type", "since", "before", "max_rows"}},
-		{"skip", plan_skip, "admin", {"group", "partition", "offset"}},
-		{"seek", plan_seek, "admin", {"group", "partition", "to", "time", "offset"}},
-		{"purge", plan_purge, "admin", {}},
-		{"drop", plan_drop, "admin", {}},
-		{"pause", plan_pause, "admin", {"group"}},
-		{"resume", plan_resume, "admin", {"group"}},
-		{"configure", plan_configure, "admin", {"option", "value", "options"}},
-		{"create-queue", plan_create_queue, "admin", {"kind", "options"}},
-		{"limit", plan_limit, "admin", {"key", "max_in_flight", "rate_limit", "rate_interval"}},
-		{"run-timer", plan_run_timer, "admin", {"timer"}},
-		{"cancel-timer", plan_cancel_timer, "producer", {"timer"}},
-		{"run-cron", plan_run_cron, "admin", {"timer", "id"}},
-		{"remove-cron", plan_remove_cron, "producer", {"timer"}},
+		{"skip", plan_skip, "admin", "skip", {"group", "partition", "offset"}},
+		{"seek", plan_seek, "admin", "seek", {"group", "partition", "to", "time", "offset"}},
+		{"purge", plan_purge, "admin", "purge_queue", {}},
+		{"drop", plan_drop, "admin", "drop_queue", {}},
+		{"pause", plan_pause, "admin", "pause", {"group"}},
+		{"resume", plan_resume, "admin", "resume", {"group"}},
+		{"configure", plan_configure, "admin", "configure", {"option", "value", "options"}},
+		{"create-queue", plan_create_queue, "admin", "create_queue", {"kind", "options"}},
+		{"limit", plan_limit, "admin", "configure_key", {"key", "max_in_flight", "rate_limit", "rate_interval"}},
+		{"run-timer", plan_run_timer, "admin", "schedule", {"timer"}},
+		{"cancel-timer", plan_cancel_timer, "producer", "cancel", {"timer"}},
+		{"run-cron", plan_run_cron, "admin", "run_job", {"timer", "id"}},
+		{"remove-cron", plan_remove_cron, "producer", "unschedule_cron", {"timer"}},
 	};
 
 	return all;
@@ -150,6 +155,14 @@ minding_nodes(const Connection &connection, Outcome outcome)
 		outcome.is_partial = true;
 	}
 	return outcome;
+}
+
+const char *
+function_for_action(const std::string &name, bool by_id)
+{
+	if (by_id && name.ends_with("-dead"))
+		return name == "retry-dead" ? "run_job" : "purge_dead";
+	return definition_for(name, {}).function;
 }
 
 const char *

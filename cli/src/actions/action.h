@@ -88,6 +88,9 @@ Outcome run_action(Connection &connection, const std::string &name, const Action
 /* "producer" or "admin" */
 const char *right_for_action(const std::string &name);
 
+/* For queen.has_right, since a role may have only a part of a right. */
+const char *function_for_action(const std::string &name, bool by_id);
+
 /* The ids of a list, which commas or spaces separate; each is there once, in lower case. Throws if there is none. */
 std::vector<std::string> ids_in(std::string list);
 

@@ -136,7 +136,7 @@ const CommandEntry ui_entry({
 		{"login", 0, nullptr, "let visitors log in as database roles, also on this machine"},
 		{"read-only", 0, nullptr, "offer no actions, and use read-only transactions"},
 		{"mask", 0, "all|FIELD,...",
-		 "hide all arguments and contents, or the fields whose names contain one of these; add \"errors\" to hide those too"},
+		 "hide all arguments and the texts of errors, or the fields whose names contain one of these"},
 		{"token-file", 0, "FILE", "take the token from the first line of this file"},
 		{"timeout", 0, "DURATION", "cancel a page's statement after this time (default: 10s; 0: never)"},
 		{"session-time", 0, "DURATION", "end a login after this time (default: 12h; with a token, 30d)"},

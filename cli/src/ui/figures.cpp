@@ -48,7 +48,7 @@ constexpr Remedy remedies[] = {
 	{"expired_jobs", "Options", "/queue", "#options"},
 	{"new_dead_letters", "Causes", "/dead", "", "Fix the cause, then retry them."},
 	{"many_dead_letters", "Causes", "/dead", "", "Retry or discard them."},
-	{"failing_jobs", "Jobs", "/messages", "&state=retrying%2Cdead", "Fix the cause, then run or retry the jobs."},
+	{"failing_jobs", "Jobs", "/messages", "&state=failed", "Fix the cause, then run or retry the jobs."},
 	{"postponed_jobs", "Jobs", "/messages", "&state=scheduled", "See what the jobs wait for."},
 	{"late_timers", "Schedules", "/schedules", ""},
 	{"failing_timers", "Schedules", "/schedules", "", "Look at their last errors."},

@@ -113,6 +113,21 @@ masked_headers(std::string_view json)
 	});
 }
 
+/* "KeyError: " or "Net::ReadTimeout: ", if the line begins like that. */
+std::string_view
+exception_of(std::string_view line)
+{
+	const std::string_view word = line.substr(0, line.find(": "));
+	const auto is_of_name = [](unsigned char byte) {
+		return std::isalnum(byte) != 0 || byte == '_' || byte == '.' || byte == ':';
+	};
+	const bool is_class =
+		word.ends_with("Error") || word.ends_with("Exception") ||
+		(word.find("::") != std::string_view::npos && std::isupper(static_cast<unsigned char>(word[0])) != 0);
+
+	return is_class && word != line && std::ranges::all_of(word, is_of_name) ? line.substr(0, word.size() + 2) : "";
+}
+
 void
 overwrite(const Result &result, int row, int column, std::string text)
 {
@@ -138,10 +153,10 @@ reduce_to_causes(Connection &db, const Result &result, int column)
 		errors.push_back(abridged(error, error_bytes_for_cause));
 		return masked_text;
 	});
-	if (errors.empty() || db.is_before_1_3())
+	if (errors.empty())
 		return;
 
-	/* the quotes keep the call on a proxy */
+	/* the quotes keep the call on a proxy; its result is masked like any other */
 	const Result causes =
 		db.run(Statement("SELECT \"queen\".error_cause(e) AS cause FROM unnest(").array(errors).sql("::text[]) e"));
 	int next = 0;
@@ -168,6 +183,7 @@ Mask::Mask(std::string_view what)
 				"It must be \"all\", \"errors\", or parts of the names of fields, such as passw,token,email.");
 		/* lists show the arguments without the names of the frameworks' fields that hold them */
 		is_total_ |= name == "all" || std::string_view("arguments,kwargs").find(name) != std::string_view::npos;
+		hides_errors_ |= is_total_ || name == "errors";
 		names_.push_back(name);
 	}
 }
@@ -179,9 +195,10 @@ Mask::is_on() const
 }
 
 bool
-Mask::hides_causes() const
+Mask::hides_cause(std::string_view cause) const
 {
-	return std::ranges::count(names_, "errors") > 0;
+	cause.remove_prefix(exception_of(cause).size());
+	return is_on() && (hides_errors_ || cause == masked_text || is_secret("", "\"" + std::string(cause)));
 }
 
 bool
@@ -219,7 +236,12 @@ Mask::apply(Connection &db, const Result &result) const
 			rewrite_column(result, column, std::bind_front(&Mask::masked_fields, this));
 		else if (name == "headers")
 			rewrite_column(result, column, masked_headers);
-		else if (name == "payload" || name == "result" || (hides_causes() && (is_error || name.ends_with("cause"))))
+		else if (name.ends_with("cause") || (is_error && (hides_errors_ || db.is_before_1_3())))
+			rewrite_column(result, column, [&](std::string_view text) {
+				return is_error || hides_cause(text) ? std::string(exception_of(error_headline(text))) + masked_text
+													 : std::string(text);
+			});
+		else if (name == "payload" || name == "result")
 			rewrite_column(result, column, [&](std::string_view) { return is_json ? masked_json : masked_text; });
 		else if (is_error)
 			reduce_to_causes(db, result, column);
@@ -232,7 +254,7 @@ Mask::check(const std::string &parameter, const std::string &value) const
 	if (!is_on() || value.empty())
 		return;
 	if (is_one_of(parameter, {"containing", "matching", "headers", "error", "search"}) ||
-		(hides_causes() && parameter == "cause"))
+		(parameter == "cause" && hides_cause(value)))
 		throw Refusal(403, "contents and errors cannot be searched, because they are masked",
 					  "Select by id, type or key. queen ui was started with --mask.");
 	if (parameter == "do" && value == "correct")

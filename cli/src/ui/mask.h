@@ -20,7 +20,9 @@ class Mask
 	explicit Mask(std::string_view what);
 
 	bool is_on() const;
-	bool hides_causes() const;
+
+	/* Is this cause masked, or would it be? Such a one cannot select jobs. */
+	bool hides_cause(std::string_view cause) const;
 
 	/* Changes the result in place. It may run a statement on the connection. */
 	void apply(Connection &db, const Result &result) const;
@@ -33,6 +35,7 @@ class Mask
 	bool is_secret(const std::string &field, std::string_view value) const;
 
 	bool is_total_ = false;
+	bool hides_errors_ = false;
 	std::vector<std::string> names_; /* in lower case */
 };
 

@@ -173,15 +173,16 @@ Request::action(const char *name, std::initializer_list<std::pair<const char *, 
 	if (!link.find("back"))
 		link = link.with("back", url.target());
 	link.parameters.emplace(link.parameters.begin(), "do", name);
-	return may(name, link.find("queue")) ? Data(link) : Data();
+	return may(name, link.find("queue"), link.find("id").has_value()) ? Data(link) : Data();
 }
 
 bool
-Request::may(const char *action_name, const OptionalText &queue)
+Request::may(const char *action_name, const OptionalText &queue, bool by_id)
 {
 	if (is_read_only || (mask.is_on() && action_name == std::string_view("correct")))
 		return false;
-	return has_right(right_for_action(action_name), queue);
+	return has_right(db().is_before_1_3() ? right_for_action(action_name) : function_for_action(action_name, by_id),
+					 queue);
 }
 
 bool

@@ -64,7 +64,7 @@ class Request
 	Data action(const char *name, std::initializer_list<std::pair<const char *, OptionalText>> parameters = {});
 
 	/* Do the options of queen ui and the role's rights allow the action? Without a queue: on any? */
-	bool may(const char *action_name, const OptionalText &queue);
+	bool may(const char *action_name, const OptionalText &queue, bool by_id = false);
 
 	/* As queen.has_right. Before version 1.3, it knows only producer and admin. */
 	bool has_right(const std::string &right, const OptionalText &queue);

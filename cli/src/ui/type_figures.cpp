@@ -41,6 +41,7 @@ cause_row(Request &request, const CauseSelection &selection, Row row)
 	};
 	Data data = {
 		{"cause", cause},
+		{"is_hidden", request.mask.hides_cause(row["cause"].view())},
 		{"type", selection.type ? Data() : row["type"]},
 		{"count", count_of(row["count"])},
 		{"first", time_of(row["first_failed_at"])},
@@ -49,7 +50,8 @@ cause_row(Request &request, const CauseSelection &selection, Row row)
 							{{"queue", selection.queue}, {"state", selection.state}, {"type", type}, {"cause", cause}})
 					  : request.url.with("causes", "all")}};
 
-	data[is_dead ? "retry" : "run"] = action(is_dead ? "retry-dead" : "run-jobs");
+	if (selection.state != std::string_view(due_states))
+		data[is_dead ? "retry" : "run"] = action(is_dead ? "retry-dead" : "run-jobs");
 	data[is_dead ? "discard" : "cancel"] = action(is_dead ? "discard-dead" : "cancel-jobs");
 	return data;
 }
@@ -129,26 +131,32 @@ discarded_jobs(Connection &db, const OptionalText &queue)
 {
 	if (db.is_before_1_3())
 		return Result();
-	return db.run(Statement("WITH s AS (SELECT queue, state, completed_by_minute FROM queen.stat_job_types(")
-					  .value_or_null(queue)
-					  .sql(") WHERE tenant = ")
-					  .sql(queries::own_tenant)
-					  .sql("), f AS (SELECT DISTINCT queue FROM s WHERE state = 'failing' LIMIT 20), "
-						   "m AS (SELECT queue, minute, sum(n) AS succeeded FROM f JOIN s USING (queue), "
-						   "unnest(completed_by_minute) WITH ORDINALITY u (n, minute) GROUP BY 1, 2) "
-						   "SELECT start_at, 0 AS added, least(failed, completed - succeeded) AS completed "
-						   "FROM f, queen.throughput(f.queue) WITH ORDINALITY t, m "
-						   "WHERE (m.queue, minute) = (f.queue, t.ordinality) AND completed > succeeded"));
+
+	const Statement queues =
+		queue ? Statement("SELECT ").value(*queue).sql("::text")
+			  : Statement(R"(SELECT DISTINCT queue FROM queen.stat_job_types(options => '{"troubled": true}'))")
+					.sql(" WHERE state = 'failing' AND tenant = ")
+					.sql(queries::own_tenant)
+					.sql(" LIMIT 20");
+
+	return db.run(
+		Statement("WITH f (queue) AS (")
+			.append(queues)
+			.sql(
+				"), m AS MATERIALIZED (SELECT f.queue, minute, sum(n) AS succeeded FROM f, queen.stat_job_types(f.queue), "
+				"unnest(completed_by_minute) WITH ORDINALITY u (n, minute) GROUP BY 1, 2) "
+				"SELECT start_at, 0 AS added, least(failed, completed - succeeded) AS completed "
+				"FROM f, queen.throughput(f.queue) WITH ORDINALITY t, m "
+				"WHERE (m.queue, minute) = (f.queue, t.ordinality) AND completed > succeeded"));
 }
 
 void
 add_cause_card(Data &cards, Request &request, const CauseSelection &selection)
 {
 	const bool wants_all = request.text("causes") == "all";
+	const bool is_due = selection.state == std::string_view(due_states);
 	Data card;
 
-	if (request.mask.hides_causes())
-		return;
 	request.part(card, [&](Data &part) {
 		const Result causes = queries::job_causes(request.db(), selection.queue, selection.state, selection.type,
 												  wants_all ? most_job_causes : few_job_causes,
@@ -157,7 +165,7 @@ add_cause_card(Data &cards, Request &request, const CauseSelection &selection)
 		std::int64_t largest = 1;
 		bool is_partial = false;
 
-		if (causes.empty())
+		if (causes.empty() || (is_due && causes[0]["count"].is_null()))
 			return;
 		for (const Row cause : causes)
 		{
@@ -176,8 +184,8 @@ add_cause_card(Data &cards, Request &request, const CauseSelection &selection)
 	});
 	if (card.empty())
 		return;
-	card["tone"] = selection.state;
-	card["is_dead"] = selection.state == std::string_view("dead");
+	card["tone"] = is_due ? "retrying" : selection.state;
+	card["noun"] = is_due ? "Due retries" : selection.state == std::string_view("dead") ? "Dead jobs" : "Retrying jobs";
 	card["of_queue"] = request.text("queue") ? "" : selection.queue;
 	cards.add(card);
 }

@@ -12,7 +12,10 @@ namespace queen::cli::ui
 {
 
 /* The parameter "state" for the jobs whose last attempt has failed. */
-inline constexpr const char *failed_states = "retrying,dead";
+inline constexpr const char *failed_states = "failed";
+
+/* Where such a job is once its retry is due. It is looked for last, since that means reading the backlog. */
+inline constexpr const char *due_states = "ready,running";
 
 /*
  * The filter that finds the jobs of a row of the statistics. There is none for "other", which is a sum, nor for the jobs
@@ -31,7 +34,7 @@ std::int64_t add_type_table(Data &part, Connection &db, const queries::TypeSelec
 
 /*
  * For add_charts. A job that its framework discards after an error counts as failed and as completed for its queue, but
- * only as failed for its type. Returns the difference in the queues that are failing; nothing before version 1.3.
+ * only as failed for its type. Returns the difference in this queue, or in those that are failing.
  */
 Result discarded_jobs(Connection &db, const OptionalText &queue);
 
@@ -39,7 +42,7 @@ struct CauseSelection
 {
 	std::string queue;
 	OptionalText type;
-	const char *state; /* retrying or dead */
+	const char *state; /* retrying, dead or due_states */
 };
 
 /* Appends to a list for partials/cause_cards.html, unless there are no such jobs. */

@@ -92,6 +92,7 @@ add_causes(Data &part, Request &request, const DeadSelection &selection, int max
 
 		DeadSelection narrower = selection;
 		Data &row = part["causes"].add({{"cause", cause["cause"]},
+										{"is_hidden", request.mask.hides_cause(cause["cause"].view())},
 										{"count", count_of(cause["count"])},
 										{"share", share_of(cause["count"].integer(), largest)},
 										{"first", time_of(cause["first_dead_at"])},
@@ -106,7 +107,7 @@ add_causes(Data &part, Request &request, const DeadSelection &selection, int max
 	is_partial |= request.db().is_before_1_2() && total == queries::most_listed_dead;
 	part["total"] = human_count(total) + (is_partial ? "+" : "");
 	part["tone"] = "dead";
-	part["has_causes"] = total > 0 && !request.mask.hides_causes();
+	part["has_causes"] = total > 0;
 	part["is_partial"] = is_partial;
 	part["count_all"] = max_examined < INT32_MAX && !request.db().is_before_1_2()
 							? Data(page_of(selection).with("causes", "all"))
@@ -156,6 +157,9 @@ add_letters(Data &part, Request &request, const DeadSelection &selection)
 							 : Data()},
 			 {"discard", request.action("discard-dead", {{"queue", selection.queue}, {"id", id}})}});
 	}
+	for (const auto &[field, action] : {std::pair("to_retry", "retry-dead"), std::pair("to_discard", "discard-dead")})
+		if (request.may(action, selection.queue, true))
+			part["can_select"][field] = true;
 	part["first_page"] = request.text("after") ? Data(request.url.with("after", {})) : Data();
 }
 

@@ -62,13 +62,14 @@ class Search
 	void add_row(Data &rows, const Row &row, Source source);
 	void read_one_queue(Data &data);
 	void read_all_queues(Data &data);
-	MessagePage read(const Part &part, const OptionalText &after, int max_rows);
+	MessagePage read(const Part &part, const MessageSelection &selection, const OptionalText &after, int max_rows);
 	Url first_page() const;
 
 	Request &request_;
 	Connection &db_;
 	const OptionalText queue_;
 	const std::vector<QueueName> queues_;
+	const bool wants_failed_ = request_.text("state") == failed_states;
 	MessageSelection selection_;
 	bool is_filtered_ = false;
 	Time::time_point deadline_;
@@ -89,7 +90,7 @@ Search::Search(Request &request)
 	selection_.partition = request.text("partition");
 	selection_.error = request.text("error");
 	if (const OptionalText state = request.text("state"))
-		selection_.add_states(*state);
+		selection_.add_states(wants_failed_ ? "retrying,dead" : *state);
 	if (const OptionalText id = request.text("id"))
 		selection_.ids = {*id};
 
@@ -190,8 +191,8 @@ Search::fill_tabs(Data &data)
 			data["collected_at"] = {};
 		}
 	data["tabs"].add({{"label", "All"}, {"url", first_page().with("state", {})}, {"current", !current}, {"count", ""}});
-	if (current == failed_states)
-		data["tabs"].add({{"label", "Retrying or dead"}, {"url", first_page()}, {"current", true}, {"count", ""}});
+	if (wants_failed_)
+		data["tabs"].add({{"label", "Failed"}, {"url", first_page()}, {"current", true}, {"count", ""}});
 	for (std::string state : message_states)
 	{
 		const std::optional<std::int64_t> count = counts[state];
@@ -242,11 +243,11 @@ Search::add_row(Data &rows, const Row &row, Source source)
 }
 
 MessagePage
-Search::read(const Part &part, const OptionalText &after, int max_rows)
+Search::read(const Part &part, const MessageSelection &selection, const OptionalText &after, int max_rows)
 {
 	try
 	{
-		return read_messages(db_, part, selection_, Shape::brief, after, max_rows, examined_per_call);
+		return read_messages(db_, part, selection, Shape::brief, after, max_rows, examined_per_call);
 	}
 	catch (const Error &error)
 	{
@@ -260,13 +261,19 @@ Search::read(const Part &part, const OptionalText &after, int max_rows)
 void
 Search::read_one_queue(Data &data)
 {
-	const std::vector<Part> parts = parts_of(queues_[0], selection_);
+	std::vector<Part> parts = parts_of(queues_[0], selection_);
+	const size_t first_due = parts.size();
+	MessageSelection due = selection_;
 	size_t at = request_.integer("part", 0, 0, 2);
 	OptionalText after = request_.text("after");
 
+	due.states = {"ready", "running"};
+	due.cause = due.cause.value_or(any_cause);
+	if (wants_failed_)
+		std::ranges::copy(parts_of(queues_[0], due), std::back_inserter(parts));
 	while (at < parts.size() && shown_ < page_rows && Time::now() < deadline_)
 	{
-		const MessagePage page = read(parts[at], after, page_rows - shown_);
+		const MessagePage page = read(parts[at], at < first_due ? selection_ : due, after, page_rows - shown_);
 
 		for (const Row &row : page.rows)
 			add_row(data["rows"], row, parts[at].source);
@@ -291,7 +298,7 @@ Search::read_all_queues(Data &data)
 			continue;
 		for (const Part &part : parts_of(queue, selection_))
 		{
-			const MessagePage page = read(part, {}, rows_per_part);
+			const MessagePage page = read(part, selection_, {}, rows_per_part);
 
 			for (const Row &row : page.rows)
 				add_row(data["rows"], row, part.source);
@@ -323,7 +330,7 @@ Search::fill_rows(Data &data)
 	data["shown"] = human_count(shown_);
 	data["stopped_early"] = is_incomplete_ || (!data["next"].empty() && shown_ < page_rows);
 	data["first"] = request_.text("after") || request_.text("part") ? Data(first_page()) : Data();
-	data["wants_failed"] = request_.text("state") == failed_states;
+	data["wants_failed"] = wants_failed_;
 	data["lacks_right"] = lacks_right_;
 	data["no_queues"] = queues_.empty();
 	data["is_filtered"] = is_filtered_;
@@ -351,8 +358,8 @@ Search::fill_actions(Data &data) const
 										{"all", is_filtered_ || states ? OptionalText() : "yes"}});
 	};
 
-	/* the actions take ids or criteria, but not both */
-	if (!queue_ || shown_ == 0 || !selection_.ids.empty())
+	/* the actions take ids or criteria, but not both; failed jobs have those of their causes */
+	if (!queue_ || shown_ == 0 || !selection_.ids.empty() || wants_failed_)
 		return;
 	if (state == "dead")
 		data["retry_all"] = for_all("retry-dead", {});
@@ -360,7 +367,7 @@ Search::fill_actions(Data &data) const
 		data["run_all"] = for_all("run-jobs", state);
 	if (!queues_[0].is_log && (is_filtered_ || state) && std::ranges::all_of(selection_.states, is_unfinished))
 		data["cancel_all"] = for_all("cancel-jobs", state);
-	data["has_actions"] = !data["retry_all"].empty() || !data["cancel_all"].empty();
+	data["has_actions"] = !data["retry_all"].empty() || !data["run_all"].empty() || !data["cancel_all"].empty();
 }
 
 /* The causes know no other filter than the type, and must not count what the list leaves out. */
@@ -373,8 +380,8 @@ Search::fill_causes(Data &cards) const
 	if (db_.is_before_1_3() || !state || request_.text("after") || std::ranges::any_of(filters, narrows))
 		return;
 	if (queue_ && !queues_[0].is_log)
-		for (const char *failed : {"retrying", "dead"})
-			if (selection_.has_state(failed))
+		for (const char *failed : {"retrying", due_states, "dead"})
+			if (wants_failed_ || selection_.has_state(failed))
 				add_cause_card(cards, request_, {*queue_, selection_.type, failed});
 	if (!queue_ && state == "retrying")
 		for (const Row row :
