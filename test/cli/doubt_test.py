@@ -35,6 +35,34 @@ def other_rows():
 
 
 @test
+def totals():
+    """totals are refused with any label or none, and rows that only resemble them are sent"""
+    text = "name,qty,sum\nAnn,1,2\nBob,3,4\n"
+    for rest in ("Total,4,6", ",4,6", "Total EUR,,6", "Gesamtergebnis,,6", "Total,,6\nAverage,,3", ",,0\n" * 42):
+        fails(["line 4", "totals"], "a.csv", text + rest)
+        equal(lines("a.csv", text + rest, "--skip-bad"), [2, 3])
+        equal(len(lines("a.csv", text + rest, "--accept=totals")), 2 + len(rest.splitlines()))
+    contains(notes("a.csv", text + "Total,4,6", "--header-line=1"), "the last row looks like totals")
+    fails(["line 4", "footnote"], "a.csv", text + "Source: our shop,,\n")
+    for rest in ("sum,1,2", "Total Recall,1,2", ",1,2\nCy,1,2\n,3,4", "Max,1,2"):
+        equal(len(lines("a.csv", text + rest)), 2 + len(rest.splitlines()))
+    equal(lines("a.csv", "name,email\n\nAnn Li,a@example.com\n\nBob Wu,\n"), [3, 5])
+
+
+@test
+def false_rows():
+    """later names, wrapped cells and the lines of a damaged table do not become messages"""
+    for rest in ("\nsku,price,\nX,3,\n", "2,Bob,y\nID,Name,Note\n"):
+        fails(["line 34", "another table"], "a.csv", START + "1,Ann,x\n" * 30 + rest)
+    fails(["line 3", "repeats the column's name"], "a.csv", "email\na@example.com\n" * 2)
+    fails(["--header-line 1 or --header-line 2"], "a.csv", "Newsletter\nemail\na@example.com\n")
+    fails(["line 5", "(1 row), but has 2", "psql --csv"], "-", " id | note\n----+-----\n  1 | a  +\n    | b\n(1 row)\n")
+    equal(lines("-", "id|name\n1|Ann\n(1 row)\n" * 2), [2, 5])
+    for name in ("-", "a.txt"):
+        fails(["--input csv"], name, START + "2,B")
+
+
+@test
 def failed_downloads():
     """what a failed download leaves under a table's name is refused"""
     for name in ("a.csv", "a.tsv", "a.xlsx"):
@@ -46,6 +74,14 @@ def failed_downloads():
             fails(parts, name, text)
     fails(["HTML"], "-", "<html>\n<p>Log in</p>\n", "--input=tsv")
     fails(["not a workbook"], "a.xlsx", "404: Not Found")
+    for name in ("a.csv", "a.gz", "-"):
+        fails(["web server's error", "--input lines"], name, "404: Not Found")
+    for name in ("a.xlsx", "a.csv.gz"):
+        fails(["0 bytes"], name, "")
+    fails(["not text"], "-", bytes(4096))
+    fails(["line 2", "zero byte"], "-", b'{"a": 1}\n' + bytes(9))
+    for member in ('"status": "error"', '"status": 403', '"ok": false', '"timed_out": true'):
+        fails(["failed or incomplete", "--root messages"], "-", '{%s, "messages": [{"text": "denied"}]}' % member)
     equal(messages("a.csv", "<DATE>,<OPEN>\n1,2\n"), [{"<DATE>": "1", "<OPEN>": "2"}])
     pages = '{"data": [{"a": 1}]}\n{"error": 503}\n{"data": [{"a": 2}], "error": null}\n'
     fails(["line 2", "error instead", "--skip-bad"], "-", pages, "--root=data")
@@ -62,6 +98,9 @@ def first_id():
         fails(["line 1", "--header-line 0 if"], "a.csv", text)
         for name in ("id", "cus_id", "ID", "stripeCustomerId", "thing"):
             equal(messages("a.csv", f"{name}\n{text}"), [{name: value} for value in values.split()])
+    for text in ("user.email a@example.com b@example.com", "file.path /srv/a /srv/b", "ec2_instance i-0ab1 i-0cd2",
+                 f"md5sum {'a1' * 16} {'b2' * 16}", "FROM,TO DE,FR US,GB", "order_ref order_a1 order_b2"):
+        equal(lines("a.csv", text.replace(" ", "\n")), [2, 3])
     fails(["--header-line 0 if"], "a.csv", "cus_NffrFe2Hib,Ann\ncus_Q8xkLmTac,Bob\n")
     fails(["--header-line 1 or --header-line 3"], "a.csv", "Our customers\n\nname\nAnn\nBob\n")
 
@@ -88,12 +127,19 @@ def stray_quotes():
         equal(lines(name, text, "--accept=multiline-cells"), [2, 5])
     equal(lines("a.tsv", 'id\ttext\n1\t"I came\nand left"\n'), [2])
     equal(lines("a.csv", 'id,address\n1,"Mill Road\nYork, UK"\n'), [2])
+    equal(lines("a.csv", 'name,team,address,n,m\nAnn,x,"Flat 2, Mill Road, Holgate\nYork, Yorkshire, UK",1,2\n'), [2])
 
 
 @test
 def misleading_separators():
     """a table inside a cell does not decide the separator, and aligned columns are not taken for one"""
     equal(lines("a.csv", 'id,text\n1,a\n2,"See:\nid|key|n\n1|a|5\n2|b|6\n3|c|7\n4|d|8"\n'), [2, 3])
+    fails(["--separator semicolon"], "a.csv", "Name;Preis, netto;Notiz\nA;1,50;\nB;2,50;x\nC;3,50;\n")
+    for text in ('"id,name"\n"1,Ann"\n', "id^name\n1^Ann\n"):
+        fails(["one column, or several", "--header-line 1"], "a.csv", text)
+        equal(lines("a.csv", text, "--header-line=1"), [2])
+    fails(["line 1", "single quotes", "--header-line 1"], "a.csv", "'id','name'\n1,'Ann'\n")
+    equal(lines("a.csv", '"Last, First"\n"Li, Bo"\n'), [2])
     text = "id  name\n1   Ann\n2   Bob\n"
     fails(["aligned with spaces", "--separator tab"], "a.csv", text)
     equal(lines("a.csv", text, "--separator=tab"), [2, 3])

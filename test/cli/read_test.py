@@ -88,12 +88,15 @@ def envelopes():
                      {"took": 1, "_shards": {"failed": 0}, "hits": {"total": {"value": 3}, "hits": ROWS}}):
         equal(messages("-", json.dumps(envelope)), ROWS)
     for record in ({"order": 1, "items": ROWS}, {"id": 7, "total": 30, "lineItems": ROWS, "tags": []},
-                   {"to": "ann", "attachments": ROWS}, {"id": 7, "items": []}):
+                   {"to": "ann", "attachments": ROWS}, {"id": 7, "items": []}, {"url": "x", "page": 1, "tags": []}):
         equal(messages("-", json.dumps(record)), [record])
     for doubtful in ({"total": 30, "status": "paid", "items": ROWS}, {"id": 7, "users": ROWS}, {"errors": ROWS},
                      {"id": 7, "page": 1, "items": ROWS}, {"data": ROWS, "errors": [{"code": 1}]},
-                     {"page": 9, "users": []}):
+                     {"page": 9, "users": []}, {"url": "x", "data": ROWS}, {"kind": "x", "limit": 3, "sizes": ROWS}):
         fails(["which are the messages?"], "-", json.dumps(doubtful))
+    page = json.dumps({"url": "x", "has_more": True, "data": ROWS})
+    equal(messages("-", page), ROWS)
+    contains(notes("-", page * 2), "if they are pages, say --root data")
 
 
 @test
@@ -425,7 +428,8 @@ def code_pages():
     for encoding, text in (("macintosh", "Köln"), ("macintosh", "María"), ("macintosh", "don’t"), ("cp850", "Malmö"),
                            ("cp850", "Nestlé"), ("windows-1250", "Dvořák"), ("windows-1250", "Łódź")):
         fails(["line 2", f"--encoding {encoding:13} 0,{text}"], "a.csv", table(",", rows_of(text)).encode(encoding))
-    for encoding, text in (("cp1251", "Иван"), ("cp1254", "Yılmaz"), ("gbk", "北京")):
+    for encoding, text in (("cp1251", "Иван"), ("cp1254", "Yılmaz"), ("gbk", "北京"), ("cp1257", "Rīga"),
+                           ("cp1257", "Bērzs"), ("cp850", "Straße")):
         fails(["line 2", "--encoding"], "a.csv", table(",", rows_of(text)).encode(encoding))
     start = table(",", rows_of("Köln" + ("|" + "x" * 1000) * 600))
     for first, second in (("cp1252", "utf-8"), ("utf-8", "cp1252"), ("cp1252", "macintosh")):
@@ -472,6 +476,8 @@ def foreign():
         archive.addfile(tarfile.TarInfo("a.csv"))
     fails(["tar archive"], "a.tgz", data.getvalue())
     fails(["not text", "--input bytes"], "a.jpg", random.Random(1).randbytes(5000))
+    fails(["lz4 -dc"], "-", b"\x04\x22\x4d\x18" + b"some text\n" * 20)
+    fails(["RTF"], "a.csv", "{\\rtf1\\ansi\nid,name\\\n1,Ann}")
     fails(["XML or HTML"], "a.xls", "<html>\n<table>\n")
 
 

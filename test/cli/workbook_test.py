@@ -130,6 +130,7 @@ def dates():
         (0.395833333333333, "h:mm AM/PM"): "09:30:00", (0, 20): "00:00:00", (1.5, "[h]:mm"): "36:00:00",
         (400, 46): "9600:00:00", (1.5 / 86400, "mm:ss.0"): "00:00:01.500", (59, 14): "1900-02-28",
         (61, 14): "1900-03-01", (2958465, 14): "9999-12-31", '<c t="d"><v>2026-03-04T00:00:00</v></c>': "2026-03-04",
+        (46085.5, "yyyy-mm-ddThh:mm:ss+00:00"): "2026-03-04T12:00:00", (46085, '[=0]"";yyyy-mm-dd'): "2026-03-04",
         (3, '0 "days"'): "3", (3, "[Red]General"): "3", (3, "0.00 USD"): "3", (3, "0\\h"): "3"})
     check_values({(44623, 14): "2026-03-04", (0, 14): "1904-01-01", (-0.5, 46): "-12:00:00"},
                  lambda rows: xlsx(rows, '<workbookPr date1904="1"/>'))
@@ -143,6 +144,9 @@ def values():
         ("1.23456789012E+11", 11): "123456789012", 0.1 + 0.2: "0.3", -1.5e-7: "-0.00000015", 2e18: "2" + "0" * 18,
         (1234.5, '"$"#,##0.00'): "1234.5", (0.12, 9): "0.12", (123, "00000"): "00123", (123456, "0000"): "123456",
         (123, '"ID-"000\\-00'): "ID-001-23", '<c t="b"><v>1</v></c>': "TRUE", '<c t="b"><v>0</v></c>': "FALSE",
+        (612, '0#" "##'): "06 12", (171, '"0"0'): "0171", (171, "\\0General"): "0171", (1.5, "0.##"): "1.5",
+        (1234, "[<=99999]00000;00000-0000"): "01234", (12345678, "[<=99999]00000;00000-0000"): "01234-5678",
+        "<c><f>SUM(A$2:A3)</f><v>1</v></c>": "1", "<c><f>SUM(May!B2:B3)</f><v>1</v></c>": "1",
         "<c><f>1-1</f><v>0</v></c>": "0", '<c t="str"><f>A1</f><v>id</v></c>': "id", '<c t="str"><f/><v/></c>': "",
         '<c t="inlineStr"><is><t> a </t></is></c>': " a ", "#N/A": "#N/A",
         "<r><t>東</t></r> <r><t>京</t></r><rPh><t>トウキョウ</t></rPh>": "東京",
@@ -157,6 +161,8 @@ def open_document():
         typed("date", "2026-03-04T09:30:00", "4.3.26"): "2026-03-04T09:30:00", typed("boolean", "true", "WAHR"): "TRUE",
         typed("float", 123, "00123"): "00123", typed("currency", 1234.5, "1.234,50 €"): "1234.5",
         typed("float", 0, "0,00"): "0", typed("float", 0, "-"): "0", typed("percentage", 0.12, "12%"): "0.12",
+        typed("time", "PT1106049H30M00S", "09:30"): "2026-03-04T09:30:00", typed("float", 1234, "1.234,-"): "1234",
+        typed("time", "PT9600H00M00S", "9600:00"): "9600:00:00", typed("float", 1234567, "012.345-67"): "012.345-67",
         ("", '<o:annotation><x:p>why?</x:p></o:annotation><x:p>a<x:s x:c="2"/><x:a>b</x:a></x:p><x:p>c</x:p>'):
             "a  b\nc"}, lambda rows: ods({"Orders": rows}))
     data = ods({"Orders": [ROWS[0], [1, "twice"], [('t:number-columns-repeated="2"', "<x:p>5</x:p>")]]})
@@ -166,7 +172,7 @@ def open_document():
 
 @test
 def doubtful_cells():
-    """errors, missing results, rounded ids and hidden rows are refused until they are accepted"""
+    """errors, missing results, rounded ids, totals and hidden rows are refused until they are accepted"""
     def in_xlsx(cell):
         return xlsx([*ROWS, [3, cell]], '<calcPr fullCalcOnLoad="1"/>')
 
@@ -182,6 +188,11 @@ def doubtful_cells():
             (in_xlsx((60, 14)), "not a valid date", "cell-errors", "60"),
             (in_xlsx(("1.2345678901234499E+18", 0)), "15 digits", "rounded-numbers", "1234567890123450000"),
             (in_ods(4111111111111110), "15 digits", "rounded-numbers", "4111111111111110"),
+            (in_xlsx(1234567890123456800), "15 digits", "rounded-numbers", "1234567890123456800"),
+            (in_ods(typed("date", "1899-12-30", "30.12.99")), "not a valid date", "cell-errors", "0"),
+            (in_xlsx("<c><f>SUM(B2:B3)</f><v>5</v></c>"), "sums up", "totals", "5"),
+            (in_xlsx("<c><f>SUBTOTAL(109,Orders[name])</f><v>5</v></c>"), "sums up", "totals", "5"),
+            (in_ods(('t:formula="of:=SUBTOTAL(9;[.B2:.B3])"', "<x:p>5</x:p>")), "sums up", "totals", "5"),
             (in_xlsx("hidden"), "filtered", "hidden-rows", "hidden"),
             (in_ods("hidden"), "filtered", "hidden-rows", "hidden")):
         fails(["line 4", cause, f"--accept {accept}"], "-", data)

@@ -59,15 +59,19 @@ separator_of(const std::string &text)
 }
 
 constexpr const char *acceptable =
-	"short-rows, long-rows, multiline-cells, cell-errors, hidden-rows or rounded-numbers";
+	"short-rows, long-rows, multiline-cells, cell-errors, hidden-rows, rounded-numbers or totals";
 
 Accepted
 accepted_by(const Arguments &arguments)
 {
 	static const std::map<std::string_view, bool Accepted::*> members = {
-		{"short-rows", &Accepted::short_rows},			 {"long-rows", &Accepted::long_rows},
-		{"multiline-cells", &Accepted::multiline_cells}, {"cell-errors", &Accepted::cell_errors},
-		{"hidden-rows", &Accepted::hidden_rows},		 {"rounded-numbers", &Accepted::rounded_numbers}};
+		{"short-rows", &Accepted::short_rows},
+		{"long-rows", &Accepted::long_rows},
+		{"multiline-cells", &Accepted::multiline_cells},
+		{"cell-errors", &Accepted::cell_errors},
+		{"hidden-rows", &Accepted::hidden_rows},
+		{"rounded-numbers", &Accepted::rounded_numbers},
+		{"totals", &Accepted::totals}};
 	Accepted accepted;
 
 	for (const std::string &list : arguments.all("accept"))

@@ -30,6 +30,18 @@ looks_generated(std::string_view word)
 	return turns >= 2;
 }
 
+/* Each mark once. */
+std::set<char>
+punctuation_of(std::string_view text)
+{
+	std::set<char> marks;
+
+	for (const char byte : text)
+		if (is_one_of(byte, "_:/\\@"))
+			marks.insert(byte);
+	return marks;
+}
+
 } // namespace
 
 bool
@@ -94,8 +106,8 @@ is_usual_name(std::string_view name)
 		return at < name.size() &&
 			   is_among(
 				   in_lower_case(name.substr(at)),
-				   "account address amount city code country customer date domain email emails file filename hash host hostname id ids key login mail name "
-				   "names number path payload phone price sku slug state status title token type url urls user username uuid value");
+				   "account address amount bucket city class code country customer date domain email emails file filename from hash host hostname id ids key login mail name "
+				   "names number path payload phone price queue ref region sku slug state status title token type uri url urls user username uuid value");
 	};
 
 	return name == "?column?" ||
@@ -129,6 +141,11 @@ is_built_like(std::string_view cell, const Cells &values)
 	const std::string_view prefix = cell.substr(0, cell.find_first_of("_-:") + 1);
 
 	if (values.empty() || cell.empty())
+		return false;
+	/* "user.mail" above addresses, and "md5sum" above hashes */
+	if (is_plain_name(cell) && std::ranges::none_of(values, [&](std::string_view value) {
+			return value.size() < 3 * cell.size() && punctuation_of(value) == punctuation_of(cell);
+		}))
 		return false;
 	if (all([](std::string_view value) {
 			return value.find_first_of("./\\@") < value.size() - 1 && value.find(' ') == std::string_view::npos &&

@@ -34,8 +34,8 @@ constexpr std::string_view other_scripts[] = {"windows-1251", "koi8-u",		  "ibm8
 											  "windows-1255", "windows-1256", "cp932",	"euc-jp",
 											  "gb18030",	  "big5",		  "uhc"};
 
-/* Lower-case letters that both Latin code pages have in the same place: á â ä ç é ë í î ó ô ö ú ü */
-constexpr std::string_view common_letters = "\xe1\xe2\xe4\xe7\xe9\xeb\xed\xee\xf3\xf4\xf6\xfa\xfc";
+/* Lower-case letters that seldom stand for others in the Latin code pages: á â ä ç é ë í ó ô ö ú ü */
+constexpr std::string_view common_letters = "\xe1\xe2\xe4\xe7\xe9\xeb\xed\xf3\xf4\xf6\xfa\xfc";
 
 bool
 is_high(char byte)
@@ -87,6 +87,10 @@ is_plausible_western(std::string_view line, size_t at, bool is_known_language)
 	{
 		/* ð, ý and þ are more often the ğ, ı and ş of Turkish */
 		if ((!is_small_letter(byte) && is_small_letter(previous)) || is_one_of(byte | 0x20, "\xf0\xfd\xfe"))
+			return false;
+		/* ç before a consonant is the ē of Latvian, and á in "Straáe" the ß of DOS */
+		if (!is_known_language &&
+			((byte == 0xe7 && !is_one_of(next, "aeiou")) || (byte == 0xe1 && is_one_of(previous, "ao"))))
 			return false;
 		return is_known_language || (is_one_of(byte | 0x20, common_letters) &&
 									 ((follows_letter && previous < 0x80) || (precedes_letter && next < 0x80)));

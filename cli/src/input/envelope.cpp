@@ -57,6 +57,9 @@ is_envelope_of(const Survey &survey, const std::string &root)
 	const std::string name = last_word_of(root);
 	/* an order has a total, a status and items, too */
 	bool is_evident = is_among(name, result_names) || (survey.others.empty() && survey.arrays.size() == 1);
+	/* a job may have a URL, a limit and data, too */
+	bool may_be_job = false;
+	bool is_page = false;
 
 	for (const std::string &path : survey.others)
 	{
@@ -65,8 +68,10 @@ is_envelope_of(const Survey &survey, const std::string &root)
 		if (!is_envelope_member(word) && !(name == "features" && is_among(word, "type name")))
 			return false;
 		is_evident |= is_among(word, paging_names) || is_among(last_word_of(path), paging_names);
+		may_be_job |= is_among(word, "url kind");
+		is_page |= is_among(word, paging_names) && !is_among(word, "count limit offset page pages skip");
 	}
-	return is_evident && survey.others.size() < Survey::most_others;
+	return is_evident && (is_page || !may_be_job) && survey.others.size() < Survey::most_others;
 }
 
 bool
@@ -94,6 +99,17 @@ is_envelope_member(std::string_view name)
 	return is_among(word_at(name), paging_names) || is_among(word_at(name), metadata_names);
 }
 
+bool
+means_failure(std::string_view path, std::string_view value)
+{
+	const std::string name = last_word_of(path);
+
+	if (name == "status")
+		return ordinal_of(value) >= 400 || is_among(in_lower_case(value.substr(0, 5)), R"("erro "fail false)");
+	return value == "false" ? is_among(name, "ok success")
+							: value == "true" && is_among(name, "timedout incompleteresults");
+}
+
 std::optional<std::string>
 root_of(const Survey &survey)
 {
@@ -110,7 +126,7 @@ root_of(const Survey &survey)
 
 	const Survey::Array &only = *candidates[0];
 
-	if (candidates.size() == 1 && only.objects > 0 && last_word_of(only.path) != "errors" &&
+	if (candidates.size() == 1 && only.objects > 0 && !survey.reports_failure && last_word_of(only.path) != "errors" &&
 		is_envelope_of(survey, only.path))
 		return only.path;
 	return std::nullopt;

@@ -26,6 +26,7 @@ struct Survey
 
 	std::vector<Array> arrays; /* that are empty or have objects */
 	std::vector<std::string> others;
+	bool reports_failure = false;
 	bool is_whole = true;
 };
 
@@ -34,6 +35,9 @@ std::optional<std::string> root_of(const Survey &survey);
 
 /* Such as "next_page" or "status". */
 bool is_envelope_member(std::string_view name);
+
+/* Does this member say that the request has failed, or was answered only in part? The value is JSON. */
+bool means_failure(std::string_view path, std::string_view value);
 
 } // namespace queen::cli
 

@@ -336,7 +336,7 @@ JsonFile::survey(const std::string &path)
 	bool is_other = true;
 
 	if (peek() != '[')
-		step_over_value();
+		survey_.reports_failure |= means_failure(path, step_over_value());
 	else
 	{
 		is_other = false;
@@ -406,7 +406,9 @@ JsonFile::which_root() const
 		hint += fmt::format("--root {} for the {} in \"{}\", ", path,
 							survey_.is_whole ? counted(count, "object") : "objects", path);
 	}
-	return Error(in_.bytes.name + " has an object with other objects in it; which are the messages?",
+	return Error(fmt::format("{} has an object {}; which are the messages?", in_.bytes.name,
+							 survey_.reports_failure ? "that reports a failed or incomplete request"
+													 : "with other objects in it"),
 				 "Say " + hint + "or --root . if the whole object is one message.");
 }
 
@@ -432,11 +434,15 @@ JsonFile::find_root()
 		survey("");
 		is_wrapped = !survey_.arrays.empty() && is_alone();
 	});
-	if (!is_wrapped && survey_.is_whole)
-		return "";
 
 	const std::optional<std::string> root = root_of(survey_);
 
+	if (!is_wrapped && survey_.is_whole)
+	{
+		if (root && !root->empty() && !survey_.others.empty())
+			reading_.notes.push_back("each object is one message; if they are pages, say --root " + *root);
+		return "";
+	}
 	if (!root)
 		throw which_root();
 	if (!root->empty())
@@ -469,6 +475,8 @@ JsonFile::message()
 		error = in_.error_at(message_.line, "invalid JSON: the line ends before its object does");
 	else if (extent.fault != nullptr)
 		error = fault_at(extent.end, message_.line, extent.fault);
+	else if (byte(0) == 0)
+		error = in_.error_at(message_.line, "invalid JSON: a zero byte", "Is the file complete?");
 	else if (!is_wanted)
 		error = in_.error_at(message_.line, "expected a JSON object, but found " + excerpt(in_.window()),
 							 "For messages that are not objects, say --input json (the elements of an array) or "

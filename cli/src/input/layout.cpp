@@ -107,10 +107,13 @@ usual_cells(Rows rows)
 	return std::ranges::max_element(counts, {}, [](const auto &entry) { return entry.second; })->first;
 }
 
+/* Rows whose last cells are empty count too, if they have as many as the first row. */
 size_t
 count_of_width(Rows rows, size_t width)
 {
-	return std::count_if(rows.begin(), rows.end(), [&](const SampleRow &row) { return row.width == width; });
+	return std::ranges::count_if(rows, [&](const SampleRow &row) {
+		return row.width == width || (rows[0].width > 1 && row.cells.size() == rows[0].cells.size());
+	});
 }
 
 Rows
@@ -279,7 +282,9 @@ find_names(const Reading &reading, Rows rows, Dialect dialect)
 	if (first == 1 && is_name_above(reading, rows, dialect.separator))
 		return rows[0];
 	/* above a single column, a title has as many cells as the name */
-	if (row.filled == 1 && rows.size() > 2 && rows[1].line > row.line + 1 && has_usual_name(rows[1]) &&
+	if (row.filled == 1 && rows.size() > 2 && has_usual_name(rows[1]) &&
+		(rows[1].line > row.line + 1 ||
+		 (width == row.width && !has_usual_name(row) && std::ranges::any_of(rows[2].cells, is_address_or_id))) &&
 		!has_field(row, reading.options))
 	{
 		if (!has_field(rows[1], reading.options))
@@ -336,7 +341,15 @@ check_below_names(const Reading &reading, Rows rows)
 	const SampleRow &row = rows[1];
 	const Rows below = rows_below(rows, 1);
 	const size_t width = usual_width(rows);
+	const auto has_apostrophes = [](std::string_view cell) {
+		return trimmed(cell).starts_with('\'') && trimmed(cell).ends_with('\'');
+	};
 
+	if (reading.options.has_quotes && std::ranges::all_of(names.cells, has_apostrophes))
+		throw reading.in.error_at(
+			names.line, "the cells are in single quotes: " + listed(names.cells, 5),
+			fmt::format("Save the table with double quotes, or say --header-line {} to send these as part of the text.",
+						names.line));
 	/* R leaves out the first name, so that all others would go to the wrong cells */
 	if (names.cells.size() < width && !reading.options.accepted.long_rows)
 		throw reading.in.error_at(
@@ -353,6 +366,26 @@ check_below_names(const Reading &reading, Rows rows)
 						names.line, row.line, names.line));
 }
 
+/* The separator is unusual, or a spreadsheet has opened a CSV file with the wrong one and saved it. */
+void
+check_for_joined_cells(const Reading &reading, Rows rows)
+{
+	const std::string &name = rows[0].cells[0];
+	const size_t at = name.find_first_of(",;\t|^~\x01\x1f");
+	const auto is_joined = [&](const SampleRow &row) {
+		return row.width == 1 && std::ranges::count(row.cells[0], name[at]) >= std::ranges::count(name, name[at]);
+	};
+
+	if (reading.options.separator == 0 && at != std::string::npos && at + 1 < name.size() && name[at + 1] != ' ' &&
+		is_plain_name(name.substr(0, at)) && !has_field(rows[0], reading.options) &&
+		std::ranges::all_of(rows, is_joined))
+		throw reading.in.error_at(rows[0].line, "is this one column, or several: " + excerpt(name) + "?",
+								  fmt::format("Say --header-line {} if it is one. Otherwise {}.", rows[0].line,
+											  name_of_separator(name[at]) != nullptr
+												  ? "split it with a spreadsheet's \"Text to Columns\""
+												  : "name the character between them with --separator"));
+}
+
 bool
 is_regular(Rows rows)
 {
@@ -361,13 +394,7 @@ is_regular(Rows rows)
 	if (width < 2)
 		return false;
 	rows = rows.subspan(first_full_row(rows));
-
-	/* empty cells at the end of a row count here */
-	const size_t alike = std::count_if(rows.begin(), rows.end(), [&](const SampleRow &row) {
-		return row.width == width || row.cells.size() == rows[0].cells.size();
-	});
-
-	return 5 * alike >= 4 * rows.size();
+	return 5 * count_of_width(rows, width) >= 4 * rows.size();
 }
 
 /* Can this be nothing but a table, although the file's name does not say so? */
@@ -396,6 +423,14 @@ may_be_table(const Reading &reading, Rows rows, char separator)
 		   (reading.in.bytes.size < 0 || reading.in.bytes.name == "standard input" ||
 			is_over_only_numbers(rows[first], below) ||
 			(separator == '\t' && !below.empty() && !is_like_data(rows[first], below)));
+}
+
+/* Uneven rows below such names are a damaged table rather than lines of text. */
+bool
+begins_with_names(Rows rows)
+{
+	return rows.size() > 1 && rows[0].filled > 1 && std::ranges::all_of(rows[0].cells, is_plain_name) &&
+		   has_usual_name(rows[0]) && !is_like_data(rows[0], rows_below(rows, 0));
 }
 
 /* As psql prints it: the name between spaces, and dashes below. */
@@ -465,6 +500,7 @@ find_separator(const Reading &reading, const Sample &sample)
 		const size_t width = usual_width(rows);
 		const bool is_named = begins_with_field(rows, options);
 
+		is_in_doubt |= begins_with_names(rows);
 		if (width < 2)
 			continue;
 		if (has_tabs && separator == '\t')
@@ -473,10 +509,11 @@ find_separator(const Reading &reading, const Sample &sample)
 		if (!is_table && !is_named && !is_plain_table(rows, separator))
 			continue;
 
-		const auto last_whole = std::find_if(rows.rbegin(), rows.rend(), [](const auto &row) { return row.width < 2; });
+		const auto is_whole = [](const SampleRow &row) { return row.cells.size() < 2; };
+		const auto last_whole = std::find_if(rows.rbegin(), rows.rend(), is_whole);
 		const decltype(best_score) score = {rows.size() > 2 && count_of_width(rows, width) == rows.size(),
-											rows.size() - count_of_width(rows, 1), count_of_width(rows, width),
-											last_whole - rows.rbegin(), is_named};
+											rows.size() - std::ranges::count_if(rows, is_whole),
+											count_of_width(rows, width), last_whole - rows.rbegin(), is_named};
 
 		if (score > best_score)
 			best.clear();
@@ -538,7 +575,10 @@ layout_of(const Reading &reading, Rows rows, Dialect dialect, const SampleRow *n
 	const Rows table(std::ranges::lower_bound(rows, names->line, {}, &SampleRow::line), rows.end());
 
 	if (!reading.options.header_line && table.size() > 1)
+	{
 		check_below_names(reading, table);
+		check_for_joined_cells(reading, table);
+	}
 	return {dialect,
 			names->line,
 			true,

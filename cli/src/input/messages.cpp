@@ -78,7 +78,7 @@ is_binary(std::string_view text)
 		return (byte > 0 && byte < '\a') || (byte > '\r' && byte < '\x1a');
 	});
 
-	return 50 * controls > text.size();
+	return 50 * controls > text.size() || text.find_first_not_of('\0') == std::string_view::npos;
 }
 
 /* Not every tag counts: columns can be called <DATE>, and a log's lines can begin with <info>. */
@@ -90,6 +90,18 @@ is_markup(const Sample &sample)
 	return start.starts_with("<!--") || start.starts_with("<error><") ||
 		   (start.starts_with('<') && is_among(start.substr(1, start.find_first_of(" />") - 1),
 											   "?xml !doctype html head body meta script table br h1"));
+}
+
+/* Such as "404: Not Found" */
+bool
+is_http_error(const Sample &sample)
+{
+	std::string words = in_lower_case(sample.lines[0].substr(0, 100));
+
+	std::erase_if(words, [](char byte) { return is_one_of(byte, "0123456789:.- "); });
+	return sample.lines.size() <= 3 && !is_among(sample.extension, ".txt .log") &&
+		   is_among(words, "accessdenied badgateway badrequest forbidden gatewaytimeout internalservererror notfound "
+						   "pagenotfound serviceunavailable toomanyrequests unauthorized");
 }
 
 bool
@@ -108,6 +120,9 @@ check_for_text(const Reading &reading, const Sample &sample)
 	/* a table may have control characters, even as its separator */
 	if (reading.options.separator == 0 && is_binary(sample.text) && !is_utf8(sample.text))
 		throw Error(reading.in.bytes.name + " is not text", as_bytes_hint);
+	if (!reading.options.header_line && !is_named_as_workbook(sample) && is_http_error(sample))
+		throw reading.in.error_at(1, "this looks like a web server's error: " + excerpt(sample.lines[0]),
+								  as_bytes_hint);
 	if (is_markup(sample))
 		throw reading.in.error_at(reading.in.line(sample.text.find('<')),
 								  "this is XML or HTML: " + excerpt(trimmed(sample.lines[0])), as_bytes_hint);
@@ -164,6 +179,11 @@ read_messages(Reading &reading)
 	if (options.kind == InputKind::workbook || options.sheet)
 		throw Error(in.bytes.name + " is not a workbook",
 					fmt::format("Leave out {} to have its format recognized.", options.sheet ? "--sheet" : "--input"));
+	/* even without rows, these formats have some bytes */
+	if (in.bytes.size == 0 && (is_named_as_workbook(sample) ||
+							   is_among(in.bytes.name.substr(in.bytes.name.rfind('.') + 1), "gz bz2 xz zst zip")))
+		throw Error(in.bytes.name + " is truncated: it has 0 bytes",
+					"Check that the file was written or copied to its end.");
 	reading.kind = "empty";
 	if (sample.lines.empty())
 		return;

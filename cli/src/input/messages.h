@@ -53,6 +53,7 @@ struct Accepted
 	bool multiline_cells = false;
 	bool cell_errors = false;
 	bool hidden_rows = false;
+	bool totals = false;
 	bool rounded_numbers = false;
 };
 

@@ -97,6 +97,9 @@ TableFile::looks_like_row(std::string_view line, bool is_first)
 		begins_with_number_ = has_number;
 	return has_number == begins_with_number_ &&
 		   static_cast<size_t>(std::ranges::count(line, separator)) + 1 == table_.width() &&
+		   /* an address or a sentence has a space after its comma */
+		   (layout_.dialect.is_spaced || separator == '\t' ||
+			line.find(std::string{separator, ' '}) == std::string_view::npos) &&
 		   /* a writer that quotes neighboring cells means its quotes */
 		   line.find(std::string{'"', separator, '"'}) == std::string_view::npos;
 }

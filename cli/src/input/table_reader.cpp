@@ -4,8 +4,10 @@
 #include "input/table_reader.h"
 
 #include <fmt/format.h>
+#include <strings.h>
 
 #include <algorithm>
+#include <map>
 #include <set>
 #include <utility>
 
@@ -19,7 +21,7 @@ namespace queen::cli
 namespace
 {
 
-constexpr size_t most_footers = 20;
+constexpr size_t largest_footers = 4 << 20;
 
 /* Excel saves the id 123456789012 as 1.23457E+11, and its neighbors too. */
 bool
@@ -27,6 +29,16 @@ is_shortened_id(std::string_view cell)
 {
 	return cell.size() >= 7 && cell.size() <= 11 && cell.substr(cell.size() - 4, 2) == "E+" &&
 		   is_one_of(cell[1], ".,") && is_number(cell);
+}
+
+bool
+is_word_for_totals(std::string_view word)
+{
+	static const std::set<std::string> words = {
+		"total",		  "totals", "grand total", "subtotal", "sum",  "summe", "gesamt", "gesamtsumme", "ergebnis",
+		"gesamtergebnis", "totale", "totaal",	   "razem",	   "Итог", "Итого", "合计",	  "合計",		 "集計"};
+
+	return word.size() <= 15 && words.contains(in_lower_case(word.substr(0, word.size() - word.ends_with(':'))));
 }
 
 } // namespace
@@ -63,6 +75,7 @@ TableReader::name_columns(const Cells &cells)
 {
 	std::set<std::string> given;
 	std::set<std::string> used;
+	std::map<std::string, int> next_numbers;
 
 	for (const std::string_view cell : cells)
 	{
@@ -75,9 +88,10 @@ TableReader::name_columns(const Cells &cells)
 	{
 		const bool is_given = !column.name.empty();
 		const std::string base = is_given ? column.name : fmt::format("column {}", reading_.names.size() + 1);
+		int &again = next_numbers.try_emplace(base, 2).first->second;
 
 		column.name = base;
-		for (int again = 2; used.contains(column.name) || ((!is_given || again > 2) && given.contains(column.name));)
+		while (used.contains(column.name) || ((!is_given || column.name != base) && given.contains(column.name)))
 			column.name = fmt::format("{} ({})", base, again++);
 		used.insert(column.name);
 		reading_.names.push_back(column.name);
@@ -135,29 +149,81 @@ TableReader::repeats_the_names(const Cells &cells) const
 		   std::all_of(cells.begin() + std::ssize(columns_), cells.end(), is_blank);
 }
 
-/* Joined files may have their columns in different orders. */
+/* Joined files may order or spell their columns differently, and a sheet may have one table below another. */
 bool
-TableReader::reorders_the_names(const Cells &cells) const
+TableReader::begins_another_table(const Cells &cells, bool follows_gap) const
 {
-	const auto has_cell = [&](const Column &column) { return std::ranges::find(cells, column.cell) != cells.end(); };
+	const auto has_cell = [&](const Column &column) {
+		return std::ranges::any_of(cells, [&](std::string_view cell) {
+			return cell.size() == column.cell.size() &&
+				   (cell.empty() || strncasecmp(cell.data(), column.cell.c_str(), cell.size()) == 0);
+		});
+	};
+	const auto is_usual_word = [](std::string_view cell) {
+		return cell.find(' ') == std::string_view::npos && is_usual_name(cell);
+	};
 
-	return columns_.size() > 1 && std::ranges::all_of(columns_, has_cell);
+	if (columns_.size() > 1 && std::ranges::all_of(columns_, has_cell))
+		return true;
+
+	const auto names = follows_gap ? std::ranges::count_if(cells, is_plain_name) : 0;
+
+	return names > 1 && names + std::ranges::count_if(cells, is_blank) == std::ssize(cells) &&
+		   2 * std::ranges::count_if(cells, is_usual_word) >= names;
 }
 
-/* Totals begin with such a word and have gaps, or no room for any. A footnote is a phrase that stands apart. */
+bool
+TableReader::looks_like_totals(const Cells &cells) const
+{
+	const auto first = std::ranges::find_if_not(cells, is_blank);
+	const std::string_view label = trimmed(*first);
+	const auto has_gaps = [&] { return std::ranges::find(cells, "") != cells.end(); };
+	const auto has_only_numbers = [&] {
+		return std::all_of(first + 1, cells.end(),
+						   [](std::string_view cell) { return is_blank(cell) || is_number(cell); });
+	};
+
+	/* in lower case, "sum" may be what a job is to do with its numbers */
+	if (is_word_for_totals(label))
+		return cells.size() == 2 || has_gaps() || (label != "sum" && has_only_numbers());
+	if (const size_t space = label.find(' ');
+		space != std::string_view::npos && is_word_for_totals(label.substr(0, space)))
+		return has_gaps() && has_only_numbers();
+	if (!footers_.empty() && is_among(in_lower_case(label), "average mean count min max tax vat"))
+		return has_only_numbers();
+	/* without a label, they lack a cell that all other rows have; so do formulas that were filled down too far */
+	return first - cells.begin() > most_leading_blanks_ && rows_ > 1 && is_number(label) && has_only_numbers() &&
+		   (!reading_.options.is_in_a_hurry || in_.bytes.size >= 0);
+}
+
+/* A footnote is a phrase that stands apart, or says what it is. */
 const char *
 TableReader::kind_of_footer(const Cells &cells, bool follows_gap) const
 {
-	static const std::set<std::string> words = {"total", "totals", "total:", "grand total", "sum", "summe", "gesamt"};
 	const auto first = std::ranges::find_if_not(cells, is_blank);
 
-	if (cells.size() > 1 && first->size() <= 12 && (cells.size() == 2 || std::ranges::find(cells, "") != cells.end()) &&
-		words.contains(in_lower_case(trimmed(*first))))
+	if (cells.size() > 1 && !reading_.options.accepted.totals && looks_like_totals(cells))
 		return "totals";
-	if ((follows_gap || !footers_.empty()) && columns_.size() > 1 && first + 1 - cells.begin() < std::ssize(columns_) &&
-		trimmed(*first).find(' ') != std::string_view::npos && std::all_of(first + 1, cells.end(), is_blank))
-		return "a footnote";
-	return nullptr;
+	if (first + 1 - cells.begin() >= std::ssize(columns_) || !std::all_of(first + 1, cells.end(), is_blank))
+		return nullptr;
+
+	const std::string_view text = trimmed(*first);
+	const std::string_view word = text.substr(0, text.find(' '));
+
+	return word != text &&
+				   (follows_gap || !footers_.empty() || is_among(word, "Source: Sources: Note: Notes: Quelle: *"))
+			   ? "a footnote"
+			   : nullptr;
+}
+
+/* psql prints a cell with line breaks as if it were several rows. */
+void
+TableReader::check_row_count(std::int64_t line, std::string_view count)
+{
+	if (const std::int64_t rows = std::exchange(rows_, 0);
+		rows > std::strtoll(std::string(count.substr(1)).c_str(), nullptr, 10))
+		throw in_.error_at(line, fmt::format("the table ends with {}, but has {}", count, rows),
+						   "A cell may have line breaks, which \"psql --csv\" would quote. " + to_send_all());
 }
 
 void
@@ -207,6 +273,8 @@ TableReader::take_row(std::int64_t line, const Cells &cells)
 {
 	if (const std::optional<Error> fault = check_width(line, cells))
 		return reading_.refuse(*fault);
+	rows_++;
+	most_leading_blanks_ = std::max(most_leading_blanks_, std::ranges::find_if_not(cells, is_blank) - cells.begin());
 	for (size_t i = 0; i < field_columns_.size(); i++)
 	{
 		const size_t column = field_columns_[i];
@@ -249,6 +317,7 @@ TableReader::take_row(std::int64_t line, const Cells &cells)
 void
 TableReader::take_footers()
 {
+	footers_size_ = 0;
 	for (const Footer &footer : std::exchange(footers_, {}))
 		take_row(footer.line, {footer.cells.begin(), footer.cells.end()});
 }
@@ -261,21 +330,34 @@ TableReader::add(std::int64_t line, std::int64_t last_line, const Cells &cells)
 		(!awaits_names() && cells.size() == 1 && (cells[0] == "```" || cells[0] == "\x1a")))
 		return;
 
-	const bool follows_gap = line > std::exchange(last_line_, last_line) + 1;
+	const bool is_adjacent = line <= std::exchange(last_line_, last_line) + 1;
+	const bool follows_gap = !is_adjacent && has_adjacent_rows_;
 	const bool is_wary = !reading_.options.header_line && !layout_.dialect.has_escapes;
 
 	if (awaits_names())
 		return name_columns(cells);
+	has_adjacent_rows_ |= is_adjacent;
+	if (is_wary && is_row_count(cells))
+		check_row_count(line, cells[0]);
 	if (repeats_the_names(cells))
 		return repeated_.add(line);
 	if (((columns_.size() > 1 || (layout_.dialect.is_aligned && drawn_.count == 0)) && is_rule(cells)) ||
 		is_row_count(cells))
 		return drawn_.add(line);
-	if (is_wary && reorders_the_names(cells))
+	if (is_wary && begins_another_table(cells, follows_gap))
 		throw in_.error_at(line, "another table begins here, whose columns differ",
 						   "Send each table by itself. " + to_send_all());
-	if (const char *what = is_wary && footers_.size() < most_footers ? kind_of_footer(cells, follows_gap) : nullptr)
+	if (is_wary && columns_.size() == 1 && cells[0] == columns_[0].cell && is_usual_name(cells[0]))
+		return refuse(in_.error_at(line, "this row repeats the column's name, as in joined files",
+								   to_send_all() + " Say --skip-bad to leave it out."));
+	if (const char *what = is_wary && footers_size_ < largest_footers ? kind_of_footer(cells, follows_gap) : nullptr)
+	{
+		for (const std::string_view cell : cells)
+			footers_size_ += sizeof(std::string) + cell.size();
 		return footers_.push_back({line, {cells.begin(), cells.end()}, what});
+	}
+	if (reading_.options.header_line)
+		ends_with_footer_ = layout_.has_names && kind_of_footer(cells, follows_gap) != nullptr;
 	take_footers();
 	take_row(line, cells);
 }
@@ -290,12 +372,22 @@ TableReader::refuse(const Error &fault)
 }
 
 void
-TableReader::finish()
+TableReader::refuse_footers()
 {
-	for (const Footer &footer : footers_)
+	footers_size_ = 0;
+	for (const Footer &footer : std::exchange(footers_, {}))
 		reading_.refuse(in_.error_at(footer.line,
 									 fmt::format("this row at the end looks like {}, not like a message", footer.what),
 									 to_send_all() + " Say --skip-bad to leave it out."));
+}
+
+void
+TableReader::finish()
+{
+	refuse_footers();
+	if (ends_with_footer_)
+		reading_.notes.emplace_back(
+			"the last row looks like totals or a footnote, but with --header-line it is a message");
 	for (const Oddity &oddity : {short_, long_, repeated_, drawn_})
 		if (oddity.count > 0)
 			reading_.notes.push_back(

@@ -18,6 +18,9 @@ class TableReader
 	void add(std::int64_t line, std::int64_t last_line, const Cells &cells);
 	void refuse(const Error &fault);
 
+	/* For rows that look like totals or footnotes, once it is clear that no message follows. */
+	void refuse_footers();
+
 	void finish();
 
 	bool awaits_names() const;
@@ -52,7 +55,9 @@ class TableReader
 	void name_columns(const Cells &cells);
 	size_t column_of(const Field &field) const;
 	bool repeats_the_names(const Cells &cells) const;
-	bool reorders_the_names(const Cells &cells) const;
+	bool begins_another_table(const Cells &cells, bool follows_gap) const;
+	bool looks_like_totals(const Cells &cells) const;
+	void check_row_count(std::int64_t line, std::string_view count);
 	const char *kind_of_footer(const Cells &cells, bool follows_gap) const;
 	void take_footers();
 	std::optional<Error> check_width(std::int64_t line, const Cells &cells);
@@ -68,7 +73,12 @@ class TableReader
 	size_t header_cells_ = 0; /* with the empty ones at the end */
 	std::vector<size_t> field_columns_;
 	std::int64_t last_line_ = 0;
+	std::int64_t rows_ = 0; /* since the last line that counted them */
+	std::ptrdiff_t most_leading_blanks_ = 0;
+	bool has_adjacent_rows_ = false; /* blank lines mean nothing if each row follows one */
 	std::vector<Footer> footers_;
+	size_t footers_size_ = 0;
+	bool ends_with_footer_ = false;
 	Oddity short_ = {"with fewer cells than there are columns"};
 	Oddity long_ = {"with more cells than there are columns; the rest is called \"column N\""};
 	Oddity repeated_ = {"with the column names once more; left out"};

@@ -37,11 +37,11 @@ seconds_of(std::string_view duration)
 	return duration.empty() && seconds < 1e12 ? std::optional(sign * seconds) : std::nullopt;
 }
 
-/* As 00123 and ID-001-23 do for 123. */
+/* As 00123 and 0.001-23 do for 123. */
 bool
 shows_padded(std::string shown, std::string_view number)
 {
-	if (shown.find_first_of(".,/") != std::string::npos)
+	if (shown.find_first_of(".,/") != std::string::npos && shown.rfind('-') > shown.find_last_of(digits))
 		return false;
 	std::erase_if(shown, [](char byte) { return !is_one_of(byte, digits); });
 	return shown.ends_with(number) && shown.find_first_not_of('0') >= shown.size() - number.size();
@@ -75,6 +75,9 @@ OdsCell::finish() const
 		const bool shows_time = shown.find(':') != std::string::npos;
 		const bool is_midnight = value.size() == 10 || value.ends_with("T00:00:00");
 
+		/* day 0, as from a formula that refers to an empty cell */
+		if (is_midnight && value.starts_with("1899-12-30"))
+			return {"0", CellFlaw::no_date};
 		return {is_midnight ? value.substr(0, 10) + (shows_time ? "T00:00:00" : "") : value};
 	}
 	if (type == "string")
@@ -84,8 +87,10 @@ OdsCell::finish() const
 
 	if (!number)
 		return {value, CellFlaw::error};
+	/* a timestamp that shows only its time of day is stored as a duration since day 0 */
 	if (type == "time")
-		return {time_text(*number)};
+		return {date_text(*number / 86400, {.has_time = true, .is_duration = shown.find(':') > 2}, false)
+					.value_or(time_text(*number))};
 
 	const std::string text = number_text(value, *number, {});
 	const size_t first_digit = shown.find_first_of(digits);
@@ -147,6 +152,7 @@ OdsPass::begin_cell(const XmlElement &element)
 	cell.type = element["value-type"];
 	cell.value = element[is_among(cell.type, "string boolean date time") ? cell.type + "-value" : "value"];
 	cell.has_formula = !element["formula"].empty();
+	row_.has_totals |= sums_its_column(element["formula"], column_);
 	cell_repeats_ = count_in(element["number-columns-repeated"]);
 }
 

@@ -15,6 +15,7 @@ SheetRow::begin(std::int64_t row_number, bool hidden)
 {
 	number = row_number;
 	is_hidden = hidden;
+	has_totals = false;
 	cells.clear();
 	size_ = 0;
 }

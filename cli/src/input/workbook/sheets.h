@@ -46,6 +46,7 @@ class SheetRow
 
 	std::int64_t number = 0;
 	bool is_hidden = false;
+	bool has_totals = false;
 	std::vector<SheetCell> cells; /* up to the last that is not empty */
 
   private:

@@ -54,10 +54,9 @@ masked(std::string number, std::string mask)
 	return std::string(trimmed(mask.insert(first, number)));
 }
 
-} // namespace
-
+/* Consumes the code up to its next semicolon. */
 NumberFormat
-NumberFormat::parse(std::string_view code)
+take_section(std::string_view &code)
 {
 	NumberFormat format;
 	std::string symbols;
@@ -69,7 +68,6 @@ NumberFormat::parse(std::string_view code)
 	};
 	const auto has_any = [&](const char *wanted) { return symbols.find_first_of(wanted) != std::string::npos; };
 
-	/* the first section is for positive numbers */
 	while (!code.empty() && code[0] != ';')
 	{
 		const char next = take(1)[0];
@@ -84,6 +82,9 @@ NumberFormat::parse(std::string_view code)
 			const std::string inside = in_lower_case(take(code.find(']')));
 
 			format.is_duration |= !inside.empty() && inside.find_first_not_of("hms") == std::string::npos;
+			if (const auto bound = parse_number(inside.substr(inside.find_last_of("<=") + 1));
+				bound && is_one_of(inside[0], "<="))
+				format.limit = inside.find('=') != std::string::npos ? *bound : *bound - 1;
 			take(1);
 		}
 		else if (next == '\\')
@@ -92,20 +93,46 @@ NumberFormat::parse(std::string_view code)
 			take(1);
 		else
 		{
-			symbols += next;
-			format.mask += next == '0' ? '\0' : next;
+			const bool is_general = next == 'G' && code.starts_with("eneral");
+			const bool is_digit = next == '0' || is_general ||
+								  (next == '#' && (symbols.starts_with('0') || format.mask.starts_with('0')));
+
+			take(is_general ? 6 : 0);
+			symbols += is_digit ? '0' : next;
+			format.mask += is_digit ? '\0' : next;
 		}
 	}
 	symbols = in_lower_case(symbols);
 
-	/* some writers leave a unit unquoted, as in "0.00 USD"; a time has zeros only after its seconds */
+	/* some writers leave a unit unquoted, as in "0.00 USD", or the zeros of a time, as in "hh:mm+00:00" */
 	const bool is_amount = symbols.starts_with("general") || symbols.starts_with("standard") || has_any("#?") ||
-						   (has_any("0") && symbols.find("s.0") == std::string::npos);
+						   (has_any("0") && !has_any(":") && symbols.find("s.0") == std::string::npos);
 
 	format.has_time = format.is_duration || (!is_amount && has_any("hs"));
 	format.has_date = !format.is_duration && !is_amount && (has_any("yd") || (has_any("m") && !format.has_time));
-	if (std::ranges::count(symbols, '0') < 2 || symbols.find_first_not_of("0-+() ") != std::string::npos)
+	if (std::ranges::count(symbols, '0') < (format.mask.starts_with('0') ? 1 : 2) ||
+		symbols.find_first_not_of("0-+() ") != std::string::npos)
 		format.mask.clear();
+	return format;
+}
+
+} // namespace
+
+/* The first section is for positive numbers, unless it has a condition. */
+NumberFormat
+NumberFormat::parse(std::string_view code)
+{
+	NumberFormat format = take_section(code);
+
+	if (!format.limit || code.empty())
+		return format;
+	code.remove_prefix(1);
+
+	NumberFormat above = take_section(code);
+
+	if (above.has_date || above.has_time)
+		return above;
+	format.mask_above_limit = above.mask;
 	return format;
 }
 
@@ -134,8 +161,9 @@ std::string
 number_text(std::string_view stored, double value, const NumberFormat &format)
 {
 	std::string text = is_all_digits(stored.substr(value < 0 ? 1 : 0)) ? std::string(stored) : decimal_text(value);
+	const std::string &mask = format.limit && value > *format.limit ? format.mask_above_limit : format.mask;
 
-	return !format.mask.empty() && is_all_digits(text) ? masked(text, format.mask) : text;
+	return !mask.empty() && is_all_digits(text) ? masked(text, mask) : text;
 }
 
 bool
@@ -146,8 +174,36 @@ has_lost_digits(std::string_view stored, double value)
 
 	const size_t significant = number_text(stored, value, {}).find_last_not_of('0') + (value < 0 ? 0 : 1);
 
-	/* with few digits, it is a round number */
-	return significant > 6 && significant <= 15;
+	/* with few digits, it is a round number; libraries write up to 17 of a double, which is exact only below 2^53 */
+	return significant > 6 && significant <= (std::abs(value) < 0x1p53 ? 15U : 17U);
+}
+
+std::string
+column_letters(size_t column)
+{
+	std::string letters;
+
+	for (column++; column > 0; column = (column - 1) / 26)
+		letters.insert(0, 1, static_cast<char>('A' + (column - 1) % 26));
+	return letters;
+}
+
+bool
+sums_its_column(std::string_view formula, size_t column)
+{
+	formula.remove_prefix(formula.starts_with("of:=") ? 4 : 0);
+	if ((!formula.starts_with("SUM(") && !formula.starts_with("SUBTOTAL(")) || formula.find(')') + 1 != formula.size())
+		return false;
+
+	const std::string letters = column_letters(column);
+	std::string range(formula.substr(formula.find_last_of("(,;") + 1));
+
+	/* the total row of an Excel table names the column */
+	if (formula.starts_with("SUBTOTAL(1") && range.ends_with("])") && range.find_first_of(":@") == std::string::npos &&
+		formula.find('#') == std::string_view::npos)
+		return true;
+	std::erase_if(range, [](char byte) { return is_one_of(byte, "0123456789$[.]) "); });
+	return range == letters + ":" + letters;
 }
 
 std::string

@@ -21,6 +21,10 @@ struct NumberFormat
 	bool has_time = false;
 	bool is_duration = false;
 	std::string mask; /* for leading zeros: literal text, with a zero byte for each digit */
+
+	/* As in [<=99999]00000;00000-0000 */
+	std::optional<double> limit = {};
+	std::string mask_above_limit = {};
 };
 
 /* Nothing unless the whole text is a finite number. */
@@ -31,6 +35,12 @@ std::string number_text(std::string_view stored, double value, const NumberForma
 
 /* Does the number look like a long id of which a spreadsheet has kept only the first 15 digits? */
 bool has_lost_digits(std::string_view stored, double value);
+
+/* Does the formula sum up the column in which it stands? Columns count from 0. */
+bool sums_its_column(std::string_view formula, size_t column);
+
+/* Such as AB */
+std::string column_letters(size_t column);
 
 /* In ISO 8601. Nothing if the calendar has no such day. */
 std::optional<std::string> date_text(double days, const NumberFormat &format, bool counts_from_1904);

@@ -11,6 +11,7 @@
 #include "input/table_reader.h"
 #include "input/words.h"
 #include "input/workbook/sheets.h"
+#include "input/workbook/values.h"
 
 namespace queen::cli
 {
@@ -80,24 +81,14 @@ choose_sheet(Reading &reading, const std::vector<Sheet> &sheets)
 	return visible.empty() ? 0 : visible[0];
 }
 
-/* Such as AB12. */
-std::string
-reference_to(const SheetRow &row, size_t column)
-{
-	std::string reference = std::to_string(row.number);
-
-	for (column++; column > 0; column = (column - 1) / 26)
-		reference.insert(0, 1, static_cast<char>('A' + (column - 1) % 26));
-	return reference;
-}
-
 std::optional<Error>
 fault_of(const Reading &reading, const SheetRow &row, size_t column)
 {
 	const Accepted &accepted = reading.options.accepted;
 	const SheetCell &cell = row.cells[column];
 	const auto error = [&](const std::string &what, const char *hint) {
-		return reading.in.error_at(row.number, "cell " + reference_to(row, column) + " " + what, hint);
+		return reading.in.error_at(row.number, fmt::format("cell {}{} {}", column_letters(column), row.number, what),
+								   hint);
 	};
 
 	if (cell.text.find('\0') != std::string::npos)
@@ -163,6 +154,12 @@ read_sheet(Reading &reading, const Workbook &workbook, size_t sheet)
 			fault =
 				reading.in.error_at(row.number, "the row is hidden or filtered out",
 									"Say --accept hidden-rows to send such rows too, or --skip-bad to leave them out.");
+		if (row.has_totals && !reading.options.accepted.totals && !table.awaits_names())
+		{
+			table.refuse_footers();
+			fault = reading.in.error_at(row.number, "the row has a formula that sums up other rows",
+										"Say --accept totals to send such rows too, or --skip-bad to leave them out.");
+		}
 		for (size_t i = 0; i < row.cells.size() && !fault; i++)
 			fault = fault_of(reading, row, i);
 		if (fault)

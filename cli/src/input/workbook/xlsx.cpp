@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 
 #include <deque>
+#include <utility>
 
 #include "input/json_parts.h"
 #include "input/words.h"
@@ -122,6 +123,7 @@ struct StoredCell
 	std::string value;
 	bool has_value = false;
 	bool has_formula = false;
+	std::string formula = {};
 };
 
 /* From 0, of a reference such as AB12. */
@@ -293,13 +295,15 @@ Xlsx::read(size_t sheet, const OnRow &on_row) const
 	TextPosition position;
 	size_t column = 0;
 	bool is_in_data = false;
+	bool is_in_formula = false;
 	const auto begin = [&](const XmlElement &element) {
 		is_in_data |= element.name == "sheetData";
 		if (!is_in_data)
 			return;
 		position.pass(element.name, true);
 		stored.has_value |= position.is_inside;
-		stored.has_formula |= element.name == "f";
+		is_in_formula = element.name == "f";
+		stored.has_formula |= is_in_formula;
 		if (element.name == "c")
 		{
 			stored = {std::string(element["t"]), ordinal_of(element["s"])};
@@ -324,14 +328,16 @@ Xlsx::read(size_t sheet, const OnRow &on_row) const
 	const auto end = [&](std::string_view name) {
 		is_in_data &= name != "sheetData";
 		position.pass(name, false);
+		if (std::exchange(is_in_formula, false))
+			row.has_totals |= sums_its_column(stored.formula, column);
 		if (is_in_data && name == "c")
 			row.set(column++, cell_of(stored));
 		else if (is_in_data && name == "row" && !row.cells.empty())
 			on_row(row);
 	};
 	const auto text = [&](std::string_view more) {
-		if (position.is_inside)
-			row.append(stored.value, more);
+		if (position.is_inside || is_in_formula)
+			row.append(is_in_formula ? stored.formula : stored.value, more);
 	};
 
 	package_.parse(sheet_parts_[sheet], {begin, end, text});
