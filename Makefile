@@ -21,7 +21,7 @@
 # CLI=yes or no (whether make and make install include the program; by default they do if its libraries are there),
 # PREFIX (/usr/local, or where the server is if you cannot write there),
 # for check: SUITES="regress tap", TESTS="names", KEEP=1 (see tools/check.sh), for check-versions: VERSIONS="17 18" too,
-# for demo: INPUT=file, KEY=json.path or column, RATE=events/s, ENCODING, SEPARATOR, HEADER, EVENTS, UI=1 (see demo/README.md),
+# for demo: INPUT=file, KEY=json.path or column, RATE=events/s, ENCODING, SEPARATOR, HEADER, SHEET, EVENTS, UI=1 (see demo/README.md),
 # for soak: MINUTES=5 or SECONDS=300, SEED=1, KILL_EVERY=60 (see tools/soak.sh),
 # and for bench: BENCHES="push hotlist wake idle held_snapshot retention timers workqueue state keys rights peers", PGMQ=dir with pgmq's sources, REPS, SECONDS_EACH, SYNC, … (see bench/*.sh).
 

@@ -172,7 +172,7 @@ queen_consumer:
     - tenant: { usage: "LABEL", description: "Tenant, if it is not the one of sessions that have none" }
     - queue: { usage: "LABEL", description: "Queue" }
     - consumer_group: { usage: "LABEL", description: "Consumer group; none of a work queue" }
-    - sessions: { usage: "GAUGE", description: "Sessions that wait for messages, work on some, or have asked in the last five minutes; absent if unknown" }
+    - sessions: { usage: "GAUGE", description: "Sessions that wait for messages, work on some, or have asked in the last five minutes; those of one worker count as one; absent if unknown" }
 
 queen_group:
   query: |

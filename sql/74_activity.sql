@@ -78,7 +78,7 @@ CREATE FUNCTION queen.sum_queue_stats(OUT queues bigint, OUT paused bigint, OUT 
 	OUT added_rate double precision, OUT completed_rate double precision, OUT failed_rate double precision, OUT collected_at timestamptz)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_sum_queue_stats';
 COMMENT ON FUNCTION queen.sum_queue_stats() IS
-'Returns the totals of queen.list_queue_stats as of the last collection; all null if there is none. "queues", "paused" and "unattended" are numbers of queues. "consumers" counts each session once, and oldest_ready_age is the greatest.';
+'Returns the totals of queen.list_queue_stats as of the last collection; all null if there is none. "queues", "paused" and "unattended" are numbers of queues. "consumers" counts each session or worker once, and oldest_ready_age is the greatest.';
 
 CREATE FUNCTION queen.list_blocked(queue text, max_rows integer DEFAULT 100,
 	OUT tenant uuid, OUT queue text, OUT partition text, OUT consumer_group text, OUT msg_offset bigint, OUT reason text,

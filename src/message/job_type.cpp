@@ -18,6 +18,7 @@ namespace
 {
 
 constexpr int payload_bytes_read = 300;
+constexpr const char *mail_job = "ActionMailer::MailDeliveryJob";
 
 /* Deeper arguments stay in their envelope, so that one job cannot make a list exceed the stack. */
 constexpr int max_depth = 100;
@@ -33,13 +34,17 @@ view_of(const JsonbValue *string)
 }
 
 Name
-type_in_field(Jsonb *message, const char *field)
+type_in_value(const JsonbValue *name)
 {
-	const JsonbValue *name = jsonb_member(message, field);
-
 	if (name == nullptr || name->type != jbvString || name->val.string.len == 0)
 		return {};
 	return type_clipped(name->val.string.val, name->val.string.len);
+}
+
+Name
+type_in_field(Jsonb *message, const char *field)
+{
+	return type_in_value(jsonb_member(message, field));
 }
 
 /* Many other messages have a field "task", too. */
@@ -50,6 +55,27 @@ task_name(Jsonb *message)
 		if (jsonb_member(message, field) != nullptr)
 			return type_in_field(message, "task");
 	return {};
+}
+
+/* All mail of Rails has one job class. Its type is the mailer and the action, as the library sets it. */
+Name
+mail_type(Jsonb *message)
+{
+	const JsonbValue *arguments = jsonb_member(message, "arguments");
+	const bool is_array =
+		arguments != nullptr && arguments->type == jbvBinary && JsonContainerIsArray(arguments->val.binary.data);
+	Name parts[2];
+
+	for (uint32 i = 0; i < lengthof(parts); i++)
+	{
+		parts[i] = type_in_value(is_array ? getIthJsonbValueFromContainer(arguments->val.binary.data, i) : nullptr);
+		if (parts[i].data == nullptr)
+			return name_from_cstring(mail_job);
+	}
+
+	const char *type = psprintf("%.*s#%.*s", parts[0].size, parts[0].data, parts[1].size, parts[1].data);
+
+	return type_clipped(type, (int) strlen(type));
 }
 
 /* Remove what Active Job adds to a hash, and replace a record or another serialized value by its text. */
@@ -190,12 +216,38 @@ headers_with_type(Jsonb *headers, Name type)
 }
 
 Name
+type_as_sole_header(Datum headers)
+{
+	constexpr std::string_view key = type_header;
+	const auto *stored = (const varlena *) DatumGetPointer(headers);
+	struct
+	{
+		uint32 container;
+		JEntry key, value;
+	} head;
+
+	if (!VARATT_IS_SHORT(stored) || VARATT_IS_EXTERNAL(stored) ||
+		VARSIZE_ANY_EXHDR(stored) <= sizeof(head) + key.size())
+		return {};
+	memcpy(&head, VARDATA_SHORT(stored), sizeof(head));
+
+	const std::string_view strings(VARDATA_SHORT(stored) + sizeof(head), VARSIZE_ANY_EXHDR(stored) - sizeof(head));
+
+	if (head.container != (JB_FOBJECT | 1) || JBE_OFFLENFLD(head.key) != key.size() || !JBE_ISSTRING(head.value) ||
+		!strings.starts_with(key))
+		return {};
+	return {strings.data() + key.size(), (int) (strings.size() - key.size())};
+}
+
+Name
 type_in_message(Datum message)
 {
 	Jsonb *object = message != 0 ? DatumGetJsonbP(message) : nullptr;
 	const Name job_class = type_in_field(object, "job_class");
 
-	return job_class.data != nullptr ? job_class : task_name(object);
+	if (job_class.data == nullptr)
+		return task_name(object);
+	return is_same_type(job_class, name_from_cstring(mail_job)) ? mail_type(object) : job_class;
 }
 
 Name

@@ -26,6 +26,9 @@ is_same_type(Name a, Name b)
 	return a.size > 0 && a.size == b.size && memcmp(a.data, b.data, (Size) a.size) == 0;
 }
 
+/* The type in stored headers that are short and hold nothing else, as most do. It is found without unpacking them. */
+Name type_as_sole_header(Datum headers);
+
 /* The message is a jsonb, which may be toasted or 0. */
 Name type_in_message(Datum message);
 

@@ -31,6 +31,14 @@ sql(q{
 	CREATE TABLE held (message_id uuid, receipt uuid)});
 stop_clock();
 
+# ---- where the type is
+
+sql(q{SELECT queen.enqueue('headers', '1', headers => h) FROM jsonb_array_elements('[{"queen_type": "A\"B"}, {"queen_type": "A\"B", "x": "y"},
+	{"queen_types": "A"}, {"queen_typ": "eA"}, {"queen_tape": "A"}, {"queen_type": ""}, {"queen_type": 7}, {"queen_type": ["A"]}]') h});
+is( sql(q{SELECT d::jsonb -> 'headers' FROM json_array_elements(queen.worker_take(gen_random_uuid(), '{headers}', 8, options => '{"inline": true}') -> 'deliveries') d ORDER BY 1}),
+	sql(q{SELECT headers FROM queen.list_jobs('headers') ORDER BY 1}), 'a worker gets the headers as they were sent');
+is(shown('headers', 'type, wait_buckets[14]'), qq{A"B|2\n|6}, 'only a name in queen_type is a type');
+
 # ---- counts and times
 
 sql(q{SELECT add('times', 'Slow', 4)});

@@ -5,6 +5,7 @@
  */
 #include "workqueue/rows/delivery_rows.h"
 
+#include "message/job_type.h"
 #include "message/redriven.h"
 #include "server/calls/result_rows.h"
 #include "server/calls/uuids.h"
@@ -22,6 +23,26 @@ form_of(FunctionCallInfo fcinfo)
 	const TupleDesc columns = ((ReturnSetInfo *) fcinfo->resultinfo)->setDesc;
 
 	return TupleDescAttr(columns, 0)->atttypid == UUIDOID ? DeliveryForm::json : DeliveryForm::delivery;
+}
+
+void
+put_headers(WorkerDeliveries *worker, const core::Uuid &id, Datum stored)
+{
+	JsonWriter *out = worker->out;
+
+	if (const Name type = type_as_sole_header(stored); type.data != nullptr && worker->inlines)
+	{
+		out->open("headers", '{');
+		out->string(type_header, {type.data, (Size) type.size});
+		return out->close('}');
+	}
+
+	Jsonb *headers = DatumGetJsonbP(stored);
+	const core::Uuid key = earlier_ids(id, JsonbPGetDatum(headers)).first;
+
+	worker_delivery_json(worker, "headers", JsonbToCString(nullptr, &headers->root, (int) VARSIZE(headers)));
+	if (!(key == id))
+		out->uuid("idempotency_key", &key);
 }
 
 } // namespace
@@ -63,14 +84,7 @@ put_worker_delivery(WorkerDeliveries *worker, const QueueRow *queue, const Messa
 	else if (!row->nulls[message_col_payload])
 		out->base64("payload", varlena_bytes(row->values[message_col_payload]));
 	if (!row->nulls[message_col_headers])
-	{
-		Jsonb *headers = DatumGetJsonbP(row->values[message_col_headers]);
-		const core::Uuid key = earlier_ids(id, JsonbPGetDatum(headers)).first;
-
-		worker_delivery_json(worker, "headers", JsonbToCString(nullptr, &headers->root, (int) VARSIZE(headers)));
-		if (!(key == id))
-			out->uuid("idempotency_key", &key);
-	}
+		put_headers(worker, id, row->values[message_col_headers]);
 	out->close('}');
 	message_json_free(row, json);
 }

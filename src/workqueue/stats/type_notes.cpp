@@ -6,8 +6,8 @@
 #include "workqueue/stats/type_notes.h"
 
 #include "core/error_headlines.h"
-#include "server/memory/kept_array.h"
 #include "message/job_type.h"
+#include "server/memory/kept_array.h"
 #include "server/memory/row_context.h"
 #include "workqueue/rows/message_content.h"
 
@@ -55,15 +55,6 @@ constinit KeptArray<Forgetting, 4> forgettings = {};
 
 /* The index of a type, by its hash. Only a hint. */
 constinit uint16 hints[256] = {};
-
-/* The stored headers of the last job, if they are short and name its type. Neighbors often have the same. */
-struct LastHeaders
-{
-	int64 queue_id; /* 0: none */
-	uint16 type;
-	char stored[VARATT_SHORT_MAX];
-};
-constinit LastHeaders last_headers = {};
 
 template <Size size>
 void
@@ -119,37 +110,28 @@ may_have_type_in_message(const MessageRow *row)
 		return false;
 
 	const std::string_view bytes(VARDATA_ANY(message), VARSIZE_ANY_EXHDR(message));
-	const auto has = [&](std::string_view word) {
-		return memmem(bytes.data(), bytes.size(), word.data(), word.size()) != nullptr;
-	};
+	const auto has = [&](std::string_view word) { return bytes.find(word) != std::string_view::npos; };
 
-	return has("job_class") || (has("task") && (has("args") || has("task_id")));
+	/* a rare letter is the quickest to rule out */
+	return has("job_class") || (has("k") && has("task") && (has("args") || has("task_id")));
 }
 
 uint16
 find_type_of(const QueueRow *queue, const MessageRow *row)
 {
 	static constinit MemoryContext per_job = nullptr;
-	const auto *stored =
-		row->nulls[message_col_headers] ? nullptr : (const varlena *) DatumGetPointer(row->values[message_col_headers]);
-	const Size size =
-		stored != nullptr && VARATT_IS_SHORT(stored) && !VARATT_IS_EXTERNAL(stored) ? VARSIZE_SHORT(stored) : 0;
+	const Datum headers = row->nulls[message_col_headers] ? 0 : row->values[message_col_headers];
+	Name type = headers != 0 ? type_as_sole_header(headers) : Name{};
 	uint16 found;
 
-	if (size > 0 && last_headers.queue_id == queue->queue_id && memcmp(last_headers.stored, stored, size) == 0)
-		return last_headers.type;
+	if (type.data != nullptr || (headers == 0 && !may_have_type_in_message(row)))
+		return find_type(queue, type);
 	if (per_job == nullptr)
 		per_job = AllocSetContextCreate(TopMemoryContext, "queen job type", ALLOCSET_SMALL_SIZES);
 	with_row_context(per_job, [&] {
-		const Name type = type_in_headers(stored != nullptr ? DatumGetJsonbP(PointerGetDatum(stored)) : nullptr);
-
+		type = type_in_headers(headers != 0 ? DatumGetJsonbP(headers) : nullptr);
 		found = find_type(
 			queue, type.data == nullptr && may_have_type_in_message(row) ? type_in_message(message_jsonb(row)) : type);
-		if (size == 0 || type.data == nullptr)
-			return;
-		last_headers.queue_id = queue->queue_id;
-		last_headers.type = found;
-		memcpy(last_headers.stored, stored, size);
 	});
 	return found;
 }
@@ -219,7 +201,6 @@ ended(bool committed)
 		type_table_forget(one.install_id, one.queue_id, one.what);
 	kept_array_clear(&notes);
 	kept_array_clear(&types);
-	last_headers.queue_id = 0;
 	kept_array_clear(&forgettings);
 }
 
@@ -254,7 +235,6 @@ type_note(const QueueRow *queue, const MessageRow *row, const core::JobSample &s
 	{
 		count_notes(0, true);
 		types.count = 0;
-		last_headers.queue_id = 0;
 	}
 
 	const uint16 index = find_type_of(queue, row);

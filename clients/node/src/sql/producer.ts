@@ -12,7 +12,7 @@ import { Calls } from './calls';
 import { IS_PROXY } from './cluster';
 import type { Execute } from './database';
 import { JOB, toJobInfo } from './job';
-import { array, cast, ifAny, jsonTexts, named, sql, type Sql } from './statement';
+import { array, cast, ifAny, jsonTexts, named, repeated, sql, type Sql } from './statement';
 
 /** The server refuses any other id with an error, which would abort the caller's transaction. */
 const MESSAGE_ID = /^[\da-f]{8}-[\da-f]{4}-7[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/i;
@@ -129,7 +129,7 @@ export class ProducerCalls extends Calls {
     const rest = named({
       ...contents(messages),
       ...timing(options),
-      headers: ifAny(messages.map(() => headers), jsonTexts),
+      headers: repeated(headers, messages.length),
       dedup_keys: ifAny([options.dedupKey], array),
       ...terms(options),
       max_attempts: cast(options.maxAttempts, 'integer'),

@@ -49,6 +49,12 @@ export function jsonTexts(texts: readonly (string | undefined)[]): Sql {
   return sql`${`{${JSON.stringify(texts).slice(1, -1)}}`}::text[]`;
 }
 
+/** An array of equal texts. The text is sent only once. */
+export function repeated(text: string | undefined, count: number): Sql | undefined {
+  if (text === undefined) return undefined;
+  return count === 1 ? jsonTexts([text]) : sql`pg_catalog.array_fill(${text}, ${array([count], 'integer')})`;
+}
+
 /** The arguments that are defined, by name, each after a comma. */
 export function named(values: Record<string, Sql | Scalar>): Sql {
   const given = Object.entries(values).filter(([, value]) => value !== undefined);
