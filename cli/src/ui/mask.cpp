@@ -156,9 +156,9 @@ reduce_to_causes(Connection &db, const Result &result, int column)
 	if (errors.empty())
 		return;
 
-	/* the quotes keep the call on a proxy; its result is masked like any other */
+	/* its result is masked like any other */
 	const Result causes =
-		db.run(Statement("SELECT \"queen\".error_cause(e) AS cause FROM unnest(").array(errors).sql("::text[]) e"));
+		db.run(Statement("SELECT queen.error_cause(e) AS cause FROM unnest(").array(errors).sql("::text[]) e"));
 	int next = 0;
 
 	rewrite_column(result, column, [&](std::string_view) { return causes[next++][0].text(); });

@@ -281,7 +281,8 @@ read_routines(Oid schema)
 	int context;
 
 	if (!HeapTupleIsValid(row))
-		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_FUNCTION), errmsg("function queen.list_rights() does not exist")));
+		ereport(ERROR,
+				(errcode(ERRCODE_INTERNAL_ERROR), errmsg("cache lookup failed for function queen.list_rights()")));
 	GetUserIdAndSecContext(&role, &context);
 	SetUserIdAndSecContext(((Form_pg_proc) GETSTRUCT(row))->proowner,
 						   context | SECURITY_LOCAL_USERID_CHANGE | SECURITY_RESTRICTED_OPERATION);
