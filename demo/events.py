@@ -14,7 +14,7 @@ NO_KEY = "(none)"
 OPTIONS = {"KEY": "--key-from", "ENCODING": "--encoding", "SEPARATOR": "--separator", "HEADER": "--header-line",
            "EVENTS": "--root", "SHEET": "--sheet"}
 FOR_TABLES = {"SEPARATOR", "HEADER"}
-ACCEPT_ALL = "--accept=short-rows,long-rows,multiline-cells,cell-errors,hidden-rows,rounded-numbers"
+ACCEPT_ALL = "--accept=short-rows,long-rows,multiline-cells,cell-errors,hidden-rows,rounded-numbers,totals"
 ICONV_NAMES = {"mac-roman": "macintosh", "mac-latin2": "mac-centraleurope", "mac-iceland": "mac-is"}
 
 
