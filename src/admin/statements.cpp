@@ -6,6 +6,7 @@
 #include "admin/statements.h"
 
 #include "admin/publications.h"
+#include "server/object_changes.h"
 #include "server/transactions/audit.h"
 
 namespace queen
@@ -14,7 +15,6 @@ namespace queen
 namespace
 {
 
-constinit object_access_hook_type next_access_hook = nullptr;
 constinit ProcessUtility_hook_type next_utility_hook = nullptr;
 
 bool
@@ -45,21 +45,19 @@ publication_of(const Node *statement)
 	return IsA(statement, AlterPublicationStmt) ? ((const AlterPublicationStmt *) statement)->pubname : nullptr;
 }
 
-} // namespace
-
-extern "C"
+void
+audit_object(ObjectAccessType access, Oid class_id, Oid object_id)
 {
-static void
-queen_statements_access(ObjectAccessType access, Oid class_id, Oid object_id, int sub_id, void *arg)
-{
-	if (next_access_hook != nullptr)
-		next_access_hook(access, class_id, object_id, sub_id, arg);
 	if (access == OAT_TRUNCATE)
 		audit_truncate(object_id);
 	else if (access == OAT_DROP && class_id == ExtensionRelationId && is_our_extension(object_id))
 		audit_database(psprintf("dropped extension \"%s\" with all its messages", get_extension_name(object_id)));
 }
 
+} // namespace
+
+extern "C"
+{
 static void
 queen_statements_utility(PlannedStmt *planned, const char *query, bool read_only_tree, ProcessUtilityContext context,
 						 ParamListInfo params, QueryEnvironment *environment, DestReceiver *dest,
@@ -80,8 +78,7 @@ queen_statements_utility(PlannedStmt *planned, const char *query, bool read_only
 void
 statements_init()
 {
-	next_access_hook = object_access_hook;
-	object_access_hook = queen_statements_access;
+	object_changes_listen(audit_object);
 	next_utility_hook = ProcessUtility_hook != nullptr ? ProcessUtility_hook : standard_ProcessUtility;
 	ProcessUtility_hook = queen_statements_utility;
 }

@@ -7,6 +7,7 @@
 
 #include "admin/declarations.h"
 #include "log/catalog/groups.h"
+#include "server/calls/clipping.h"
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/sql_call.h"
@@ -240,7 +241,7 @@ copy_text(std::span<char> to, NullableDatum field)
 {
 	const char *value = field.isnull ? "" : TextDatumGetCString(field.value);
 
-	strlcpy(to.data(), value, (Size) pg_mbcliplen(value, (int) strlen(value), (int) to.size() - 1) + 1);
+	strlcpy(to.data(), value, (Size) clipped_length(value, (int) strlen(value), (int) to.size() - 1) + 1);
 }
 
 void

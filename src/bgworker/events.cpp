@@ -9,6 +9,7 @@
 #include "bgworker/evict.h"
 #include "bgworker/registry.h"
 #include "log/push/dedup_memory.h"
+#include "server/object_changes.h"
 
 namespace queen
 {
@@ -26,7 +27,6 @@ struct Events
 };
 
 constinit Events events = {};
-constinit object_access_hook_type next_access_hook = nullptr;
 constinit ProcessUtility_hook_type next_utility_hook = nullptr;
 constinit ExecutorEnd_hook_type next_executor_end_hook = nullptr;
 
@@ -210,15 +210,9 @@ note_statement(Node *statement)
 		note_database(named_database(((AlterDatabaseSetStmt *) statement)->dbname));
 }
 
-} // namespace
-
-extern "C"
+void
+note_object(ObjectAccessType access, Oid class_id, Oid object_id)
 {
-static void
-queen_events_access(ObjectAccessType access, Oid class_id, Oid object_id, int sub_id, void *arg)
-{
-	if (next_access_hook != nullptr)
-		next_access_hook(access, class_id, object_id, sub_id, arg);
 	if (access == OAT_TRUNCATE)
 		note_write(get_rel_namespace(object_id));
 	else if (class_id == DatabaseRelationId && access == OAT_POST_CREATE)
@@ -240,6 +234,10 @@ queen_events_access(ObjectAccessType access, Oid class_id, Oid object_id, int su
 	}
 }
 
+} // namespace
+
+extern "C"
+{
 static void
 queen_utility(PlannedStmt *planned, const char *query, bool read_only_tree, ProcessUtilityContext context,
 			  ParamListInfo params, QueryEnvironment *environment, DestReceiver *dest, QueryCompletion *completion)
@@ -283,8 +281,7 @@ events_init()
 {
 	if (!process_shared_preload_libraries_in_progress)
 		return;
-	next_access_hook = object_access_hook;
-	object_access_hook = queen_events_access;
+	object_changes_listen(note_object);
 	next_utility_hook = ProcessUtility_hook;
 	ProcessUtility_hook = queen_utility;
 	next_executor_end_hook = ExecutorEnd_hook;

@@ -7,6 +7,7 @@
 #include "bgworker/loop.h"
 
 #include "bgworker/handover.h"
+#include "server/calls/clipping.h"
 #include "server/clock.h"
 #include "server/processes/loading.h"
 #include "server/settings.h"
@@ -128,7 +129,7 @@ recover(TaskResult *result)
 	error = CopyErrorData();
 	result->sqlstate = error->sqlerrcode;
 	strlcpy(message, error->message != nullptr ? error->message : "", size);
-	message[pg_mbcliplen(message, (int) strlen(message), (int) size - 2)] = '\0';
+	message[clipped_length(message, (int) strlen(message), (int) size - 2)] = '\0';
 
 	const bool makes_way = loop_is_making_way(error);
 

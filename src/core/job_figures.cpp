@@ -79,6 +79,18 @@ relieve(Streak &streak, std::int64_t grace, std::int64_t now)
 }
 
 void
+improve(Streak &streak, const JobSample &completion, std::int64_t now)
+{
+	streak.lead--;
+	streak.completed++;
+	streak.recovered += completion.times > 1;
+
+	const bool is_made_up = streak.recovered >= streak.jobs && streak.last - streak.since < after_relief;
+
+	relieve(streak, is_made_up ? 0 : std::min(long_pause(streak), after_retry), now);
+}
+
+void
 withdraw(Streak &streak, const JobSample &sample, std::int64_t now)
 {
 	streak.withdrawn += static_cast<std::uint64_t>(sample.times);
@@ -145,11 +157,8 @@ JobFigures::add(const JobSample &sample, std::int64_t now) noexcept
 			current_minute(*this, now).completed++;
 			last_completed_at = now;
 			postponements.lead = 0;
-			if (failures.lead == 0)
-				break;
-			failures.lead--;
-			failures.completed++;
-			relieve(failures, std::min(long_pause(failures), after_retry), now);
+			if (failures.lead > 0)
+				improve(failures, sample, now);
 			break;
 		case JobOutcome::failed:
 		case JobOutcome::timed_out:

@@ -19,7 +19,7 @@ enum class JobOutcome : std::uint8_t
 	rolled_back,
 	postponed,
 	dead,
-	withdrawn, /* cancelled, replaced, erased or expired after it was tried */
+	withdrawn, /* cancelled, replaced, erased, expired or discarded after it was tried */
 };
 
 inline constexpr std::int64_t unknown_duration = INT64_MIN;
@@ -27,8 +27,8 @@ inline constexpr std::int64_t unknown_duration = INT64_MIN;
 struct JobSample
 {
 	JobOutcome outcome;
-	std::int32_t times =
-		1; /* the job's attempts so far, with this one; its postponements for postponed; both for withdrawn */
+	/* the job's attempts so far, with this one; its postponements for postponed; both for withdrawn */
+	std::int32_t times = 1;
 	std::int64_t duration = unknown_duration; /* of the wait for started, and otherwise since the delivery */
 	std::int64_t delay = 0;					  /* until the job's next attempt */
 };
@@ -42,6 +42,7 @@ struct Streak
 	std::uint64_t bad;
 	std::uint64_t jobs; /* whose first bad outcome is among those */
 	std::uint64_t completed;
+	std::uint64_t recovered; /* completed, but not at the first attempt */
 	std::uint64_t withdrawn; /* the bad outcomes of the jobs that were withdrawn since the last one */
 	std::uint32_t lead;		 /* 0: there is no streak */
 	bool was_reported;		 /* by a worker, at least once */

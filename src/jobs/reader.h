@@ -114,11 +114,15 @@ bool job_read(JobReader *reader, JobPlace place, TupleTableSlot *slot, Job *job)
 /* As queen.job_type; its data is null if there is none. Allocates in the current memory context. */
 Name job_type_of(const Job *job);
 
-/* A job can fail without an error, but that cause must not select the jobs that have never run. */
+/* Has it failed? It can fail without an error, and its last error can be the reason for a mere postponement. */
 inline bool
 job_has_cause(const Job *job)
 {
-	return job->last_error != 0 || job->state == JobState::retrying || job->state == JobState::dead;
+	if (job->state == JobState::retrying || job->state == JobState::dead)
+		return true;
+	if (job->place == JobPlace::message)
+		return job->attempts > (job->state == JobState::running ? 1 : 0);
+	return job->last_error != 0;
 }
 
 /* An argument that is a message id: not null (22004), and a UUID of version 7 (22023). */

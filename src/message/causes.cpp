@@ -7,6 +7,7 @@
 
 #include <algorithm>
 
+#include "server/calls/clipping.h"
 #include "server/calls/json_fields.h"
 
 namespace queen
@@ -45,7 +46,7 @@ cause_of_error(Datum error)
 		text *start = DatumGetTextPSlice(error, 0, (int32) core::error_bytes_read);
 
 		cause = core::error_cause({VARDATA_ANY(start), VARSIZE_ANY_EXHDR(start)});
-		cause.size = (Size) pg_mbcliplen(cause.data, (int) cause.size, (int) cause.size);
+		cause.size = (Size) clipped_length(cause.data, (int) cause.size, (int) cause.size);
 		pfree(start);
 	}
 	if (cause.size == 0)

@@ -12,6 +12,7 @@
 #include "message/json_text.h"
 #include "message/redriven.h"
 #include "server/calls/call_site.h"
+#include "server/calls/clipping.h"
 #include "server/calls/errors.h"
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
@@ -107,7 +108,7 @@ checked_id_suffix(Name given)
 	if (given.size < 8 || given.size > 12 || suffix[strspn(suffix, "0123456789abcdefABCDEF")] != '\0')
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						errmsg("invalid value for queen_id_suffix: %s",
-							   json_string(pnstrdup(suffix, (Size) pg_mbcliplen(suffix, given.size, 64)))),
+							   json_string(pnstrdup(suffix, (Size) clipped_length(suffix, given.size, 64)))),
 						errhint("Pass the last 8 to 12 hexadecimal digits of a message id.")));
 	return suffix;
 }

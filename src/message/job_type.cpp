@@ -51,7 +51,7 @@ type_in_field(Jsonb *message, const char *field)
 Name
 task_name(Jsonb *message)
 {
-	for (const char *field : {"args", "kwargs", "task_id"})
+	for (const char *field : {"args", "kwargs"})
 		if (jsonb_member(message, field) != nullptr)
 			return type_in_field(message, "task");
 	return {};

@@ -5,6 +5,7 @@
  */
 #include "message/paging.h"
 
+#include "server/calls/clipping.h"
 #include "server/calls/errors.h"
 #include "server/calls/json.h"
 
@@ -76,7 +77,7 @@ raise_bad_position(FunctionCallInfo fcinfo, int argno)
 
 	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 					errmsg("invalid value for after: %s",
-						   json_string(pnstrdup(given, (Size) pg_mbcliplen(given, (int) strlen(given), 100)))),
+						   json_string(pnstrdup(given, (Size) clipped_length(given, (int) strlen(given), 100)))),
 					errhint("Pass the column resume_after of a row that %s() returned for the same other arguments.",
 							get_func_name(fcinfo->flinfo->fn_oid))));
 }

@@ -4,6 +4,7 @@
 #ifndef QUEEN_MESSAGE_TYPE_HEADER_H
 #define QUEEN_MESSAGE_TYPE_HEADER_H
 
+#include "server/calls/clipping.h"
 #include "server/calls/errors.h"
 
 namespace queen
@@ -17,7 +18,7 @@ inline constexpr int max_type_size = 200;
 inline Name
 type_clipped(const char *data, int size)
 {
-	return {data, size <= max_type_size ? size : pg_mbcliplen(data, size, max_type_size)};
+	return {data, size <= max_type_size ? size : clipped_length(data, size, max_type_size)};
 }
 
 /* Points into the headers, which may be null. Its data is null unless the header is a string that is not empty. */

@@ -6,6 +6,7 @@
  */
 #include "monitor/published.h"
 
+#include "server/calls/clipping.h"
 #include "server/clock.h"
 #include "server/memory/shared_memory.h"
 #include "server/processes/agenda.h"
@@ -326,7 +327,7 @@ published_failure(const CollectorAttempt &attempt, const ErrorData *error)
 	{
 		CollectorRecord *record = &slot->record;
 		const char *message = error->message != nullptr ? error->message : "";
-		const int size = pg_mbcliplen(message, (int) strlen(message), (int) sizeof(record->last_message) - 2);
+		const int size = clipped_length(message, (int) strlen(message), (int) sizeof(record->last_message) - 2);
 
 		count_attempt(record, attempt, true);
 		record->failures++;

@@ -24,6 +24,7 @@ namespace
 constexpr int64 old_after = 10 * USECS_PER_MINUTE;
 constexpr int64 stalled_after = 15 * USECS_PER_MINUTE;
 constexpr int64 many_lapsed = 100;
+constexpr int64 many_retrying = 10;
 constexpr int64 many_dead = 1000;
 
 /* Within a severity, this is their order. Those up to `paused` are about a backlog, which has at most one of them. */
@@ -38,6 +39,7 @@ enum class Rule : uint8
 	open_transaction,
 	blocked_partitions,
 	lapsed_messages,
+	retrying_jobs,
 	late_timers,
 	failing_timers,
 	new_dead_letters,
@@ -45,10 +47,10 @@ enum class Rule : uint8
 	many_dead_letters,
 };
 
-constexpr const char *codes[] = {"no_consumer",		"stalled",			"old_backlog",		"at_limit",
-								 "unused_group",	"paused",			"open_transaction", "blocked_partitions",
-								 "lapsed_messages", "late_timers",		"failing_timers",	"new_dead_letters",
-								 "expired_jobs",	"many_dead_letters"};
+constexpr const char *codes[] = {"no_consumer",		 "stalled",		  "old_backlog",	  "at_limit",
+								 "unused_group",	 "paused",		  "open_transaction", "blocked_partitions",
+								 "lapsed_messages",	 "retrying_jobs", "late_timers",	  "failing_timers",
+								 "new_dead_letters", "expired_jobs",  "many_dead_letters"};
 static_assert(lengthof(codes) == (int) Rule::many_dead_letters + 1);
 
 struct Symptom
@@ -83,6 +85,7 @@ struct ProblemSearch
 	const pg_uuid_t *tenant;
 	bool sees_all_queues;
 	Attendance attendance;
+	const LocalArray<Problem> *others;
 	LocalArray<Symptom> symptoms;
 
 	bool
@@ -142,6 +145,20 @@ examine_backlog(ProblemSearch *search, const PublishedRows &rows, const QueueSta
 		add(Severity::warning, Rule::old_backlog, gauges.oldest_ready, gauges.ready);
 }
 
+/* The figures of types are lost in a restart, and the next retries may be hours away. */
+bool
+has_unnoticed_retries(const ProblemSearch *search, const QueueState &queue)
+{
+	const auto says_so = [&](const Problem &other) {
+		return other.queue != nullptr && strcmp(other.queue, queue.name) == 0 &&
+			   strcmp(other.code, "failing_jobs") == 0 && memcmp(other.tenant, &queue.tenant, UUID_LEN) == 0;
+	};
+
+	return queue.total.retrying >= many_retrying && queue.trend.watched_since != 0 &&
+		   (uint64) queue.total.retrying > queue.trend.counts[trend_completed] &&
+		   std::ranges::none_of(*search->others, says_so);
+}
+
 void
 examine_queue(ProblemSearch *search, const PublishedRows &rows, const QueueState &queue)
 {
@@ -166,6 +183,8 @@ examine_queue(ProblemSearch *search, const PublishedRows &rows, const QueueState
 		add(Severity::notice, Rule::many_dead_letters, DT_NOEND, queue.total.dead);
 	if (queue.trend.last[trend_expired] > rows.now - news_period)
 		add(Severity::warning, Rule::expired_jobs, DT_NOEND, 0);
+	if (has_unnoticed_retries(search, queue))
+		add(Severity::notice, Rule::retrying_jobs, DT_NOEND, queue.total.retrying);
 }
 
 void
@@ -215,7 +234,7 @@ open_case(const ProblemSearch *search, const Symptom &symptom, Case *found)
 				  group_state != nullptr ? search->attendance.of_group(*state, *group_state)
 										 : search->attendance.of_queue(rows, *state)};
 	published_close(&rows);
-	return exists && (symptom.rule > Rule::lapsed_messages || found->queue.log_id == queue.log_id) &&
+	return exists && (symptom.rule > Rule::retrying_jobs || found->queue.log_id == queue.log_id) &&
 		   (symptom.rule > Rule::paused || (queue.paused || group.paused) == (symptom.rule == Rule::paused));
 }
 
@@ -350,6 +369,9 @@ put_into_words(const ProblemSearch *search, const Case &it)
 									duration_in_words(GetCurrentTimestamp() - trend.last[trend_expired])),
 						   "Add workers, or raise message_ttl. The option on_expiry decides whether such jobs are kept "
 						   "as dead letters.");
+		case Rule::retrying_jobs:
+			return problem(psprintf("has %s that wait for a retry", messages),
+						   "Fewer have succeeded since its counters began.", hint_for_retrying(it.queue.name));
 		case Rule::many_dead_letters:
 			return problem(psprintf("has %s", counted(symptom.count, "dead letter")),
 						   "None of them is new. They are kept for as long as dead_retention says.",
@@ -361,6 +383,17 @@ put_into_words(const ProblemSearch *search, const Case &it)
 }
 
 } // namespace
+
+const char *
+hint_for_retrying(const char *queue)
+{
+	return psprintf(
+		tables_are_before_1_3()
+			? "The jobs that will be retried are shown, with their errors, by queen.list_jobs(%s, 'retrying')."
+			: "queen.list_job_causes(%s) groups the errors of the jobs that will be retried, and "
+			  "pg_stat_queen_job_types has the figures of each type.",
+		quote_literal_cstr(queue));
+}
 
 const char *
 counted(int64 count, const char *noun)
@@ -390,7 +423,7 @@ queue_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, int64 queu
 					LocalArray<Problem> *problems)
 {
 	/* this reads the rights, so that they need no catalog under the lock */
-	ProblemSearch search = {fcinfo, tenant, may_use_all_queues(fcinfo, Right::admin), attendance_read()};
+	ProblemSearch search = {fcinfo, tenant, may_use_all_queues(fcinfo, Right::admin), attendance_read(), problems};
 	LocalArray<Symptom> &symptoms = search.symptoms;
 	PublishedRows rows = published_open(own_install_id());
 	int64 added = 0;

@@ -43,6 +43,9 @@ const char *counted(int64 count, const char *noun);
 /* A duration as a sentence has it: "12 minutes". */
 const char *duration_in_words(int64 microseconds);
 
+/* Where the errors of a queue's retrying jobs are. */
+const char *hint_for_retrying(const char *queue);
+
 } // namespace queen
 
 #endif

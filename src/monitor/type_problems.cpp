@@ -137,9 +137,7 @@ add_failing(const QueueTypes *queue, TimestampTz now, LocalArray<Problem> *probl
 		return;
 	problem.severity = Severity::warning;
 	problem.code = "failing_jobs";
-	problem.hint = psprintf("queen.list_job_causes(%s) groups the errors of the jobs that will be retried, and "
-							"pg_stat_queen_job_types has the figures of each type.",
-							quote_literal_cstr(queue->name));
+	problem.hint = hint_for_retrying(queue->name);
 	problems->append(problem);
 }
 

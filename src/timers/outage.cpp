@@ -5,6 +5,7 @@
  */
 #include "timers/outage.h"
 
+#include "server/calls/clipping.h"
 #include "server/memory/shared_cache.h"
 #include "server/tables/relations.h"
 #include "server/transactions/audit.h"
@@ -100,7 +101,7 @@ timer_outage_note(const ErrorData *error)
 	if (error->sqlerrcode == ERRCODE_QUERY_CANCELED)
 		message = "the attempt was cancelled, probably while it waited for a lock";
 
-	strlcpy(noted_error, message, (Size) pg_mbcliplen(message, (int) strlen(message), sizeof(noted_error) - 1) + 1);
+	strlcpy(noted_error, message, (Size) clipped_length(message, (int) strlen(message), sizeof(noted_error) - 1) + 1);
 }
 
 bool

@@ -14,6 +14,7 @@
 #include "message/json_text.h"
 #include "message/printable.h"
 #include "queue/priorities.h"
+#include "server/calls/clipping.h"
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/uuids.h"
@@ -44,7 +45,7 @@ struct Member
 char *
 shown(Text value)
 {
-	return pnstrdup(value.data(), (Size) pg_mbcliplen(value.data(), (int) value.size(), 64));
+	return pnstrdup(value.data(), (Size) clipped_length(value.data(), (int) value.size(), 64));
 }
 
 [[noreturn]] void

@@ -35,9 +35,10 @@ stop_clock();
 
 sql(q{SELECT queen.enqueue('headers', '1', headers => h) FROM jsonb_array_elements('[{"queen_type": "A\"B"}, {"queen_type": "A\"B", "x": "y"},
 	{"queen_types": "A"}, {"queen_typ": "eA"}, {"queen_tape": "A"}, {"queen_type": ""}, {"queen_type": 7}, {"queen_type": ["A"]}]') h});
-is( sql(q{SELECT d::jsonb -> 'headers' FROM json_array_elements(queen.worker_take(gen_random_uuid(), '{headers}', 8, options => '{"inline": true}') -> 'deliveries') d ORDER BY 1}),
+is( sql(q{SELECT d::jsonb -> 'headers' FROM json_array_elements(queen.worker_take(gen_random_uuid(), '{headers}', NULL, 8, options => '{"inline": true}') -> 'deliveries') d ORDER BY 1}),
 	sql(q{SELECT headers FROM queen.list_jobs('headers') ORDER BY 1}), 'a worker gets the headers as they were sent');
 is(shown('headers', 'type, wait_buckets[14]'), qq{A"B|2\n|6}, 'only a name in queen_type is a type');
+sql(q{SELECT queen.drop_queue('headers')});
 
 # ---- counts and times
 
@@ -112,6 +113,13 @@ sql(q{SELECT work('shop', 'Invoice', 1), queen.cancel_jobs('shop', headers => '{
 advance_clock(31);
 is(problems(), '', 'a success, a cancellation and a purge each end the problem');
 
+sql(q{SELECT add('doomed', 'A', 20); SELECT queen.fail(message_id, receipt, 'boom') FROM queen.dequeue('doomed', 20)});
+advance_clock(60);
+is(problems('queue'), 'doomed', 'jobs that die at once are failing');
+sql(q{SELECT queen.delete_dead('doomed', 'boom')});
+advance_clock(31);
+is(problems(), '', '... until they are discarded');
+
 sql(q{SELECT work('wide', 'T' || n, 1, 'no database') FROM generate_series(1, 12) n});
 advance_clock(15);
 is(problems('message, detail'), 'Queue "wide" has failing jobs|In under two minutes, 12 attempts failed, and none succeeded. The last error is "no database".',
@@ -147,6 +155,25 @@ sql(q{SELECT count(work('q' || n, NULL, 1)) FROM generate_series(1, 200) n});
 is(sql(q{SELECT count(*), bool_or(queue = 'q200'), bool_or(state = 'failing') FROM queen.pg_stat_queen_job_types}), '64|t|t',
 	'with more queues than rows, the latest and the failing are kept');
 
+# ---- what the figures cannot tell
+
+my $codes = q{SELECT FROM queen.collect(); SELECT code FROM queen.list_problems() WHERE queue IN ('broken', 'sound')};
+
+sql(q{SELECT queen.reset_state_stats(); SELECT work('broken', 'A', 20, 'boom'), work('sound', 'A', 1000), work('sound', 'A', 10, 'flaky')});
+advance_clock(15);
+is(sql($codes), 'failing_jobs', 'neither a failing queue nor a healthy one gets a notice of its retries');
+sql(q{SELECT queen.drop_queue('sound')});
 resume_clock();
+$node->restart;
+is(sql($codes), 'retrying_jobs', 'after a restart, the jobs that wait for a retry are still noticed');
+
+sql(q{CREATE DATABASE bytes ENCODING 'SQL_ASCII' LOCALE 'C' TEMPLATE template0});
+is( $node->safe_psql('bytes', q{
+		CREATE EXTENSION queen;
+		SELECT FROM queen.enqueue('q', '1', headers => jsonb_build_object('queen_type', 'x' || repeat(E'\xd0\xb6', 150)));
+		SELECT FROM queen.dequeue('q') d, queen.fail(d.message_id, d.receipt, repeat(E'\xd0\xb6', 300));
+		SELECT length(type::bytea, 'UTF8'), length(last_error::bytea, 'UTF8'), length(last_cause::bytea, 'UTF8') > 0 FROM queen.pg_stat_queen_job_types}),
+	'100|127|t', 'in SQL_ASCII, no character of UTF-8 is cut in half');
+
 check_log($node);
 done_testing();

@@ -45,7 +45,7 @@ foreach (
 	[ 'malformed arguments', '{"task": "t", "args": {"a": 1}, "kwargs": [2]}', 't' ],
 	[ 'deep arguments', qq({"job_class": "A", "arguments": $deep}), 'A' ],
 	[ 'encrypted', '{"queen_codec": "aes", "json": "eA=="}', '' ],
-	[ 'no task', '{"task": "buy milk"}', '' ],
+	[ 'no task', '{"task": "buy milk", "task_id": 8}', '' ],
 	[ 'a scalar', '"job_class"', '' ])
 {
 	my ($what, $message, $type, $arguments) = @$_;
@@ -155,6 +155,12 @@ is( sql(q{
 sql(q{SELECT queen.run_job(queue, message_id) FROM queen.list_jobs('failing', containing => '1')});
 is(sql(q{SELECT message FROM queen.list_jobs('failing', 'ready', headers => '{"queen_cause": true}')}), 1, 'a retry that is due can be told from a new job');
 is(sql(q{SELECT queen.cancel_jobs('failing', headers => jsonb_build_object('queen_cause', queen.error_cause('timeout after 77 ms')))}), 6, 'cancel_jobs by cause');
+sql(q{
+	SELECT queen.enqueue_batch('put_off', '[1, 2, 3]');
+	SELECT queen.worker_report(NULL, json_agg(json_build_object('id', message_id, 'lease', receipt, 'delay', 0,
+		'outcome', CASE message WHEN '3' THEN 'retry' ELSE 'postpone' END, 'error', CASE WHEN message <> '3' THEN 'busy' END))) FROM queen.dequeue('put_off', 3);
+	SELECT queen.dequeue('put_off')});
+is(sql(q{SELECT message FROM queen.list_jobs('put_off', headers => '{"queen_cause": true}')}), 3, 'a failure needs no error, and the reason for a postponement is none');
 sql(q{
 	SELECT count(*) FROM queen.enqueue_many('many', (SELECT jsonb_agg(jsonb_build_object('message', n, 'type', n::text)) FROM generate_series(1, 10010) n));
 	SELECT count(queen.retry(message_id, receipt, delay => '1 h')) FROM unnest('{10000, 10}'::int[]) n, queen.dequeue('many', n, '1 h')});

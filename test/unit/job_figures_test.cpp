@@ -91,6 +91,15 @@ TEST_F(JobType, OneBadJobAmongGoodOnesIsNoProblem)
 	EXPECT_EQ(health_after(0), JobHealth::ok);
 }
 
+TEST_F(JobType, ABriefOutageIsOverOnceAllItsJobsHaveSucceeded)
+{
+	for (int i = 0; i < 17; i++)
+		figures.add({i < 12 ? failed : completed, 1 + i / 6}, ++now);
+	EXPECT_EQ(health_after(patience), JobHealth::failing);
+	figures.add({completed, 3}, now);
+	EXPECT_EQ(health_after(1), JobHealth::ok);
+}
+
 TEST_F(JobType, PastSuccessesDoNotDelayIt)
 {
 	happen(100'000, completed);

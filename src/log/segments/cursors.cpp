@@ -10,6 +10,7 @@
 #include "log/segments/partition_lock.h"
 #include "log/segments/starts.h"
 #include "message/failed_deliveries.h"
+#include "server/calls/clipping.h"
 #include "server/calls/uuids.h"
 
 namespace queen
@@ -249,7 +250,7 @@ cursor_set_error(Cursor *cursor, text *error)
 
 	if (error != nullptr)
 		cursor->last_error = cstring_to_text_with_len(
-			VARDATA_ANY(error), pg_mbcliplen(VARDATA_ANY(error), (int) VARSIZE_ANY_EXHDR(error), max_bytes));
+			VARDATA_ANY(error), clipped_length(VARDATA_ANY(error), (int) VARSIZE_ANY_EXHDR(error), max_bytes));
 }
 
 void

@@ -5,6 +5,8 @@
  */
 #include "server/calls/errors.h"
 
+#include "server/calls/clipping.h"
+
 namespace queen
 {
 
@@ -31,7 +33,7 @@ static char *
 printable(Name name)
 {
 	constexpr int most = 64;
-	int shown = name.size <= most ? name.size : pg_mbcliplen(name.data, name.size, most);
+	int shown = name.size <= most ? name.size : clipped_length(name.data, name.size, most);
 	StringInfoData out;
 
 	initStringInfo(&out);

@@ -5,6 +5,8 @@
  */
 #include "server/calls/json_fields.h"
 
+#include "server/calls/clipping.h"
+
 #include <algorithm>
 #include <string_view>
 
@@ -78,7 +80,7 @@ convert(JsonbValue *value, Oid type)
 	const char *shown = JsonbToCString(nullptr, &JsonbValueToJsonb(value)->root, 0);
 
 	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					errmsg("value %.*s has the wrong type", pg_mbcliplen(shown, (int) strlen(shown), 64), shown)));
+					errmsg("value %.*s has the wrong type", clipped_length(shown, (int) strlen(shown), 64), shown)));
 	pg_unreachable();
 }
 
@@ -89,11 +91,12 @@ raise_unknown(std::string_view name, std::span<const JsonField> fields, const ch
 
 	for (Size i = 0; i + 1 < fields.size(); i++)
 		valid = psprintf("%s%s, ", valid, fields[i].name);
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					errmsg("unknown %s \"%.*s\"", what, pg_mbcliplen(name.data(), (int) name.size(), 64), name.data()),
-					fields.empty()		 ? errhint("This function has no %ss.", what)
-					: fields.size() == 1 ? errhint("The only %s is %s.", what, fields[0].name)
-										 : errhint("Valid %ss are %sand %s.", what, valid, fields.back().name)));
+	ereport(ERROR,
+			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+			 errmsg("unknown %s \"%.*s\"", what, clipped_length(name.data(), (int) name.size(), 64), name.data()),
+			 fields.empty()		  ? errhint("This function has no %ss.", what)
+			 : fields.size() == 1 ? errhint("The only %s is %s.", what, fields[0].name)
+								  : errhint("Valid %ss are %sand %s.", what, valid, fields.back().name)));
 	pg_unreachable();
 }
 

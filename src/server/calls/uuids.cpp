@@ -40,7 +40,7 @@ void
 random_bytes(void *to, Size size)
 {
 	/* the generator's cost is mostly per call, not per byte */
-	static char pool[1024];
+	static char pool[8192];
 	static constinit Size left = 0;
 
 	if (left < size)

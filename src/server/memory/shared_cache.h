@@ -116,12 +116,16 @@ class SharedCache
 	static void
 	forget(Oid database, Oid install_id)
 	{
+		Assert(OidIsValid(database));
 		for (uint32 i = 0; exists() && i < set_count; i++)
 		{
 			SpinLockAcquire(&memory->sets[i].lock);
 			for (Entry &entry : memory->sets[i].entries)
 				if (entry.database == database && (entry.install_id == install_id || !OidIsValid(install_id)))
+				{
 					entry = {};
+					memory->sets[i].used--;
+				}
 			SpinLockRelease(&memory->sets[i].lock);
 		}
 	}
@@ -135,8 +139,7 @@ class SharedCache
 		for (const Set &set : memory->sets)
 		{
 			*evicted += set.evicted;
-			for (const Entry &entry : set.entries)
-				*used += OidIsValid(entry.database);
+			*used += set.used;
 		}
 	}
 
@@ -145,6 +148,7 @@ class SharedCache
 	{
 		slock_t lock;
 		uint8 victim;
+		uint8 used; /* most sets are empty, and then need not be read */
 		uint64 inserted;
 		int64 evicted;
 		Entry entries[ways];
@@ -168,14 +172,18 @@ class SharedCache
 	static Set *
 	set_of(const CacheKey &key)
 	{
-		const uint32 hash = hash_combine(murmurhash32((uint32) key.id), murmurhash32((uint32) key.sub_id));
+		const uint32 hash = hash_combine(murmurhash32((uint32) key.id / 16), murmurhash32((uint32) key.sub_id));
 
-		return &memory->sets[hash_combine(hash, hash_combine(key.install_id, MyDatabaseId)) % set_count];
+		/* the jobs of a batch get adjacent sets, which the processor fetches ahead */
+		return &memory->sets[(hash_combine(hash, hash_combine(key.install_id, MyDatabaseId)) + (uint32) key.id) %
+							 set_count];
 	}
 
 	static Entry *
 	entry_of(Set *set, const CacheKey &key)
 	{
+		if (set->used == 0)
+			return nullptr;
 		for (Entry &entry : set->entries)
 			if (entry.id == key.id && entry.sub_id == key.sub_id && entry.install_id == key.install_id &&
 				entry.database == MyDatabaseId)
@@ -214,18 +222,23 @@ class SharedCache
 		uint64 serial = 0;
 		Set *set;
 
-		if (!exists())
+		if (!exists() || !OidIsValid(MyDatabaseId))
 			return false;
 		set = set_of(key);
 		SpinLockAcquire(&set->lock);
 		found = entry_of(set, key);
 		if (found == nullptr && (found = room(set)) != nullptr)
 		{
+			set->used += !OidIsValid(found->database);
 			*found = {MyDatabaseId, key.install_id, key.id, key.sub_id, {}};
 			serial = ++set->inserted;
 		}
 		if (found != nullptr)
+		{
 			visit(*found, serial);
+			set->used -= !OidIsValid(found->database);
+		}
+		Assert(set->used <= ways);
 		SpinLockRelease(&set->lock);
 		return found != nullptr;
 	}

@@ -6,6 +6,8 @@
  */
 #include "server/memory/shared_memory.h"
 
+#include "server/object_changes.h"
+
 namespace queen
 {
 
@@ -18,12 +20,21 @@ constinit const SharedPart *parts[max_parts] = {};
 constinit int part_count = 0;
 constinit shmem_request_hook_type next_request_hook = nullptr;
 constinit shmem_startup_hook_type next_startup_hook = nullptr;
-constinit object_access_hook_type next_access_hook = nullptr;
 
 Size
 size_of(const SharedPart *part)
 {
 	return part->measure != nullptr ? part->measure() : part->size;
+}
+
+void
+forget_reused_database(ObjectAccessType access, Oid class_id, Oid object_id)
+{
+	if (access != OAT_POST_CREATE || class_id != DatabaseRelationId)
+		return;
+	for (int i = 0; i < part_count; i++)
+		if (parts[i]->forget_database != nullptr)
+			parts[i]->forget_database(object_id);
 }
 
 } // namespace
@@ -58,18 +69,6 @@ queen_shmem_startup()
 	}
 	LWLockRelease(AddinShmemInitLock);
 }
-
-static void
-queen_object_access(ObjectAccessType access, Oid class_id, Oid object_id, int sub_id, void *arg)
-{
-	if (next_access_hook != nullptr)
-		next_access_hook(access, class_id, object_id, sub_id, arg);
-	if (access != OAT_POST_CREATE || class_id != DatabaseRelationId)
-		return;
-	for (int i = 0; i < part_count; i++)
-		if (parts[i]->forget_database != nullptr)
-			parts[i]->forget_database(object_id);
-}
 }
 
 void
@@ -83,8 +82,7 @@ shared_memory_join(const SharedPart *part)
 		shmem_request_hook = queen_shmem_request;
 		next_startup_hook = shmem_startup_hook;
 		shmem_startup_hook = queen_shmem_startup;
-		next_access_hook = object_access_hook;
-		object_access_hook = queen_object_access;
+		object_changes_listen(forget_reused_database);
 	}
 	Assert(part_count < max_parts);
 	parts[part_count++] = part;

@@ -8,6 +8,7 @@
 
 #include "server/clock.h"
 #include "server/memory/shared_cache.h"
+#include "server/object_changes.h"
 #include "server/processes/agenda.h"
 
 namespace queen
@@ -36,7 +37,6 @@ using Alarms = SharedCache<Alarm, 64, 8>;
 
 constinit int setting_disk_reserve = 64;
 constinit emit_log_hook_type next_log_hook = nullptr;
-constinit object_access_hook_type next_access_hook = nullptr;
 
 /* Base backups, pg_rewind and pg_checksums skip files with this prefix. */
 struct ReserveFile
@@ -152,6 +152,14 @@ grow(const ReserveFile &file, int64 wanted)
 	pfree(words.data());
 }
 
+/* If the drop is rolled back, the keeper writes the file again. */
+void
+drop_with_extension(ObjectAccessType access, Oid class_id, Oid object_id)
+{
+	if (access == OAT_DROP && class_id == ExtensionRelationId && object_id == get_extension_oid("queen", true))
+		(void) ReserveFile().shrink_to(0);
+}
+
 } // namespace
 
 extern "C"
@@ -164,16 +172,6 @@ queen_disk_log(ErrorData *error)
 		disk_reserve_rescue();
 	if (next_log_hook != nullptr)
 		next_log_hook(error);
-}
-
-/* If the drop is rolled back, the keeper writes the file again. */
-static void
-queen_disk_access(ObjectAccessType access, Oid class_id, Oid object_id, int sub_id, void *arg)
-{
-	if (next_access_hook != nullptr)
-		next_access_hook(access, class_id, object_id, sub_id, arg);
-	if (access == OAT_DROP && class_id == ExtensionRelationId && object_id == get_extension_oid("queen", true))
-		(void) ReserveFile().shrink_to(0);
 }
 }
 
@@ -286,8 +284,7 @@ disk_reserve_init()
 	Alarms::init("queen disk alarms");
 	next_log_hook = emit_log_hook;
 	emit_log_hook = queen_disk_log;
-	next_access_hook = object_access_hook;
-	object_access_hook = queen_disk_access;
+	object_changes_listen(drop_with_extension);
 }
 
 } // namespace queen

@@ -344,6 +344,16 @@ table_writer_insert_unless_exists(TableWriter *writer, const Datum *values, cons
 	return !conflict;
 }
 
+static TM_Result
+lock_into(TupleTableSlot *slot, Relation table, ItemPointer tid, Snapshot snapshot, bool wait, LockTupleMode mode)
+{
+	TM_FailureData failure;
+
+	Assert(!wait || INTERRUPTS_CAN_BE_PROCESSED()); /* so no LWLock is held */
+	return table_tuple_lock(table, tid, snapshot, slot, GetCurrentCommandId(false), mode,
+							wait ? LockWaitBlock : LockWaitSkip, 0, &failure);
+}
+
 /* Update a row that this transaction has locked. */
 static void
 update_locked(TableWriter *writer, ItemPointer tid)
@@ -377,8 +387,11 @@ bool
 table_writer_update_unless_locked(TableWriter *writer, ItemPointer tid, const Datum *values, const bool *nulls)
 {
 	/* the heap's update must be allowed to wait, so lock the row first, as SELECT FOR UPDATE SKIP LOCKED does */
-	if (lock_row(writer->table, tid, SnapshotAny, false) != TM_Ok)
+	if (lock_into(ExecClearTuple(writer->slot), writer->table, tid, SnapshotAny, false, LockTupleExclusive) != TM_Ok)
+	{
+		ExecClearTuple(writer->slot);
 		return false;
+	}
 	fill_slot(writer, writer->slot, values, nulls);
 	update_locked(writer, tid);
 	end_row(writer);
@@ -519,12 +532,8 @@ TM_Result
 lock_row(Relation table, ItemPointer tid, Snapshot snapshot, bool wait, LockTupleMode mode)
 {
 	TupleTableSlot *slot = table_slot_create(table, nullptr);
-	TM_FailureData failure;
-	TM_Result result;
+	const TM_Result result = lock_into(slot, table, tid, snapshot, wait, mode);
 
-	Assert(!wait || INTERRUPTS_CAN_BE_PROCESSED()); /* so no LWLock is held */
-	result = table_tuple_lock(table, tid, snapshot, slot, GetCurrentCommandId(false), mode,
-							  wait ? LockWaitBlock : LockWaitSkip, 0, &failure);
 	ExecDropSingleTupleTableSlot(slot);
 	return result;
 }

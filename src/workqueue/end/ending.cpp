@@ -309,6 +309,8 @@ job_end_dead(const QueueRow *queue, TupleTableSlot *letter, JobEnd end)
 		return;
 	if (end == JobEnd::cancelled)
 		history_add_letter(queue, letter, name_of(end));
+	if (end != JobEnd::redriven)
+		type_note_discarded(queue, letter);
 	conclude(queue, uuid_from_datum(slot_datum(letter, dead_col_message_id)), end, false);
 }
 

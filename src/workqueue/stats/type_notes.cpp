@@ -6,7 +6,9 @@
 #include "workqueue/stats/type_notes.h"
 
 #include "core/error_headlines.h"
+#include "message/dead_letters.h"
 #include "message/job_type.h"
+#include "server/calls/clipping.h"
 #include "server/memory/kept_array.h"
 #include "server/memory/row_context.h"
 #include "workqueue/rows/message_content.h"
@@ -60,7 +62,7 @@ template <Size size>
 void
 copy_text(char (&to)[size], std::string_view text)
 {
-	const auto length = (Size) pg_mbcliplen(text.data(), (int) text.size(), (int) Min(text.size(), size - 1));
+	const auto length = (Size) clipped_length(text.data(), (int) text.size(), (int) Min(text.size(), size - 1));
 
 	to[text.copy(to, length)] = '\0';
 }
@@ -113,7 +115,7 @@ may_have_type_in_message(const MessageRow *row)
 	const auto has = [&](std::string_view word) { return bytes.find(word) != std::string_view::npos; };
 
 	/* a rare letter is the quickest to rule out */
-	return has("job_class") || (has("k") && has("task") && (has("args") || has("task_id")));
+	return has("job_class") || (has("k") && has("task") && has("args"));
 }
 
 uint16
@@ -279,6 +281,21 @@ type_note_attempt(const QueueRow *queue, const MessageRow *row, JobOutcome outco
 	if (!row->nulls[message_col_delivered_at])
 		sample.duration = GetCurrentTimestamp() - DatumGetTimestampTz(row->values[message_col_delivered_at]);
 	type_note(queue, row, sample, error);
+}
+
+void
+type_note_discarded(const QueueRow *queue, TupleTableSlot *letter)
+{
+	const int64 age = GetCurrentTimestamp() - DatumGetTimestampTz(slot_datum(letter, dead_col_dead_at));
+	MessageRow row = {};
+
+	/* the clean-up of old letters must not revive their types */
+	if (age > USECS_PER_HOUR)
+		return;
+	row.values[message_col_message] = slot_getattr(letter, dead_col_message + 1, &row.nulls[message_col_message]);
+	row.values[message_col_headers] = slot_getattr(letter, dead_col_headers + 1, &row.nulls[message_col_headers]);
+	row.nulls[message_col_message_text] = true;
+	type_note(queue, &row, {JobOutcome::withdrawn, DatumGetInt32(slot_datum(letter, dead_col_attempts))});
 }
 
 void

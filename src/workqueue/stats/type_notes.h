@@ -32,6 +32,9 @@ void type_note_start(const QueueRow *queue, const MessageRow *row, int32 attempt
 void type_note_attempt(const QueueRow *queue, const MessageRow *row, JobOutcome outcome, Datum error = 0,
 					   int64 delay = 0);
 
+/* A dead job is deleted. */
+void type_note_discarded(const QueueRow *queue, TupleTableSlot *letter);
+
 /* Call type_table_forget when this transaction commits. */
 void type_note_forget(int64 queue_id, Forget what);
 
