@@ -174,7 +174,8 @@ def search(db):
     db.sql("SELECT queen.enqueue('mail', %s)", json.dumps({"text": f'a.b (c\\ "{other}" -1.5'}))
     for text, count in (("ann@EXAMPLE", 1), ("ann 4711", 1), ("ann 4712", 0), ('"ann 4711"', 0), ("471", 0),
                         ('{"order": 4711}', 1), ("$.order < 4715", 2), (ids[4715], 1), (other, 1), ("a.b", 1),
-                        ("a.c", 0), ("a.m", 0), ("(c\\", 1), ('"a.b (c"', 1), ("007", 0), ("1.", 1), ("1.5", 1)):
+                        ("a.c", 0), ("a.m", 0), ("(c\\", 1), ('"a.b (c"', 1), ("007", 0), ("1.", 1), ("1.5", 0),
+                        ('"-1.5"', 1)):
         equal((text, len(db.rows("search", text, "mail"))), (text, count))
     equal(len(db.rows("search", rows[1]["message_id"])), 2)
     contains(db.error("search", " ", status=2), "is empty")

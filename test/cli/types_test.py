@@ -4,7 +4,7 @@ import json
 import re
 import shlex
 
-from harness import Database, contains, equal, main, test
+from harness import Database, contains, equal, main, test, until
 
 AT_ONCE = {"PGOPTIONS": "-c queen.failing_after=0"}
 TRACEBACK = "Traceback (most recent call last):\n" + '  File "a.py", line 1\n' * 60 + "OSError: disk full"
@@ -87,10 +87,22 @@ def retrying(db):
     equal(count(db, "retrying", "q", "--cause", timeout, "--type", "A", "--run"), 3)
     equal([row["count"] for row in db.rows("retrying", "--cause", timeout)], [3, 1])
     equal(count(db, "retrying", "q", "--cause", timeout, "--cancel"), 4)
+    db.sql("SELECT queen.enqueue('q', '0', delay => '1 day')")
+    equal(count(db, "retrying", "q", "--all", "--run", "--delay", "1h"), 2)
+    equal((len(db.rows("ls", "--failed")), db.rows("retrying")[0]["count"]), (2, 2))
     equal(count(db, "retrying", "q", "--all", "--run"), 2)
     equal([len(db.rows(*words)) for words in (["ls", "--failed"], ["retrying", "--list"])], [2, 2])
     equal(count(db, "retrying", "q", "--all", "--cancel"), 2)
-    equal([row["state"] for row in db.rows("ls", "q")], ["ready"])
+    equal([row["state"] for row in db.rows("ls", "q")], ["ready", "scheduled"])
+
+
+@test
+def running(db):
+    """a retry does not count as running, and a small selection is shown whole"""
+    add(db, "A", 10, "reject", "boom")
+    assert until(lambda: db.rows("ls")[0]["in_flight"] == db.rows("ls")[0]["retrying"] == 10)
+    equal([row[3:5] for row in table(db, "ls")], [["running", "retrying"], ["0", "10"]])
+    contains(db.error("cancel", "q", "--all", status=2), "All of them")
 
 
 @test

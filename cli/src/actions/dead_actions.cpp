@@ -7,7 +7,10 @@
 #include <set>
 
 #include "actions/plan.h"
+#include "input/json_parts.h"
+#include "input/words.h"
 #include "output/units.h"
+#include "queries/job_types.h"
 #include "queries/dead_letters.h"
 
 namespace queen::cli
@@ -257,6 +260,77 @@ ask_content(Plan &plan, const Row &old)
 	}
 }
 
+/* A framework ignores fields that it does not know. Returns the fields to merge, with those among the keyword arguments. */
+std::string
+with_keywords_in_place(Connection &db, const std::string &old, const std::string &given)
+{
+	std::string json = db.run(Statement("SELECT ").value(given).sql("::jsonb")).value().text();
+	const JsonParts message(old);
+	const JsonParts fields(json);
+	const bool is_active_job = !message["job_class"].is_null() && message["arguments"].json.starts_with('[');
+	const bool is_task = !message["task"].is_null() && !(message["args"].is_null() && message["kwargs"].is_null());
+
+	if (!json.starts_with('{') || is_active_job == is_task)
+		return json;
+
+	const char *place = is_task ? "kwargs" : "arguments";
+	const std::vector<JsonPart> arguments = message.list("arguments");
+	const JsonPart last = is_task || arguments.empty() ? message["kwargs"] : arguments.back();
+	const JsonParts keywords(last.json);
+	std::vector<std::string> moved;
+	std::vector<std::string> kept;
+
+	for (const JsonPart &field : fields.all())
+	{
+		const JsonParts before(keywords[field.name].json);
+		const bool is_keyword = !keywords[field.name].json.empty() && field.name != place;
+		const bool is_field = !message[field.name].json.empty();
+		const bool loses_class = !field.json.starts_with('{') && !field.is_null() &&
+								 !(before["_aj_globalid"].is_null() && before["_aj_serialized"].is_null());
+
+		if (!is_keyword &&
+			(is_field || is_among(field.name, is_task ? "args kwargs task_id canvas body priority run_after key_order"
+													  : "job_id queue_name priority locale timezone")))
+			kept.push_back(field.name);
+		else if (is_field || loses_class || !fields[place].json.empty() ||
+				 !(is_keyword || (is_task && last.json.starts_with('{'))))
+			throw UsageError(
+				"cannot merge " + in_quotes(field.name) + " into the arguments of this job",
+				fmt::format("Give {} as a whole, or the whole message. \"queen show ID --format ndjson\" prints it.",
+							is_task ? R"("args" or "kwargs")" : R"("arguments")"));
+		else
+			moved.push_back(field.name);
+	}
+	if (moved.empty())
+		return json;
+	return db
+		.run(Statement("SELECT jsonb_set(m, path, (m #> path) || (f - kept)) || (f - moved) FROM (VALUES (")
+				 .value(old)
+				 .sql("::jsonb, ")
+				 .value(json)
+				 .sql("::jsonb, ")
+				 .value(is_task ? "{kwargs}" : "{arguments,-1}")
+				 .sql("::text[], ")
+				 .array(kept)
+				 .sql("::text[], ")
+				 .array(moved)
+				 .sql("::text[])) v (m, f, path, kept, moved)"))
+		.value()
+		.text();
+}
+
+std::string
+shown_arguments(Connection &db, const std::string &message)
+{
+	const Result shown = db.run(Statement("SELECT ")
+									.append(queries::brief_content(db))
+									.sql(" FROM (VALUES (")
+									.value(message)
+									.sql("::jsonb, NULL::bytea, NULL::jsonb)) v (message, payload, headers)"));
+
+	return shown[0]["_arguments"].text();
+}
+
 void
 correct_job(Plan &plan, std::string id)
 {
@@ -284,11 +358,22 @@ correct_job(Plan &plan, std::string id)
 	std::erase_if(plan.facts,
 				  [](const ActionFact &fact) { return fact.label == "Message" || fact.label == "Payload"; });
 
+	const OptionalText fields = plan.optional("merge");
+	const std::string old = job[0]["message"].text();
+
+	if (fields)
+		plan.parameters["merge"] = with_keywords_in_place(plan.connection, old, *fields);
+
 	const std::optional<Content> content = ask_content(plan, job[0]);
 	const OptionalText delay = plan.ask_delay();
 
 	if (!content)
 		return;
+	if (fields)
+	{
+		plan.facts.push_back({"Old arguments", shown_arguments(plan.connection, old)});
+		plan.facts.push_back({"New arguments", shown_arguments(plan.connection, content->text)});
+	}
 	plan.statement = plan.call("run_job")
 						 .sql(", ")
 						 .value(id)

@@ -270,7 +270,7 @@ plan_run_jobs(Plan &plan)
 	const Statement selection = Statement().value(plan.queue).append(criteria);
 	const OptionalText delay = plan.ask_delay();
 
-	if (state != "scheduled" && state != "retrying")
+	if (state != "scheduled" && state != "retrying" && state != "scheduled, retrying")
 		throw UsageError("invalid state " + in_quotes(state), "It must be scheduled or retrying.");
 	plan.connection.require_1_2("running jobs");
 	plan.title = fmt::format("Run the matching jobs of queue {}", in_quotes(plan.queue));
@@ -279,7 +279,7 @@ plan_run_jobs(Plan &plan)
 				  "timers and the next job of each cron rule. A pause or a limit still holds them back.";
 	plan.needs_consent = true;
 	plan.touches = "more jobs than could be counted in time";
-	if (const auto count = plan.look(Statement("SELECT count FROM queen.count_jobs(").append(selection).sql(")")))
+	if (const auto count = plan.look(Statement("SELECT sum(count) FROM queen.count_jobs(").append(selection).sql(")")))
 	{
 		plan.touch(count->value().integer(), "job");
 		if (count->value().integer() == 0)

@@ -17,7 +17,7 @@ namespace queen::cli
 namespace
 {
 
-constexpr int sample_rows = 5;
+constexpr int sample_rows = 10;
 constexpr int most_named_types = 10;
 constexpr size_t longest_sample_text = 200;
 
@@ -32,9 +32,11 @@ survey_of(const Connection &db, const Statement &rows)
 	return Statement(
 			   "SELECT * FROM (SELECT *, count(*) OVER () AS total, sum(size) OVER () AS bytes, "
 			   "count(*) OVER (PARTITION BY type) AS of_type, row_number() OVER (PARTITION BY type ORDER BY n) AS place "
-			   "FROM (SELECT row_number() OVER () AS n, message_id, state, "
-			   "left(error, 65536) AS error, "
-			   "coalesce(octet_length(message::text), octet_length(payload)) + coalesce(octet_length(error), 0) AS size, ")
+			   "FROM (SELECT row_number() OVER () AS n, message_id, state, ")
+		.append(db.left("error", 65536))
+		.sql(
+			" AS error, "
+			"coalesce(octet_length(message::text), octet_length(payload)) + coalesce(octet_length(error), 0) AS size, ")
 		.append(queries::brief_content(db))
 		.sql(" FROM (")
 		.append(rows)

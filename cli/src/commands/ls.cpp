@@ -84,7 +84,7 @@ list_queues(Connection &db, const Arguments &arguments)
 				 {"kind"},
 				 {"paused", Show::by_type, Keep::if_used},
 				 {"ready"},
-				 {"in_flight"},
+				 db.is_before_1_2() ? Column{"in_flight"} : Column{"_running", Show::by_type, Keep::always, "running"},
 				 {"retrying", Show::by_type, Keep::if_room},
 				 {"blocked", Show::by_type, Keep::if_used},
 				 {"scheduled", Show::by_type, Keep::if_used},

@@ -78,12 +78,11 @@ retrying(const Arguments &arguments)
 		steering.refuse({"dry-run", "yes"}, "without --run or --cancel");
 
 	/* only a cause tells a retry that is due from a job that has never failed */
-	if (!arguments.has("run"))
-		steering.parameters.try_emplace("cause", any_cause);
+	steering.parameters.try_emplace("cause", any_cause);
 	if (arguments.has("run") || arguments.has("cancel"))
 	{
 		steering.take({"delay"});
-		steering.parameters["state"] = arguments.has("run") ? "retrying" : retried_states;
+		steering.parameters["state"] = arguments.has("run") ? "scheduled, retrying" : retried_states;
 		return steering.perform(arguments.has("run") ? "run-jobs" : "cancel-jobs", true);
 	}
 	if (arguments.has("list"))
@@ -107,7 +106,7 @@ const CommandEntry retrying_entry({
 	1,
 	"show retrying jobs by type and cause; run or cancel them",
 	"Counts the jobs that have failed and will be tried again, by their type and the cause of their last error, in a work "
-	"queue or in all. This includes retries that are already due or running.\n\n"
+	"queue or in all. This includes retries that were given a later time, or are already due or running.\n\n"
 	"--run and --cancel need a filter or --all. They show a sample and ask; without a terminal, they need --yes.",
 	{
 		{"list", 0, nullptr, "print the jobs instead of their causes"},

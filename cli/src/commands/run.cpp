@@ -58,7 +58,7 @@ const CommandEntry run_entry({
 	{
 		{"delay", 0, "INTERVAL", "run them after this time, such as 10min"},
 		{"message", 'm', "JSON", "replace the job's message"},
-		{"merge", 0, "JSON", "replace or add these fields of the job's message"},
+		{"merge", 0, "JSON", "replace or add these fields of the job's message, or keyword arguments"},
 		{"priority", 0, "PRIORITY", "change the priority: high, medium or low"},
 		{"timer", 0, "KEY", "deliver this timer now, in a queue of either kind"},
 		{"cron", 0, "KEY", "run this cron rule now"},

@@ -36,7 +36,8 @@ const CommandEntry search_entry({
 	"42 finds the number, \"order-42\" and \"gid://shop/Order/42\", but not 420 or digits in a uuid or a time. Of a job of "
 	"Active Job, Celery or Django, only the arguments, the type and the id are searched. Double quotes keep words together. "
 	"ann* finds words that begin so, *ann* any part of any string, and =ann only a value that is nothing else.\n"
-	"TEXT may also be a JSON object or array that the message must contain, a jsonpath predicate, a job's type, a message id, "
+	"TEXT may also be a JSON object or array that the message or a job's arguments must contain, "
+	"a jsonpath predicate, a job's type, a message id, "
 	"or its last 8 digits. Messages of bytes are found only by their id or type.",
 	with_selection_options({}, true),
 	{{"Where is order 4711, and what has become of it?", "queen search 4711"},

@@ -19,7 +19,7 @@ namespace
 
 constexpr std::initializer_list<const char *> for_log_queues = {"partition", "partition-from"};
 constexpr std::initializer_list<const char *> for_work_queues = {
-	"key", "key-from", "priority", "ttl", "max-attempts", "on-duplicate", "type", "type-from"};
+	"key", "key-from", "priority", "ttl", "max-attempts", "on-duplicate", "type", "type-from", "task", "job-class"};
 constexpr std::initializer_list<const char *> for_tables = {"separator", "header-line", "no-quotes", "sheet"};
 
 const char *
@@ -164,6 +164,11 @@ plan_of(const Arguments &arguments)
 					 : attribute_of(arguments, "partition", "--partition names a partition for such messages.", fields);
 	plan.dedup_key = attribute_of(arguments, "dedup-key", "Each message needs a dedup key.", fields);
 	plan.type = attribute_of(arguments, "type", "--type names a type for such messages.", fields);
+	arguments.at_most_one_of({"task", "job-class"});
+	plan.task = filled(arguments, "task");
+	plan.job_class = filled(arguments, "job-class");
+	if (plan.type.fixed.empty())
+		plan.type.fixed = plan.task.value_or(plan.job_class.value_or(""));
 	plan.message = arguments.text("message");
 	plan.commit_every = arguments.integer("commit-every", 0, 1, INT32_MAX);
 	plan.resume_after = arguments.integer("resume-after", 0, 0, INT64_MAX);
@@ -298,7 +303,10 @@ const CommandEntry send_entry({
 		{"partition-from", 0, "FIELD", "log queue: take each message's partition from this field"},
 		{"key", 0, "KEY", "work queue: the key; with --key-from, of messages without the field"},
 		{"key-from", 0, "FIELD", "work queue: take each job's key from this field"},
-		{"type", 0, "TYPE", "work queue: the job type; with --type-from, of messages without the field"},
+		{"task", 0, "NAME", "work queue: call this task of Celery or Django, with each message as its arguments"},
+		{"job-class", 0, "NAME", "work queue: the same for a class of Active Job"},
+		{"type", 0, "TYPE",
+		 "work queue: the job type, or the default for --type-from. Only a label: see --task and --job-class"},
 		{"type-from", 0, "FIELD", "work queue: take each job's type from this field"},
 		{"dedup-key", 0, "KEY", "the dedup key of a single message"},
 		{"dedup-key-from", 0, "FIELD", "take each message's dedup key from this field"},
@@ -325,6 +333,7 @@ const CommandEntry send_entry({
 	},
 	{
 		{"Enqueue one job", R"(queen send emails -m '{"to": "ann@example.com"}' --type Welcome)"},
+		{"Call a task for each row", "queen send celery customers.xlsx --task shop.sync_crm"},
 		{"See how a workbook is read", "queen send orders orders.xlsx --sheet May --dry-run"},
 		{"Send events, in order for each user",
 		 "queen send events events.ndjson.gz --create log --partition-from user.id"},

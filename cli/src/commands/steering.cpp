@@ -294,7 +294,7 @@ Steering::perform(const std::string &action, bool may_be_idle)
 	/* nobody has seen the ids that come through a pipe */
 	if ((preview.needs_consent || (preview.destroys && has_piped_ids_)) && !arguments_.has("yes"))
 		get_consent(preview);
-	else if (preview.is_bulk)
+	else if (preview.is_bulk || parameters.contains("merge"))
 		std::fputs(described(preview, "").c_str(), stderr);
 
 	Outcome outcome = run_action(connection(), action, preview.parameters);

@@ -297,11 +297,30 @@ Connection::throw_error(const Result &result)
 	}
 	if (spans_cluster_ && error.sqlstate == "42501" && error.detail.empty())
 		error.detail = "This is a proxy: give rights with the functions of queen_cluster, or pass --local.";
-	if (const char *encoding = PQparameterStatus(get(), "server_encoding");
-		error.sqlstate == "22021" && encoding != nullptr && std::strcmp(encoding, "SQL_ASCII") == 0)
+	if (error.sqlstate == "22021" && server_encoding() == "SQL_ASCII")
 		error.hint =
 			"This program handles only UTF-8, and a database in SQL_ASCII can hold other bytes, which psql shows.";
 	throw Error(std::move(error));
+}
+
+std::string_view
+Connection::server_encoding() const
+{
+	const char *encoding = PQparameterStatus(get(), "server_encoding");
+
+	return encoding != nullptr ? encoding : "";
+}
+
+Statement
+Connection::left(Sql text, int length) const
+{
+	Statement cut = Statement("left(").sql(text).sql(", ").value(length).sql(")");
+
+	if (server_encoding() != "SQL_ASCII")
+		return cut;
+	return Statement("regexp_replace(")
+		.append(cut)
+		.sql(R"(, E'([\\xc2-\\xf4]|[\\xe0-\\xf4][\\x80-\\xbf]|[\\xf0-\\xf4][\\x80-\\xbf]{2})$', ''))");
 }
 
 void

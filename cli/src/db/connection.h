@@ -120,6 +120,11 @@ class Connection
 
 	bool is_alive() const;
 
+	std::string_view server_encoding() const;
+
+	/* "left(TEXT, LENGTH)", which leaves no half of a character even where the server counts bytes. */
+	Statement left(Sql text, int length) const;
+
 	PGconn *
 	get() const
 	{

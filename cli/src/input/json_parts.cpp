@@ -84,4 +84,13 @@ JsonParts::list(std::string_view name) const
 	return JsonParts((*this)[name].json).parts_;
 }
 
+bool
+is_json_within(std::string_view text, std::size_t depth)
+{
+	simdjson::dom::parser parser;
+
+	return parser.allocate(text.size(), depth) == simdjson::SUCCESS &&
+		   parser.parse(text.data(), text.size()).error() == simdjson::SUCCESS;
+}
+
 } // namespace queen::cli

@@ -1,5 +1,5 @@
 /*
- * json_parts.h: the members of a JSON object or array that the server has written.
+ * json_parts.h: the members of a JSON object or array that is known to be valid.
  */
 #ifndef QUEEN_CLI_INPUT_JSON_PARTS_H
 #define QUEEN_CLI_INPUT_JSON_PARTS_H
@@ -37,9 +37,18 @@ class JsonParts
 	/* The elements of the array of that name. */
 	std::vector<JsonPart> list(std::string_view name) const;
 
+	const std::vector<JsonPart> &
+	all() const
+	{
+		return parts_;
+	}
+
   private:
 	std::vector<JsonPart> parts_;
 };
+
+/* False also for an integer beyond 64 bits. */
+bool is_json_within(std::string_view text, std::size_t depth);
 
 } // namespace queen::cli
 

@@ -84,16 +84,18 @@ type_of(const Connection &db)
 	if (!db.is_before_1_3())
 		return Statement("queen.job_type(message::jsonb, headers, CASE WHEN payload IS NOT NULL "
 						 "THEN jsonb_build_object('payload', encode(substr(payload, 1, 300), 'base64')) END)");
-	return Statement(
-		"left(coalesce(headers ->> 'queen_type', CASE WHEN message -> 'arguments' IS NOT NULL "
-		"THEN message ->> 'job_class' WHEN message -> 'args' IS NOT NULL THEN message ->> 'task' END), 200)");
+	return db.left("coalesce(headers ->> 'queen_type', CASE WHEN message -> 'arguments' IS NOT NULL "
+				   "THEN message ->> 'job_class' WHEN message -> 'args' IS NOT NULL THEN message ->> 'task' END)",
+				   200);
 }
 
 Statement
 brief_content(const Connection &db)
 {
 	return type_of(db)
-		.sql(" AS type, (SELECT CASE WHEN length(a) > 1000 THEN left(a, 1000) || '...' ELSE a END FROM left(coalesce(")
+		.sql(" AS type, (SELECT CASE WHEN length(a) > 1000 THEN ")
+		.append(db.left("a", 1000))
+		.sql(" || '...' ELSE a END FROM left(coalesce(")
 		.sql(arguments_of(db))
 		.sql("::text, 'bytes: ' || encode(substr(payload, 1, 1001), 'escape')), 1001) a) AS _arguments");
 }

@@ -15,8 +15,8 @@ inline constexpr const char *no_type = "(none)";
 /* As a cause, it selects the jobs whose last attempt has failed. */
 inline constexpr const char *any_cause = "(any)";
 
-/* Where a job can be after a failed attempt: waiting for its retry, due, or in its next attempt. */
-inline constexpr const char *retried_states = "retrying, ready, running";
+/* Where a job can be after a failed attempt: waiting for its retry, given a later time, due, or in its next attempt. */
+inline constexpr const char *retried_states = "retrying, scheduled, ready, running";
 
 /* These three are over the columns message, payload and headers, and work with every version. */
 Statement type_of(const Connection &db);

@@ -157,8 +157,12 @@ columns_of(const Connection &db, Source source, Shape shape)
 		return Statement(common_columns).sql("last_error, message, payload, headers, ").append(full_content(db));
 	/* Python names its exception last */
 	return Statement(common_columns)
-		.sql("left(last_error, 1000) AS last_error, left(coalesce(CASE WHEN state IN ('retrying', 'dead') THEN "
-			 "last_error END, nullif(wait_reason, state), last_error), 65536) AS _why, ")
+		.append(db.left("last_error", 1000))
+		.sql(" AS last_error, ")
+		.append(db.left("coalesce(CASE WHEN state IN ('retrying', 'dead') THEN last_error END, "
+						"nullif(wait_reason, state), last_error)",
+						65536))
+		.sql(" AS _why, ")
 		.append(brief_content(db));
 }
 

@@ -141,7 +141,8 @@ describe_queues(Connection &db, const OptionalText &queue)
 		return db.run(Statement("SELECT queue, kind, paused, ready, in_flight, scheduled, running, retrying, dead, "
 								"messages, blocked, partitions, consumers, oldest_ready_age, added_rate, "
 								"completed_rate, failed_rate, NULL::jsonb AS options, "
-								"NULL::timestamptz AS created_at, collected_at FROM ")
+								"NULL::timestamptz AS created_at, collected_at, "
+								"coalesce(running, in_flight) AS _running FROM ")
 						  .append(statistics));
 
 	Statement statement(
@@ -150,7 +151,8 @@ describe_queues(Connection &db, const OptionalText &queue)
 		"coalesce(c.running, d.running) AS running, coalesce(c.retrying, d.retrying) AS retrying, "
 		"coalesce(c.dead, d.dead) AS dead, coalesce(c.ready + c.running + c.retrying, d.messages) AS messages, "
 		"s.blocked, s.partitions, s.consumers, s.oldest_ready_age, s.added_rate, s.completed_rate, s.failed_rate, "
-		"d.options, d.created_at, d.collected_at FROM queen.describe_queues(");
+		"d.options, d.created_at, d.collected_at, coalesce(c.running, d.running, d.in_flight) AS _running "
+		"FROM queen.describe_queues(");
 
 	statement.value_or_null(queue).sql(") d LEFT JOIN ");
 	if (has_statistics)

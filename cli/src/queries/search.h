@@ -23,7 +23,10 @@ enum class SearchKind
 SearchKind kind_of_search(std::string_view text);
 
 /* With has_variables, it also tests $queen_type and $queen_id. */
-std::string predicate_for_words(std::string_view text, bool has_variables);
+std::string predicate_for_words(std::string_view text, bool has_variables, std::string_view server_encoding);
+
+/* As @>, for the message or for a framework job's arguments as lists show them. The JSON must be valid. */
+std::string predicate_for_json(std::string_view json);
 
 /* The same search, with a * before and after each word. */
 std::string as_substrings(std::string_view text);

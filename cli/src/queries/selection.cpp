@@ -7,6 +7,7 @@
 #include <algorithm>
 
 #include "base/text.h"
+#include "input/json_parts.h"
 #include "queries/messages.h"
 
 namespace queen::cli::queries
@@ -14,6 +15,8 @@ namespace queen::cli::queries
 
 namespace
 {
+
+constexpr size_t deepest_search = 32;
 
 /* Remove the text up to the separator, and the separator too. */
 std::string_view
@@ -54,11 +57,14 @@ MessageSelection::add_search(const Connection &db, std::string_view text)
 {
 	const SearchKind kind = kind_of_search(text);
 
-	if (kind == SearchKind::json)
+	if (kind == SearchKind::json && !matching && is_json_within(text, deepest_search))
+		matching = predicate_for_json(without_blanks(text));
+	else if (kind == SearchKind::json)
 		set_once(containing, std::string(text), "containing");
 	else
 		set_once(matching,
-				 kind == SearchKind::words ? predicate_for_words(text, !db.is_before_1_3()) : std::string(text),
+				 kind == SearchKind::words ? predicate_for_words(text, !db.is_before_1_3(), db.server_encoding())
+										   : std::string(text),
 				 "matching");
 }
 

@@ -9,6 +9,8 @@
 #include <utility>
 
 #include "base/text.h"
+#include "input/json_parts.h"
+#include "input/json_value.h"
 #include "input/sample.h"
 #include "input/words.h"
 #include "output/terminal.h"
@@ -25,6 +27,37 @@ namespace
 constexpr std::chrono::seconds silence(5);
 
 constexpr std::int64_t previewed_on_terminal = 20;
+
+/* An object is the keyword arguments, an array the positional ones, and anything else the only argument. */
+std::string
+as_call(const SendPlan &plan, const Message &message)
+{
+	std::string call = plan.task ? R"({"task": )" : R"({"job_class": )";
+	std::string value(message.is_json ? without_blanks(message.content) : "");
+
+	append_json_string(call, plan.task.value_or(plan.job_class.value_or("")));
+	if (!message.is_json)
+		append_json_string(value, message.content);
+	if (value.starts_with('{'))
+	{
+		if (plan.task)
+			return call + R"(, "args": [], "kwargs": )" + value + "}";
+
+		const JsonParts members(value);
+		std::string names;
+
+		for (const JsonPart &member : members.all())
+			append_json_string(names += names.empty() ? "" : ", ", member.name);
+		if (names.empty())
+			value.clear();
+		/* a record, or a hash that is already serialized, stays as it is */
+		else if (names.find("\"_aj_") == std::string::npos)
+			value.insert(value.size() - 1, R"(, "_aj_ruby2_keywords": [)" + names + "]");
+	}
+	if (!value.starts_with('['))
+		value = "[" + value + "]";
+	return call + (plan.task ? R"(, "kwargs": {}, "args": )" : R"(, "arguments": )") + value + "}";
+}
 
 /* Gives each message its route, dedup key and type, and passes over those that are bad or were sent before. */
 class Intake
@@ -88,6 +121,7 @@ void
 Intake::take(const Message &message)
 {
 	const Stream &in = reading.in;
+	const bool is_call = plan_.task || plan_.job_class;
 	const auto value_of = [&](const Attribute &attribute) -> const std::string & {
 		return attribute.field && !message.values[*attribute.field].empty() ? message.values[*attribute.field]
 																			: attribute.fixed;
@@ -98,6 +132,9 @@ Intake::take(const Message &message)
 			return refuse(in.error_at(
 				message.line, plan_.read.fields[*attribute->field].as_given() + ": this message has no such value",
 				field_hint() + attribute->advice));
+	if (is_call && !message.is_json &&
+		(!is_utf8(message.content) || message.content.find('\0') != std::string_view::npos))
+		return refuse(in.error_at(message.line, "an argument must be JSON or text in UTF-8"));
 	if (message.content.size() > largest_message)
 		return refuse(in.error_at(message.line, "the message is larger than " + human_size(largest_message)));
 	if (++seen <= plan_.resume_after)
@@ -110,9 +147,9 @@ Intake::take(const Message &message)
 
 	const std::string &type = value_of(plan_.type);
 
-	pass_on_({message.line, std::string(message.content), value_of(plan_.route), value_of(plan_.dedup_key),
-			  headers_with_type(plan_.to, type)},
-			 message.is_json, type);
+	pass_on_({message.line, is_call ? as_call(plan_, message) : std::string(message.content), value_of(plan_.route),
+			  value_of(plan_.dedup_key), headers_with_type(plan_.to, type)},
+			 is_call || message.is_json, type);
 	if ((passed % 64 == 0 || in.bytes.size < 0) && progress_.is_due())
 		progress_.show(fmt::format("read {}, {}{}", counted(passed, "message"), human_size(in.bytes.position),
 								   in.bytes.size > 0 ? " of " + human_size(in.bytes.size) : ""));

@@ -26,6 +26,8 @@ struct SendPlan
 	Attribute dedup_key;
 	Attribute type;
 	OptionalText message; /* in place of the stream */
+	OptionalText task;	  /* with one of these, each message is the arguments of a call */
+	OptionalText job_class;
 	Destination to;
 	std::int64_t commit_every = 0; /* 0: at the end */
 	std::int64_t resume_after = 0;

@@ -47,6 +47,36 @@ shows_padded(std::string shown, std::string_view number)
 	return shown.ends_with(number) && shown.find_first_not_of('0') >= shown.size() - number.size();
 }
 
+/* Under a conditional format, a date is stored as a plain number. Only its text tells, by naming that very day. */
+std::optional<std::string>
+shown_date(std::string_view shown, double days)
+{
+	/* from 1927 to 2173 */
+	if (days < 10'000 || days >= 100'000)
+		return std::nullopt;
+
+	std::multiset<double> parts;
+	std::string all_digits;
+
+	for (size_t at = 0; (at = shown.find_first_of(digits, at)) != std::string_view::npos;)
+	{
+		const std::string_view part = shown.substr(at, shown.find_first_not_of(digits, at) - at);
+
+		parts.insert(parse_number(part).value_or(-1));
+		all_digits += part;
+		at += part.size();
+	}
+	if (parts.size() < 2 || all_digits.starts_with(std::to_string(static_cast<int>(days))))
+		return std::nullopt;
+
+	const std::string date =
+		date_text(days, {.has_date = true, .has_time = shown.find(':') != std::string_view::npos}, false).value_or("");
+	const auto take = [&](size_t at, size_t size) { return !parts.extract(std::stod(date.substr(at, size))).empty(); };
+	const bool has_name = std::ranges::count_if(shown, [](unsigned char byte) { return byte >= 'A'; }) >= 3;
+
+	return (take(0, 4) || take(2, 2)) && take(8, 2) && (take(5, 2) || has_name) ? std::optional(date) : std::nullopt;
+}
+
 struct OdsCell
 {
 	SheetCell finish() const;
@@ -91,6 +121,8 @@ OdsCell::finish() const
 	if (type == "time")
 		return {date_text(*number / 86400, {.has_time = true, .is_duration = shown.find(':') > 2}, false)
 					.value_or(time_text(*number))};
+	if (const auto date = type == "float" ? shown_date(shown, *number) : std::nullopt)
+		return {*date};
 
 	const std::string text = number_text(value, *number, {});
 	const size_t first_digit = shown.find_first_of(digits);
