@@ -45,6 +45,43 @@ test('the overview names a failing type, one click shows its jobs by cause, and 
   assert.equal((await types(page, '#results')).length, 12);
 });
 
+test('a search among failed jobs finds those that were put off, and its buttons touch nothing else', async (t) => {
+  t.sql(`${retries('mail', 'Invoice', 2, 'timeout')} SELECT queen.run_job(queue, message_id, delay => '1 day') FROM queen.list_jobs('mail');
+    ${retries('mail', 'Invoice', 2, 'timeout')} ${deaths('mail', 'Invoice', 2, 'timeout')} ${completions('mail', 'Invoice', 1)}
+    SELECT queen.enqueue('mail', '{"order": 2}', delay => '1 day')`);
+  const page = await t.open('/messages?queue=mail&state=failed', { viewport: { width: 1280, height: 600 } });
+
+  assert.match(await textOf(page, '#causes'), /^Retrying jobs.*Share Last.*Scheduled retries by cause 2.*Share Last.*Dead jobs.*First Last/);
+  assert.match(await textOf(page, '.tabs'), /Dead 2 Completed Cancelled$/);
+  await page.goto('/messages?state=failed&search=2');
+  assert.equal((await rowsOf(page, '#results')).length, 3);
+  await follow(page, '#bulk', 'mail');
+  const list = page.url();
+
+  for (const [button, count] of [['Retry the dead', 1], ['Run the retrying', 1], ['Run the scheduled', 1], ['Cancel all', 3]]) {
+    await page.goto(list);
+    await follow(page, '#bulk', button);
+    assert.equal(parseInt(await textOf(page, '#touches'), 10), count, button);
+  }
+  assert.ok((await page.locator('#action button.primary').boundingBox()).y < 570, 'the button is in sight');
+  await succeed(page);
+  assert.equal(t.sql("SELECT count(*), count(last_error) FROM queen.list_jobs('mail')"), '4|3');
+});
+
+test("a framework's job shows long arguments, and a limit of attempts only if queen decides", async (t) => {
+  const args = ['gid://shop/Order/50', { email: 'ann42@example.com', locale: 'en', copies: 2 }];
+  const page = await t.open('/');
+
+  for (const [message, headers, shown] of [[{ task: 'celery', args }, { kombu: {} }, /^0$/],
+    [{ job_class: 'InvoiceJob', arguments: args }, {}, /^0$/], [{ task: 'django', args }, {}, /^0 of \d+$/]]) {
+    await page.goto(`/message?id=${t.sql(`SELECT queen.enqueue('mail', '${JSON.stringify(message)}', headers => '${JSON.stringify(headers)}')`)}`);
+    assert.match(await textOf(page, 'dt:text-is("Attempts") + dd'), shown);
+  }
+  await page.goto('/messages?queue=mail');
+  assert.equal(await page.locator('.lead, .lead > a').evaluateAll(
+    (all) => all.some((box) => box.scrollWidth > box.clientWidth || box.scrollHeight > box.clientHeight)), false);
+});
+
 test('types are searched and paged, and one has its chart, times and causes; names and errors stay text', async (t) => {
   const name = `=1+1${HOSTILE}\x1b[2J`;
   const shown = name.replace('\x1b', '\\x1b');
@@ -56,7 +93,7 @@ test('types are searched and paged, and one has its chart, times and causes; nam
     SELECT queen.retry(message_id, receipt, '1 hour', 'untyped') FROM queen.dequeue('mail'); ${COLLECT}`);
   const page = await t.open('/types', AT_ONCE);
 
-  assert.deepEqual((await rowsOf(page, '#list'))[0].slice(0, 4), [`${shown} failingmail`, '', '2', '9']);
+  assert.deepEqual((await rowsOf(page, '#list'))[0].slice(0, 5), [`${shown} failingmail`, '', '2', '9', '9']);
   await follow(page, '#list', 'Next');
   assert.equal((await rowsOf(page, '#list')).length, 12);
   await follow(page, '#list', 'untyped');
@@ -118,6 +155,8 @@ test('a process is one worker, however many sessions it has', async (t) => {
   await page.goto('/');
   await follow(page, '#summary', '3 workers');
   assert.deepEqual((await rowsOf(page, '#workers')).map((cells) => cells[2]), ['2 of 4', '2 of 4', '1']);
+  assert.match(await textOf(page, '#processes'), /pg-queen queen client 1.3.0/);
+  assert.ok((await page.locator('.page-head form').boundingBox()).height < 50, 'the button is beside its field');
   await follow(page, '#processes', /^…/);
   assert.match(await textOf(page, 'h1'), /running/);
 });

@@ -64,6 +64,22 @@ def fields(db):
 
 
 @test
+def pairs(db):
+    """a value is masked if the string beside it has the name, even where a list cuts that off"""
+    def arguments(secret):
+        return [[["token", secret], ["page", 2]], ["--password", secret, "-v"], {"name": "password", "value": secret},
+                {"val": secret, "more": {"value": 3}, "header": "X-Token"}, {"name": "page", "value": 4}]
+
+    job = db.value("SELECT queen.enqueue('mail', %s)", json.dumps(arguments([SECRET])))
+    for message in ({"value": SECRET * 400, "header": "token"}, repr([("token", SECRET)]), json.dumps(["token", SECRET])):
+        db.sql("SELECT queen.enqueue('mail', %s)", json.dumps(message))
+    with Site(db, "--mask", "passw,token") as site:
+        equal(json.loads(site.visitor().get(f"/message?id={job}&download=yes").body), arguments("[masked]"))
+        page = site.visitor().get("/messages?queue=mail").body
+    equal(("4 shown" in page, SECRET in page), (True, False))
+
+
+@test
 def all_of_old_version(_):
     """with --mask all no content or error is shown, but types are, with version 1.2 too"""
     db = Database(version="1.2")

@@ -49,6 +49,7 @@ constexpr Remedy remedies[] = {
 	{"new_dead_letters", "Causes", "/dead", "", "Fix the cause, then retry them."},
 	{"many_dead_letters", "Causes", "/dead", "", "Retry or discard them."},
 	{"failing_jobs", "Jobs", "/messages", "&state=failed", "Fix the cause, then run or retry the jobs."},
+	{"retrying_jobs", "Jobs", "/messages", "&state=failed", "Fix the cause, then run or retry the jobs."},
 	{"postponed_jobs", "Jobs", "/messages", "&state=scheduled", "See what the jobs wait for."},
 	{"late_timers", "Schedules", "/schedules", ""},
 	{"failing_timers", "Schedules", "/schedules", "", "Look at their last errors."},
@@ -345,8 +346,9 @@ add_findings(Data &part, Request &request, const OptionalText &queue)
 		total++;
 
 		const std::string_view severity = problem["severity"].view();
-		const bool quotes_errors =
-			problem["code"].view() == "failing_jobs" || problem["code"].view() == "postponed_jobs";
+		const bool quotes_errors = problem["code"].view() == "failing_jobs" ||
+								   problem["code"].view() == "retrying_jobs" ||
+								   problem["code"].view() == "postponed_jobs";
 		Data &finding =
 			part["findings"].add({{"severity", severity},
 								  {"tone", severity == "notice" ? "info" : severity},

@@ -63,15 +63,42 @@ first_value(std::string_view json)
 	return json.substr(0, end);
 }
 
+bool
+is_label(std::string_view token, const std::vector<std::string> &names)
+{
+	const std::string text = token.starts_with('"') ? in_lower_case(token) : "";
+
+	return std::ranges::any_of(names, [&](const std::string &name) { return text.find(name) != std::string::npos; });
+}
+
+/* Is a label among the values of the object with which a text begins? One that is cut may have lost it. */
+bool
+may_have_label(std::string_view json, const std::vector<std::string> &names)
+{
+	for (json.remove_prefix(1); !json.empty() && json[0] != '}';)
+	{
+		const std::string_view value = first_value(json);
+
+		json.remove_prefix(value.size());
+		if (!json.starts_with(':') && is_label(value, names))
+			return true;
+	}
+	return json.empty();
+}
+
 /*
  * Replaces the values that is_hidden picks. It gets the name of the value's field in lower case, and its first token.
+ * So are those that a string with one of the names labels, as in ["token", 1] and {"name": "token", "value": 1}.
  * Whatever the server would not write for a jsonb value, such as the bytes of a payload, is replaced as a whole.
  */
 std::string
-replace_values(std::string_view json, const std::function<bool(const std::string &, std::string_view)> &is_hidden)
+replace_values(std::string_view json, const std::vector<std::string> &names,
+			   const std::function<bool(const std::string &, std::string_view)> &is_hidden)
 {
 	std::string out;
 	std::string field;
+	std::vector<bool> open_objects; /* does each have a label? */
+	bool is_labelled = false;
 
 	while (!json.empty())
 	{
@@ -81,11 +108,13 @@ replace_values(std::string_view json, const std::function<bool(const std::string
 		if (is_key)
 		{
 			field = in_lower_case(token.substr(1, token.size() - 2));
+			is_labelled = !open_objects.empty() && open_objects.back() &&
+						  (is_one_of(field, {"v", "val"}) || field.find("value") != std::string::npos);
 			out += token = json.substr(0, token.size() + 2);
 		}
 		else if (is_one_of(token, {"}", "]", ",", " "}))
 			out += token;
-		else if (is_hidden(std::exchange(field, ""), token))
+		else if (is_hidden(std::exchange(field, ""), token) || is_labelled)
 		{
 			token = first_value(json);
 			out += masked_json;
@@ -95,6 +124,12 @@ replace_values(std::string_view json, const std::function<bool(const std::string
 			out += token;
 		else
 			return token.size() == json.size() && !out.empty() ? out + "..." : masked_json;
+		if (token == "{")
+			open_objects.push_back(may_have_label(json, names));
+		else if (token == "}" && !open_objects.empty())
+			open_objects.pop_back();
+		if (!is_key && !is_one_of(token, {",", " "}))
+			is_labelled = is_label(token, names);
 		json.remove_prefix(token.size());
 	}
 	return out;
@@ -106,7 +141,7 @@ masked_headers(std::string_view json)
 {
 	bool is_outermost = true;
 
-	return replace_values(json, [&](const std::string &field, std::string_view token) {
+	return replace_values(json, {}, [&](const std::string &field, std::string_view token) {
 		if (std::exchange(is_outermost, false))
 			return token != "{";
 		return !is_one_of(field, {"queen_type", "queen_key", "queen_cron", "queen_producer", "traceparent"});
@@ -210,16 +245,17 @@ Mask::is_secret(const std::string &field, std::string_view value) const
 	if (is_one_of(field, {"result", "exception", "traceback"}) ||
 		(field == "body" && !text.empty() && text.find(' ') == std::string::npos))
 		return true;
-	/* a string can have fields too: JSON, a query, or Python's repr */
+	/* a string can have fields and pairs too: JSON, a query, or Python's repr */
 	return std::ranges::any_of(names_, [&](const std::string &name) {
-		return field.find(name) != std::string::npos || text.find_first_of(":=", text.find(name)) != std::string::npos;
+		return field.find(name) != std::string::npos ||
+			   text.find_first_of(":='\\", text.find(name)) != std::string::npos;
 	});
 }
 
 std::string
 Mask::masked_fields(std::string_view json) const
 {
-	return is_total_ ? masked_json : replace_values(json, std::bind_front(&Mask::is_secret, this));
+	return is_total_ ? masked_json : replace_values(json, names_, std::bind_front(&Mask::is_secret, this));
 }
 
 void

@@ -97,6 +97,7 @@ type_figures(Row type)
 				 {"jobs_url", jobs},
 				 {"trouble", state == "ok" ? "" : state},
 				 {"is_failing", state == "failing"},
+				 {"has_deaths", type["dead"].integer() > 0},
 				 {"since", time_of(type["state_since"])},
 				 {"error", type["last_error"]},
 				 {"error_at", time_of(type["last_error_at"])},
@@ -155,6 +156,8 @@ add_cause_card(Data &cards, Request &request, const CauseSelection &selection)
 {
 	const bool wants_all = request.text("causes") == "all";
 	const bool is_due = selection.state == std::string_view(due_states);
+	const bool is_put_off = selection.state == std::string_view("scheduled");
+	const bool is_dead = selection.state == std::string_view("dead");
 	Data card;
 
 	request.part(card, [&](Data &part) {
@@ -165,7 +168,7 @@ add_cause_card(Data &cards, Request &request, const CauseSelection &selection)
 		std::int64_t largest = 1;
 		bool is_partial = false;
 
-		if (causes.empty() || (is_due && causes[0]["count"].is_null()))
+		if (causes.empty() || ((is_due || is_put_off) && causes[0]["count"].is_null()))
 			return;
 		for (const Row cause : causes)
 		{
@@ -184,8 +187,10 @@ add_cause_card(Data &cards, Request &request, const CauseSelection &selection)
 	});
 	if (card.empty())
 		return;
-	card["tone"] = is_due ? "retrying" : selection.state;
-	card["noun"] = is_due ? "Due retries" : selection.state == std::string_view("dead") ? "Dead jobs" : "Retrying jobs";
+	card["tone"] = is_dead ? "dead" : "retrying";
+	card["noun"] = is_due ? "Due retries" : is_put_off ? "Scheduled retries" : is_dead ? "Dead jobs" : "Retrying jobs";
+	/* a job knows only its last failure, so the earliest of them moves with each retry */
+	card["hides_first"] = !is_dead;
 	card["of_queue"] = request.text("queue") ? "" : selection.queue;
 	cards.add(card);
 }

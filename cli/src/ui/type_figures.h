@@ -42,7 +42,7 @@ struct CauseSelection
 {
 	std::string queue;
 	OptionalText type;
-	const char *state; /* retrying, dead or due_states */
+	const char *state; /* retrying, scheduled, dead or due_states */
 };
 
 /* Appends to a list for partials/cause_cards.html, unless there are no such jobs. */

@@ -162,6 +162,15 @@ remedy_of(Request &request, Remedy remedy, const Row &job)
 	}
 }
 
+/* Celery and Active Job have limits of their own, which the server does not know. Django's tasks have none. */
+bool
+is_retried_by_framework(const Row &job)
+{
+	return job["headers"].view().find("\"kombu\": ") != std::string_view::npos ||
+		   (!job["arguments"].is_null() && (job["message"].view().find("\"job_class\": ") != std::string_view::npos ||
+											job["message"].view().find("\"task\": ") == std::string_view::npos));
+}
+
 void
 fill_job(Request &request, Data &data, const Row &job)
 {
@@ -195,6 +204,8 @@ fill_job(Request &request, Data &data, const Row &job)
 	data["correct"] = action(can_change, "correct");
 	data["cancel"] = action(can_change || state == "running", is_dead ? "discard-dead" : "cancel-job");
 	data["is_letter"] = is_dead;
+	if (is_retried_by_framework(job))
+		data["found"]["max_attempts"] = "";
 	data["shown_arguments"] = json_of(job["arguments"]);
 	data["shown_result"] = json_of(job["result"]);
 	data["took"] = duration_of(job["duration"]);

@@ -2,6 +2,7 @@
  * messages.cpp: the page with one search over every state of both kinds of queue.
  */
 #include <algorithm>
+#include <set>
 #include <utility>
 
 #include "base/text.h"
@@ -60,6 +61,8 @@ class Search
 	Counts exact_counts();
 	Counts collected_counts(Data &data);
 	void add_row(Data &rows, const Row &row, Source source);
+	std::vector<std::pair<Part, MessageSelection>> parts_to_read(const QueueName &queue) const;
+	Data bulk_buttons(const QueueName &queue, bool is_paged) const;
 	void read_one_queue(Data &data);
 	void read_all_queues(Data &data);
 	MessagePage read(const Part &part, const MessageSelection &selection, const OptionalText &after, int max_rows);
@@ -74,6 +77,7 @@ class Search
 	bool is_filtered_ = false;
 	Time::time_point deadline_;
 	int shown_ = 0;
+	std::map<std::string, std::set<std::string>> shown_states_; /* by queue */
 	bool lacks_right_ = false;
 	bool is_incomplete_ = false; /* in one of all queues */
 };
@@ -121,6 +125,7 @@ Search::exact_counts()
 	const Time::time_point deadline = Time::now() + count_time;
 	MessageSelection any_state = selection_;
 	Counts counts;
+	bool lacks_history = false;
 
 	any_state.states.clear();
 	for (const char *state : message_states)
@@ -136,6 +141,7 @@ Search::exact_counts()
 					std::optional<std::int64_t> &count = counts[row["state"].text()];
 
 					/* a work queue without history has null for the jobs that it does not keep */
+					lacks_history |= row["count"].is_null() && part.source == Source::jobs;
 					if (row["count"].is_null() && part.source != Source::jobs)
 						count.reset();
 					else if (count)
@@ -151,6 +157,9 @@ Search::exact_counts()
 				if (queue_ && part.source != Source::jobs)
 					counts[part.source == Source::log_dead ? "dead" : "scheduled"].reset();
 			}
+	for (const char *state : {"completed", "cancelled"})
+		if (lacks_history && counts[state] == 0)
+			counts[state].reset();
 	return counts;
 }
 
@@ -239,6 +248,7 @@ Search::add_row(Data &rows, const Row &row, Source source)
 	for (const char *column : {"queue", "message_id", "state", "key", "partition", "msg_offset", "consumer_group",
 							   "created_at", "wait_detail", "wait_until", "type"})
 		item[column] = row[column];
+	shown_states_[queue].emplace(state);
 	shown_++;
 }
 
@@ -258,25 +268,37 @@ Search::read(const Part &part, const MessageSelection &selection, const Optional
 	}
 }
 
+/* A failed job whose retry is due, or was put off, differs from the others in its state only by its error. */
+std::vector<std::pair<Part, MessageSelection>>
+Search::parts_to_read(const QueueName &queue) const
+{
+	std::vector<std::pair<Part, MessageSelection>> parts;
+	MessageSelection with_error = selection_;
+
+	with_error.states = {"scheduled", "ready", "running"};
+	with_error.cause = selection_.cause.value_or(any_cause);
+	for (const Part &part : parts_of(queue, selection_))
+		parts.emplace_back(part, selection_);
+	if (wants_failed_)
+		for (const Part &part : parts_of(queue, with_error))
+			parts.emplace_back(part, with_error);
+	return parts;
+}
+
 void
 Search::read_one_queue(Data &data)
 {
-	std::vector<Part> parts = parts_of(queues_[0], selection_);
-	const size_t first_due = parts.size();
-	MessageSelection due = selection_;
+	const auto parts = parts_to_read(queues_[0]);
 	size_t at = request_.integer("part", 0, 0, 2);
 	OptionalText after = request_.text("after");
 
-	due.states = {"ready", "running"};
-	due.cause = due.cause.value_or(any_cause);
-	if (wants_failed_)
-		std::ranges::copy(parts_of(queues_[0], due), std::back_inserter(parts));
 	while (at < parts.size() && shown_ < page_rows && Time::now() < deadline_)
 	{
-		const MessagePage page = read(parts[at], at < first_due ? selection_ : due, after, page_rows - shown_);
+		const auto &[part, selection] = parts[at];
+		const MessagePage page = read(part, selection, after, page_rows - shown_);
 
 		for (const Row &row : page.rows)
-			add_row(data["rows"], row, parts[at].source);
+			add_row(data["rows"], row, part.source);
 		after = page.after;
 		at += !after;
 	}
@@ -296,9 +318,9 @@ Search::read_all_queues(Data &data)
 
 		if (after && queue.name <= *after)
 			continue;
-		for (const Part &part : parts_of(queue, selection_))
+		for (const auto &[part, selection] : parts_to_read(queue))
 		{
-			const MessagePage page = read(part, selection_, {}, rows_per_part);
+			const MessagePage page = read(part, selection, {}, rows_per_part);
 
 			for (const Row &row : page.rows)
 				add_row(data["rows"], row, part.source);
@@ -342,32 +364,60 @@ Search::fill_rows(Data &data)
 }
 
 /* For all that match, which the page of the action counts. */
+Data
+Search::bulk_buttons(const QueueName &queue, bool is_paged) const
+{
+	const OptionalText state = request_.text("state");
+	Data buttons;
+	const auto add = [&](const std::string &label, const char *icon, const char *action, const OptionalText &states) {
+		const Data url = request_.action(
+			action, {{"queue", queue.name},
+					 {"state", states},
+					 {"key", selection_.key},
+					 {"partition", selection_.partition},
+					 {"error", selection_.error},
+					 {"type", selection_.type},
+					 {"cause", wants_failed_ && states ? selection_.cause.value_or(any_cause) : selection_.cause},
+					 {"search", request_.text("search")},
+					 {"all", is_filtered_ || states ? OptionalText() : "yes"}});
+
+		if (!url.empty())
+			buttons.add(
+				{{"label", label}, {"icon", icon}, {"url", url}, {"destroys", icon == std::string_view("cancel")}});
+	};
+	const auto may_list = [&](const std::string &one) {
+		return state == one || (wants_failed_ && is_paged) ||
+			   ((wants_failed_ || (is_filtered_ && !state)) && shown_states_.at(queue.name).contains(one));
+	};
+
+	if (may_list("dead"))
+		add(state == "dead" ? "Retry all" : "Retry the dead", "retry", "retry-dead", {});
+	for (const std::string waiting : {"retrying", "scheduled"})
+		if (!queue.is_log && may_list(waiting))
+			add(state == waiting ? "Run all now" : "Run the " + waiting, "play", "run-jobs", waiting);
+	if (!queue.is_log && (is_filtered_ || state) && std::ranges::all_of(selection_.states, is_unfinished))
+		add("Cancel all", "cancel", "cancel-jobs", wants_failed_ ? "scheduled, ready, running, retrying, dead" : state);
+	return buttons;
+}
+
+/* An action takes one queue, and ids or criteria, but not both. */
 void
 Search::fill_actions(Data &data) const
 {
-	const OptionalText state = request_.text("state");
-	const auto for_all = [&](const char *action, const OptionalText &states) {
-		return request_.action(action, {{"queue", queue_},
-										{"state", states},
-										{"key", selection_.key},
-										{"partition", selection_.partition},
-										{"error", selection_.error},
-										{"type", selection_.type},
-										{"cause", selection_.cause},
-										{"search", request_.text("search")},
-										{"all", is_filtered_ || states ? OptionalText() : "yes"}});
-	};
+	for (const QueueName &queue : queues_)
+	{
+		if (!selection_.ids.empty() || !shown_states_.contains(queue.name))
+			continue;
 
-	/* the actions take ids or criteria, but not both; failed jobs have those of their causes */
-	if (!queue_ || shown_ == 0 || !selection_.ids.empty() || wants_failed_)
-		return;
-	if (state == "dead")
-		data["retry_all"] = for_all("retry-dead", {});
-	if (!queues_[0].is_log && (state == "scheduled" || state == "retrying"))
-		data["run_all"] = for_all("run-jobs", state);
-	if (!queues_[0].is_log && (is_filtered_ || state) && std::ranges::all_of(selection_.states, is_unfinished))
-		data["cancel_all"] = for_all("cancel-jobs", state);
-	data["has_actions"] = !data["retry_all"].empty() || !data["run_all"].empty() || !data["cancel_all"].empty();
+		const Data buttons = bulk_buttons(queue, !data["next"].empty() || !data["first"].empty());
+
+		if (queue_)
+			data["bulk"] = buttons;
+		else if (!buttons.empty())
+			data["bulk"].add(
+				{{"label", queue.name}, {"icon", "arrow"}, {"url", first_page().with("queue", queue.name)}});
+	}
+	data["has_actions"] = !data["bulk"].empty();
 }
 
 /* The causes know no other filter than the type, and must not count what the list leaves out. */
@@ -380,7 +430,7 @@ Search::fill_causes(Data &cards) const
 	if (db_.is_before_1_3() || !state || request_.text("after") || std::ranges::any_of(filters, narrows))
 		return;
 	if (queue_ && !queues_[0].is_log)
-		for (const char *failed : {"retrying", due_states, "dead"})
+		for (const char *failed : {"retrying", due_states, "scheduled", "dead"})
 			if (wants_failed_ || selection_.has_state(failed))
 				add_cause_card(cards, request_, {*queue_, selection_.type, failed});
 	if (!queue_ && state == "retrying")

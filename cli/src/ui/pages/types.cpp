@@ -107,7 +107,7 @@ type_page(Request &request)
 		data["completed_at"] = time_of(found[0]["last_completed_at"]);
 		data["reset"] = time_of(found[0]["stats_reset"]);
 	}
-	for (const char *state : {"retrying", due_states, "dead"})
+	for (const char *state : {"retrying", due_states, "scheduled", "dead"})
 		add_cause_card(data["cause_cards"], request, {queue, filter_for_type(name), state});
 	return Response::page("type", name, data);
 }
