@@ -123,6 +123,8 @@ def searches(db):
         for name in ("search", "error"):
             contains(visitor.get(f"/messages?{name}={SECRET}").text, "cannot be searched")
         equal(visitor.get(address("/action", do="correct", queue="mail", id=job)).status, 403)
+        failed = address("/action", do="cancel-jobs", queue="mail", state="retrying, dead", cause="(any)")
+        contains(visitor.get(failed).text, "12 jobs")
         for search in (job, job[-8:]):
             contains(visitor.get(f"/messages?search={search}").text, 'PasswordJob "[masked]"', "1 shown")
     for value in ("a,,b", "pass*"):

@@ -346,9 +346,8 @@ add_findings(Data &part, Request &request, const OptionalText &queue)
 		total++;
 
 		const std::string_view severity = problem["severity"].view();
-		const bool quotes_errors = problem["code"].view() == "failing_jobs" ||
-								   problem["code"].view() == "retrying_jobs" ||
-								   problem["code"].view() == "postponed_jobs";
+		const bool quotes_errors =
+			problem["code"].view() == "failing_jobs" || problem["code"].view() == "postponed_jobs";
 		Data &finding =
 			part["findings"].add({{"severity", severity},
 								  {"tone", severity == "notice" ? "info" : severity},

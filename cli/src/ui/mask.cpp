@@ -10,6 +10,7 @@
 
 #include "base/text.h"
 #include "output/values.h"
+#include "queries/job_types.h"
 #include "ui/http.h"
 
 namespace queen::cli::ui
@@ -290,7 +291,7 @@ Mask::check(const std::string &parameter, const std::string &value) const
 	if (!is_on() || value.empty())
 		return;
 	if (is_one_of(parameter, {"containing", "matching", "headers", "error", "search"}) ||
-		(parameter == "cause" && hides_cause(value)))
+		(parameter == "cause" && value != queries::any_cause && hides_cause(value)))
 		throw Refusal(403, "contents and errors cannot be searched, because they are masked",
 					  "Select by id, type or key. queen ui was started with --mask.");
 	if (parameter == "do" && value == "correct")
