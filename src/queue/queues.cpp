@@ -11,6 +11,7 @@
 #include "queue/node.h"
 #include "queue/quotas.h"
 #include "server/calls/json.h"
+#include "server/calls/json_writer.h"
 
 namespace queen
 {
@@ -75,10 +76,36 @@ find_by(QueueTable *queues, QueueIndex by, IndexKeys keys, QueueRow *row)
 	return found;
 }
 
+/* Each call needs its queue's row, which is mostly where this session has last seen it. */
+template <typename IsWanted>
+static bool
+find_again(QueueTable *queues, QueueIndex by, IndexKeys keys, uint32 hash, IsWanted is_wanted, QueueRow *row)
+{
+	static constinit ItemPointerData places[256] = {};
+	ItemPointerData &place = places[hash % lengthof(places)];
+	TupleTableSlot *slot = table_slot_create(queues->table, nullptr);
+	Snapshot snapshot = register_latest_snapshot();
+	bool found = fetch_row_at(queues->table, place, snapshot, slot) && is_wanted(slot);
+
+	if (found)
+		queue_row_from_slot(slot, row);
+	ExecDropSingleTupleTableSlot(slot);
+	UnregisterSnapshot(snapshot);
+	found = found || find_by(queues, by, keys, row);
+	place = found ? row->tid : ItemPointerData{};
+	return found;
+}
+
 bool
 queue_find(QueueTable *queues, const pg_uuid_t *tenant, Name name, QueueRow *row)
 {
-	return find_by(queues, QueueIndex::by_name, {tenant, name}, row);
+	const auto is_wanted = [&](TupleTableSlot *slot) {
+		return memcmp(DatumGetUUIDP(slot_datum(slot, queue_col_tenant)), tenant, UUID_LEN) == 0 &&
+			   varlena_bytes(slot_datum(slot, queue_col_name)) == std::string_view(name.data, (Size) name.size);
+	};
+
+	return find_again(queues, QueueIndex::by_name, {tenant, name},
+					  hash_bytes((const unsigned char *) name.data, name.size), is_wanted, row);
 }
 
 bool
@@ -90,17 +117,20 @@ queue_find_by_id(QueueTable *queues, int64 queue_id, QueueRow *row)
 bool
 queue_find_by_log(QueueTable *queues, int64 log_id, QueueRow *row)
 {
-	return find_by(queues, QueueIndex::by_log, {log_id}, row);
+	const auto is_wanted = [&](TupleTableSlot *slot) { return slot_int8(slot, queue_col_log_id) == log_id; };
+
+	return find_again(queues, QueueIndex::by_log, {log_id}, (uint32) log_id, is_wanted, row);
 }
 
+template <typename Find>
 static bool
-open_and_find(QueueIndex by, IndexKeys keys, QueueRow *row)
+open_and_find(Find find)
 {
 	QueueTable queues;
 	bool found;
 
 	queue_table_open(&queues, AccessShareLock);
-	found = find_by(&queues, by, keys, row);
+	found = find(&queues);
 	queue_table_close(&queues);
 	return found;
 }
@@ -108,25 +138,27 @@ open_and_find(QueueIndex by, IndexKeys keys, QueueRow *row)
 bool
 queue_find(const pg_uuid_t *tenant, Name name, QueueRow *row)
 {
-	return open_and_find(QueueIndex::by_name, {tenant, name}, row);
+	return open_and_find([&](QueueTable *queues) { return queue_find(queues, tenant, name, row); });
 }
 
 bool
 queue_find_by_id(int64 queue_id, QueueRow *row)
 {
-	return open_and_find(QueueIndex::by_id, {queue_id}, row);
+	return open_and_find([&](QueueTable *queues) { return queue_find_by_id(queues, queue_id, row); });
 }
 
 bool
 queue_find_by_log(int64 log_id, QueueRow *row)
 {
-	return open_and_find(QueueIndex::by_log, {log_id}, row);
+	return open_and_find([&](QueueTable *queues) { return queue_find_by_log(queues, log_id, row); });
 }
 
 bool
 queue_find_from(int64 queue_id, QueueRow *row)
 {
-	return open_and_find(QueueIndex::by_id, {{key_from, queue_id}}, row);
+	return open_and_find([&](QueueTable *queues) {
+		return find_by(queues, QueueIndex::by_id, {{key_from, queue_id}}, row);
+	});
 }
 
 void

@@ -85,6 +85,8 @@ command_for(const Row &problem)
 		return "";
 	if (code == "new_dead_letters" || code == "many_dead_letters")
 		return shell_command("dead", queue);
+	if (code == "retrying_jobs")
+		return shell_command("ls", queue, {"--state", "retrying"});
 	if (code == "late_timers" || code == "failing_timers")
 		return shell_command("ls", queue, {"--timers"});
 	if (code == "no_consumer" || code == "stalled" || code == "old_backlog" || code == "open_transaction")

@@ -51,8 +51,9 @@ find_other_sessions(Connection &db, const OptionalText &queue, const std::vector
 		Statement(
 			"SELECT node, pid, max(application_name) AS application_name, max(role) AS role, max(state) AS state, "
 			"sum(held) AS held, sum(taken) AS taken, max(last_take) AS last_take, "
-			"(array_agg(DISTINCT queue))[:5] AS queues, count(DISTINCT queue) AS queue_count, "
-			"left(string_agg(DISTINCT consumer_group, ', '), 200) AS groups FROM (SELECT *")
+			"(array_agg(DISTINCT queue))[:5] AS queues, count(DISTINCT queue) AS queue_count, ")
+			.append(db.left("string_agg(DISTINCT consumer_group, ', ')", 200))
+			.sql(" AS groups FROM (SELECT *")
 			.sql(db.spans_cluster() ? Sql(" FROM (") : Sql(", NULL AS node FROM ("))
 			.append(queries::select_workers(db, queue))
 			.sql(") c) c WHERE concat(node, ':', pid) <> ALL (")

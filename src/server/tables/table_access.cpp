@@ -129,6 +129,21 @@ row_is_visible(Relation table, TupleTableSlot *slot, Snapshot snapshot)
 	return table_tuple_satisfies_snapshot(table, slot, snapshot);
 }
 
+bool
+fetch_row_at(Relation table, ItemPointerData tid, Snapshot snapshot, TupleTableSlot *slot)
+{
+	/* unlike our index scans, this fetch would take a predicate lock */
+	if (!ItemPointerIsValid(&tid) || IsolationIsSerializable())
+		return false;
+
+	/* the cached size spares a system call. It can only be too small, because a truncation invalidates it */
+	const BlockNumber cached = RelationGetSmgr(table)->smgr_cached_nblocks[MAIN_FORKNUM];
+	const BlockNumber block = ItemPointerGetBlockNumber(&tid);
+
+	return ((cached != InvalidBlockNumber && block < cached) || block < RelationGetNumberOfBlocks(table)) &&
+		   table_tuple_fetch_row_version(table, &tid, snapshot, slot);
+}
+
 RowOwner
 dirty_row_owner(const SnapshotData *dirty, TupleTableSlot *slot)
 {

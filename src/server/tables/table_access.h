@@ -61,6 +61,9 @@ bool row_is_taken(TupleTableSlot *slot);
 /* Does a snapshot other than the one of its scan see the row in the slot? */
 bool row_is_visible(Relation table, TupleTableSlot *slot, Snapshot snapshot);
 
+/* Fetch from where a row once was; it may now be another one. After false, the caller must search an index. */
+bool fetch_row_at(Relation table, ItemPointerData tid, Snapshot snapshot, TupleTableSlot *slot);
+
 /* Inserts and updates rows of one table, maintaining its indexes and what users have added to it (altered_tables.h). */
 struct TableWriter
 {

@@ -78,18 +78,10 @@ receipt_note_place(TupleTableSlot *delivered)
 static bool
 fetch_by_place(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid_t *receipt)
 {
-	DeliveredRow known = *delivered_row_of(receipt);
-	Relation table = reader->messages.table;
+	const DeliveredRow known = *delivered_row_of(receipt);
 	TupleTableSlot *slot = reader->scan.slot;
 
-	/* unlike our index scans, this fetch would take a predicate lock */
-	if (known.tag != tag_of(receipt) || !ItemPointerIsValid(&known.tid) || IsolationIsSerializable())
-		return false;
-	/* the table may have been rewritten or truncated */
-	if (reader->blocks == 0)
-		reader->blocks = RelationGetNumberOfBlocks(table);
-	return ItemPointerGetBlockNumber(&known.tid) < reader->blocks &&
-		   table_tuple_fetch_row_version(table, &known.tid, reader->snapshot, slot) &&
+	return known.tag == tag_of(receipt) && fetch_row_at(reader->messages.table, known.tid, reader->snapshot, slot) &&
 		   memcmp(DatumGetUUIDP(slot_datum(slot, message_col_id)), message_id, UUID_LEN) == 0;
 }
 
@@ -124,7 +116,6 @@ receipt_reader_open(ReceiptReader *reader, bool for_worker, const pg_uuid_t *ten
 	reader->tenant = tenant;
 	message_table_open(&reader->messages, RowExclusiveLock);
 	reader->snapshot = register_latest_snapshot();
-	reader->blocks = 0;
 	reader->has_queue = false;
 	message_scan_open(&reader->scan, &reader->messages, MarkedIndex::none, reader->snapshot);
 }

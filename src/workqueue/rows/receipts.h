@@ -29,7 +29,6 @@ struct ReceiptReader
 	MessageTable messages;
 	Snapshot snapshot;
 	IndexScan scan;
-	BlockNumber blocks; /* of the table; 0 until it is needed */
 	const pg_uuid_t *tenant;
 	bool for_worker; /* it waits for no row, and accepts an expired receipt that the row still has */
 	bool met_lock;	 /* that is why the last receipt_lock has failed */

@@ -120,8 +120,9 @@ add_letters(Data &part, Request &request, const DeadSelection &selection)
 {
 	/* Python names its exception last, so read as much of an error as the server does for its cause */
 	const Result letters = request.db().run(
-		Statement("SELECT dead_id, message_id, consumer_group, partition, timer_key, attempts, dead_at, resume_after, "
-				  "left(error, 65536) AS error, ")
+		Statement("SELECT dead_id, message_id, consumer_group, partition, timer_key, attempts, dead_at, resume_after, ")
+			.append(request.db().left("error", 65536))
+			.sql(" AS error, ")
 			.append(queries::brief_content(request.db()))
 			.sql(" ")
 			.append(selection.page(request.db(), request.text("after"), letters_per_page + 1)));
