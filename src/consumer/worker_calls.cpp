@@ -45,13 +45,14 @@ enum Option : int
 	option_in_order,
 	option_any_kind,
 	option_inline,
+	option_bare_type,
 	option_count,
 };
 
 constexpr JsonField option_fields[option_count] = {
 	{"backend_pid", INT8OID}, {"state", TEXTOID},	   {"wake", BOOLOID},		  {"unanswered", JSONBOID},
 	{"take", INT4OID},		  {"batch_size", INT4OID}, {"max_messages", INT4OID}, {"in_order", BOOLOID},
-	{"any_kind", BOOLOID},	  {"inline", BOOLOID}};
+	{"any_kind", BOOLOID},	  {"inline", BOOLOID},	   {"bare_type", BOOLOID}};
 
 /* A wait that keeps something from going on lasts only this long: a pooler's other clients, or a declaration. */
 constexpr int64 short_wait = USECS_PER_SEC;
@@ -147,7 +148,8 @@ begin_take(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno)
 	take->batch_size = count_option(call, option_batch_size, max_pop_messages, 1);
 	take->max_messages = count_option(call, option_max_messages, max_pop_messages, max_pop_messages);
 	take->in_order = DatumGetBool(call->options[option_in_order].value);
-	take->deliveries = {&call->lessee, &call->out, DatumGetBool(call->options[option_inline].value)};
+	take->deliveries = {&call->lessee, &call->out, DatumGetBool(call->options[option_inline].value),
+						DatumGetBool(call->options[option_bare_type].value)};
 	call->list = queue_list_open(
 		fcinfo, DatumGetBool(call->options[option_any_kind].value) ? ListUse::worker_of_any_kind : ListUse::worker,
 		arg_queues);

@@ -7,6 +7,7 @@
 
 #include "message/arguments.h"
 #include "message/headers.h"
+#include "message/job_type.h"
 #include "message/json_text.h"
 #include "server/memory/kept_memory.h"
 #include "server/settings.h"
@@ -147,6 +148,8 @@ headers_element(const ArrayArgument *array, int i)
 
 	if (!array->has(i))
 		return nullptr;
+	if (const Name type = type_as_sole_header(array->bytes(i)); type.data != nullptr)
+		return headers_with_type(nullptr, type);
 	check_element(array, i, [&] { headers = json_text_to_jsonb(array->bytes(i)); });
 	if (!JB_ROOT_IS_OBJECT(headers))
 		ereport(ERROR,

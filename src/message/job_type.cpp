@@ -57,6 +57,25 @@ task_name(Jsonb *message)
 	return {};
 }
 
+/* A name without escapes at the start of a JSON text. */
+Name
+type_between(core::ByteView json, std::string_view before, std::string_view after)
+{
+	const std::string_view start((const char *) json.data(), Min(json.size(), (Size) payload_bytes_read));
+
+	if (!start.starts_with(before))
+		return {};
+
+	/* only ASCII is valid in every encoding */
+	const auto name = start.begin() + before.size();
+	const auto end =
+		std::find_if(name, start.end(), [](unsigned char c) { return c < ' ' || c > '~' || c == '"' || c == '\\'; });
+
+	if (end == name || !std::string_view(end, start.end()).starts_with(after))
+		return {};
+	return type_clipped(&*name, (int) (end - name));
+}
+
 /* All mail of Rails has one job class. Its type is the mailer and the action, as the library sets it. */
 Name
 mail_type(Jsonb *message)
@@ -240,6 +259,15 @@ type_as_sole_header(Datum headers)
 }
 
 Name
+type_as_sole_header(core::ByteView json)
+{
+	constexpr std::string_view before = R"({"queen_type":")", after = R"("})";
+	const Name type = type_between(json, before, after);
+
+	return json.size() == before.size() + (Size) type.size + after.size() ? type : Name{};
+}
+
+Name
 type_in_message(Datum message)
 {
 	Jsonb *object = message != 0 ? DatumGetJsonbP(message) : nullptr;
@@ -254,23 +282,9 @@ Name
 type_in_bytes(core::ByteView payload)
 {
 	/* as Ruby and Python write them */
-	constexpr std::string_view forms[][2] = {{R"({"job_class":")", R"(",)"}, {R"({"task": ")", R"(", "args": )"}};
-	const std::string_view start((const char *) payload.data(), Min(payload.size(), (Size) payload_bytes_read));
+	const Name job_class = type_between(payload, R"({"job_class":")", R"(",)");
 
-	for (const auto &[before, after] : forms)
-	{
-		if (!start.starts_with(before))
-			continue;
-
-		/* only ASCII is valid in every encoding */
-		const auto name = start.begin() + before.size();
-		const auto end = std::find_if(name, start.end(),
-									  [](unsigned char c) { return c < ' ' || c > '~' || c == '"' || c == '\\'; });
-
-		if (end != name && std::string_view(end, start.end()).starts_with(after))
-			return type_clipped(&*name, (int) (end - name));
-	}
-	return {};
+	return job_class.data != nullptr ? job_class : type_between(payload, R"({"task": ")", R"(", "args": )");
 }
 
 Name

@@ -29,6 +29,9 @@ is_same_type(Name a, Name b)
 /* The type in stored headers that are short and hold nothing else, as most do. It is found without unpacking them. */
 Name type_as_sole_header(Datum headers);
 
+/* The same for headers as compact JSON text, without parsing it. */
+Name type_as_sole_header(core::ByteView json);
+
 /* The message is a jsonb, which may be toasted or 0. */
 Name type_in_message(Datum message);
 

@@ -73,7 +73,8 @@ struct WorkerDeliveries
 {
 	const Lessee *lessee;
 	JsonWriter *out;
-	bool inlines; /* messages and headers are written as JSON, and not as strings that contain it */
+	bool inlines;		 /* messages and headers are written as JSON, and not as strings that contain it */
+	bool has_bare_types; /* "type" stands for the headers of a job that has no others */
 	int64 count;
 	int64 log_messages;
 	bool has_redelivery; /* of a log's message */

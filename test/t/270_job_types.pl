@@ -35,9 +35,14 @@ stop_clock();
 
 sql(q{SELECT queen.enqueue('headers', '1', headers => h) FROM jsonb_array_elements('[{"queen_type": "A\"B"}, {"queen_type": "A\"B", "x": "y"},
 	{"queen_types": "A"}, {"queen_typ": "eA"}, {"queen_tape": "A"}, {"queen_type": ""}, {"queen_type": 7}, {"queen_type": ["A"]}]') h});
-is( sql(q{SELECT d::jsonb -> 'headers' FROM json_array_elements(queen.worker_take(gen_random_uuid(), '{headers}', NULL, 8, options => '{"inline": true}') -> 'deliveries') d ORDER BY 1}),
+is( sql(q{SELECT coalesce(d::jsonb -> 'headers', jsonb_build_object('queen_type', d -> 'type'))
+		FROM json_array_elements(queen.worker_take(gen_random_uuid(), '{headers}', NULL, 8, options => '{"inline": true, "bare_type": true}') -> 'deliveries') d ORDER BY 1}),
 	sql(q{SELECT headers FROM queen.list_jobs('headers') ORDER BY 1}), 'a worker gets the headers as they were sent');
 is(shown('headers', 'type, wait_buckets[14]'), qq{A"B|2\n|6}, 'only a name in queen_type is a type');
+is( sql(q{SELECT bool_and((SELECT headers FROM queen.get_job('headers', ids[1])) = h::jsonb)
+		FROM unnest(ARRAY['A', '', 'A\\"', 'A","x":"y', repeat('x', 201)]) t, format('{"queen_type":"%s"}', t) h,
+			queen.enqueue_array('headers', '{1}', headers => ARRAY[h]) ids}),
+	't', 'headers that come as text are stored as they were sent');
 sql(q{SELECT queen.drop_queue('headers')});
 
 # ---- counts and times

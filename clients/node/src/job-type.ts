@@ -6,6 +6,7 @@ export function typedHeaders({ headers, type }: { headers?: MessageHeaders; type
   if (type === undefined || type === null) return headers;
   const name = textOf(type);
   if (name === '') throw new TypeError('the type must not be empty');
+  if (headers === undefined) return { queen_type: name };
   // A copy would hide an array or a Map from the check that refuses them.
   return Symbol.iterator in Object(headers) ? headers : { ...headers, queen_type: name };
 }

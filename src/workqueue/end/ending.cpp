@@ -7,6 +7,7 @@
 
 #include "message/dead_letters.h"
 #include "message/failed_deliveries.h"
+#include "message/job_type.h"
 #include "queue/event_counts.h"
 #include "server/calls/json.h"
 #include "server/calls/uuids.h"
@@ -127,7 +128,7 @@ job_header_count(Jsonb *headers, const char *name)
 int32
 job_max_attempts(int32 of_queue, Datum headers)
 {
-	if (headers == 0)
+	if (headers == 0 || type_as_sole_header(headers).data != nullptr)
 		return of_queue;
 
 	Jsonb *object = DatumGetJsonbP(headers);

@@ -30,12 +30,8 @@ put_headers(WorkerDeliveries *worker, const core::Uuid &id, Datum stored)
 {
 	JsonWriter *out = worker->out;
 
-	if (const Name type = type_as_sole_header(stored); type.data != nullptr && worker->inlines)
-	{
-		out->open("headers", '{');
-		out->string(type_header, {type.data, (Size) type.size});
-		return out->close('}');
-	}
+	if (const Name type = type_as_sole_header(stored); type.data != nullptr && worker->has_bare_types)
+		return out->string("type", {type.data, (Size) type.size});
 
 	Jsonb *headers = DatumGetJsonbP(stored);
 	const core::Uuid key = earlier_ids(id, JsonbPGetDatum(headers)).first;

@@ -1,6 +1,7 @@
 /** An adapter for each library that is supported. They are known by their shapes, so none of them is a dependency. */
 import type { ClientBase } from 'pg';
 import { transactionEnded } from '../errors';
+import { withArrayParameters } from './statement';
 
 /** Connects any other library. */
 export interface Adapter {
@@ -55,7 +56,7 @@ function pg(client: Pick<ClientBase, 'query'> & { getTransactionStatus?(): strin
   return {
     // pg-native sends a simple query only if there is no array at all.
     executeSql: (text, values) => (
-      client.query({ text, values: values.length || !isClient ? values : undefined, types })),
+      client.query({ text: withArrayParameters(text), values: values.length || !isClient ? values : undefined, types })),
     kind: 'idleCount' in client ? 'pool' : isClient ? 'session' : undefined,
     hasCommitted: () => client.getTransactionStatus?.() === 'I',
     checkout: isClient && client.release,

@@ -101,7 +101,8 @@ export class Job<T = unknown> extends Delivery<T> {
 
   /** @internal */
   constructor(hold: JobHold, message: T) {
-    super(hold, hold.taken.id, message, hold.taken.headers, hold.taken.idempotency_key);
+    const { id, type, headers } = hold.taken;
+    super(hold, id, message, type === undefined ? headers : { queen_type: type }, hold.taken.idempotency_key);
     const key = this.headers.queen_key;
     this.priority = hold.taken.priority;
     this.key = typeof key === 'string' ? key : null;

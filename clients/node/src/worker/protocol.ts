@@ -7,6 +7,9 @@ import type { Execute } from '../sql/database';
 import { array, sql, type Sql } from '../sql/statement';
 import type { MessageHeaders, Priority } from '../types';
 
+/** The form of deliveries that is fastest to parse. */
+const FORM = { inline: true, bare_type: true };
+
 export interface SourceName {
   readonly queue: string;
   /** Undefined for a work queue. */
@@ -36,6 +39,7 @@ export interface TakenJob extends Taken {
   message?: unknown;
   payload?: string;
   headers?: MessageHeaders;
+  type?: string;
   idempotency_key?: string;
 }
 
@@ -148,7 +152,7 @@ export class WorkerCalls extends Calls {
     const names = node === undefined
       ? namesOf([source]) : sql`ARRAY[${routed(source.queue, node, null)}], ${array([source.group])}`;
     return this.result(sql`SELECT queen.worker_take(${worker}::uuid, ${names}, ${slots}::integer, ${listOf(reports)},
-      ${await this.options({ ...options, inline: true })})${this.column}`);
+      ${await this.options({ ...options, ...FORM })})${this.column}`);
   }
 
   async wait(
@@ -156,7 +160,7 @@ export class WorkerCalls extends Calls {
     reports: string[] = [],
   ): Promise<Result> {
     return this.result(sql`CALL queen.worker_wait(${this.caller.worker}::uuid, ${namesOf(sources)}, ${slots}::integer,
-      ${listOf(reports)}, ${interval(timeout)}::interval, ${await this.options({ ...options, inline: true })})`);
+      ${listOf(reports)}, ${interval(timeout)}::interval, ${await this.options({ ...options, ...FORM })})`);
   }
 
   /** Other drivers would parse JSON themselves. A worker's own connection saves the server that copy. */
