@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # job_types.sh: what a type costs a job, and what very many types cost the server.
 #
-#   PAIRS=201      pairs of short rounds with and without types; a difference of a few per cent needs many
+#   PAIRS=401      pairs of short rounds with and without types; a difference of a few per cent needs many
 #   TYPES=100000   distinct types
 #   SYNC ("on"): see bench/common.sh
 #
@@ -19,7 +19,7 @@ head_row batch synchronous_commit "typed, jobs/s" without ratio range bar
 for sync in $syncs; do
 	for batch in 1 100; do
 		PGOPTIONS="-c synchronous_commit=$sync" NODE_PATH=$top/build/npm/node_modules \
-			timeout 900 node "$top/bench/job_types.js" "$batch" "${PAIRS:-201}" >"$dir/report"
+			timeout 900 node "$top/bench/job_types.js" "$batch" "${PAIRS:-401}" >"$dir/report"
 		cut -d ' ' -f 1 "$dir/report" >"$dir/typed.sample"
 		cut -d ' ' -f 2 "$dir/report" >"$dir/untyped.sample"
 		row "$batch" "$sync" "$(compared typed untyped)" "≥ 0.97"
