@@ -231,7 +231,7 @@ async function reportOf({ source, taken, verdict }: JobHold, stored: unknown): P
   return {
     queue: source.queue,
     id: taken.id,
-    ...typeField(taken.headers),
+    ...typeField(taken.headers ?? { queen_type: taken.type }),
     message: await peek(source.codec, stored),
     outcome: OUTCOMES[outcome],
     ...(result !== undefined && { result: await peek(source.codec, JSON.parse(result)) }),

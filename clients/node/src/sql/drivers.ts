@@ -1,7 +1,6 @@
 /** An adapter for each library that is supported. They are known by their shapes, so none of them is a dependency. */
 import type { ClientBase } from 'pg';
 import { transactionEnded } from '../errors';
-import { withArrayParameters } from './statement';
 
 /** Connects any other library. */
 export interface Adapter {
@@ -50,6 +49,11 @@ const unwrap = (property: string) => (error: unknown) => {
 
 // The application's type parsers must not see our results. With the option `binary`, text arrives as a Buffer.
 const types = { getTypeParser: () => String };
+
+/** pg sends a string as it is, whatever the parameter's type. The planner then has no cast to run. */
+function withArrayParameters(statement: string): string {
+  return statement.replaceAll('::text::text[]', '::text[]');
+}
 
 function pg(client: Pick<ClientBase, 'query'> & { getTransactionStatus?(): string | null; release?: unknown }): Driver {
   const isClient = 'connectionParameters' in client;

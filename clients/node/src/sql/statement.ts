@@ -32,11 +32,6 @@ export function sql(parts: TemplateStringsArray, ...values: (Sql | Scalar)[]): S
   return new Sql(parts, values);
 }
 
-/** For a driver that sends a string as it is, whatever the parameter's type. The planner then has no cast to run. */
-export function withArrayParameters(statement: string): string {
-  return statement.replaceAll('::text::text[]', '::text[]');
-}
-
 export function cast(value: Scalar, type: string): Sql | undefined {
   return value === undefined ? undefined : new Sql(['', `::${type}`], [value]);
 }

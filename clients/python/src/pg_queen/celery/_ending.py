@@ -71,7 +71,7 @@ class Ending:
 
 
 class Ended(NamedTuple):
-    """Stands in for the result of a task whose end has sent something, or was an expected error."""
+    """Stands in for the result of a task whose end has sent something, or was an expected or unpicklable error."""
 
     result: Any
     ending: Ending
@@ -121,7 +121,8 @@ def run(broker: str, trace: Callable[..., Any], *args: Any, **kwargs: Any) -> An
     context.run(_current.set, ending)
     result = context.run(trace, *args, **kwargs)
     has_news = ending.sends or ending.retries or ending.pushes or ending.has_expected_error
-    return Ended(result, ending) if has_news else result
+    error = exception_of(result[1]) if hasattr(result[1], "exception") else None
+    return Ended(result, ending) if has_news or isinstance(error, UnpickleableExceptionWrapper) else result
 
 
 @signals.task_failure.connect
