@@ -16,18 +16,19 @@ use Time::HiRes qw(time sleep);
 our @EXPORT = qw(new_node background load finish_load stop_load load_until drain wait_until wait_for_sql revive kill_and_revive
   check_log check_partitions check_cursors);
 
-# If the server refuses a connection, psql may exit before its input is written, and $node->psql dies. Try again then:
+# If the server refuses a connection, psql may exit before its input is written, and these methods die. Try again then:
 # a short input is written at once, so none of it has been run.
+foreach my $method (\*PostgreSQL::Test::Cluster::psql, \*PostgreSQL::Test::Cluster::poll_query_until)
 {
-	my $psql = \&PostgreSQL::Test::Cluster::psql;
+	my $original = *{$method}{CODE};
 
 	no warnings 'redefine';
-	*PostgreSQL::Test::Cluster::psql = sub {
+	*$method = sub {
 		my $wants_list = wantarray;
 
 		while (1)
 		{
-			my @result = eval { $wants_list ? $psql->(@_) : scalar $psql->(@_) };
+			my @result = eval { $wants_list ? $original->(@_) : scalar $original->(@_) };
 
 			return $wants_list ? @result : $result[0] if @result;
 			die $@ unless $@ =~ /^ack Broken pipe/ && length($_[2]) < 4096;
