@@ -71,7 +71,8 @@ def pairs(db):
                 {"val": secret, "more": {"value": 3}, "header": "X-Token"}, {"name": "page", "value": 4}]
 
     job = db.value("SELECT queen.enqueue('mail', %s)", json.dumps(arguments([SECRET])))
-    for message in ({"value": SECRET * 400, "header": "token"}, repr([("token", SECRET)]), json.dumps(["token", SECRET])):
+    pairs = ({"value": SECRET * 400, "header": "token"}, repr([("token", SECRET)]), json.dumps(["token", SECRET]))
+    for message in pairs:
         db.sql("SELECT queen.enqueue('mail', %s)", json.dumps(message))
     with Site(db, "--mask", "passw,token") as site:
         equal(json.loads(site.visitor().get(f"/message?id={job}&download=yes").body), arguments("[masked]"))

@@ -59,8 +59,9 @@ function pg(client: Pick<ClientBase, 'query'> & { getTransactionStatus?(): strin
   const isClient = 'connectionParameters' in client;
   return {
     // pg-native sends a simple query only if there is no array at all.
-    executeSql: (text, values) => (
-      client.query({ text: withArrayParameters(text), values: values.length || !isClient ? values : undefined, types })),
+    executeSql: (text, values) => client.query({
+      text: withArrayParameters(text), values: values.length || !isClient ? values : undefined, types,
+    }),
     kind: 'idleCount' in client ? 'pool' : isClient ? 'session' : undefined,
     hasCommitted: () => client.getTransactionStatus?.() === 'I',
     checkout: isClient && client.release,
