@@ -76,6 +76,34 @@ def suspended(db):
 
 
 @test
+def suspended_at_start(db):
+    """a worker that is suspended as it starts a program does not run it after the lease"""
+    create(db, lease=2, attempts=1000, worker_timeout=0)
+    with Worker(db, "log", "--", "touch", "ran") as first, contextlib.ExitStack() as stack:
+        first.wait(lambda: children_named("queen guard", first.process.pid))
+        [guard] = children_named("queen guard", first.process.pid)
+        wait(lambda: os.listdir(f"/proc/{guard}/fd") == ["0"])
+        os.kill(guard, signal.SIGSTOP)
+        stack.callback(os.kill, guard, signal.SIGCONT)
+        # the new process reports to the guard first, so a full pipe holds it back
+        orders = stack.enter_context(open(f"/proc/{guard}/fd/0", "r+b", buffering=0))
+        os.set_blocking(orders.fileno(), False)
+        while orders.write(bytes(4096)):
+            pass
+        send(db, 1, queues=["log"])
+        first.wait(lambda: children_named("queen", first.process.pid))
+        [child] = children_named("queen", first.process.pid)
+        first.process.send_signal(signal.SIGSTOP)
+        equal(len(db.rows("work", "log", "--until-empty", "--", "true")), 1)
+        orders.read(4096)
+        wait(lambda: not is_running(child))
+        assert not (first.directory / "ran").exists(), "the program has run"
+        first.process.send_signal(signal.SIGCONT)
+        first.wait(lambda: ("lost", "the lease could not be extended in time") in
+                   [(row["outcome"], row["error"]) for row in first.log()])
+
+
+@test
 def lost_in_batch(db):
     """a lease that was lost unnoticed does not keep others from being completed"""
     create(db)

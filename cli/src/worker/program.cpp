@@ -248,6 +248,9 @@ become_program(Launch &launch)
 			std::signal(number, SIG_DFL);
 		sigemptyset(&none);
 		sigprocmask(SIG_SETMASK, &none, nullptr);
+		/* the worker may have been suspended since it last looked, and the guard would kill only after the start */
+		if (Clock::now() >= launch.deadline)
+			kill(getpid(), SIGKILL);
 		execve(launch.program.path.c_str(), launch.arguments.data(), launch.variables.data());
 	}
 	launch.error = errno;
