@@ -100,12 +100,15 @@ class Partition:
         self.messages.append(m)
 
     def add_key(self, m: Message, where: str):
-        """A commit takes its keys between its beginning and the stamping of its segments."""
+        """A commit takes its keys between its beginning and the stamping of its segments. If that lasts longer than
+        the window, the message that took the key first can get the later offset."""
         owners = self.keys.setdefault(m.key, [])
-        if owners and m.created_at < owners[-1].commit_began + self.window - MICROSECOND:
-            raise Violation("dedup",
-                            f"{where}: key {m.key} again {m.created_at - owners[-1].commit_began:.3f} s "
-                            f"after offset {owners[-1].offset}")
+        for owner in reversed(owners):
+            if owner.created_at + self.window <= m.created_at:
+                break
+            apart = max(m.created_at - owner.commit_began, owner.created_at - m.commit_began)
+            if apart < self.window - MICROSECOND:
+                raise Violation("dedup", f"{where}: key {m.key} again within {apart:.3f} s of offset {owner.offset}")
         owners.append(m)
 
     def check_dropped(self, tx: int, seq: int, key: str, pushed: float, committed: float):

@@ -126,6 +126,12 @@ def keyed(*messages) -> Partition:
 
 expect(None, "a key again after its window", lambda: keyed(message(0, key="k"), message(6, key="k")))
 expect("dedup", "a key twice in its window", lambda: keyed(message(0, key="k"), message(3, key="k")))
+expect(None, "a key of a commit that outlasts the window and is overtaken", lambda: keyed(
+    message(6, key="k"), message(7, key="k", commit_began=0)))
+expect("dedup", "a key of a commit that is overtaken within the window", lambda: keyed(
+    message(6, key="k"), message(7, key="k", commit_began=3)))
+expect("dedup", "a key twice in its window, with a slow commit in between", lambda: keyed(
+    message(6, key="k"), message(7, key="k", commit_began=0), message(8, key="k")))
 expect(None, "a push dropped for the key's owner", lambda: keyed(message(0, key="k")).check_dropped(9, 1, "k", 4, 4.5))
 expect("dedup", "a push dropped although the window was over", lambda: keyed(
     message(0, key="k")).check_dropped(9, 1, "k", 6, 7))
