@@ -148,7 +148,8 @@ def dead_timers(database):
 @test
 def one_snapshot(database):
     """an export is of one moment, and blocks nobody while its reader waits"""
-    session = Session(database, options="-c lock_timeout=1")
+    # the export would hold a lock until it is read, whereas autovacuum gives way
+    session = Session(database, options=f"-c lock_timeout={PATIENCE}s")
     for kind, add, take in (("log", "push", "ack(lease) FROM queen.pop('log', 'g', 999)"),
                             ("work", "enqueue", "fail(message_id, receipt) FROM queen.dequeue('work', 999)")):
         session.sql(f"SELECT queen.{add}(%s, to_jsonb(repeat('x', 1000))) FROM generate_series(1, 8000)", kind)
