@@ -148,8 +148,7 @@ def dead_timers(database):
 @test
 def one_snapshot(database):
     """an export is of one moment, and blocks nobody while its reader waits"""
-    # the export would hold a lock until it is read, whereas autovacuum gives way
-    session = Session(database, options=f"-c lock_timeout={PATIENCE}s")
+    session = Session(database, options="-c lock_timeout=1")
     for kind, add, take in (("log", "push", "ack(lease) FROM queen.pop('log', 'g', 999)"),
                             ("work", "enqueue", "fail(message_id, receipt) FROM queen.dequeue('work', 999)")):
         session.sql(f"SELECT queen.{add}(%s, to_jsonb(repeat('x', 1000))) FROM generate_series(1, 8000)", kind)
@@ -163,7 +162,8 @@ def one_snapshot(database):
             session.call("configure", kind, '{"notify": true}')
             session.call("drop_queue", kind)
             session.sql("CALL queen.maintain()")
-            session.sql("VACUUM queen.messages, queen.log_segments")
+            # it may have to wait for autovacuum, whereas the export would hold a lock until it is read
+            Session(database, options=f"-c lock_timeout={PATIENCE}s").sql("VACUUM queen.messages, queen.log_segments")
             equal(lasting(first + export.stdout.read()), lasting(before))
         equal(export.returncode, 0)
 
