@@ -169,6 +169,7 @@ CREATE TABLE queen.log_cursors (
 	blocked_until   timestamptz,            -- a nacked head waits until then
 	last_error      text        COLLATE "C",
 	delivery_tag    uuid,                   -- src/message/delivery_tag.h
+	completions     bytea,                  -- when offsets were completed: src/core/completions.h
 	PRIMARY KEY (partition_id, group_id, era)
 );
 -- 97 % of updates are HOT, 94 % at fillfactor 100. A vacuum takes 52 ms, with a cost delay 194; the threshold is 0.5 MB.

@@ -296,7 +296,7 @@ FROM (VALUES ('queues', 24), ('log_partitions', 4), ('log_starts', 3), ('log_dro
 	JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > k.columns AND NOT a.attisdropped
 		-- the update adds these after those of users
 		AND NOT (k.name = 'messages' AND a.attname IN ('ttl_chosen', 'expires_by_id', 'message_text', 'delivery_tag'))
-		AND (k.name, a.attname) NOT IN (('log_cursors', 'delivery_tag'), ('log_groups', 'library_defaults'))
+		AND (k.name, a.attname) NOT IN (('log_cursors', 'delivery_tag'), ('log_cursors', 'completions'), ('log_groups', 'library_defaults'))
 		AND (k.name, a.attname) NOT IN (('log_txns', 'blob'), ('log_segments', 'pushed_at'))
 		AND NOT (k.name IN ('messages', 'log_timers', 'dead_letters') AND a.attname = 'dedup_hash')
 		AND NOT (k.name = 'log_timer_rules' AND a.attname IN ('payload', 'options', 'last_message_id', 'ahead', 'skipped', 'last_skipped_at'))

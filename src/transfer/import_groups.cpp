@@ -114,7 +114,8 @@ import_position(Import *in, const Line *line)
 	Cursor cursor;
 	GroupRow group;
 
-	cursor.committed = line->int8(position_line_committed);
+	/* an export has no times of completions, so completed_retention counts from the import */
+	cursor_move(&cursor, line->int8(position_line_committed));
 	cursor.has_last_lease = line->is_true(position_line_has_completed);
 	cursor.attempt_offset = line->int8(position_line_attempt_offset, -1);
 	cursor.attempts = (int32) line->int8(position_line_attempts);

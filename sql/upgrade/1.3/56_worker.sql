@@ -2,7 +2,7 @@
 -- ---- the protocol of workers ----
 
 ALTER TABLE queen.log_groups ADD library_defaults pg_catalog.jsonb;
-ALTER TABLE queen.log_cursors ADD delivery_tag pg_catalog.uuid;
+ALTER TABLE queen.log_cursors ADD delivery_tag pg_catalog.uuid, ADD completions pg_catalog.bytea;
 ALTER TABLE queen.messages ADD delivery_tag pg_catalog.uuid;
 
 -- as installed: verify

@@ -324,6 +324,7 @@ store_cursor(Claim *claim)
 {
 	EraHandle *handle = &claim->tables->cursors;
 
+	cursor_set_retention(&claim->cursor, claim->request->queue->options.completed_retention);
 	cursor_store(handle, &claim->cursor);
 	if (claim->is_new)
 		era_insert_state(handle);

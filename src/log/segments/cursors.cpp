@@ -10,6 +10,7 @@
 #include "log/segments/partition_lock.h"
 #include "log/segments/starts.h"
 #include "message/failed_deliveries.h"
+#include "queue/queue_options.h"
 #include "server/calls/clipping.h"
 #include "server/calls/uuids.h"
 
@@ -38,6 +39,7 @@ enum CursorColumn : int
 	col_blocked_until,
 	col_last_error,
 	col_delivery_tag,
+	col_completions,
 	cursor_cols,
 };
 static_assert(cursor_cols <= era_max_columns);
@@ -71,6 +73,12 @@ read_columns(const Datum *v, const bool *n, Cursor *cursor)
 	if (!n[col_last_error])
 		cursor->last_error = DatumGetTextPP(v[col_last_error]);
 	cursor->tag = delivery_tag_read(v[col_delivery_tag], n[col_delivery_tag], cursor->leased);
+	if (!n[col_completions])
+	{
+		const bytea *stored = DatumGetByteaPP(v[col_completions]);
+
+		core::completions_load(&cursor->completions, {(const uint8 *) VARDATA_ANY(stored), VARSIZE_ANY_EXHDR(stored)});
+	}
 }
 
 void
@@ -134,6 +142,17 @@ cursor_store(EraHandle *handle, const Cursor *cursor)
 	if (cursor->last_error != nullptr)
 		v[col_last_error] = PointerGetDatum(cursor->last_error);
 	delivery_tag_store(cursor->tag, cursor->leased, &v[col_delivery_tag], &n[col_delivery_tag]);
+	n[col_completions] = cursor->completions.size == 0;
+	if (!n[col_completions])
+		v[col_completions] = PointerGetDatum(
+			cstring_to_text_with_len((const char *) cursor->completions.bytes, cursor->completions.size));
+}
+
+void
+cursor_set_retention(Cursor *cursor, int64 completed_retention)
+{
+	core::completions_set_retention(&cursor->completions,
+									completed_retention == option_off ? core::completions_never : completed_retention);
 }
 
 void
@@ -174,8 +193,12 @@ cursor_walk_close(CursorWalk *walk)
 void
 cursor_move(Cursor *cursor, int64 offset)
 {
+	core::completions_move(&cursor->completions, cursor->committed, offset, GetCurrentTimestamp());
 	/* last_lease stays, so that a repeated ack is still recognized */
-	*cursor = {.committed = offset, .has_last_lease = cursor->has_last_lease, .last_lease = cursor->last_lease};
+	*cursor = {.committed = offset,
+			   .has_last_lease = cursor->has_last_lease,
+			   .last_lease = cursor->last_lease,
+			   .completions = cursor->completions};
 }
 
 int32
@@ -218,6 +241,7 @@ cursor_complete_lease(Cursor *cursor)
 void
 cursor_advance(Cursor *cursor, int64 offset)
 {
+	core::completions_move(&cursor->completions, cursor->committed, offset, GetCurrentTimestamp());
 	cursor->committed = offset;
 	cursor->blocked = false;
 	if (cursor->attempt_offset <= offset)

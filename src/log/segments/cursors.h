@@ -6,6 +6,7 @@
 #ifndef QUEEN_LOG_SEGMENTS_CURSORS_H
 #define QUEEN_LOG_SEGMENTS_CURSORS_H
 
+#include "core/completions.h"
 #include "core/lease_token.h"
 #include "message/delivery_tag.h"
 #include "server/tables/era_table.h"
@@ -30,8 +31,9 @@ struct Cursor
 	int64 delivered_to = -1; /* messages after attempt_offset, up to here, were delivered once */
 	bool blocked = false;
 	TimestampTz blocked_until = 0;
-	text *last_error = nullptr; /* may point into the handle's row */
-	DeliveryTag tag{};			/* of the lease, and of the message at attempt_offset */
+	text *last_error = nullptr;		 /* may point into the handle's row */
+	DeliveryTag tag{};				 /* of the lease, and of the message at attempt_offset */
+	core::Completions completions{}; /* cursor_advance and cursor_move keep them */
 };
 
 /* The row that the last era_seek found. */
@@ -42,6 +44,9 @@ void cursor_read_slot(TupleTableSlot *slot, int64 *keys, Cursor *cursor);
 
 /* Only its `committed`. */
 int64 cursor_committed(TupleTableSlot *slot);
+
+/* The option completed_retention decides which times of completions are worth keeping. Acks go by the last claim's. */
+void cursor_set_retention(Cursor *cursor, int64 completed_retention);
 
 /* Like cursor_read_slot, of a row's columns. */
 void cursor_read_columns(const Datum *values, const bool *nulls, int64 *keys, Cursor *cursor);

@@ -48,6 +48,9 @@ struct Agenda
 	/* for workqueue/end/cleaner: the message id at which its audit goes on */
 	std::atomic<uint64> audited[2];
 
+	/* for upkeep/retention_watch: since when the partition that has waited longest is due; 0: none is */
+	std::atomic<TimestampTz> retention_due_since;
+
 	/* for src/monitor */
 	std::atomic<TimestampTz> quiet_until; /* the last collection stays true until then */
 	std::atomic<int32> quiet_minute;	  /* the open minute of the throughput, if it has no events; else 0 */

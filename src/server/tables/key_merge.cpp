@@ -5,6 +5,8 @@
  */
 #include "server/tables/key_merge.h"
 
+#include <utility>
+
 namespace queen
 {
 namespace
@@ -123,7 +125,9 @@ key_merge_seek(KeyMerge *merge, int64 key, int64 low, int64 high)
 	const bool continues = merge->in_range;
 
 	Assert(ScanDirectionIsForward(merge->direction) ? key <= merge->last_key : key >= merge->last_key);
-	Assert(!continues || (ScanDirectionIsForward(merge->direction) ? key > merge->key : key < merge->key));
+	Assert(!continues ||
+		   (ScanDirectionIsForward(merge->direction) ? std::pair(key, low) > std::pair(merge->key, merge->high)
+													 : std::pair(key, high) < std::pair(merge->key, merge->low)));
 	merge->key = key;
 	merge->low = low;
 	merge->high = high;

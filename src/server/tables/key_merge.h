@@ -37,7 +37,7 @@ struct KeyMerge
 void key_merge_open(KeyMerge *merge, Relation table, Relation index, Snapshot snapshot, ScanDirection direction,
 					int64 last_key);
 
-/* Fetch the key's first row whose second column is in [low, high]. The key must lie beyond the previous one. */
+/* Fetch the key's first row whose second column is in [low, high]. These must lie beyond those of the last seek. */
 bool key_merge_seek(KeyMerge *merge, int64 key, int64 low = PG_INT64_MIN, int64 high = PG_INT64_MAX);
 
 /* After a row was found, fetch the next of the same seek. */
