@@ -1,9 +1,9 @@
 /** Lists of hosts, which libpq has and node-postgres lacks. */
-import { Client, DatabaseError, Pool, type ClientBase, type PoolClient, type PoolConfig, type QueryConfig } from 'pg';
+import { Client, DatabaseError, type ClientBase, type PoolConfig } from 'pg';
 import { configsOf } from './cluster/address';
 import { SECOND } from './duration';
-import { ignore } from './errors';
 import { executorOf } from './sql/database';
+import { sql } from './sql/statement';
 
 /** A host that does not answer must not keep the others from being tried. */
 const LONGEST_CONNECT = 10 * SECOND;
@@ -35,7 +35,7 @@ export function hostsOf(config: PoolConfig): PoolConfig[] {
 class Standby extends Error {}
 
 export async function refuseStandby(client: ClientBase): Promise<void> {
-  const rows = await executorOf(client)("SELECT WHERE current_setting('transaction_read_only') = 'on'", []);
+  const rows = await executorOf(client)(sql`SELECT WHERE current_setting('transaction_read_only') = 'on'`);
   if (rows.length) throw Object.assign(new Standby('none of the hosts is a primary'), { code: '25006' });
 }
 
@@ -51,51 +51,4 @@ export async function firstOf<Host, T>(hosts: Host[], connect: (host: Host) => P
   }
   const refusal = errors.find((error) => error instanceof DatabaseError);
   throw refusal ?? errors.find((error) => !(error instanceof Standby)) ?? errors[0];
-}
-
-function poolOf(config: PoolConfig): Pool {
-  // The pool drops a broken connection by itself, but an event without a listener would end the process.
-  return new Pool({ allowExitOnIdle: true, ...config })
-    .on('error', ignore).on('connect', (client) => client.on('error', ignore));
-}
-
-/** Sends each statement to the host that is the primary. */
-class PrimaryPool {
-  private readonly checked = new WeakSet<PoolClient>();
-
-  constructor(private pools: Pool[]) {}
-
-  async query(statement: QueryConfig): Promise<unknown> {
-    const client = await firstOf(this.pools, (pool) => this.connect(pool));
-    try {
-      const result = await client.query(statement);
-      client.release();
-      return result;
-    } catch (error) {
-      client.release(true);
-      throw error;
-    }
-  }
-
-  async end(): Promise<void> {
-    await Promise.all(this.pools.map((pool) => pool.end()));
-  }
-
-  private async connect(pool: Pool): Promise<PoolClient> {
-    const client = await pool.connect();
-    try {
-      if (!this.checked.has(client)) await refuseStandby(client);
-    } catch (error) {
-      client.release(true);
-      throw error;
-    }
-    this.checked.add(client);
-    this.pools = [pool, ...this.pools.filter((other) => other !== pool)];
-    return client;
-  }
-}
-
-export function createPool(config: PoolConfig): Pool | PrimaryPool {
-  const hosts = hostsOf(config);
-  return hosts.length === 1 ? poolOf(config) : new PrimaryPool(hosts.map(poolOf));
 }

@@ -7,7 +7,7 @@ import { checkCodec, peekJob, sendSealed } from './codec';
 import { clientConfig } from './config';
 import { encode, type Encoded } from './encoding';
 import { QueenError } from './errors';
-import { createPool } from './hosts';
+import { OwnPool } from './pool';
 import { noteDuplicates, workerCodec } from './running';
 import { bind, type Begin } from './sql/database';
 import { isDatabase, type Database } from './sql/drivers';
@@ -60,7 +60,7 @@ export class Queen<Queues = AnyQueues> {
   private readonly ownCodec: () => QueenOptions['codec'];
   /** @internal The calls under way that have a codec. The pool does not know those that still wait for it. */
   private pending?: Set<Promise<unknown>>;
-  private ownPool?: ReturnType<typeof createPool>;
+  private ownPool?: OwnPool;
 
   /**
    * @param database The application's pool, client, ORM or transaction. With a URL or a configuration instead, or with
@@ -72,8 +72,15 @@ export class Queen<Queues = AnyQueues> {
   constructor(database?: Database | string | PoolConfig | ProducerCalls, options: QueenOptions = {}) {
     const codec = codecOf(options, isDatabase(database) ? undefined : database);
     this.ownCodec = () => codec;
-    if (database instanceof ProducerCalls) this.begin = () => database;
-    else this.begin = callsOn(isDatabase(database) ? database : this.ownPool = createPool(clientConfig(database)));
+    if (database instanceof ProducerCalls) {
+      this.begin = () => database;
+    } else if (isDatabase(database)) {
+      this.begin = callsOn(database);
+    } else {
+      this.ownPool = new OwnPool(clientConfig(database));
+      const calls = new ProducerCalls(this.ownPool.execute);
+      this.begin = () => calls;
+    }
   }
 
   /** Returns a client whose calls are part of this transaction. By default it has the same codec. */

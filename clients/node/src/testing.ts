@@ -14,6 +14,7 @@ import { Retry } from './signals';
 import { AdminCalls } from './sql/admin';
 import { executorOf } from './sql/database';
 import { isDatabase, type Database } from './sql/drivers';
+import { sql } from './sql/statement';
 import type { ClusterNode, JobInfo, QueenOptions } from './types';
 import { declarationOf, errorOf } from './worker/declaration';
 import { JobHold } from './worker/hold';
@@ -209,13 +210,13 @@ function nodeWithin(transaction: Database): ClusterNode {
   return {
     number: 0,
     async transaction(work) {
-      await execute('SAVEPOINT queen_node', []);
+      await execute(sql`SAVEPOINT queen_node`);
       try {
         const result = await work(transaction as ClientBase);
-        await execute('RELEASE queen_node', []);
+        await execute(sql`RELEASE queen_node`);
         return result;
       } catch (error) {
-        await execute('ROLLBACK TO queen_node', []);
+        await execute(sql`ROLLBACK TO queen_node`);
         throw error;
       }
     },

@@ -2,6 +2,7 @@ const assert = require('node:assert/strict');
 const { test } = require('node:test');
 const { Client } = require('pg');
 const { Queen } = require('pg-queen');
+const { sql } = require('../dist/sql/statement');
 const { Connection } = require('../dist/worker/connection');
 const {
   aborted, block, changeRights, createProxy, createRole, createWorker, deliveriesOf, expire, gate, inTransaction,
@@ -121,7 +122,7 @@ test('time in which the event loop is blocked does not count against a statement
     if (silences.push(silence) === 1) block(50);
     return silences.length === 2;
   };
-  await assert.rejects(connection.executor({ interval: 5, isOver })("CALL queen.wait('nothing')", []), /not answered/);
+  await assert.rejects(connection.executor({ interval: 5, isOver })(sql`CALL queen.wait('nothing')`), /not answered/);
   assert.ok(silences[1] <= 10, String(silences));
 });
 

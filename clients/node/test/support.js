@@ -159,7 +159,7 @@ function intercept(t, hook) {
   Client.prototype.query = function intercepted(statement, ...rest) {
     const send = () => query.call(this, statement, ...rest);
     const [, call] = /queen\.worker_(\w+)/.exec(statement.text ?? '') ?? [];
-    return call ? hook(send, { call, client: this, values: statement.values.join() }) : send();
+    return call ? hook(send, { call, client: this, name: statement.name, values: statement.values.join() }) : send();
   };
   t.after(() => { Client.prototype.query = query; });
 }

@@ -3,6 +3,7 @@ import { MINUTE, SECOND } from '../duration';
 import { ignore, messageOf, QueenError, translate } from '../errors';
 import { ClusterCalls } from '../sql/cluster';
 import { executorOf, type Execute } from '../sql/database';
+import { ownExecutor } from '../sql/prepared';
 import { breaksConnection, type Session } from '../worker/connection';
 import type { ServerConfig } from './address';
 
@@ -17,7 +18,7 @@ export class Link {
   private readonly pool: Pool;
   private readonly sessions = new Set<Client>();
   private readonly waiting = new Set<(error: Error) => void>();
-  private readonly greeted = new WeakSet();
+  private readonly executors = new WeakMap<object, Execute>();
   private stale = new WeakSet();
   private reason?: string;
 
@@ -40,7 +41,7 @@ export class Link {
         this.waiting.add(giveUp = reject);
         this.pool.connect().then(resolve, reject);
       });
-      if (!this.greeted.has(client)) await this.greet(client);
+      if (!this.executors.has(client)) await this.greet(client);
       if (!this.stale.has(client)) return client;
       client.release(true);
     } catch (error) {
@@ -58,11 +59,11 @@ export class Link {
     const { identity } = this.config;
     try {
       if (identity) await new ClusterCalls(executorOf(client)).assume(identity, (client as Session).processID);
+      this.executors.set(client, await ownExecutor(client));
     } catch (error) {
       (client as PoolClient).release(true);
       throw error;
     }
-    this.greeted.add(client);
   }
 
   /** Later calls get new connections. */
@@ -70,13 +71,13 @@ export class Link {
     this.stale = new WeakSet(this.sessions);
   }
 
-  readonly execute: Execute = async (text, values) => {
+  readonly execute: Execute = async (statement) => {
     const client = await this.connect();
     const limit = this.config.query_timeout || LONGEST_STATEMENT;
     const timer = setTimeout(() => { cut(client, `no answer for ${limit / SECOND} s`); }, limit);
     let isBroken = false;
     try {
-      return await executorOf(client)(text, values);
+      return await (this.executors.get(client) as Execute)(statement);
     } catch (error) {
       isBroken = breaksConnection(error);
       if (!isBroken || (error as QueenError).code === '25006') throw error;

@@ -66,7 +66,7 @@ export class Member {
     if (this.isChoosing || !this.isUp) void this.probe();
   }
 
-  readonly execute: Execute = (text, values) => this.call((link) => link.execute(text, values));
+  readonly execute: Execute = (statement) => this.call((link) => link.execute(statement));
 
   connect(): Promise<PoolClient> {
     return this.call((link) => link.connect());

@@ -33,7 +33,7 @@ export class Router extends ProducerCalls {
   private turn = Math.floor(Math.random() * 256);
 
   constructor(private readonly map: BucketMap) {
-    super((text, values) => this.track(map.proxy.execute(text, values)), 'queen_cluster');
+    super((statement) => this.track(map.proxy.execute(statement)), 'queen_cluster');
   }
 
   /** Lets the calls under way end first. */
@@ -121,7 +121,6 @@ export class Router extends ProducerCalls {
     const { sending: { queue, statement }, buckets } = journey;
     const only = part.length < buckets.length ? part : undefined;
     const direct = statement(QUEEN, routed(queue, member.number, member.epoch), only);
-    if (only) direct.compile([]);
     return async () => {
       const ids = await this.ids(direct, member.execute).catch(async (error: unknown) => {
         if (codeOf(error) === 'QN006') return this.ids(statement(this.schema, queue, only));

@@ -29,9 +29,9 @@ class NodeProducer extends ProducerCalls {
     super(refuse, 'queen_cluster');
   }
 
-  private readonly inTransaction: Execute = (text, values) => {
+  private readonly inTransaction: Execute = (statement) => {
     if (!this.isOpen) throw transactionEnded();
-    return executorOf(this.client)(text, values);
+    return executorOf(this.client)(statement);
   };
 
   protected override async send(sending: Sending): Promise<string[]> {
@@ -110,7 +110,7 @@ export class HandlerNode implements ClusterNode {
   /** For complete and ack, in a transaction that may be on the wrong server. */
   callsIn(transaction: Database, execute: Execute): ConsumerCalls {
     if (nodeTransactions.get(transaction)?.member === this.#member) return new ConsumerCalls(execute);
-    return new ConsumerCalls((text, values) => execute(text, values).catch((error: unknown) => {
+    return new ConsumerCalls((statement) => execute(statement).catch((error: unknown) => {
       const code = codeOf(translate(error, 'consumer'));
       // On a proxy that is no node, a consumer has no right to queen's own functions.
       if (!['QN005', '3F000', '42501'].includes(code)) throw error;

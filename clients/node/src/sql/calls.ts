@@ -18,10 +18,8 @@ export abstract class Calls {
 
   /** On the application's connections, a statement must have a single column. */
   protected async rows<Row>(statement: Sql, execute = this.execute): Promise<Row[]> {
-    const values: (string | null)[] = [];
-    const text = statement.compile(values);
     try {
-      return await execute(text, values) as Row[];
+      return await execute(statement) as Row[];
     } catch (error) {
       throw translate(error, this.right, this.extension);
     }

@@ -6,18 +6,19 @@
 import { kindOf, warnOnce } from '../checks';
 import { ignore, transactionEnded } from '../errors';
 import { driverOf, SUPPORTED, type Database, type Driver } from './drivers';
+import { sql, type Sql } from './statement';
 
 /** Results are all text, on which the drivers agree. */
-export type Execute = (text: string, values: (string | null)[]) => Promise<readonly unknown[]>;
+export type Execute = (statement: Sql) => Promise<readonly unknown[]>;
 
 /** Begins a call. It is deferred if it waits before a statement, so that its transaction might end meanwhile. */
 export type Begin<T = Execute> = (isDeferred?: boolean) => T;
 
-const BEGAN = 'extract(epoch FROM now())';
+const BEGAN = sql`extract(epoch FROM now())`;
 /** A local setting, which the rollback to a savepoint takes back. */
-const MARKS = "coalesce(nullif(current_setting('pg_queen.marks', true), ''), '0')::integer";
+const MARKS = sql`coalesce(nullif(current_setting('pg_queen.marks', true), ''), '0')::integer`;
 /** Without parameters it is a simple query, whose two times differ only in a transaction block. */
-const MARK = `SELECT concat_ws(' ', ${BEGAN}, set_config('pg_queen.marks', (${MARKS} + 1)::text, true),
+const MARK = sql`SELECT concat_ws(' ', ${BEGAN}, set_config('pg_queen.marks', (${MARKS} + 1)::text, true),
   now() <> statement_timestamp()) AS value`;
 const ENDED = 'the transaction has ended';
 
@@ -30,7 +31,8 @@ export function firstColumn(row: unknown): string {
 }
 
 function direct(driver: Driver, caller?: string): Execute {
-  return async (text, values) => {
+  return async (statement) => {
+    const { text, values } = statement.compile(driver.style ?? 'text');
     const result: unknown = await driver.executeSql(text, values);
     const rows = Array.isArray(result) ? result : (Object(result) as { rows?: unknown }).rows;
     if (!Array.isArray(rows)) throw new TypeError(`the adapter must return the rows, not ${kindOf(result)}`);
@@ -46,11 +48,11 @@ function direct(driver: Driver, caller?: string): Execute {
 
 /** The statement raises no error, since that would abort the transaction that has the connection now. */
 function guarded(execute: Execute, began: string, marks = '0'): Execute {
-  const isOpen = (n: number) => `(${BEGAN} = $${n + 1}::text::numeric AND ${MARKS} >= $${n + 2}::text::integer)`;
-  return async (text, values) => {
-    if (!/^\s*SELECT/.test(text)) return execute(text, values);
-    const rows = await execute(`SELECT value::text FROM (${text}) call (value) WHERE ${isOpen(values.length)}
-      UNION ALL SELECT '${ENDED}' WHERE NOT ${isOpen(values.length + 2)}`, [...values, began, marks, began, marks]);
+  const isOpen = sql`(${BEGAN} = ${began}::numeric AND ${MARKS} >= ${marks}::integer)`;
+  return async (statement) => {
+    if (!/^\s*SELECT/.test(statement.parts[0] ?? '')) return execute(statement);
+    const rows = await execute(sql`SELECT value::text FROM (${statement}) call (value) WHERE ${isOpen}
+      UNION ALL SELECT ${ENDED} WHERE NOT ${isOpen}`);
     if (firstColumn(rows[0]) === ENDED) throw transactionEnded();
     return rows;
   };
@@ -58,7 +60,7 @@ function guarded(execute: Execute, began: string, marks = '0'): Execute {
 
 /** Confines later statements to the transaction and savepoint that are current now. */
 async function mark(database: Database, { kind, isTransaction }: Driver, execute: Execute): Promise<Execute> {
-  const [, began, marks, isInBlock] = /^(\S+) (\d+) ([tf])$/.exec(firstColumn((await execute(MARK, []))[0])) ?? [];
+  const [, began, marks, isInBlock] = /^(\S+) (\d+) ([tf])$/.exec(firstColumn((await execute(MARK))[0])) ?? [];
   if (began === undefined) throw new TypeError('the adapter must return the rows as they are');
   if (!isTransaction && isInBlock === 'f') return execute;
   if (kind !== 'session' && !beginnings.has(database)) beginnings.set(database, began);
@@ -92,11 +94,11 @@ export function bind(database: Database, caller?: string): Begin {
     if (began !== undefined && !isDeferred) return guarded(execute, began);
     const marked = mark(database, driver, execute);
     marked.catch(ignore);
-    return async (text, values) => (await marked)(text, values);
+    return async (statement) => (await marked)(statement);
   };
 }
 
 export function executorOf(database: Database): Execute {
   const begin = bind(database);
-  return async (text, values) => begin()(text, values);
+  return async (statement) => begin()(statement);
 }

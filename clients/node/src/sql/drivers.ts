@@ -1,6 +1,7 @@
 /** An adapter for each library that is supported. They are known by their shapes, so none of them is a dependency. */
 import type { ClientBase } from 'pg';
 import { transactionEnded } from '../errors';
+import type { ParameterStyle } from './statement';
 
 /** Connects any other library. */
 export interface Adapter {
@@ -29,6 +30,8 @@ export interface Driver extends Adapter {
    * its `isTransaction` is undefined if the library does not know.
    */
   kind?: 'pool' | 'session';
+  /** The default is `text`. */
+  style?: ParameterStyle;
   /** Has the last statement committed by itself? */
   hasCommitted?: () => boolean;
   /** Changes each time a pool hands out the connection. */
@@ -47,21 +50,17 @@ const unwrap = (property: string) => (error: unknown) => {
   throw (Object(error) as Record<string, unknown>)[property] ?? error;
 };
 
-// The application's type parsers must not see our results. With the option `binary`, text arrives as a Buffer.
-const types = { getTypeParser: () => String };
-
-/** pg sends a string as it is, whatever the parameter's type. The planner then has no cast to run. */
-function withArrayParameters(statement: string): string {
-  return statement.replaceAll('::text::text[]', '::text[]');
-}
+/** @internal The application's type parsers must not see our results. With the option `binary`, text is a Buffer. */
+export const TEXT_RESULTS = { getTypeParser: () => String };
 
 function pg(client: Pick<ClientBase, 'query'> & { getTransactionStatus?(): string | null; release?: unknown }): Driver {
   const isClient = 'connectionParameters' in client;
   return {
     // pg-native sends a simple query only if there is no array at all.
     executeSql: (text, values) => client.query({
-      text: withArrayParameters(text), values: values.length || !isClient ? values : undefined, types,
+      text, values: values.length || !isClient ? values : undefined, types: TEXT_RESULTS,
     }),
+    style: 'typed',
     kind: 'idleCount' in client ? 'pool' : isClient ? 'session' : undefined,
     hasCommitted: () => client.getTransactionStatus?.() === 'I',
     checkout: isClient && client.release,
@@ -96,7 +95,7 @@ function drizzle(db: { execute(query: object): Rows; session?: { client?: unknow
     db.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) }).catch(unwrap('cause')));
   const inner = driverOf(db.session?.client);
   if (has(db, 'rollback')) return { executeSql, isTransaction: true, checkout: inner?.checkout };
-  return { ...inner, executeSql };
+  return { ...inner, executeSql, style: 'text' };
 }
 
 function kysely(db: { isTransaction: boolean; withoutPlugins(): { executeQuery(query: object): Rows } }): Driver {

@@ -119,6 +119,7 @@ function partitionsOf(jobs: EnqueueOptions[]): string[] {
 }
 
 const joined = (ids: Sql) => sql`SELECT array_to_string(${ids}, ',') AS value`;
+const first = (ids: Sql) => sql`SELECT (${ids})[1]::text AS value`;
 
 /** The statements that need the producer right. */
 export class ProducerCalls extends Calls {
@@ -136,7 +137,7 @@ export class ProducerCalls extends Calls {
     });
     return this.send({
       queue, kind: 'work', partitions: partitionsOf([options]),
-      statement: (schema, name) => joined(sql`${schema}.enqueue_array(${name}${rest})`),
+      statement: (schema, name) => (messages.length === 1 ? first : joined)(sql`${schema}.enqueue_array(${name}${rest})`),
     });
   }
 

@@ -1,21 +1,33 @@
-/**
- * Builds statements. Every value becomes a parameter of type text, and each is used once and in order, so that the
- * same statement runs on every driver.
- */
+/** Builds statements. Every value becomes a parameter that is used once and in order, as some drivers require. */
 import { textOf } from '../checks';
 
 type Scalar = string | number | boolean | null | undefined;
 
-export class Sql {
-  constructor(readonly parts: readonly string[], readonly values: readonly (Sql | Scalar)[]) {}
+/**
+ * Values are always sent as strings. Most drivers would convert a string for a parameter of another type, so they get
+ * parameters of type `text`. A `typed` parameter has the type of the cast after it, which saves the server that cast.
+ */
+export type ParameterStyle = 'text' | 'typed';
 
-  /** Returns the statement's text, and appends its parameters. */
-  compile(parameters: (string | null)[]): string {
+export class Sql {
+  private readonly values: readonly (Sql | string | null)[];
+
+  constructor(readonly parts: readonly string[], values: readonly (Sql | Scalar)[]) {
+    this.values = values.map((value) => (value instanceof Sql ? value : parameter(value)));
+  }
+
+  compile(style: ParameterStyle): { text: string; values: (string | null)[] } {
+    const values: (string | null)[] = [];
+    return { text: this.write(style, values), values };
+  }
+
+  private write(style: ParameterStyle, parameters: (string | null)[]): string {
     let text = this.parts[0] ?? '';
     this.values.forEach((value, i) => {
-      if (value instanceof Sql) text += value.compile(parameters);
-      else text += `$${parameters.push(parameter(value))}::text`;
-      text += this.parts[i + 1] ?? '';
+      const rest = this.parts[i + 1] ?? '';
+      if (value instanceof Sql) text += value.write(style, parameters);
+      else text += `$${parameters.push(value)}${style === 'typed' && rest.startsWith('::') ? '' : '::text'}`;
+      text += rest;
     });
     return text;
   }
@@ -46,6 +58,7 @@ export function array(values: readonly Scalar[], type = 'text'): Sql {
 
 /** Like `array`, but faster. JSON has no control characters, so its own quoting is the same as that of an array. */
 export function jsonTexts(texts: readonly (string | undefined)[]): Sql {
+  if (texts.length === 1) return sql`ARRAY[${texts[0]}]`;
   return sql`${`{${JSON.stringify(texts).slice(1, -1)}}`}::text[]`;
 }
 

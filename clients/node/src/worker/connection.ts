@@ -7,6 +7,7 @@ import { firstOf, hostsOf, refuseStandby } from '../hosts';
 import { ClusterCalls } from '../sql/cluster';
 import { ConsumerCalls } from '../sql/consumer';
 import { executorOf, type Execute } from '../sql/database';
+import { ownExecutor } from '../sql/prepared';
 import type { Logger } from './options';
 
 /** A connection whose other end has vanished would otherwise be waited for forever. */
@@ -41,6 +42,7 @@ export class Connection {
   isConnected = false;
   private session?: Session;
   private stale?: Session;
+  private readonly executors = new WeakMap<Session, Execute>();
   private closed?: Promise<void>;
   private isBusy = false;
   private statements = 0;
@@ -50,9 +52,9 @@ export class Connection {
 
   constructor(private config: ServerConfig, private readonly log: Logger) {}
 
-  readonly executor = (patience: Patience): Execute => async (text, values) => {
+  readonly executor = (patience: Patience): Execute => async (statement) => {
     const session = await this.current();
-    return this.guarded(patience, () => executorOf(session)(text, values));
+    return this.guarded(patience, () => (this.executors.get(session) ?? executorOf(session))(statement));
   };
 
   get isLate(): boolean {
@@ -145,6 +147,7 @@ export class Connection {
       await new ConsumerCalls(executorOf(session)).useReadCommitted(session.processID);
       const { identity } = this.config;
       if (identity) await new ClusterCalls(executorOf(session)).assume(identity, session.processID);
+      this.executors.set(session, await ownExecutor(session));
       return session;
     } catch (error) {
       this.drop();

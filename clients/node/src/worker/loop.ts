@@ -9,6 +9,7 @@ import { Declaration, errorOf } from './declaration';
 import type { Hold } from './hold';
 import type { Leases } from './leases';
 import type { Logger, Middleware } from './options';
+import type { Demand } from './protocol';
 import { GRACE } from './run';
 import { Runner, type Owner } from './runner';
 import { Server } from './server';
@@ -71,6 +72,8 @@ export class Loop implements Owner {
   private isAboutToAssist = false;
   /** The wait under way may fill all slots. */
   private isWaitingToTake = false;
+  /** The last wait took all that it could, and another one would do as well as a take from a source that is ready. */
+  private isTrickling = false;
   private failures = 0;
   private retryAt = 0;
   private trouble?: string;
@@ -237,6 +240,7 @@ export class Loop implements Owner {
     if (server.lookedAt + LOOK_INTERVAL <= performance.now()) await this.look();
 
     this.assistSoon();
+    const isWaiting = this.waitAndTake();
     const now = performance.now();
     const candidates = this.candidates();
     const source = fairest(candidates);
@@ -245,7 +249,7 @@ export class Loop implements Owner {
       this.isAhead = await this.take('main', source, candidates.length);
       return 0;
     }
-    if (!this.waitAndTake()) waiter.wait();
+    if (!isWaiting) waiter.wait();
     const wakeAt = waiter.outdatedAt();
     if (Math.min(leases.outcomeAt, wakeAt) <= now) {
       await server.report({ wake: wakeAt <= now ? waiter.wake() : undefined });
@@ -285,7 +289,7 @@ export class Loop implements Owner {
     const quiet = this.room() === 0 ? [] : this.quietSources();
     // Otherwise a wait for them begins in this turn.
     const isOccupied = waiter.ended !== undefined || this.wanting().length > 0;
-    if (!isOccupied || !waiter.misses(quiet)) return;
+    if (!isOccupied || (this.isTrickling && this.demandOfWait()) || !waiter.misses(quiet)) return;
     await this.server.look(quiet);
   }
 
@@ -324,19 +328,32 @@ export class Loop implements Owner {
     return 0;
   }
 
-  /** Only while no handler runs: one that blocks would keep what the wait takes from other workers. */
-  private waitAndTake(): boolean {
+  /** What a wait may take. Only while no handler runs: one that blocks would keep that from other workers. */
+  private demandOfWait(): Demand | undefined {
     const { sources, burst } = this.settings;
-    if (this.node || burst || !this.runner.isEmpty || !this.server.waiter.isFree || this.room() === 0) return false;
-    const demand = sources.some(({ isReady }) => isReady) ? undefined : commonDemand(sources, this.room());
+    if (this.node || burst || !this.runner.isEmpty || !this.server.waiter.isFree || this.room() === 0) return undefined;
+    return commonDemand(sources, this.room());
+  }
+
+  private waitAndTake(): boolean {
+    const { sources, concurrency } = this.settings;
+    const { waiter } = this.server;
+    const demand = this.isTrickling || !sources.some(({ isReady }) => isReady) ? this.demandOfWait() : undefined;
     if (!demand) return false;
     this.isWaitingToTake = true;
-    this.server.waiter.use(sources, async () => {
-      const { holds, more } = await this.server.waitAndTake(demand).finally(() => { this.isWaitingToTake = false; });
+    this.isTrickling = false;
+    for (const source of sources) source.isReady = false;
+    waiter.use(sources, async () => {
+      const { holds, more = false, problems = [] } = await this.server.waitAndTake(demand)
+        .finally(() => { this.isWaitingToTake = false; });
       for (const { source } of holds) {
-        source.isReady ||= more ?? false;
+        source.isReady ||= more;
         source.lastTurn = ++this.runner.slots.turns;
       }
+      // A wait on several sources takes one message of a partition, and no more than the narrowest handler can start.
+      this.isTrickling = holds.length === 1 && problems.length === 0
+        && (sources.length === 1 || (concurrency === 1 && holds[0]?.source.group === undefined));
+      if (holds.length) waiter.linger();
       this.runner.add(this, holds);
     });
     return true;
@@ -365,7 +382,9 @@ export class Loop implements Owner {
     const demand = demandOf(source, reservation.slots);
     const wake = source.hasBacklog && !server.waiter.isPooled ? server.waiter.wake() : undefined;
     const isTrial = source.failures > 0;
+    const wasIdle = this.demandOfWait() !== undefined;
     let holds: Hold[] = [];
+    this.isTrickling = false;
     source.lastTurn = ++runner.slots.turns;
     this.reservations.add(reservation);
     runner.slots.occupy(source, reservation.slots);
@@ -383,6 +402,7 @@ export class Loop implements Owner {
     } finally {
       source.hasBacklog = source.group === undefined && holds.length === demand.slots && holds.length >= BACKLOG;
       if (this.reservations.delete(reservation)) runner.slots.occupy(source, -reservation.slots);
+      if (holds.length && wasIdle) server.waiter.linger();
       runner.add(this, holds);
       if (holds.length) server.waiter.tookMessages();
       this.wakePeers();

@@ -4,7 +4,7 @@ import { escapeCharacters, translate } from '../errors';
 import { Calls, type Extension } from '../sql/calls';
 import { routed } from '../sql/cluster';
 import type { Execute } from '../sql/database';
-import { array, sql, type Sql } from '../sql/statement';
+import { array, ifAny, sql, type Sql } from '../sql/statement';
 import type { MessageHeaders, Priority } from '../types';
 
 /** The form of deliveries that is fastest to parse. */
@@ -159,8 +159,9 @@ export class WorkerCalls extends Calls {
     sources: readonly SourceName[], timeout: number, { slots, ...options }: Demand & CallOptions = { slots: 0 },
     reports: string[] = [],
   ): Promise<Result> {
+    // CALL reads the defaults of missing arguments each time, even if it is prepared.
     return this.result(sql`CALL queen.worker_wait(${this.caller.worker}::uuid, ${namesOf(sources)}, ${slots}::integer,
-      ${listOf(reports)}, ${interval(timeout)}::interval, ${await this.options({ ...options, ...FORM })})`);
+      ${listOf(reports)}, ${interval(timeout)}::interval, ${await this.options({ ...options, ...FORM })}, NULL)`);
   }
 
   /** Other drivers would parse JSON themselves. A worker's own connection saves the server that copy. */
@@ -186,5 +187,6 @@ function listOf(reports: string[]): Sql {
 }
 
 function namesOf(sources: readonly SourceName[]): Sql {
-  return sql`${array(sources.map(({ queue }) => queue))}, ${array(sources.map(({ group }) => group))}`;
+  const groups = ifAny(sources.map(({ group }) => group), array) ?? sql`NULL`;
+  return sql`${array(sources.map(({ queue }) => queue))}, ${groups}`;
 }

@@ -15,8 +15,8 @@ import { Waiter } from './waiter';
 
 const LONGEST_WAIT = 30 * SECOND;
 
-/** The answers to a wait's reports come only at its end. */
-const WAIT_WITH_REPORTS = SECOND / 4;
+/** The answers to a wait's reports come only at its end. Until then, the worker cannot tell that they have arrived. */
+const WAIT_WITH_REPORTS = { shortest: SECOND / 4, longest: 2 * SECOND };
 
 /** How long a worker that has nothing left to report tries to say that it has stopped. */
 const FAREWELL = 2 * SECOND;
@@ -79,7 +79,7 @@ export class Server {
     });
     const watched = (connection: Connection): Execute => {
       const execute = connection.executor(brief);
-      return (text, values) => this.watch(connection, execute(text, values));
+      return (statement) => this.watch(connection, execute(statement));
     };
     this.calls = {
       main: callsOn(this.main, watched(this.main)),
@@ -159,8 +159,10 @@ export class Server {
 
   async waitAndTake(demand: Demand): Promise<Haul> {
     const { sources } = this.settings;
+    const { shortest, longest } = WAIT_WITH_REPORTS;
+    const timeout = Math.min(Math.max(Math.floor(this.leases.heartbeatAt - performance.now()), shortest), longest);
     const haul = await this.reportAndTake((take, reports) => (reports.length
-      ? this.calls.waitingBriefly.wait(sources, WAIT_WITH_REPORTS, { ...demand, take }, reports)
+      ? this.calls.waitingBriefly.wait(sources, timeout, { ...demand, take }, reports)
       : this.calls.waiting.wait(sources, LONGEST_WAIT, { ...demand, take })));
     for (const problem of haul.problems ?? []) this.sourceOf(problem).isReady = true;
     if (!haul.more) this.lookedAt = performance.now();

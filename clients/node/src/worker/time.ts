@@ -16,6 +16,8 @@ export const DEFAULT_TIMING = {
   stretch: 10,
   /** How long the waiting connection stays free for a better use than a wait on no queues. */
   pause: 100,
+  /** How long a worker that was idle puts off its next wait, so that the wait can carry a short handler's outcome. */
+  linger: 10,
   /** The delay of a delivery that is given back because it must not run beside another. */
   putOff: 5 * SECOND,
   /** How long a handler that ignores its signal keeps its job's next attempt from starting beside it. */

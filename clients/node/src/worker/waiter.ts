@@ -33,6 +33,7 @@ export class Waiter {
   private failures = 0;
   private isClosed = false;
   private pauseEndsAt = 0;
+  private lingersUntil = 0;
   // The loop may be held up by a statement of its own.
   private readonly renewal = new Alarm(() => { this.wait(); });
 
@@ -66,7 +67,8 @@ export class Waiter {
   wait(): void {
     const sources = this.ended || this.isClosed ? undefined : this.context.wanted();
     if (!sources) return;
-    const beginAt = Math.max(this.resumeAt, sources.length || this.isPooled ? 0 : this.pauseEndsAt);
+    const keptUntil = Math.max(this.lingersUntil, sources.length ? 0 : this.pauseEndsAt);
+    const beginAt = Math.max(this.resumeAt, this.isPooled ? 0 : keptUntil);
     if (performance.now() < beginAt) {
       this.renewal.ringBy(beginAt);
       return;
@@ -81,7 +83,7 @@ export class Waiter {
   /** Runs a statement on the connection. `sources` are those for which it sleeps. */
   use(sources: Source[] | undefined, call: () => Promise<unknown>): void {
     this.watched = sources && new Set(sources);
-    this.wakeAt = 0;
+    this.wakeAt = this.lingersUntil = 0;
     this.ended = call().then(() => { this.failures = 0; }, (error: unknown) => {
       this.resumeAt = retryTime(++this.failures);
       // The other connection takes messages meanwhile, if it can.
@@ -93,6 +95,11 @@ export class Waiter {
       if (!this.isClosed) this.renewal.ringBy(this.pauseEndsAt);
       this.context.onEnd();
     });
+  }
+
+  /** Keeps the connection free for a moment: if the handlers end by then, one wait can report, sleep and take. */
+  linger(): void {
+    this.lingersUntil = performance.now() + this.timing.linger;
   }
 
   tookMessages(): void {
