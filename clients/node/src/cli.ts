@@ -15,6 +15,7 @@ Runs the Worker that is the default export of MODULE, until SIGTERM or SIGINT.
   -d, --dbname DATABASE    a name or a URL, in place of the worker's own connection
   -q, --queue QUEUE        only this of its queues; may be repeated
   -c, --concurrency N      handlers at once
+      --prefetch N         messages to take beyond those that can start at once
       --stop-timeout TIME  how long they may go on after the signal: seconds, or a duration such as 2min
       --burst              stop when no message is ready
       --cluster            the database is a proxy: work on all of its nodes
@@ -34,21 +35,26 @@ function parse(args: string[]): { path?: string; options: RunOptions } {
       'dbname': { type: 'string', short: 'd' },
       'queue': { type: 'string', short: 'q', multiple: true },
       'concurrency': { type: 'string', short: 'c' },
+      'prefetch': { type: 'string' },
       'stop-timeout': { type: 'string' },
       'burst': { type: 'boolean' },
       'cluster': { type: 'boolean' },
       'help': { type: 'boolean', short: 'h' },
     },
   });
-  const { dbname, queue: queues, concurrency, 'stop-timeout': time, burst, cluster, help } = values;
+  const { dbname, queue: queues, concurrency, prefetch, 'stop-timeout': time, burst, cluster, help } = values;
   if (help) return { options: {} };
   if (command !== 'work' || path === undefined || rest.length) throw new Error('expected "work" and one module');
   if (concurrency !== undefined && !/^[1-9]\d*$/.test(concurrency)) throw new Error('--concurrency needs a number');
+  if (prefetch !== undefined && !/^\d+$/.test(prefetch)) throw new Error('--prefetch needs a number');
   const stopTimeout = time === undefined ? undefined : milliseconds(/^[\d.]+$/.test(time) ? +time * SECOND : time);
   const connection = dbname === undefined || dbname.includes('://') ? dbname : { database: dbname };
   return {
     path,
-    options: { connection, queues, burst, cluster, stopTimeout, concurrency: concurrency ? +concurrency : undefined },
+    options: {
+      connection, queues, burst, cluster, stopTimeout,
+      concurrency: concurrency ? +concurrency : undefined, prefetch: prefetch ? +prefetch : undefined,
+    },
   };
 }
 

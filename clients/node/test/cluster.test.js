@@ -10,6 +10,7 @@ const { Client } = require('pg');
 const { Cluster, Queen } = require('pg-queen');
 const { configsOf } = require('../dist/cluster/address');
 const { bucketsOf } = require('../dist/cluster/buckets');
+const { sql } = require('../dist/sql/statement');
 const { createWorker, gate, range, unique, until } = require('./support');
 
 const PYTHON = ['/usr/bin/python3', ['-B', `${__dirname}/cluster_site.py`]];
@@ -310,6 +311,14 @@ test('partitions stay in order while a node joins and leaves', async (t) => {
       .work(queue, ({ node }) => turns.push(node.number)).run({ burst: true });
     assert.deepEqual(turns, range(12).map((i) => turns[i % 3]));
   });
+  await t.test('with prefetching, the backlog of one node does not hide the others', async (t) => {
+    const [queue, visited] = [unique(), new Set()];
+    await cluster.declareQueue(queue, 'work');
+    for (const node of range(3)) await addJobs(node, queue, 4);
+    await clusterWorker(t, { concurrency: 1, prefetch: 1, timing: { slow: HOUR } })
+      .work(queue, ({ node }) => visited.add(node.number).size < 3 && addJobs(node.number, queue)).run({ burst: true });
+    assert.equal(visited.size, 3);
+  });
   await admin('CALL queen_cluster.remove_node(2)');
   await until(() => worker.lines.includes('node 2: it has left the cluster'));
   isOver = true;
@@ -482,7 +491,7 @@ for (const [node, how] of [[0, 'a new connection'], [1, 'a list of hosts'], [0, 
       // Not even the first call goes to the standby.
       const { map } = createCluster(t);
       await map.load();
-      await map.members[node].execute('SELECT pg_current_wal_lsn()', []);
+      await map.members[node].execute(sql`SELECT pg_current_wal_lsn()`);
     }
     const [cluster, queue, running, release] = [createCluster(t), (await names())[node], gate(), gate()];
     const worker = clusterWorker(t).work(queue, () => running.open() ?? release, { queueOptions });

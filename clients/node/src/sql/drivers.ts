@@ -1,7 +1,6 @@
 /** An adapter for each library that is supported. They are known by their shapes, so none of them is a dependency. */
 import type { ClientBase } from 'pg';
 import { transactionEnded } from '../errors';
-import type { ParameterStyle } from './statement';
 
 /** Connects any other library. */
 export interface Adapter {
@@ -22,6 +21,12 @@ export type Database =
   | { execute: (...parameters: never[]) => unknown; _: object }
   | { afterCommit: (...parameters: never[]) => unknown }
   | Adapter;
+
+/**
+ * Values are always sent as strings. Most drivers would convert a string for a parameter of another type, so they get
+ * parameters of type `text`. A `typed` parameter has the type of the cast after it, which saves the server that cast.
+ */
+export type ParameterStyle = 'text' | 'typed';
 
 /** @internal */
 export interface Driver extends Adapter {

@@ -135,9 +135,10 @@ export class ProducerCalls extends Calls {
       ...terms(options),
       max_attempts: cast(options.maxAttempts, 'integer'),
     });
+    const select = messages.length === 1 ? first : joined;
     return this.send({
       queue, kind: 'work', partitions: partitionsOf([options]),
-      statement: (schema, name) => (messages.length === 1 ? first : joined)(sql`${schema}.enqueue_array(${name}${rest})`),
+      statement: (schema, name) => select(sql`${schema}.enqueue_array(${name}${rest})`),
     });
   }
 

@@ -1,13 +1,8 @@
 /** Builds statements. Every value becomes a parameter that is used once and in order, as some drivers require. */
 import { textOf } from '../checks';
+import type { ParameterStyle } from './drivers';
 
 type Scalar = string | number | boolean | null | undefined;
-
-/**
- * Values are always sent as strings. Most drivers would convert a string for a parameter of another type, so they get
- * parameters of type `text`. A `typed` parameter has the type of the cast after it, which saves the server that cast.
- */
-export type ParameterStyle = 'text' | 'typed';
 
 export class Sql {
   private readonly values: readonly (Sql | string | null)[];

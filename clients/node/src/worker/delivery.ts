@@ -167,6 +167,7 @@ export class Message<T = unknown> extends Delivery<T> {
     const hold = this.#hold;
     const { lease, offset, ids } = hold.taken;
     const calls = callsIn(transaction, 'ack()', hold.source)();
+    hold.acknowledged = Math.max(hold.acknowledged, this.offset - offset + 1);
     const ack = () => calls.ack(lease, this.offset);
     await (this.offset === offset + ids.length - 1 ? hold.completing(ack) : ack());
   }

@@ -75,14 +75,32 @@ export class JobHold extends AnyHold<TakenJob> {
 export class LeaseHold extends AnyHold<TakenLease> {
   /** How many of its messages are completed. The verdict is on the next one, if there is one. */
   done = 0;
+  /** How many the handler has acknowledged in transactions of its own, which may or may not commit. */
+  acknowledged = 0;
+  private original?: string;
+
+  get length(): number {
+    return this.taken.ids.length;
+  }
 
   /** Of the message in hand. */
   get offset(): number {
-    return this.taken.offset + Math.min(this.done, this.taken.ids.length - 1);
+    return this.taken.offset + Math.min(this.done, this.length - 1);
   }
 
   message(index: number): unknown {
     return decode(this.taken.messages?.[index], this.taken.payloads?.[index]);
+  }
+
+  /** Undoes what a handler has changed in the messages since the first call. */
+  refresh(): void {
+    const { messages, headers } = this.taken;
+    try {
+      if (this.original === undefined) this.original = JSON.stringify({ messages, headers });
+      else Object.assign(this.taken, JSON.parse(this.original));
+    } catch {
+      // A message can be nested too deeply to be copied.
+    }
   }
 
   /** Also completes the messages that are done, so that they do not wait for a slow one. */

@@ -14,8 +14,12 @@ const MAX_REPORTS_LENGTH = 8_000_000;
 /** What a worker holds on one server: keeps it with heartbeats, notices when it is lost, and reports its outcomes. */
 export class Leases {
   heartbeatAt = Infinity;
+  /** When the last call was sent that could carry outcomes. */
+  reportedAt = 0;
   private readonly holds = new Set<Hold>();
   private ended: Hold[] = [];
+  /** Those that need a heartbeat with the next call, because they are parked or about to start. */
+  private readonly urgent = new Set<Hold>();
   private disconnectedAt = -Infinity;
   // This has a timer of its own, because the worker may be waiting for a server that does not answer.
   private readonly expiry = new Alarm(() => { this.expire(); });
@@ -32,6 +36,11 @@ export class Leases {
   /** When there is next an outcome to send. */
   get outcomeAt(): number {
     return this.ended.reduce((time, hold) => (hold.isSent ? time : Math.min(time, hold.reportAt)), Infinity);
+  }
+
+  get hasUrgent(): boolean {
+    for (const hold of this.urgent) if (!hold.isSent) return true;
+    return false;
   }
 
   /** Would a crash now lose an outcome that the server could record? */
@@ -58,8 +67,18 @@ export class Leases {
   /** Tells the server that these have not started, so that a crash costs them no attempt. */
   park(holds: Hold[]): void {
     if (holds[0]?.phase === 'parked') return;
-    for (const hold of holds) hold.phase = 'parked';
-    this.hurry();
+    for (const hold of holds) {
+      hold.phase = 'parked';
+      this.hurry(hold);
+    }
+  }
+
+  /** Keeps these from starting until the server has answered the heartbeats that are urgent now. */
+  holdBack(holds: Hold[]): void {
+    for (const hold of holds) {
+      hold.isPromised = true;
+      this.hurry(hold);
+    }
   }
 
   /** Are they surely still this worker's, so that they may start? If not, a heartbeat finds out. */
@@ -71,7 +90,7 @@ export class Leases {
       if (hold.isLost) continue;
       if (!hold.isPromised && hold.renewedAt > this.disconnectedAt && now < leaseUsedAt(hold, 1 / 2)) continue;
       isSure = false;
-      if (!hold.isSent && hold.reportAt <= now) this.hurry();
+      if (!hold.isSent && hold.reportAt <= now) this.hurry(hold);
     }
     return isSure;
   }
@@ -81,6 +100,7 @@ export class Leases {
     const { outcome, error = '' } = hold.verdict;
     hold.phase = 'ended';
     hold.reportAt = 0;
+    this.urgent.delete(hold);
     if (hold.isLost) {
       this.holds.delete(hold);
       return;
@@ -101,18 +121,22 @@ export class Leases {
     this.expiry.cancel();
   }
 
-  /** Passes the outcomes that are due, and perhaps all heartbeats, to `call`, and acts on the answers. */
+  /** Passes the outcomes that are due, and all heartbeats or the urgent ones, to `call`, and acts on the answers. */
   async report(withHeartbeats: boolean, call: (reports: string[]) => Promise<Result>): Promise<Result> {
-    const sentAt = performance.now();
+    const sentAt = this.reportedAt = performance.now();
+    const heartbeats: string[] = [];
     const reports: string[] = [];
-    const extended = withHeartbeats ? this.addHeartbeats(reports) : [];
+    // The other connection may add holds meanwhile, whose first heartbeat must not be forgotten.
+    if (withHeartbeats) this.heartbeatAt = Infinity;
+    const extended = this.addHeartbeats(heartbeats, withHeartbeats ? this.holds : this.urgent);
     const ended = this.addOutcomes(reports, sentAt);
     try {
-      const result = await call(reports);
+      // The server reads completions fastest if they come first.
+      const result = await call(reports.concat(heartbeats));
       extended.forEach(({ hold, isPromise }, i) => {
-        this.noteHeartbeat(hold, result.answers[i] as Answer, sentAt, isPromise);
+        this.noteHeartbeat(hold, result.answers[ended.length + i] as Answer, sentAt, isPromise);
       });
-      ended.forEach((hold, i) => { this.noteOutcome(hold, result.answers[extended.length + i] as Answer); });
+      ended.forEach((hold, i) => { this.noteOutcome(hold, result.answers[i] as Answer); });
       if (ended.length) this.ended = this.ended.filter((hold) => this.holds.has(hold));
       if (this.holds.size === 0) this.heartbeatAt = Infinity;
       return result;
@@ -126,13 +150,12 @@ export class Leases {
     }
   }
 
-  private addHeartbeats(reports: string[]): { hold: Hold; isPromise: boolean }[] {
-    // The other connection may add holds meanwhile, whose first heartbeat must not be forgotten.
-    this.heartbeatAt = Infinity;
+  private addHeartbeats(reports: string[], due: Set<Hold>): { hold: Hold; isPromise: boolean }[] {
     // A heartbeat would end a job as cancelled that can still be completed, so an outcome is tried first.
-    const holds = [...this.holds].filter((hold) => !hold.isSent && (hold.phase !== 'ended' || hold.refusals > 0));
+    const holds = [...due].filter((hold) => !hold.isSent && (hold.phase !== 'ended' || hold.refusals > 0));
     return holds.map((hold) => {
       const isPromise = hold.phase === 'parked';
+      this.urgent.delete(hold);
       hold.isPromised ||= isPromise;
       hold.isSent = true;
       reports.push(hold.heartbeat(isPromise ? false : undefined));
@@ -195,9 +218,9 @@ export class Leases {
     }
   }
 
-  private hurry(): void {
-    if (this.heartbeatAt === 0) return;
-    this.heartbeatAt = 0;
+  private hurry(hold: Hold): void {
+    if (hold.isLost || this.urgent.has(hold)) return;
+    this.urgent.add(hold);
     this.onUrgent();
   }
 
@@ -216,6 +239,7 @@ export class Leases {
       && performance.now() < leaseUsedAt(hold, USABLE);
     const kind = status === 'cancelled' || isRemoved ? 'cancelled' : 'lost';
     hold.isLost = true;
+    this.urgent.delete(hold);
     this.holds.delete(hold);
     if (kind === 'cancelled') this.log.info(`${nameOf(hold)} was cancelled`);
     else this.log.warn(`${nameOf(hold)} is no longer this worker's${error === undefined ? '' : `: ${error}`}`);

@@ -26,6 +26,13 @@ const LONGEST_RETRY_WITH_LEASES = 250;
 /** While some queues keep the worker busy, it notices within this time that others have messages. */
 const LOOK_INTERVAL = 100;
 
+/** What a take under way may fill, in calls of the source's handler: free slots, and room for prefetching. */
+interface Reservation {
+  source: Source;
+  free: number;
+  ahead: number;
+}
+
 /** What the loop of a node has of the whole worker. */
 export interface NodeContext {
   worker: string;
@@ -60,8 +67,8 @@ export class Loop implements Owner {
   });
   private readonly deadline = new Alarm(() => { this.giveUp(); });
   private resume?: () => void;
-  /** The slots that the takes under way may fill. They lapse if a node is slow to answer. */
-  private readonly reservations = new Set<{ source: Source; slots: number }>();
+  /** They lapse if a node is slow to answer. */
+  private readonly reservations = new Set<Reservation>();
   /** The node's epoch when it was last seen; null if it was away. */
   private epoch: string | null = null;
   private isPrepared: boolean;
@@ -87,7 +94,7 @@ export class Loop implements Owner {
     const declaration = node?.declaration ?? new Declaration(settings, this.log);
     this.server = new Server(settings, node?.worker ?? randomUUID(), declaration, {
       // Other nodes may fill each slot as soon as it is free, and leave one only to a node that has messages.
-      wanted: () => (this.isStopping || (this.runner.room === 0 && !node) ? [] : this.quietSources()),
+      wanted: () => (this.isStopping || (!this.runner.hasRoom && !node) ? [] : this.quietSources()),
       wake: () => { this.wake(); },
       onWaitFailure: (error) => {
         if (!this.isStopping && this.trouble === undefined) this.log.warn(`${messageOf(error)}; trying again`);
@@ -251,13 +258,22 @@ export class Loop implements Owner {
     }
     if (!isWaiting) waiter.wait();
     const wakeAt = waiter.outdatedAt();
-    if (Math.min(leases.outcomeAt, wakeAt) <= now) {
+    const reportAt = this.reportAt(now);
+    if (Math.min(reportAt, wakeAt) <= now) {
       await server.report({ wake: wakeAt <= now ? waiter.wake() : undefined });
       return 0;
     }
     return this.settings.sources.reduce(
       (time, { isReady, resumeAt }) => (isReady && resumeAt > now ? Math.min(time, resumeAt) : time),
-      Math.min(leases.heartbeatAt, leases.outcomeAt, wakeAt, this.declareAt, this.continueBurst()));
+      Math.min(leases.heartbeatAt, reportAt, wakeAt, this.declareAt, this.continueBurst()));
+  }
+
+  /** When reports are worth a statement of their own. */
+  private reportAt(now: number): number {
+    const { leases } = this;
+    if (leases.hasUrgent) return now;
+    const gatheredAt = leases.reportedAt + this.settings.timing.gather;
+    return this.runner.isSupplied && now < gatheredAt ? gatheredAt : leases.outcomeAt;
   }
 
   private async sendHeartbeats(): Promise<void> {
@@ -275,8 +291,8 @@ export class Loop implements Owner {
     return this.isStopping || this.isAway ? Infinity : this.server.declaration.dueAt;
   }
 
-  private room(): number {
-    return this.isStopping || this.isAway || this.isWaitingToTake || this.server.mustReport ? 0 : this.runner.room;
+  private get mayTake(): boolean {
+    return !this.isStopping && !this.isAway && !this.isWaitingToTake && !this.server.mustReport && this.runner.hasRoom;
   }
 
   private quietSources(): Source[] {
@@ -286,7 +302,7 @@ export class Loop implements Owner {
   /** Asks for the sources that no wait has watched, so that they get their turns. */
   private async look(): Promise<void> {
     const { waiter } = this.server;
-    const quiet = this.room() === 0 ? [] : this.quietSources();
+    const quiet = this.mayTake ? this.quietSources() : [];
     // Otherwise a wait for them begins in this turn.
     const isOccupied = waiter.ended !== undefined || this.wanting().length > 0;
     if (!isOccupied || (this.isTrickling && this.demandOfWait()) || !waiter.misses(quiet)) return;
@@ -295,8 +311,8 @@ export class Loop implements Owner {
 
   private wanting(mayHaveMessages = (source: Source) => source.isReady): Source[] {
     const now = performance.now();
-    return this.settings.sources.filter(
-      (source) => mayHaveMessages(source) && source.load.occupied < source.concurrency && source.resumeAt <= now);
+    return this.settings.sources.filter((source) => mayHaveMessages(source) && source.resumeAt <= now
+      && (source.load.occupied < source.concurrency || this.runner.prefetch.slotsFor(source) > 0));
   }
 
   private rivals(): Source[] {
@@ -304,10 +320,11 @@ export class Loop implements Owner {
   }
 
   private candidates(mayHaveMessages?: (source: Source) => boolean): Source[] {
-    const sources = this.room() === 0 ? [] : this.wanting(mayHaveMessages);
-    if (sources.length === 0 || this.peers.length === 0) return sources;
+    const sources = this.mayTake ? this.wanting(mayHaveMessages) : [];
+    if (sources.length === 0) return sources;
+    const { slots, prefetch } = this.runner;
     const rivals = this.rivals();
-    return sources.filter((source) => this.runner.slots.freeFor(source, rivals) > 0);
+    return sources.filter((source) => slots.freeFor(source, rivals) + prefetch.slotsFor(source, rivals) > 0);
   }
 
   /** If all is done, begins another round or stops. Returns when to go on. */
@@ -331,12 +348,15 @@ export class Loop implements Owner {
   /** What a wait may take. Only while no handler runs: one that blocks would keep that from other workers. */
   private demandOfWait(): Demand | undefined {
     const { sources, burst } = this.settings;
-    if (this.node || burst || !this.runner.isEmpty || !this.server.waiter.isFree || this.room() === 0) return undefined;
-    return commonDemand(sources, this.room());
+    if (this.node || burst || !this.runner.isEmpty || !this.server.waiter.isFree || !this.mayTake) return undefined;
+    const { slots, prefetch } = this.runner;
+    if (sources.length > 1) return commonDemand(sources, slots.free);
+    const source = sources[0] as Source;
+    return demandOf(source, perStatement(source, slots.freeFor(source) + prefetch.slotsFor(source)));
   }
 
   private waitAndTake(): boolean {
-    const { sources, concurrency } = this.settings;
+    const { sources, concurrency, prefetch } = this.settings;
     const { waiter } = this.server;
     const demand = this.isTrickling || !sources.some(({ isReady }) => isReady) ? this.demandOfWait() : undefined;
     if (!demand) return false;
@@ -352,7 +372,7 @@ export class Loop implements Owner {
       }
       // A wait on several sources takes one message of a partition, and no more than the narrowest handler can start.
       this.isTrickling = holds.length === 1 && problems.length === 0
-        && (sources.length === 1 || (concurrency === 1 && holds[0]?.source.group === undefined));
+        && (sources.length === 1 || (concurrency + prefetch === 1 && holds[0]?.source.group === undefined));
       if (holds.length) waiter.linger();
       this.runner.add(this, holds);
     });
@@ -377,9 +397,12 @@ export class Loop implements Owner {
   private async take(on: 'main' | 'assisting', source: Source, candidates: number): Promise<boolean> {
     const { runner, server } = this;
     const rivals = this.rivals();
-    const share = Math.min(Math.ceil(this.room() / (candidates + rivals.length)), runner.slots.freeFor(source, rivals));
-    const reservation = { source, slots: perStatement(source, share) };
-    const demand = demandOf(source, reservation.slots);
+    const contenders = candidates + rivals.length;
+    const free = Math.min(Math.ceil(runner.slots.free / contenders), runner.slots.freeFor(source, rivals));
+    const share = free + Math.ceil(runner.prefetch.slotsFor(source, rivals) / candidates);
+    const slots = perStatement(source, share);
+    const reservation = { source, free: Math.min(free, slots), ahead: Math.max(slots - free, 0) };
+    const demand = demandOf(source, slots);
     const wake = source.hasBacklog && !server.waiter.isPooled ? server.waiter.wake() : undefined;
     const isTrial = source.failures > 0;
     const wasIdle = this.demandOfWait() !== undefined;
@@ -387,7 +410,7 @@ export class Loop implements Owner {
     this.isTrickling = false;
     source.lastTurn = ++runner.slots.turns;
     this.reservations.add(reservation);
-    runner.slots.occupy(source, reservation.slots);
+    this.reserve(reservation, 1);
     this.wakePeers();
     try {
       const haul = await server.take(on, source, { ...demand, wake });
@@ -401,17 +424,22 @@ export class Loop implements Owner {
       this.suspend(source, error);
     } finally {
       source.hasBacklog = source.group === undefined && holds.length === demand.slots && holds.length >= BACKLOG;
-      if (this.reservations.delete(reservation)) runner.slots.occupy(source, -reservation.slots);
+      if (this.reservations.delete(reservation)) this.reserve(reservation, -1);
       if (holds.length && wasIdle) server.waiter.linger();
       runner.add(this, holds);
       if (holds.length) server.waiter.tookMessages();
       this.wakePeers();
     }
-    return reservation.slots < share && holds.length === demand.slots;
+    return slots < share && holds.length === demand.slots;
+  }
+
+  private reserve({ source, free, ahead }: Reservation, sign: 1 | -1): void {
+    this.runner.slots.occupy(source, sign * free);
+    this.runner.prefetch.reserve(source, sign * ahead);
   }
 
   private dropReservations(): void {
-    for (const { source, slots } of this.reservations) this.runner.slots.occupy(source, -slots);
+    for (const reservation of this.reservations) this.reserve(reservation, -1);
     this.reservations.clear();
     this.runner.advance();
     this.wake();

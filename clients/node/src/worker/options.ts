@@ -29,6 +29,8 @@ export interface WorkerOptions {
   cluster?: boolean;
   /** How many handlers run at once, of all queues together. The default is 10. */
   concurrency?: number;
+  /** How many messages it takes beyond those that it can start at once, up to 10,000. The default is 0. */
+  prefetch?: number;
   /** How long handlers may go on after a request to stop. The default is 25 seconds. */
   stopTimeout?: Duration;
   /** The default writes to standard error. */
@@ -40,7 +42,8 @@ export interface WorkerOptions {
 }
 
 /** For one run, in place of the worker's own options. */
-export interface RunOptions extends Pick<WorkerOptions, 'connection' | 'cluster' | 'concurrency' | 'stopTimeout'> {
+export interface RunOptions
+  extends Pick<WorkerOptions, 'connection' | 'cluster' | 'concurrency' | 'prefetch' | 'stopTimeout'> {
   /** Only these of the worker's queues. */
   queues?: string[];
   /** Stops when no message is ready. */
@@ -68,6 +71,14 @@ export interface ConsumeOptions<T> extends WorkOptions<T> {
 export interface BatchOptions {
   /** The most that one call of the handler gets. The default is 100. */
   batchSize?: number;
+}
+
+export interface LogBatchOptions extends BatchOptions {
+  /**
+   * How many partitions one call may get, up to 1,000. It also raises the default of `batchSize` to that number.
+   * A batch that fails is then split, so that only the message that fails by itself uses an attempt.
+   */
+  maxPartitions?: number;
 }
 
 /** One call of a handler. */

@@ -33,9 +33,9 @@ export interface RunContext {
 }
 
 /** A message on its way to the handler, or the verdict on one that will not get there. */
-type Input = { message: unknown } | { verdict: Verdict };
+export type Input = { message: unknown } | { verdict: Verdict };
 
-const asInput = (message: unknown): Input => ({ message });
+export const asInput = (message: unknown): Input => ({ message });
 const isSealed = ({ taken }: JobHold) => isEnvelope(taken.message);
 
 class Call implements HandlerCall {
@@ -63,13 +63,18 @@ export abstract class Run<H extends Hold = Hold> {
   private settle?: (ending: Ending) => void;
   private graceTimers?: NodeJS.Timeout[];
 
-  constructor(protected readonly context: RunContext, readonly source: Source, readonly holds: H[]) {}
+  constructor(protected readonly context: RunContext, readonly source: Source, public holds: H[]) {}
 
   abstract start(): Promise<void>;
 
-  get partition(): string | undefined {
-    const { taken } = this.holds[0] as H;
-    return 'partition' in taken ? taken.partition : undefined;
+  /** If the run must start again, removes and returns the holds that have their verdicts already. */
+  takeSettled(): H[] | undefined {
+    return undefined;
+  }
+
+  /** The holds of the call under way. */
+  protected get inHand(): H[] {
+    return this.holds;
   }
 
   /** The server delivers such a job by itself, so it is in no larger batch. */
@@ -86,7 +91,7 @@ export abstract class Run<H extends Hold = Hold> {
   /** A batch as a whole is told when none of its deliveries is left. */
   noticeLoss(reason: Interruption): void {
     // They are lost in order, so looking at the last one first saves a large batch quadratic time.
-    if (this.holds.at(-1)?.abort.reason && this.holds.every((hold) => hold.abort.reason)) this.signal(reason);
+    if (this.inHand.at(-1)?.abort.reason && this.inHand.every((hold) => hold.abort.reason)) this.signal(reason);
   }
 
   /** Stops waiting for the handler, which has had its signal. */
@@ -101,12 +106,12 @@ export abstract class Run<H extends Hold = Hold> {
 
   private endGrace({ kind, message }: Interruption): void {
     if (kind !== 'stop') {
-      const effect = this.partition === undefined ? '' : ', but its partition waits until it ends';
+      const effect = this.source.group === undefined ? '' : ', but its partition waits until it ends';
       this.context.log.warn(
-        `the handler of ${nameOf(this.holds[0] as H)} ignores its signal (${message}); its slot is free${effect}`);
+        `the handler of ${nameOf(this.inHand[0] as H)} ignores its signal (${message}); its slot is free${effect}`);
     }
     // A run that goes on keeps a second handler from starting on its partition.
-    if (kind === 'stop' || this.partition === undefined) this.abandon();
+    if (kind === 'stop' || this.source.group === undefined) this.abandon();
     else this.onOverdue?.();
   }
 
@@ -246,7 +251,7 @@ export class LeaseRun extends Run<LeaseHold> {
   async start(): Promise<void> {
     const hold = this.holds[0] as LeaseHold;
     const { source } = this;
-    const count = hold.taken.ids.length;
+    const count = hold.length;
     const turnEndsAt = performance.now() + TURN;
     while (hold.done < count && !hold.abort.reason && !this.context.isStopping) {
       const now = performance.now();
@@ -270,7 +275,7 @@ export class LeaseRun extends Run<LeaseHold> {
   /** Calls the handler with the next messages, and counts those that it completes. */
   private async step(hold: LeaseHold): Promise<Verdict> {
     const messages: Message[] = [];
-    const end = Math.min(hold.done + (this.source.batchSize ?? 1), hold.taken.ids.length);
+    const end = Math.min(hold.done + (this.source.batchSize ?? 1), hold.length);
     const stored = [];
     for (let index = hold.done; index < end; index++) stored.push(hold.message(index));
     const inputs = stored.some(isEnvelope) ? await this.decode(stored) : stored.map(asInput);

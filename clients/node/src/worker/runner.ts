@@ -1,10 +1,12 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { SECOND } from '../duration';
-import { JobHold, type Hold } from './hold';
+import { groupIntoRuns } from './grouping';
+import { JobHold, type Hold, type LeaseHold } from './hold';
 import type { Leases } from './leases';
-import { JobRun, LeaseRun, type Run, type RunContext } from './run';
+import { isFragile, Prefetch } from './prefetch';
+import type { Run, RunContext } from './run';
 import type { Settings } from './settings';
-import { Slots } from './slots';
+import { fairest, Slots } from './slots';
 import { Alarm } from './time';
 
 /** The turns of the event loop in which a loop reads an answer, and sends its next statement. */
@@ -19,16 +21,18 @@ export interface Owner extends RunContext {
 }
 
 const followsCrash = ({ taken }: Hold): boolean => taken.after_crash ?? false;
+const isDropped = ({ isLost, phase }: Hold): boolean => isLost && (phase === 'taken' || phase === 'parked');
 
 /** Gives the deliveries of all loops their slots, and decides when their handlers start. */
 export class Runner {
   readonly slots: Slots;
+  readonly prefetch: Prefetch;
   readonly owners = new Set<Owner>();
   /** A handler has ended since a burst has last looked at all queues. */
   hasWorked = false;
   /** When the last delivery comes back that was put off because it could not run alone. */
   putOffUntil = 0;
-  /** This includes those that go on without a slot. */
+  /** This includes those that are prefetched, and those that go on without a slot. */
   private readonly runs = new Map<Run, Owner>();
   private readonly seated = new Set<Run>();
   private readonly waiting = new Set<Run>();
@@ -42,15 +46,22 @@ export class Runner {
 
   constructor(private readonly settings: Settings) {
     this.slots = new Slots(settings.concurrency);
+    this.prefetch = new Prefetch(settings.prefetch, settings.timing);
   }
 
   get isEmpty(): boolean {
     return this.runs.size === 0;
   }
 
-  /** The slots that takes may fill. */
-  get room(): number {
-    return this.alone ? 0 : this.slots.free;
+  /** May anything be taken? */
+  get hasRoom(): boolean {
+    if (this.alone) return false;
+    return this.slots.free > 0 || (this.prefetch.room > 0 && [...this.waiting].every((run) => !run.aloneFor));
+  }
+
+  /** Can more handlers start without another take? */
+  get isSupplied(): boolean {
+    return this.prefetch.size > 0 && !this.alone;
   }
 
   runsOf(owner: Owner): Run[] {
@@ -63,24 +74,18 @@ export class Runner {
   }
 
   add(owner: Owner, holds: Hold[]): void {
-    let batch: JobRun | undefined;
-    for (const hold of this.withoutConflicts(owner, holds)) {
-      const { source } = hold;
-      let run: Run;
-      if (hold instanceof JobHold) {
-        if (batch?.source !== source || batch.holds.length === (source.batchSize ?? 1)) {
-          batch = new JobRun(owner, source, []);
-        }
-        run = batch;
-      } else {
-        run = new LeaseRun(owner, source, []);
-      }
-      hold.run = run;
-      if (run.holds.push(hold) > 1) continue;
+    const runs = groupIntoRuns(owner, this.withoutConflicts(owner, holds));
+    for (const run of runs) {
       this.runs.set(run, owner);
-      this.waiting.add(run);
+      if (this.settings.prefetch === 0 || run.aloneFor !== undefined) this.waiting.add(run);
+      else this.prefetch.add(run, owner.leases);
     }
     this.advance();
+    const fragile = runs.filter((run) => run.holds.some(isFragile) && this.prefetch.has(run));
+    if (fragile.length === 0) return;
+    // The first handler may end the process.
+    for (const run of fragile) owner.leases.park(run.holds);
+    for (const run of runs) if (this.seated.has(run)) owner.leases.holdBack(run.holds);
   }
 
   /** Starts what may start now. */
@@ -89,10 +94,11 @@ export class Runner {
       if (performance.now() >= this.alone.endsAt) this.alone = undefined;
       else this.alarm.ringBy(this.alone.endsAt);
     }
-    if (this.waiting.size === 0 || this.isAdvancing) return;
+    if (this.waiting.size + this.prefetch.size === 0 || this.isAdvancing) return;
     this.isAdvancing = true;
     for (const run of this.waiting) if (this.isMoot(run)) this.finish(run);
     for (const run of this.waiting) if (!this.seated.has(run)) this.seat(run);
+    if (this.prefetch.size) this.seatPrefetched();
     for (const run of this.isYielding ? [] : this.waiting) {
       if (!this.seated.has(run) || !this.mayStart(run)) continue;
       this.waiting.delete(run);
@@ -115,11 +121,11 @@ export class Runner {
   /** Gives back what must not run beside a handler of this worker, so that another worker can take it. */
   private withoutConflicts(owner: Owner, holds: Hold[]): Hold[] {
     // A job that an admin runs again starts over with its first attempt.
-    const hasOverdue = this.stragglers.size > 0 || this.runs.size > this.seated.size;
+    const hasOverdue = this.stragglers.size > 0 || this.runs.size > this.seated.size + this.prefetch.size;
     if (!hasOverdue && holds.every(({ taken }) => taken.attempt === 1 && !taken.after_crash)) return holds;
     const held = [...this.runs.keys()].flatMap((run) => run.holds);
     const running = [...held, ...[...this.stragglers].flatMap((run) => run.holds)];
-    const ids = new Set(running.map((hold) => hold instanceof JobHold && hold.taken.id));
+    const ids = new Set(running.map((hold) => hold instanceof JobHold && !isDropped(hold) && hold.taken.id));
     const { putOff } = this.settings.timing;
     let hasSuspect = held.some((hold) => followsCrash(hold) && !hold.isLost);
     return holds.filter((hold) => {
@@ -147,19 +153,39 @@ export class Runner {
     return this.ownerOf(run).isStopping || run.holds.every((hold) => hold.isLost);
   }
 
+  private seatPrefetched(): void {
+    const { prefetch, slots } = this;
+    for (;;) {
+      for (const source of prefetch.sources) {
+        for (let run; (run = prefetch.first(source)) && this.isMoot(run);) this.finish(run);
+      }
+      if (this.alone || slots.free === 0) return;
+      const source = fairest(prefetch.sources.filter((one) => slots.freeFor(one) > 0));
+      const run = source && prefetch.first(source);
+      if (!run) return;
+      source.lastTurn = ++slots.turns;
+      prefetch.delete(run);
+      this.waiting.add(run);
+      this.seat(run);
+    }
+  }
+
   /** Its slot may have gone to another node, and its partition may still have a handler that has lost its lease. */
   private seat(run: Run): void {
-    const { source, partition, aloneFor } = run;
+    const { source, aloneFor } = run;
+    const partitions = source.group === undefined ? [] : (run.holds as LeaseHold[]).map(({ taken }) => taken.partition);
     const isExcluded = this.alone !== undefined && (this.alone.endsAt !== undefined || aloneFor !== undefined);
-    const isBehind = partition !== undefined && source.partitions.has(partition);
+    const isBehind = partitions.some((partition) => (source.partitions.get(partition) ?? run) !== run);
     if (isExcluded || isBehind || this.slots.freeFor(source) === 0) {
       this.ownerOf(run).leases.park(run.holds);
       return;
     }
     this.seated.add(run);
     this.slots.occupy(source, 1);
-    if (partition !== undefined) source.partitions.set(partition, run);
-    if (aloneFor !== undefined) this.alone = { run, waitsUntil: performance.now() + aloneFor };
+    for (const partition of partitions) source.partitions.set(partition, run);
+    if (aloneFor === undefined) return;
+    this.alone = { run, waitsUntil: performance.now() + aloneFor };
+    this.prefetch.parkAll();
   }
 
   private mayStart(run: Run): boolean {
@@ -176,7 +202,7 @@ export class Runner {
   }
 
   private hasOthersAtRisk(): boolean {
-    return this.slots.occupied > 1
+    return this.slots.occupied > 1 || !this.prefetch.parkAll()
       || [...this.owners].some((owner) => owner.isResponsive && owner.leases.hasUnreported);
   }
 
@@ -190,7 +216,7 @@ export class Runner {
       if (run === this.alone?.run) this.alarm.ringBy(this.alone.endsAt = performance.now() + (run.aloneFor ?? 0));
       for (const hold of run.holds) hold.phase = 'running';
       run.onOverdue = () => { this.vacate(run); };
-      void run.start().then(() => { this.finish(run); });
+      void run.start().then(() => { this.proceed(run); });
     }
   }
 
@@ -212,21 +238,35 @@ export class Runner {
     this.advance();
   }
 
+  private proceed(run: Run): void {
+    const owner = this.runs.get(run);
+    const settled = owner && run.takeSettled();
+    if (!settled) {
+      this.finish(run);
+      return;
+    }
+    for (const hold of settled) this.release(owner, run, hold);
+    this.waiting.add(run);
+    this.announce();
+  }
+
+  private release(owner: Owner, run: Run, hold: Hold): void {
+    const { source, taken } = hold;
+    owner.leases.end(hold);
+    this.settings.failures.note(hold);
+    if (!('partition' in taken)) return;
+    if (source.partitions.get(taken.partition) === run) source.partitions.delete(taken.partition);
+    // The partition's next message is free once this one is recorded.
+    source.isReady = true;
+  }
+
   private finish(run: Run): void {
-    const { source, partition } = run;
     const owner = this.runs.get(run);
     if (!owner) return;
     this.runs.delete(run);
     this.waiting.delete(run);
-    for (const hold of run.holds) {
-      owner.leases.end(hold);
-      this.settings.failures.note(hold);
-    }
-    if (partition !== undefined) {
-      if (source.partitions.get(partition) === run) source.partitions.delete(partition);
-      // The partition's next message is free once this one is recorded.
-      source.isReady = true;
-    }
+    this.prefetch.delete(run);
+    for (const hold of run.holds) this.release(owner, run, hold);
     if (run.handling) this.rememberStraggler(run, run.handling);
     this.hasWorked = true;
     this.vacate(run);

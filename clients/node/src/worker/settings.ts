@@ -19,6 +19,7 @@ export interface Settings {
   config: ClientConfig;
   cluster: boolean;
   concurrency: number;
+  prefetch: number;
   stopTimeout: number;
   log: Logger;
   failures: Failures;

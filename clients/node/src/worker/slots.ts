@@ -5,7 +5,7 @@ import type { Source } from './source';
 export const MAX_MESSAGES = 1000;
 
 /** A free slot goes to the queue with the fewest handlers running, and then to the source that has waited longest. */
-function precedes(source: Source, other: Source): boolean {
+export function precedes(source: Source, other: Source): boolean {
   return (source.load.occupied - other.load.occupied || source.lastTurn - other.lastTurn) < 0;
 }
 
@@ -22,15 +22,19 @@ export function perStatement(source: Source, free: number): number {
 export function demandOf(source: Source, slots: number): Demand {
   // After an error, one message at a time: the rollback costs each message of the statement an attempt.
   if (source.failures) return { slots: 1 };
-  if (source.group === undefined) return { slots: slots * (source.batchSize ?? 1) };
-  const size = Math.max(source.leaseSize, source.batchSize ?? 1);
+  const { group, batchSize = 1, maxPartitions } = source;
+  if (group === undefined) return { slots: slots * batchSize };
+  if (maxPartitions !== undefined) {
+    const partitions = Math.min(maxPartitions, batchSize);
+    return { slots: slots * partitions, batch_size: batchSize, max_messages: slots * batchSize };
+  }
+  const size = Math.max(source.leaseSize, batchSize);
   return { slots, batch_size: size, max_messages: Math.max(size, MAX_MESSAGES) };
 }
 
 /** What an idle worker can start whichever source delivers it. No such number of jobs would also fill a batch. */
 export function commonDemand(sources: Source[], free: number): Demand | undefined {
   const slots = sources.reduce((most, source) => perStatement(source, Math.min(most, source.concurrency)), free);
-  if (sources.length === 1) return demandOf(sources[0] as Source, slots);
   return sources.every(({ batchSize }) => batchSize === undefined) ? { slots } : undefined;
 }
 

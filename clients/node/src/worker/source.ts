@@ -11,6 +11,8 @@ export interface Source {
   readonly start: string;
   /** Undefined for a handler of single messages. */
   readonly batchSize?: number;
+  /** Undefined unless a batch may have several partitions. */
+  readonly maxPartitions?: number;
   readonly concurrency: number;
   readonly timeout?: number;
   readonly codec?: Codec;
@@ -35,4 +37,6 @@ export interface Source {
   leaseSize: number;
   /** The run that has each partition, until its handler ends. */
   readonly partitions: Map<string, object>;
+  /** For partitions that were given back after a failed batch, the last offset that may have caused that. */
+  readonly suspects: Map<string, number>;
 }

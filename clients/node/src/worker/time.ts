@@ -18,6 +18,10 @@ export const DEFAULT_TIMING = {
   pause: 100,
   /** How long a worker that was idle puts off its next wait, so that the wait can carry a short handler's outcome. */
   linger: 10,
+  /** How often prefetched deliveries that are not about to start are parked. */
+  review: 100,
+  /** While deliveries are prefetched, how long outcomes wait for the next take. */
+  gather: 50,
   /** The delay of a delivery that is given back because it must not run beside another. */
   putOff: 5 * SECOND,
   /** How long a handler that ignores its signal keeps its job's next attempt from starting beside it. */

@@ -15,14 +15,17 @@ import { Fleet } from './fleet';
 import { serveHealth } from './health';
 import { Loop } from './loop';
 import type {
-  BatchOptions, ConsumeOptions, Logger, Middleware, RunOptions, WorkerOptions, WorkOptions,
+  BatchOptions, ConsumeOptions, LogBatchOptions, Logger, Middleware, RunOptions, WorkerOptions, WorkOptions,
 } from './options';
 import type { Settings } from './settings';
 import { DEFAULT_TIMING } from './time';
 
+const SHARED_OPTIONS = ['connection', 'cluster', 'concurrency', 'prefetch', 'stopTimeout'];
 const WORK_OPTIONS = ['concurrency', 'timeout', 'parse', 'queueOptions'];
 const CONSUME_OPTIONS = [...WORK_OPTIONS, 'group', 'start'];
 const DEFAULT_BATCH_SIZE = 100;
+const MAX_PARTITIONS = 1000;
+const MAX_PREFETCH = 10_000;
 
 const toStandardError = (message: string) => { console.error('pg-queen: %s', message); };
 
@@ -39,9 +42,10 @@ function safely(logger: Logger): Logger {
   return { info: write('info'), warn: write('warn') };
 }
 
-function count(value: number, name: string, most = Infinity): number {
-  if (Number.isInteger(value) && value >= 1 && value <= most) return value;
-  throw new RangeError(`${name} must be an integer ${most < Infinity ? `from 1 to ${most}` : 'of at least 1'}`);
+function count(value: number, name: string, most = Infinity, least = 1): number {
+  if (Number.isInteger(value) && value >= least && value <= most) return value;
+  const range = most < Infinity ? `from ${least} to ${most}` : `of at least ${least}`;
+  throw new RangeError(`${name} must be an integer ${range}`);
 }
 
 function flag(value: unknown, name: string): boolean {
@@ -83,13 +87,14 @@ export class Worker<Queues = AnyQueues> {
   private unrecorded = Promise.resolve(0);
 
   constructor(options: WorkerOptions = {}) {
-    checkOptions(options, ['connection', 'cluster', 'concurrency', 'stopTimeout', 'logger', 'onError', 'codec']);
+    checkOptions(options, [...SHARED_OPTIONS, 'logger', 'onError', 'codec']);
     if (options.onError) checkFunction(options.onError, 'onError');
     const log = safely(options.logger ?? { info: toStandardError, warn: toStandardError });
     this.settings = {
       config: configOf(options.connection),
       cluster: flag(options.cluster ?? false, 'cluster'),
       concurrency: count(options.concurrency ?? 10, 'concurrency'),
+      prefetch: count(options.prefetch ?? 0, 'prefetch', MAX_PREFETCH, 0),
       stopTimeout: milliseconds(options.stopTimeout ?? 25 * SECOND),
       log,
       failures: new Failures(options.onError, log),
@@ -127,14 +132,15 @@ export class Worker<Queues = AnyQueues> {
     return this.add(queue, handler, { ...options, group: options.group ?? 'default' });
   }
 
-  /** Handles the messages of a log queue in batches, each of which is from one partition and in order. */
+  /** Handles the messages of a log queue in batches of one partition, or of `maxPartitions`, each in order. */
   consumeBatch<Name extends QueueName<Queues>>(
     queue: Name,
     handler: (messages: Message<Queues[Name]>[], signal: AbortSignal) => unknown,
-    options: ConsumeOptions<Queues[Name]> & BatchOptions = {},
+    options: ConsumeOptions<Queues[Name]> & LogBatchOptions = {},
   ): this {
-    checkOptions(options, [...CONSUME_OPTIONS, 'batchSize']);
-    const { group, batchSize = DEFAULT_BATCH_SIZE } = options;
+    checkOptions(options, [...CONSUME_OPTIONS, 'batchSize', 'maxPartitions']);
+    if (options.maxPartitions !== undefined) count(options.maxPartitions, 'maxPartitions', MAX_PARTITIONS);
+    const { group, maxPartitions = 1, batchSize = Math.max(DEFAULT_BATCH_SIZE, maxPartitions) } = options;
     return this.add(queue, handler, { ...options, group: group ?? 'default', batchSize });
   }
 
@@ -221,7 +227,7 @@ export class Worker<Queues = AnyQueues> {
 
   /** @internal */
   settingsFor(options: RunOptions): Settings {
-    checkOptions(options, ['connection', 'cluster', 'concurrency', 'stopTimeout', 'queues', 'burst']);
+    checkOptions(options, [...SHARED_OPTIONS, 'queues', 'burst']);
     const { settings } = this;
     const { concurrency = settings.concurrency, stopTimeout = settings.stopTimeout, queues, burst } = options;
     if (queues && !Array.isArray(queues)) throw new TypeError(`queues must be an array, not ${kindOf(queues)}`);
@@ -235,6 +241,7 @@ export class Worker<Queues = AnyQueues> {
       config: options.connection === undefined ? settings.config : configOf(options.connection),
       cluster: flag(options.cluster ?? settings.cluster, 'cluster'),
       concurrency: count(concurrency, 'concurrency'),
+      prefetch: count(options.prefetch ?? settings.prefetch, 'prefetch', MAX_PREFETCH, 0),
       stopTimeout: milliseconds(stopTimeout),
     };
   }
@@ -262,7 +269,7 @@ export class Worker<Queues = AnyQueues> {
 
   private add(
     name: string, handler: (given: never, signal: AbortSignal) => unknown,
-    options: ConsumeOptions<unknown> & BatchOptions,
+    options: ConsumeOptions<unknown> & LogBatchOptions,
   ): this {
     const { sources, codec } = this.settings;
     const { batchSize, concurrency, timeout, start = 'earliest' } = options;
@@ -281,6 +288,7 @@ export class Worker<Queues = AnyQueues> {
       codec,
       start: start instanceof Date ? start.toISOString() : start,
       batchSize: batchSize === undefined ? undefined : count(batchSize, 'batchSize', 10_000),
+      maxPartitions: options.maxPartitions,
       concurrency: concurrency === undefined ? Infinity : count(concurrency, 'concurrency'),
       timeout: timeout === undefined ? undefined : count(Math.ceil(milliseconds(timeout)), 'timeout'),
       parse: options.parse,
@@ -296,6 +304,7 @@ export class Worker<Queues = AnyQueues> {
       resumeAt: 0,
       leaseSize: 1,
       partitions: new Map(),
+      suspects: new Map(),
     });
     return this;
   }
