@@ -188,14 +188,18 @@ is_ready_by_tables(const ListWait *wait, SetMember *member)
 
 /* Returns look if shared memory does not have the answer. */
 RingNews
-member_news_from_memory(QueueSet *set, SetMember *member)
+member_news_from_memory(const ListWait *wait, SetMember *member)
 {
+	QueueSet *set = wait->set;
+
 	/* only a new right or an event ends a problem */
 	if (member->problem == MemberProblem::denied ||
 		(member->problem != MemberProblem::none && member->known != Known::nothing))
 		member_set_idle(set, member, hot::never);
 	if (member_is_idle(set, member))
 		return RingNews::nothing;
+	if (member->known == Known::place && member->work_log != 0 && wait->trusts_news)
+		return RingNews::ready;
 	if (member->known == Known::nothing || member->ring.id == 0)
 		return RingNews::look;
 
@@ -211,7 +215,10 @@ commit(Waiting *wait)
 {
 	if (!wait->must_commit || wait->is_function)
 		return;
-	SPI_commit();
+	if (wait->flush != nullptr)
+		wait->flush->commit();
+	else
+		SPI_commit();
 	/* SPI_commit has started a new transaction, which is idle while we sleep */
 	Assert(!ActiveSnapshotSet() && !TransactionIdIsValid(GetTopTransactionIdIfAny()));
 	transaction_clock_stop();
@@ -242,7 +249,7 @@ look(void *arg)
 	for (int i = 0; i < set->pending.count; i++)
 	{
 		SetMember *member = set->pending.items[i];
-		const RingNews news = member_news_from_memory(set, member);
+		const RingNews news = member_news_from_memory(wait, member);
 		bool ready = news == RingNews::ready;
 
 		if (news == RingNews::look && !wait->must_commit && !begin(wait))
@@ -301,7 +308,7 @@ bool
 member_is_ready(QueueSet *set, SetMember *member)
 {
 	const ListWait once = {set};
-	const RingNews news = member_news_from_memory(set, member);
+	const RingNews news = member_news_from_memory(&once, member);
 
 	return news == RingNews::look ? is_ready_by_tables(&once, member) : news == RingNews::ready;
 }

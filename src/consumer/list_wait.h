@@ -5,6 +5,7 @@
 #define QUEEN_CONSUMER_LIST_WAIT_H
 
 #include "consumer/queue_set.h"
+#include "server/transactions/shared_flush.h"
 
 namespace queen
 {
@@ -17,6 +18,8 @@ struct ListWait
 	bool is_function;		 /* which cannot commit */
 	int64 rest;				 /* commit, and sleep for so long, before the first look */
 	bool (*is_called_off)(); /* see WaitCalls */
+	SharedFlush *flush;		 /* null: each commit is flushed by itself */
+	bool trusts_news;		 /* a work queue with news counts as ready, since a take is no dearer than a look */
 };
 
 /*

@@ -131,6 +131,7 @@ Datum
 queen_wait(PG_FUNCTION_ARGS)
 {
 	const hot::Micros began = monotonic_now();
+	TupleDesc type = result_row_type(fcinfo);
 	Wait wait = {};
 	WaitCalls calls = {look_and_commit, &wait, true, {}, false, ring_news};
 	Name partition;
@@ -161,7 +162,7 @@ queen_wait(PG_FUNCTION_ARGS)
 	consumer_wait_end();
 	transaction_clock_start();
 	SPI_finish();
-	return make_row(fcinfo, {ready});
+	return make_row(type, {ready});
 }
 
 QUEEN_FUNCTION(queen_node_has_work)

@@ -32,10 +32,11 @@ Datum
 wait_for_list(FunctionCallInfo fcinfo, FunctionCallInfo call, int64 timeout)
 {
 	/* the caller's memory context outlives the commits */
+	TupleDesc type = result_row_type(fcinfo);
 	QueueList *list = queue_list_open(call, ListUse::wait);
 	const ListWait wait = {list->set, "queen.wait_any()", timeout, call != fcinfo};
 	const LocalArray<const SetMember *> ready = list_wait(&wait);
-	const Datum result = make_row(fcinfo, {names_cell(ready, &SetMember::queue), names_cell(ready, &SetMember::group)});
+	const Datum result = make_row(type, {names_cell(ready, &SetMember::queue), names_cell(ready, &SetMember::group)});
 
 	queue_list_close(list);
 	return result;

@@ -46,13 +46,14 @@ enum Option : int
 	option_any_kind,
 	option_inline,
 	option_bare_type,
+	option_normalized,
 	option_count,
 };
 
 constexpr JsonField option_fields[option_count] = {
 	{"backend_pid", INT8OID}, {"state", TEXTOID},	   {"wake", BOOLOID},		  {"unanswered", JSONBOID},
 	{"take", INT4OID},		  {"batch_size", INT4OID}, {"max_messages", INT4OID}, {"in_order", BOOLOID},
-	{"any_kind", BOOLOID},	  {"inline", BOOLOID},	   {"bare_type", BOOLOID}};
+	{"any_kind", BOOLOID},	  {"inline", BOOLOID},	   {"bare_type", BOOLOID},	  {"normalized", BOOLOID}};
 
 /* A wait that keeps something from going on lasts only this long: a pooler's other clients, or a declaration. */
 constexpr int64 short_wait = USECS_PER_SEC;
@@ -65,10 +66,12 @@ struct WorkerCall
 	bool is_new;
 	bool pooled;
 	bool is_last;
+	bool has_own_transaction;
 	Lessee lessee;
 	JsonWriter out;
 	QueueList *list;
 	WorkerTake take;
+	SharedFlush flush;
 };
 
 int64
@@ -149,7 +152,8 @@ begin_take(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno)
 	take->max_messages = count_option(call, option_max_messages, max_pop_messages, max_pop_messages);
 	take->in_order = DatumGetBool(call->options[option_in_order].value);
 	take->deliveries = {&call->lessee, &call->out, DatumGetBool(call->options[option_inline].value),
-						DatumGetBool(call->options[option_bare_type].value)};
+						DatumGetBool(call->options[option_bare_type].value),
+						DatumGetBool(call->options[option_normalized].value)};
 	call->list = queue_list_open(
 		fcinfo, DatumGetBool(call->options[option_any_kind].value) ? ListUse::worker_of_any_kind : ListUse::worker,
 		arg_queues);
@@ -258,10 +262,14 @@ wait_and_take(WorkerCall *call, FunctionCallInfo fcinfo, int64 timeout)
 	constexpr int64 rest_step = 5000;
 	constexpr int64 max_rest = 100000;
 	const int64 deadline = monotonic_now() + timeout;
+	const Oid install_id = own_install_id();
 	WorkerTake *take = &call->take;
 	ListWait wait = {
 		take->set, "queen.worker_wait()", timeout, false, 0, timeout > 0 ? roster_wait_is_called_off : nullptr};
 
+	/* what a calling procedure has written must be durable once it is committed, even if the wait then fails */
+	if (call->has_own_transaction)
+		wait.flush = &call->flush;
 	if (take->most == 0)
 		return list_wait(&wait);
 	for (int64 vain = 0;; vain++)
@@ -275,6 +283,7 @@ wait_and_take(WorkerCall *call, FunctionCallInfo fcinfo, int64 timeout)
 			return {};
 		/* others may be quicker once or twice, but what keeps looking ready and cannot be taken must not make us spin */
 		wait.rest = Min(Max(vain - 2, 0) * rest_step, max_rest);
+		wait.trusts_news = vain == 0;
 
 		const LocalArray<const SetMember *> ready = list_wait(&wait);
 
@@ -282,6 +291,9 @@ wait_and_take(WorkerCall *call, FunctionCallInfo fcinfo, int64 timeout)
 			return {};
 		pfree(ready.items);
 		guard_take(wait.routine);
+		/* the worker has yet to declare itself to an extension that was created again */
+		if (own_install_id() != install_id)
+			return {};
 		/* a right may have been revoked, and the keeper started, during the sleep */
 		queue_list_check_rights(fcinfo, call->list);
 		call->lessee.is_watched = agenda_is_served();
@@ -331,7 +343,9 @@ queen_worker_wait(PG_FUNCTION_ARGS)
 		raise_null_argument(PG_ARGISNULL(0) ? "worker" : "timeout");
 
 	const int64 wanted = interval_in_range(PG_GETARG_INTERVAL_P(arg_timeout), "timeout", 0, max_wait);
+	TupleDesc type = result_row_type(fcinfo);
 
+	call.has_own_transaction = !TransactionIdIsValid(GetTopTransactionIdIfAny());
 	begin_take(&call, fcinfo, arg_timeout + 1);
 	/* a mere look, on another connection, does not end the worker's wait */
 	if (wanted > 0)
@@ -357,7 +371,8 @@ queen_worker_wait(PG_FUNCTION_ARGS)
 		roster_wait_end();
 	}
 	PG_END_TRY();
-	return make_row(fcinfo, {datum_cell(finish(&call))});
+	call.flush.settle();
+	return make_row(type, {datum_cell(finish(&call))});
 }
 
 } // namespace queen

@@ -1,9 +1,11 @@
 /*
  * worker_deliveries.cpp: what the server tells a worker about each delivery. See worker_deliveries.h.
  *
- * Raises for memory only. No locks. Runs in backends.
+ * Raises for memory, and for JSON that cannot be normalized. No locks. Runs in backends.
  */
 #include "message/worker_deliveries.h"
+
+#include "server/calls/json.h"
 
 namespace queen
 {
@@ -16,6 +18,18 @@ constexpr int64 max_heartbeat_interval = 5 * USECS_PER_SEC;
 
 /* Most crashes come early, and a job of hours must not keep its worker from all others. */
 constexpr int64 alone_time = 30 * USECS_PER_SEC;
+
+/* Larger JSON might not fit into a jsonb. */
+constexpr Size max_normalized_size = 32000000;
+
+void
+write_json(WorkerDeliveries *deliveries, const char *key, std::string_view json)
+{
+	if (deliveries->inlines)
+		deliveries->out->raw(key, json);
+	else
+		deliveries->out->string(key, json);
+}
 
 } // namespace
 
@@ -44,10 +58,17 @@ worker_delivery_begin(WorkerDeliveries *deliveries, const QueueRow *queue, const
 void
 worker_delivery_json(WorkerDeliveries *deliveries, const char *key, std::string_view json)
 {
-	if (deliveries->inlines)
-		deliveries->out->raw(key, json);
-	else
-		deliveries->out->string(key, json);
+	if (!deliveries->normalizes || json.size() > max_normalized_size)
+		return write_json(deliveries, key, json);
+
+	MemoryContext parsing =
+		AllocSetContextCreate(CurrentMemoryContext, "queen normalized JSON", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(parsing);
+	const Datum printed = DirectFunctionCall1(jsonb_out, jsonb_parse(pnstrdup(json.data(), json.size())));
+
+	MemoryContextSwitchTo(caller);
+	write_json(deliveries, key, DatumGetCString(printed));
+	MemoryContextDelete(parsing);
 }
 
 void

@@ -1,7 +1,7 @@
 /*
  * worker_deliveries.h: the deliveries of a call of the workers' protocol, for both kinds of queue.
  *
- * docs/writing-a-worker.md has their fields. All functions raise for memory only.
+ * docs/writing-a-worker.md has their fields. All functions raise.
  */
 #ifndef QUEEN_MESSAGE_WORKER_DELIVERIES_H
 #define QUEEN_MESSAGE_WORKER_DELIVERIES_H
@@ -75,6 +75,7 @@ struct WorkerDeliveries
 	JsonWriter *out;
 	bool inlines;		 /* messages and headers are written as JSON, and not as strings that contain it */
 	bool has_bare_types; /* "type" stands for the headers of a job that has no others */
+	bool normalizes;	 /* JSON is written as jsonb prints it */
 	int64 count;
 	int64 log_messages;
 	bool has_redelivery; /* of a log's message */

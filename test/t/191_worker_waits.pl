@@ -91,6 +91,14 @@ is($node->safe_psql('latin', q{
 			queen.worker_report(NULL, format('[{"id": %s, "lease": %s, "outcome": "fail", "error": "\u00e9\u4e16!"}]', id, lease)::json);
 		SELECT error LIKE chr(233) || '_%!' FROM queen.list_dead('q')}),
 	't', 'an error is recorded even if the encoding lacks one of its characters');
+
+$worker = new_worker({ sources => [ { queue => 'again' } ] });
+
+my @waits = (start_wait($worker, 'again', 1), map { start_call($_) } q{CALL queen.wait('again', timeout => '1 h')}, q{CALL queen.wait_any('{again}', timeout => '1 h')});
+
+sql(q{BEGIN; DROP EXTENSION queen CASCADE; CREATE EXTENSION queen; SELECT queen.enqueue('again', '1'); COMMIT});
+$_->{run}->finish foreach @waits;
+is(join('', map { $_->{err} } @waits), '', 'waits outlast an extension that is created again');
 check_log($node);
 
 done_testing();

@@ -9,7 +9,7 @@ use JSON::PP;
 use Queen;
 use Workers;
 
-our @EXPORT = qw(workers_node sql new_worker declare take on report seen call_wait start_wait finish_wait kill_wait);
+our @EXPORT = qw(workers_node sql new_worker declare take on report seen call_wait start_call start_wait finish_wait kill_wait);
 
 my $node;
 my ($workers, $waits) = (0, 0);
@@ -56,13 +56,16 @@ sub wait_statement
 
 sub call_wait { return decode_json(sql(wait_statement(@_))); }
 
+sub start_wait { return start_call(wait_statement(@_)); }
+
 # Returns when the call is asleep.
-sub start_wait
+sub start_call
 {
+	my ($statement) = @_;
 	my $wait = {};
 	my $name = 'wait_' . ++$waits;
 
-	$wait->{run} = IPC::Run::start([ 'psql', '-XAt', '-d', $node->connstr('postgres') . " application_name=$name", '-c', wait_statement(@_) ],
+	$wait->{run} = IPC::Run::start([ 'psql', '-XAt', '-d', $node->connstr('postgres') . " application_name=$name", '-c', $statement ],
 		'<', \undef, '>', \$wait->{out}, '2>', \$wait->{err}, IPC::Run::timeout($PostgreSQL::Test::Utils::timeout_default));
 	wait_for_sql($node, "SELECT wait_event_type = 'Extension' FROM pg_stat_activity WHERE application_name = '$name'", 'the wait to sleep');
 	return $wait;

@@ -47,16 +47,29 @@ put_row(FunctionCallInfo fcinfo, std::initializer_list<Cell> cells)
 	tuplestore_putvalues(set->setResult, set->setDesc, row.values, row.nulls);
 }
 
-Datum
-make_row(FunctionCallInfo fcinfo, std::initializer_list<Cell> cells)
+TupleDesc
+result_row_type(FunctionCallInfo fcinfo)
 {
 	TupleDesc desc;
-	Row row;
 
 	if (get_call_result_type(fcinfo, nullptr, &desc) != TYPEFUNC_COMPOSITE)
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("return type must be a row type")));
-	fill(&row, desc, cells);
-	return HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(desc), row.values, row.nulls));
+	return BlessTupleDesc(desc);
+}
+
+Datum
+make_row(TupleDesc type, std::initializer_list<Cell> cells)
+{
+	Row row;
+
+	fill(&row, type, cells);
+	return HeapTupleGetDatum(heap_form_tuple(type, row.values, row.nulls));
+}
+
+Datum
+make_row(FunctionCallInfo fcinfo, std::initializer_list<Cell> cells)
+{
+	return make_row(result_row_type(fcinfo), cells);
 }
 
 void

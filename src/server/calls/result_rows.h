@@ -90,6 +90,10 @@ void put_row(FunctionCallInfo fcinfo, std::initializer_list<Cell> cells);
 /* The result of a function that returns one record. */
 Datum make_row(FunctionCallInfo fcinfo, std::initializer_list<Cell> cells);
 
+/* The same in two steps, for a procedure that may be dropped between its transactions. */
+TupleDesc result_row_type(FunctionCallInfo fcinfo);
+Datum make_row(TupleDesc type, std::initializer_list<Cell> cells);
+
 /* After InitMaterializedSRF: raise 42804 unless the composite type that is returned has so many attributes. */
 void check_result_type(FunctionCallInfo fcinfo, const char *type, int attributes);
 

@@ -1,0 +1,34 @@
+/*
+ * shared_flush.cpp: a procedure's commit whose flush is put off. See shared_flush.h.
+ *
+ * Raises what a commit raises. No locks. Runs in backends.
+ */
+#include "server/transactions/shared_flush.h"
+
+namespace queen
+{
+
+void
+SharedFlush::commit()
+{
+	const int level = synchronous_commit;
+	/* only a commit itself can wait for a standby */
+	const bool needs_standby =
+		level > SYNCHRONOUS_COMMIT_LOCAL_FLUSH && GetConfigOption("synchronous_standby_names", false, false)[0] != '\0';
+
+	if (level == SYNCHRONOUS_COMMIT_OFF || needs_standby || !TransactionIdIsValid(GetTopTransactionIdIfAny()))
+		return SPI_commit();
+	(void) set_config_option("synchronous_commit", "off", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
+	SPI_commit();
+	owed = XactLastCommitEnd;
+}
+
+void
+SharedFlush::settle() const
+{
+	/* the commit of a transaction that has written flushes all before it */
+	if (!TransactionIdIsValid(GetTopTransactionIdIfAny()) || XactLastRecEnd == InvalidXLogRecPtr)
+		XLogFlush(owed);
+}
+
+} // namespace queen
