@@ -37,6 +37,38 @@ def identity(db: Database) -> None:
     equal(db.rows("workers", "--processes"), [])
 
 
+def statements_of_backlog(db: Database, jobs: int) -> list[str]:
+    """What the server logs while a worker completes so many jobs."""
+    log = Path(os.environ["QUEEN_SERVER_LOG"])
+    before = len(lines(log))
+    send(db, *range(jobs), queues=["jobs"])
+    with Worker(db, "jobs", "-c", "1", "--", "true", PGOPTIONS="-c log_statement=all") as worker:
+        equal(worker.outcomes(jobs), [("jobs", 1, "completed")] * jobs)
+        worker.stop()
+        assert "warning" not in worker.notes()
+    return "\n".join(lines(log)[before:]).split("LOG:  execute ")[1:]
+
+
+@test
+def one_statement(db: Database) -> None:
+    """a prepared wait completes a short job and takes the next"""
+    calls = [text for text in statements_of_backlog(db, 100) if "queen.worker_" in text]
+    equal([text for text in calls if not text.startswith("queen_")], [])
+    assert any(all("worker_wait" in text and '"complete"' in text for text in pair) for pair in zip(calls, calls[1:]))
+
+
+@test
+def lost_statements(db: Database) -> None:
+    """a session that loses its prepared statements goes on without them"""
+    db.sql("""CREATE FUNCTION forget() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN DEALLOCATE ALL; RETURN NULL; END';
+        CREATE TRIGGER forget AFTER INSERT ON queen.dead_letters FOR EACH ROW EXECUTE FUNCTION forget()""")
+    send(db, *range(5), queues=["jobs"])
+    with Worker(db, "jobs", "-c", "1", "--", "sh", "-c", "exit 65") as worker:
+        equal(worker.outcomes(5), [("jobs", 1, "dead")] * 5)
+        assert "warning" not in worker.notes()
+    contains(Path(os.environ["QUEEN_SERVER_LOG"]).read_text(errors="replace"), 'prepared statement "queen_')
+
+
 @test
 def one_line(db: Database) -> None:
     """JSON that is stored as its sender wrote it arrives as jsonb prints it, whatever its depth and numbers"""

@@ -326,6 +326,14 @@ Connection::left(Sql text, int length) const
 void
 Connection::send(const Statement &statement, Format format)
 {
+	send(statement, format, nullptr);
+}
+
+void
+Connection::send(const Statement &statement, Format format, const char *prepared_name)
+{
+	const int count = static_cast<int>(statement.parameters().size());
+	const int result_format = format == Format::binary ? 1 : 0;
 	std::vector<const char *> values;
 	std::vector<int> lengths;
 	std::vector<int> formats;
@@ -337,8 +345,13 @@ Connection::send(const Statement &statement, Format format)
 		lengths.push_back(static_cast<int>(parameter.data.size()));
 		formats.push_back(parameter.binary ? 1 : 0);
 	}
-	if (PQsendQueryParams(get(), text.c_str(), static_cast<int>(values.size()), nullptr, values.data(), lengths.data(),
-						  formats.data(), format == Format::binary ? 1 : 0) == 0)
+
+	const int sent = prepared_name != nullptr ? PQsendQueryPrepared(get(), prepared_name, count, values.data(),
+																	lengths.data(), formats.data(), result_format)
+											  : PQsendQueryParams(get(), text.c_str(), count, nullptr, values.data(),
+																  lengths.data(), formats.data(), result_format);
+
+	if (sent == 0)
 		throw_lost();
 }
 
@@ -424,6 +437,38 @@ Connection::run(const Statement &statement, Format format)
 	if (on_result)
 		on_result(result);
 	return result;
+}
+
+Result
+Connection::run_prepared(const Statement &statement)
+{
+	if (!is_direct)
+		return run(statement);
+
+	const std::string text = statement.text();
+	/* so that a name never stands for another client's statement */
+	const std::string name = "queen_" + std::to_string(std::hash<std::string>()(text));
+
+	try
+	{
+		if (!prepared_.contains(name))
+		{
+			if (PQsendPrepare(get(), name.c_str(), text.c_str(), 0, nullptr) == 0)
+				throw_lost();
+			receive();
+			prepared_.insert(name);
+		}
+		send(statement, Format::text, name.c_str());
+		return receive();
+	}
+	catch (const Error &error)
+	{
+		/* the name is unknown, or taken: the statement has not run */
+		if (error.sqlstate != "26000" && error.sqlstate != "42P05")
+			throw;
+	}
+	is_direct = false;
+	return run(statement);
 }
 
 Result

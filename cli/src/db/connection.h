@@ -1,8 +1,8 @@
 /*
  * connection.h: a connection to a database that has the extension.
  *
- * It must work through a pooler in transaction mode, so nothing may outlast a transaction: no SET, no named prepared
- * statement, no temporary table, no LISTEN. One thread uses a connection at a time.
+ * It must work through a pooler in transaction mode, so nothing may outlast a transaction: no SET, no temporary
+ * table, no LISTEN, and no named statement unless is_direct. One thread uses a connection at a time.
  */
 #ifndef QUEEN_CLI_DB_CONNECTION_H
 #define QUEEN_CLI_DB_CONNECTION_H
@@ -10,6 +10,7 @@
 #include <chrono>
 #include <functional>
 #include <map>
+#include <set>
 
 #include "base/error.h"
 #include "db/result.h"
@@ -79,6 +80,9 @@ class Connection
 	Result run(const Statement &statement, Format format = Format::text);
 	Result run(Sql sql);
 
+	/* Like run outside a transaction, for a statement that is repeated: it is prepared if is_direct. */
+	Result run_prepared(const Statement &statement);
+
 	/* The two halves of run, so that the caller can work meanwhile. */
 	void send(const Statement &statement, Format format = Format::text);
 	Result receive();
@@ -140,6 +144,9 @@ class Connection
 	/* run and Transaction use READ ONLY transactions, at two more round trips for a statement outside one. */
 	bool is_read_only = false;
 
+	/* The caller has found that no pooler shares the session. It is reset if prepared statements go astray. */
+	bool is_direct = false;
+
 	/* Gets the server's notices and warnings. Without it, warnings go to standard error. */
 	std::function<void(bool is_warning, const Error &)> on_notice;
 
@@ -154,6 +161,7 @@ class Connection
 	void look_at_cluster(const ConnectionOptions &options, std::string_view cluster_version);
 	[[noreturn]] void throw_lost();
 	[[noreturn]] void throw_error(const Result &result);
+	void send(const Statement &statement, Format format, const char *prepared_name);
 	bool await_result();
 
 	std::unique_ptr<PGconn, void (*)(PGconn *)> connection_;
@@ -163,6 +171,7 @@ class Connection
 	bool spans_cluster_ = false;
 	std::optional<Error> only_a_node_;
 	std::map<std::string, std::chrono::steady_clock::time_point> quiet_until_; /* by warning */
+	std::set<std::string> prepared_;										   /* the names of statements */
 };
 
 /* Rolls back unless it is committed. */

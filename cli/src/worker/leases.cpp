@@ -73,6 +73,14 @@ Leases::add(Delivery delivery, Clock::time_point sent)
 	return task;
 }
 
+bool
+Leases::has_only_new_verdicts() const
+{
+	return !empty() && std::all_of(tasks_.begin(), tasks_.end(), [](const Task &task) {
+		return task.is_decided && task.report_at == Clock::time_point();
+	});
+}
+
 std::vector<Report>
 Leases::due(Alarm &alarm, bool all_heartbeats)
 {

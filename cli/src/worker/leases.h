@@ -28,6 +28,9 @@ class Leases
 		return tasks_.empty();
 	}
 
+	/* There are tasks, their work is over, and no report of theirs has been held up. */
+	bool has_only_new_verdicts() const;
+
 	/* What is to be reported now, with all heartbeats if asked for. Sets the alarm for the rest. */
 	std::vector<Report> due(Alarm &alarm, bool all_heartbeats = false);
 

@@ -2,7 +2,8 @@
  * loop.cpp: a worker's dealings with one server. See loop.h.
  *
  * It takes no more than can start at once, so nothing waits here that another worker could do. It names one queue in each
- * take, because only the worker knows how many of its slots each queue occupies.
+ * take, because only the worker knows how many of its slots each queue occupies. While short jobs follow each other closely
+ * and none is running, it lingers instead: one statement reports the last, waits a moment, and takes the next.
  */
 #include "worker/loop.h"
 
@@ -20,6 +21,15 @@ using namespace std::chrono_literals;
 
 /* While some queues keep the worker busy, it looks this often whether the others have messages. */
 constexpr Milliseconds look_interval = 100ms;
+
+/* The log shows an outcome, and a request to stop is followed, only when the statement that lingers has ended. */
+constexpr Milliseconds linger_time = 100ms;
+
+/* A job that ends within this time needs no wait beside it. */
+constexpr Milliseconds short_job_time = 15ms;
+
+/* A rollback costs all messages of its statement an attempt, so after one, they are taken singly for so long. */
+constexpr std::chrono::minutes wary_time(5);
 
 constexpr Milliseconds longest_retry_with_leases = 250ms;
 
@@ -318,12 +328,12 @@ Loop::say_goodbye()
 void
 Loop::look(bool wakes)
 {
-	const Clock::time_point start = Clock::now();
+	const Clock::time_point began = Clock::now();
 
 	note_queues(protocol_.look(*connection_, wakes));
 	must_look_ = false;
 	/* with thousands of queues, looking must not take up most of the time */
-	look_at_ = std::max(look_at_, start + 10 * (Clock::now() - start));
+	look_at_ = std::max(look_at_, began + 10 * (Clock::now() - began));
 	alarm_.time = Clock::now();
 }
 
@@ -342,6 +352,8 @@ Loop::take()
 {
 	const size_t known = sources_.candidates(alarm_).size();
 
+	if (known <= 1 && may_linger() && linger())
+		return;
 	if (known == 0)
 		return wait_for_more();
 
@@ -368,7 +380,6 @@ Loop::take_from(size_t index, size_t most)
 	Source &source = sources_[index];
 	const std::vector<Report> reports = leases_.due(alarm_);
 	const Clock::time_point sent = Clock::now();
-	std::vector<Task *> taken;
 	Reply reply;
 
 	source.last_turn = ++turns_;
@@ -384,23 +395,79 @@ Loop::take_from(size_t index, size_t most)
 		/* the other queues go on; this one may have a message that cannot be read */
 		sources_.warn_of(index, trying_again(error.what()));
 		source.resume_at = Clock::now() + retry_pause(++source.failures);
-		/* a rollback costs all messages of the statement an attempt */
-		source.singly_until = Clock::now() + 5min;
+		source.singly_until = wary_until_ = Clock::now() + wary_time;
 		return slots_.start(account, {});
 	}
 	source.failures = 0;
 	source.is_ready = reply.has_more || reply.deliveries.size() == most;
 	sources_.note_problem(index, reply);
-	for (Delivery &delivery : reply.deliveries)
-	{
-		taken.push_back(&leases_.add(std::move(delivery), sent));
-		taken.back()->source = index;
-		source.running++;
-		source.warning.clear();
-		vain_waits_ = 0;
-	}
 	if (source.is_ready)
 		waiter_.park();
+	start(std::move(reply.deliveries), sent);
+}
+
+/* Behind a pooler, only a wait shows the worker's death. In a cluster, other nodes need the slots. */
+bool
+Loop::may_linger() const
+{
+	return connection_->is_direct && !server_.node && !options_.until_empty && leases_.has_only_new_verdicts() &&
+		   Clock::now() < previous_start_ + 2 * linger_time && Clock::now() >= wary_until_;
+}
+
+/* Returns false if the worker may take nothing. */
+bool
+Loop::linger()
+{
+	const size_t room = slots_.claim(account);
+
+	if (room == 0)
+		return false;
+
+	const std::vector<Report> reports = leases_.due(alarm_);
+	const Clock::time_point sent = Clock::now();
+
+	account.is_taking = true;
+	waiter_.stand_by(sent + 2 * linger_time);
+	/* after an error, takes that name one queue each find out whose it is */
+	wary_until_ = sent + wary_time;
+
+	Reply reply = exchange(reports, [&] { return protocol_.wait_and_take(*connection_, reports, room, linger_time); });
+
+	wary_until_ = {};
+	waiter_.stand_by(Clock::now() + (reply.deliveries.empty() ? 0ms : short_job_time));
+	for (size_t i = 0; i < options_.queues.size(); i++)
+		sources_[i].is_ready = false;
+	for (const Delivery &delivery : reply.deliveries)
+	{
+		Source &source = sources_[sources_.number_of(delivery.queue)];
+
+		source.is_ready = reply.has_more;
+		source.last_turn = ++turns_;
+	}
+	note_queues(reply);
+	start(std::move(reply.deliveries), sent);
+	return true;
+}
+
+void
+Loop::start(std::vector<Delivery> deliveries, Clock::time_point sent)
+{
+	std::vector<Task *> taken;
+
+	for (Delivery &delivery : deliveries)
+	{
+		const size_t index = sources_.number_of(delivery.queue);
+
+		taken.push_back(&leases_.add(std::move(delivery), sent));
+		taken.back()->source = index;
+		sources_[index].running++;
+		sources_[index].warning.clear();
+	}
+	if (!taken.empty())
+	{
+		vain_waits_ = 0;
+		previous_start_ = std::exchange(last_start_, Clock::now());
+	}
 	slots_.start(account, taken);
 }
 

@@ -43,6 +43,9 @@ class Loop
 	void note_queues(const Reply &reply);
 	void take();
 	void take_from(size_t source, size_t most);
+	bool may_linger() const;
+	bool linger();
+	void start(std::vector<Delivery> deliveries, Clock::time_point sent);
 	void wait_for_more();
 	bool has_more();
 	void warn_of_burials();
@@ -74,6 +77,9 @@ class Loop
 	Clock::time_point look_at_;
 	Clock::time_point wait_at_;
 	Clock::time_point count_at_;
+	Clock::time_point last_start_; /* of deliveries */
+	Clock::time_point previous_start_;
+	Clock::time_point wary_until_; /* since a take has failed */
 	Waiter waiter_;
 };
 

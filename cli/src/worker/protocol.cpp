@@ -23,6 +23,7 @@ using namespace std::chrono_literals;
 
 constexpr size_t longest_name = 255;
 constexpr size_t longest_trace_header = 512;
+constexpr size_t longest_normalized_json = 32000000; /* by a take */
 
 std::string
 json_string(std::string_view text)
@@ -42,7 +43,7 @@ run_in_time(Connection &connection, const Statement &statement, std::chrono::sec
 	connection.time_limit = limit;
 	try
 	{
-		if (Result result = connection.run(statement); Clock::now() < deadline)
+		if (Result result = connection.run_prepared(statement); Clock::now() < deadline)
 			return result;
 	}
 	catch (const Error &)
@@ -309,34 +310,47 @@ Protocol::report(Connection &connection, const std::vector<Report> &reports)
 
 /*
  * A message may be stored as its sender has written it, and handlers get it as jsonb prints it: on one line, and the same
- * after a redrive. So the result is cast as a whole, unless it might be too large for one jsonb.
+ * after a redrive.
  */
+std::string
+Protocol::next_take_options(Connection &connection)
+{
+	takes_ = takes_ % INT32_MAX + 1;
+	return call_options(connection,
+						fmt::format(R"(,"take":{},"any_kind":true,"inline":true,"normalized":true)", takes_));
+}
+
 Reply
 Protocol::take(Connection &connection, const std::vector<Report> &reports, const std::string &queue, size_t slots)
 {
-	takes_ = takes_ % INT32_MAX + 1;
+	return run_take(connection, Statement("SELECT queen.worker_take(")
+									.value(identity_.id)
+									.sql(", ARRAY[")
+									.append(routed_queue(queue, node_))
+									.sql("], ")
+									.array(std::vector{options_.group_name()})
+									.named("slots", static_cast<std::int64_t>(slots))
+									.named("reports", json_of_reports(connection, reports))
+									.named("options", next_take_options(connection))
+									.sql(")"));
+}
 
-	const Statement call =
-		Statement("SELECT CASE WHEN is_large THEN taken ELSE taken::jsonb::text END, is_large FROM"
-				  " (SELECT taken::text, pg_column_size(taken) > 32000000 AS is_large FROM queen.worker_take(")
-			.value(identity_.id)
-			.sql(", ARRAY[")
-			.append(routed_queue(queue, node_))
-			.sql("], ")
-			.array(std::vector{options_.group_name()})
-			.named("slots", static_cast<std::int64_t>(slots))
-			.named("reports", json_of_reports(connection, reports))
-			.named("options",
-				   call_options(connection, fmt::format(R"(,"take":{},"any_kind":true,"inline":true)", takes_)))
-			.sql(") taken) result");
+Reply
+Protocol::wait_and_take(Connection &connection, const std::vector<Report> &reports, size_t slots, Milliseconds timeout)
+{
+	return run_take(connection, wait_statement(options_.queues, slots, json_of_reports(connection, reports), timeout,
+											   next_take_options(connection)));
+}
 
+Reply
+Protocol::run_take(Connection &connection, const Statement &call)
+{
 	try
 	{
-		const Result result = run_in_time(connection, call);
-		Reply reply = reply_of(result);
+		Reply reply = reply_of(run_in_time(connection, call));
 
 		for (Delivery &delivery : reply.deliveries)
-			if (delivery.is_json && result[0]["is_large"].boolean())
+			if (delivery.is_json && delivery.body.size() > longest_normalized_json)
 				normalize(connection, delivery.body);
 		return reply;
 	}
@@ -348,20 +362,29 @@ Protocol::take(Connection &connection, const std::vector<Report> &reports, const
 	}
 }
 
+Statement
+Protocol::wait_statement(const std::vector<std::string> &queues, size_t slots, const std::string &reports,
+						 Milliseconds timeout, const std::string &options) const
+{
+	return Statement("CALL queen.worker_wait(")
+		.value(identity_.id)
+		.sql(", ")
+		.array(queues)
+		.sql(", ")
+		.array(std::vector(queues.size(), options_.group_name()))
+		.named("slots", static_cast<std::int64_t>(slots))
+		.named("reports", reports)
+		.named("timeout", fmt::format("{} ms", timeout.count()))
+		.named("options", options)
+		.sql(")");
+}
+
 Reply
 Protocol::call_wait(Connection &connection, const std::vector<std::string> &queues, std::chrono::seconds timeout,
 					bool wakes) const
 {
-	const Statement call =
-		Statement("CALL queen.worker_wait(")
-			.value(identity_.id)
-			.sql(", ")
-			.array(queues)
-			.sql(", ")
-			.array(std::vector(queues.size(), options_.group_name()))
-			.named("timeout", fmt::format("{} s", timeout.count()))
-			.named("options", call_options(connection, fmt::format(R"(,"any_kind":true,"wake":{})", wakes)))
-			.sql(")");
+	const Statement call = wait_statement(
+		queues, 0, "[]", timeout, call_options(connection, fmt::format(R"(,"any_kind":true,"wake":{})", wakes)));
 
 	return reply_of(run_in_time(connection, call, timeout + statement_limit));
 }

@@ -73,6 +73,9 @@ class Protocol
 	Reply report(Connection &connection, const std::vector<Report> &reports);
 	Reply take(Connection &connection, const std::vector<Report> &reports, const std::string &queue, size_t slots);
 
+	/* From all queues. It ends a wait on the other connection. */
+	Reply wait_and_take(Connection &connection, const std::vector<Report> &reports, size_t slots, Milliseconds timeout);
+
 	/* These two say which queues are ready. The first does so at once, and can end the second. */
 	Reply look(Connection &connection, bool wakes) const;
 	Reply wait(Connection &connection, bool on_queues) const;
@@ -92,6 +95,10 @@ class Protocol
   private:
 	std::string source(const std::string &queue, bool of_any_kind) const;
 	std::string call_options(Connection &connection, const std::string &more) const;
+	std::string next_take_options(Connection &connection);
+	Reply run_take(Connection &connection, const Statement &call);
+	Statement wait_statement(const std::vector<std::string> &queues, size_t slots, const std::string &reports,
+							 Milliseconds timeout, const std::string &options) const;
 	Reply call_wait(Connection &connection, const std::vector<std::string> &queues, std::chrono::seconds timeout,
 					bool wakes) const;
 

@@ -31,10 +31,14 @@ Server::prepare(Connection &connection) const
 		if (is_warning)
 			server.warn(notice.what());
 	};
+
 	/* Behind a pooler, the setting would reach other clients. A pooler makes up the process id that it announces. */
-	connection.run(Statement("SELECT set_config('default_transaction_isolation', 'read committed', false)"
-							 " WHERE pg_backend_pid() = ")
-					   .value(PQbackendPID(connection.get())));
+	const Result set =
+		connection.run(Statement("SELECT set_config('default_transaction_isolation', 'read committed', false)"
+								 " WHERE pg_backend_pid() = ")
+						   .value(PQbackendPID(connection.get())));
+
+	connection.is_direct = !set.empty();
 }
 
 OptionalText

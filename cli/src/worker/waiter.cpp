@@ -52,6 +52,15 @@ Waiter::park()
 }
 
 void
+Waiter::stand_by(Clock::time_point until)
+{
+	const std::lock_guard lock(mutex_);
+
+	resume_at_ = until;
+	changed_.notify_all();
+}
+
+void
 Waiter::renew()
 {
 	const std::lock_guard lock(mutex_);
@@ -95,6 +104,12 @@ Waiter::serve()
 	changed_.wait(lock, has_orders);
 	for (int failures = 0; !is_retired_;)
 	{
+		if (const Clock::time_point until = resume_at_; Clock::now() < until)
+		{
+			changed_.wait_until(lock, until);
+			continue;
+		}
+
 		const bool on_queues = wanted_ == Mode::listening;
 		const bool reconnects = std::exchange(is_stale_, false);
 

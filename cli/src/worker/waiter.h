@@ -40,6 +40,9 @@ class Waiter
 	/* Make the next wait one on no queues. */
 	void park();
 
+	/* Begin no wait before that time. */
+	void stand_by(Clock::time_point until);
+
 	/* Connect anew, since the present connection may lead to a server that has been replaced. */
 	void renew();
 
@@ -71,6 +74,7 @@ class Waiter
 	std::condition_variable changed_;
 	Mode wanted_ = Mode::none;
 	Mode present_ = Mode::none;
+	Clock::time_point resume_at_;
 	bool is_woken_ = false;
 	bool is_stale_ = false;
 	bool is_retired_ = false;
