@@ -22,7 +22,7 @@ class OutageTest < QueenTest
   test "an answer that has come while the statement was being sent is not waited for" do
     session = Queen::Worker::Session.new
     session.send(:connection).define_singleton_method(:sync_flush) do
-      super() && (@flushes = @flushes.to_i + 1) > 1 && block
+      super() && (@flushes = @flushes.to_i + 1).even? && block
     end
     assert_equal "1", session.value("SELECT 1")
   ensure

@@ -10,21 +10,44 @@ module Queen
   #
   #     def consume(message) = Invoice.create!(order_id: message["id"])
   #   end
+  #
+  # With batch_size or max_partitions, the worker calls consume_batch instead.
   class Consumer
     extend ActiveSupport::DescendantsTracker
 
     class << self
-      attr_reader :queue, :group, :time_limit
+      # Here, they hide none of the application's constants from its consumers.
+      BatchLimits = Struct.new(:messages, :partitions)
+      LARGEST_BATCH = 10_000
 
-      def consumes(queue, group: "default", time_limit: nil)
+      attr_reader :queue, :group, :time_limit, :batch_limits
+
+      def consumes(queue, group: "default", time_limit: nil, batch_size: nil, max_partitions: nil)
+        @batch_limits = batch_limits_of({ batch_size:, max_partitions: }.compact)
         @queue = Codec.name(queue)
         @group = Codec.name(group)
         @time_limit = Codec.time_limit(time_limit)
       end
+
+      private
+
+      def batch_limits_of(given)
+        given.each do |name, value|
+          next if value.is_a?(Integer) && value.between?(1, LARGEST_BATCH)
+
+          raise ArgumentError, "#{name} must be an integer from 1 to #{LARGEST_BATCH}, not #{value.inspect[0, 80]}"
+        end
+        messages = given[:batch_size] || [100, *given[:max_partitions]].max
+        BatchLimits.new(messages, given[:max_partitions] || messages) if given.any?
+      end
     end
 
     def consume(_message)
-      raise NotImplementedError, "#{self.class} must define consume(message)"
+      raise NotImplementedError, "#{self.class} must define consume(message), or pass batch_size to consumes"
+    end
+
+    def consume_batch(_messages)
+      raise NotImplementedError, "#{self.class} takes batches, so it must define consume_batch(messages)"
     end
 
     def queen

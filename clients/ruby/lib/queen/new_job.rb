@@ -3,8 +3,9 @@
 module Queen
   # A job on its way in: an object of queen.enqueue_many, with its queue.
   class NewJob
+    INSERT = "SELECT * FROM queen.enqueue_many($1, $2)"
     # One statement takes the jobs of all queues, so they are added together even outside a transaction.
-    INSERT = <<~SQL
+    INSERT_ACROSS = <<~SQL
       SELECT j.message_id::text, j.duplicate
       FROM jsonb_array_elements($1::jsonb) WITH ORDINALITY q (batch, n),
         queen.enqueue_many(q.batch ->> 0, q.batch -> 1) WITH ORDINALITY j (message_id, duplicate, n)
@@ -47,9 +48,9 @@ module Queen
       # that two calls lock their dedup keys in the same order.
       def insert(jobs)
         batches = jobs.group_by(&:queue).sort
-        json = Codec.generate(batches.map { |queue, some| [queue, some.map(&:fields)] })
+        statement = statement_for(batches.map { |queue, some| [queue, some.map(&:fields)] })
         Transactions.sending("enqueue_many") do |pool|
-          row_of = batches.flat_map(&:last).zip(Database.query(INSERT, json, pool:)).to_h
+          row_of = batches.flat_map(&:last).zip(Database.query(*statement, pool:)).to_h
           Delivery.current&.note_sent(row_of.values.pluck("message_id"))
           yield jobs.map { |job| row_of.fetch(job) }
         end
@@ -66,6 +67,12 @@ module Queen
       end
 
       private
+
+      # Nothing is prepared on the application's connection, and planning the join costs more than adding a job.
+      def statement_for(batches)
+        queue, jobs = batches.first
+        batches.one? ? [INSERT, queue, Codec.generate(jobs)] : [INSERT_ACROSS, Codec.generate(batches)]
+      end
 
       # As one type, the mailers that work would hide one that fails.
       def type_of(data)

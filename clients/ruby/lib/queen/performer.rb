@@ -17,14 +17,12 @@ module Queen
       end
 
       def consume(delivery, class_name)
-        Delivery.with(delivery) do
-          Tracing.continue(delivery) do
-            consumer = class_name.constantize
-            delivery.limit_time(consumer.time_limit)
-            message, bytes = delivery.content
-            consumer.new.consume(bytes || message)
-          end
-        end
+        with_consumer(delivery, class_name) { |consumer| consumer.consume(body_of(delivery)) }
+      end
+
+      # +whole+ is what the consumer has as +queen+.
+      def consume_batch(whole, class_name, deliveries)
+        with_consumer(whole, class_name) { |consumer| consumer.consume_batch(deliveries.map { message_of(_1) }) }
       end
 
       # Returns Active Job's hash, nil if the message is something else, or false if the codec cannot read it.
@@ -35,6 +33,27 @@ module Queen
       end
 
       private
+
+      def with_consumer(delivery, class_name)
+        Delivery.with(delivery) do
+          Tracing.continue(delivery) do
+            consumer = class_name.constantize
+            delivery.limit_time(consumer.time_limit)
+            yield consumer.new
+          end
+        end
+      end
+
+      def body_of(delivery)
+        message, bytes = delivery.content
+        bytes || message
+      end
+
+      def message_of(delivery)
+        Message.new(body: body_of(delivery), partition: delivery.partition, offset: delivery.offset,
+                    headers: delivery.headers, message_id: delivery.message_id,
+                    idempotency_key: delivery.idempotency_key, attempt: delivery.attempt)
+      end
 
       def decode(delivery)
         message, bytes = delivery.content

@@ -6,6 +6,8 @@ module Queen
   class Worker
     # Finds the slips with which a worker would start as usual, and then not do what the application expects.
     class Checkup
+      HANDLERS = %i[consume consume_batch].freeze
+
       def initialize(settings, sources)
         @settings = settings
         @sources = sources
@@ -98,7 +100,7 @@ module Queen
 
       def consumers
         unbound = Consumer.descendants.reject(&:queue)
-        idle = unbound.select { _1.subclasses.none? && _1.method_defined?(:consume, false) }
+        idle = unbound.select { _1.subclasses.none? && _1.instance_methods(false).intersect?(HANDLERS) }
         idle.map { |consumer| "#{consumer} gets no messages: name its queue with consumes" }
       end
 

@@ -7,6 +7,7 @@ module Queen
       # A report waits for no lock, and a heartbeat holds one until it has committed.
       PAUSE = 0.02
       TRIES = 1500
+      ACK_ALL = "SELECT min(queen.ack(lease, up_to)) FROM unnest($1::uuid[], $2::bigint[]) ends (lease, up_to)"
 
       class << self
         # Returns whether the delivery was still this worker's.
@@ -20,6 +21,13 @@ module Queen
           end
         rescue ActiveRecord::StatementInvalid => e
           Database.sqlstate(e.cause) == "QN001" ? false : raise
+        end
+
+        # Returns the fewest messages that it has completed in a partition, or nil if one is no longer this worker's.
+        def of_partitions(tokens, offsets, pool)
+          Database.value(ACK_ALL, Codec.array(tokens), Codec.array(offsets), pool:)
+        rescue ActiveRecord::StatementInvalid => e
+          raise unless Database.sqlstate(e.cause) == "QN001"
         end
 
         # Returns the server's answer.

@@ -2,7 +2,7 @@
 
 module Queen
   class Worker
-    # Runs the application's code for one delivery, and ends it if it must not go on.
+    # Runs the application's code for one delivery or one part of a batch, and ends it if it must not go on.
     class Handler
       include Clock
 
@@ -80,6 +80,8 @@ module Queen
       end
 
       def perform
+        return Performer.consume_batch(@delivery, @consumer, @lease.deliveries) if @lease.is_a?(BatchPart)
+
         @consumer ? Performer.consume(@delivery, @consumer) : Performer.perform(@delivery)
       end
 

@@ -11,6 +11,7 @@ module Queen
     # [:finished]   its outcome is still to be reported
     class Lease
       include Clock
+      extend Clock
 
       # Seconds after which a cancellation is noticed at the latest.
       class_attribute :longest_heartbeat, default: 5
@@ -19,6 +20,17 @@ module Queen
                   :taken_at, :started_at, :heartbeat_interval
       # The delivery in progress, and the mailbox of its slot.
       attr_accessor :current, :news
+      # Leases that share a slot, as the partitions of a batch do, have the first of them here.
+      attr_writer :bundle
+
+      # The block completes each lease up to its delivery, and returns whether it could.
+      def self.completing(ends)
+        whole = ends.select { |lease, delivery| delivery.equal?(lease.deliveries.last) }.keys
+        whole.each { |lease| lease.note_completion(Float::INFINITY) }
+        done = yield
+      ensure
+        whole&.each { |lease| lease.note_completion(done ? now : 0) }
+      end
 
       # The time counts from before the statement, so that the lease ends here no later than in the database.
       def initialize(taken, asked_at)
@@ -35,6 +47,8 @@ module Queen
         renewed(asked_at, taken.fetch("lease_ms"))
       end
 
+      def bundle = @bundle || self
+      def source = subject.first(2)
       def log? = @taken.key?("partition")
       def attempt = @taken.fetch("attempt")
       def last_attempt? = @taken.fetch("is_last", false)
@@ -43,7 +57,8 @@ module Queen
       def time_limit = @taken["time_limit_ms"]&.fdiv(1000)
       def parked? = state == :parked
       def finished? = state == :finished
-      def stopping? = @stopping || cancelled?
+      def told_to_stop? = @stopping || false
+      def stopping? = told_to_stop? || cancelled?
       def interrupted? = @interrupted || false
 
       # Whether the handler was told that its result no longer counts, and so may have ended early.
@@ -87,6 +102,15 @@ module Queen
         prolong(asked_at, [heartbeat_interval / 3, 0.5].min)
       end
 
+      # Whether a heartbeat that was sent since then has been answered, and still holds.
+      def confirmed_since?(time) = @confirmed_at >= time && now <= deadline
+      def gone? = deadline.infinite?
+
+      # Makes a heartbeat due, and returns whether none was.
+      def hasten
+        (renew_at > now).tap { @renew_at = 0 }
+      end
+
       # Its outcome could not be recorded just now.
       def defer
         @report_at = now + [heartbeat_interval / 3, 0.5].min
@@ -125,15 +149,13 @@ module Queen
 
       # Completes the delivery in the application's transaction, and returns whether it could.
       def complete(delivery, pool)
-        return Completion.call(delivery, token, pool) unless delivery.equal?(deliveries.last)
+        Lease.completing(self => delivery) { Completion.call(delivery, token, pool) }
+      end
 
-        begin
-          @successors_at_completion = delivery.successors.size
-          @completed_at = Float::INFINITY
-          done = Completion.call(delivery, token, pool)
-        ensure
-          @completed_at = done ? now : 0
-        end
+      # The time is infinite while the statement runs, and 0 if it has failed.
+      def note_completion(time)
+        @successors_at_completion = current.successors.size
+        @completed_at = time
       end
 
       # A later heartbeat that finds the lease neither locked nor gone proves that the completion has rolled back.
@@ -148,6 +170,7 @@ module Queen
       private
 
       def prolong(asked_at, next_heartbeat)
+        @confirmed_at = asked_at
         @renew_at = asked_at + next_heartbeat
         @deadline = asked_at + (log? ? @duration * 0.9 : @duration)
       end

@@ -18,7 +18,8 @@ module Queen
       def all = @held.to_a
       def unfinished = all.reject(&:finished?)
       def empty? = @held.empty?
-      def fresh_outcome? = all.any? { |lease| lease.finished? && lease.report_at.zero? }
+      def size = @held.size
+      def just_ended = all.select { |lease| lease.finished? && lease.report_at.zero? }
 
       # When the next heartbeat or outcome is to be reported.
       def due_at
@@ -32,9 +33,11 @@ module Queen
         due = []
         @held.each { |lease| each_report(lease, everything ? Float::MAX : asked_at) { due << [lease, _1] } }
         result = yield due.map(&:last)
+        confirmed = []
         due.zip(result.fetch("answers")) do |(lease, report), answer|
-          report[:outcome] == :extend ? extended(lease, answer, asked_at, slots) : ended(lease, answer)
+          report[:outcome] == :extend ? extended(lease, answer, asked_at, confirmed) : ended(lease, answer)
         end
+        slots.add(confirmed)
         result
       rescue *Session::ERRORS
         due.each { |lease, report| @repeated << lease unless report[:outcome] == :extend }
@@ -54,12 +57,12 @@ module Queen
         end
       end
 
-      def extended(lease, answer, asked_at, slots)
+      def extended(lease, answer, asked_at, confirmed)
         case answer["status"]
         when "locked" then lease.locked(asked_at)
         when "held"
           lease.renewed(asked_at, answer.fetch("lease_ms"))
-          slots << lease if lease.state == :confirming
+          confirmed << lease if lease.state == :confirming
         else
           warn(lease, "cannot be extended: #{answer['error']}") if answer["error"]
           lease.lost

@@ -21,11 +21,11 @@ module Queen
         @session = Session.new
         @protocol = Protocol.new(@session, worker_id)
         @declaration = Declaration.new(@protocol, sources, settings.concurrency)
-        @taker = Taker.new(@protocol, settings)
         @waiter = Waiter.new(worker_id, sources, @mailbox)
+        @taker = Taker.new(@protocol, settings, sources, waiter)
         @slots = Slots.new(settings, sources, @mailbox)
         @leases = Leases.new
-        @capacity = Capacity.new(settings, @leases, @slots)
+        @capacity = Capacity.new(settings, sources, @leases, @slots)
         @backoff = Backoff.new
       end
 
@@ -101,7 +101,7 @@ module Queen
       def call
         report(everything: true, wake: true) if @backoff.reason || @stopping != @said_stopping
         @declaration.declare if declare_at <= now
-        if room.positive? && (@taker.due_at <= now || @leases.fresh_outcome?)
+        if room.positive? && (@taker.due_at <= now || @leases.just_ended.any?)
           take
         elsif @leases.due_at <= now
           report
@@ -119,11 +119,9 @@ module Queen
         note(result)
       end
 
-      # The room is counted first, so that each slot that it includes has its outcome among the reports.
       def take
         asked_at = now
-        count = room
-        result = @leases.report(slots, everything: false) { |reports| @taker.take(@declaration.served, count, reports) }
+        result = report_and_take
         taken = result.fetch("deliveries").map { |delivery| Lease.new(delivery, asked_at) }
         waiter.want(!@taker.expecting?)
         # A job may kill the process at once, and a pooler would hide that unless the worker is waiting.
@@ -136,8 +134,17 @@ module Queen
         raise
       end
 
+      # Leases end at any moment. The reports come last, so that they include all that was counted as ended.
+      def report_and_take
+        ended = @leases.just_ended
+        count = room
+        @leases.report(slots, everything: false) do |reports|
+          @taker.take(@declaration.served, count, reports, ended:, idle: ended.size == @leases.size)
+        end
+      end
+
       def note(result)
-        @taker.expect_work if result["ready"]&.any?
+        @taker.expect_work(result["ready"]) if result["ready"]&.any?
         @declaration.note(result)
       end
 

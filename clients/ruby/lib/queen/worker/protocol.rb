@@ -10,7 +10,9 @@ module Queen
       DECLARE = "SELECT queen.worker_declare($1::uuid, $2::jsonb, $3::jsonb)::text"
       REPORT = "SELECT queen.worker_report($1::uuid, $2::json, $3::jsonb)::text"
       TAKE = "SELECT queen.worker_take($1::uuid, $2::text[], $3::text[], $4::int, $5::json, $6::jsonb)::text"
-      WAIT = "CALL queen.worker_wait($1::uuid, $2::text[], $3::text[], 0, NULL, $4::interval, $5::jsonb, NULL)"
+      # A CALL expands its defaults in each execution, even if it is prepared, so all arguments are given.
+      WAIT = "CALL queen.worker_wait($1::uuid, $2::text[], $3::text[], $4::int, $5::json, $6::interval, " \
+             "$7::jsonb, NULL)"
 
       def initialize(session, worker_id = nil)
         @session = session
@@ -29,9 +31,10 @@ module Queen
         Codec.parse(@session.value(TAKE, @worker_id, *arrays(sources), slots, ascii(reports), with_pid(options)))
       end
 
-      # Takes nothing, and says which sources are ready. The block is called once the statement has been sent.
-      def wait(sources, seconds, **options, &sent)
-        values = [@worker_id, *arrays(sources), Codec.interval(seconds), with_pid(options)]
+      # Without slots, it says which sources are ready. The block is called once the statement has been sent.
+      def wait(sources, seconds, slots = 0, reports = nil, **options, &sent)
+        values = [@worker_id, *arrays(sources), slots, reports && ascii(reports), Codec.interval(seconds),
+                  with_pid(options)]
         Codec.parse(@session.value(WAIT, *values, wait: seconds, &sent))
       end
 

@@ -2,11 +2,14 @@
 
 module Queen
   class Worker
-    # One of the worker's two connections. It connects when it is needed, and no statement waits forever.
+    # One of the worker's two connections. It connects when it is needed, and no statement waits forever. Statements
+    # are prepared, unless the connection leads to a pooler.
     class Session
       STRINGS = PG::TypeMapAllStrings.new
       # What a lost connection can raise, from connecting on.
       ERRORS = [PG::Error, ActiveRecord::ActiveRecordError, IOError, SystemCallError, Timeout::Error].freeze
+      # A prepared statement is missing, exists already, or is out of date. It has not run then.
+      NOT_PREPARED = [PG::InvalidSqlStatementName, PG::DuplicatePstatement, PG::FeatureNotSupported].freeze
 
       # Seconds of silence after which the connection is replaced. The time that a statement spends waiting for busy
       # threads of this process does not count.
@@ -18,14 +21,9 @@ module Queen
 
       # Returns the rows as hashes of strings. +wait+ is for how many seconds the statement is meant to sleep. The block
       # is called once it has been sent.
-      def query(sql, *values, wait: 0)
-        connection.send_query_params(sql, values.map { |value| value&.to_s }, 0, STRINGS)
-        at_once = @connection.sync_flush
-        await(IO::READABLE | IO::WRITABLE, patience) until at_once || @connection.sync_flush
-        yield if block_given?
-        # Sending a long statement also reads, so its answer may be here already.
-        await(IO::READABLE, wait + patience) if at_once
-        receive(wait + patience)
+      def query(sql, *values, wait: 0, &sent)
+        connect
+        execute(sql, values.map { |value| value&.to_s }, wait, &sent)
       rescue *ERRORS => e
         close if broken?(e)
         raise
@@ -50,7 +48,7 @@ module Queen
 
       def close
         @connection.close if @connection && !@connection.finished?
-        @connection = nil
+        @connection = @prepared = nil
       end
 
       # In a child process: lets go of the socket without a word to the server.
@@ -71,9 +69,42 @@ module Queen
         @connection.setnonblocking(true)
         @connection.set_notice_processor { |text| Log.warn(text) }
         # Behind a pooler, which makes up its process id, the setting would stay with another client's session.
-        query("SELECT set_config('default_transaction_isolation', 'read committed', false) " \
-              "WHERE pg_backend_pid() = $1", @connection.backend_pid)
+        direct = value("SELECT set_config('default_transaction_isolation', 'read committed', false) " \
+                       "WHERE pg_backend_pid() = $1", @connection.backend_pid)
+        @prepared = {} if direct
         @connection
+      end
+
+      def execute(sql, values, wait, &)
+        if @prepared
+          @connection.send_query_prepared(@prepared[sql] ||= prepare(sql), values, 0, STRINGS)
+        else
+          @connection.send_query_params(sql, values, 0, STRINGS)
+        end
+        exchange(wait, &)
+      rescue *NOT_PREPARED
+        raise unless @prepared
+
+        # A proxy that resets or swaps sessions would do so again.
+        @prepared = nil
+        retry
+      end
+
+      # In a session that a proxy shares, a name must not stand for another client's statement.
+      def prepare(sql)
+        name = "queen_#{Digest::SHA256.hexdigest(sql)[0, 16]}"
+        @connection.send_prepare(name, sql)
+        exchange(0)
+        name
+      end
+
+      def exchange(wait)
+        at_once = @connection.sync_flush
+        await(IO::READABLE | IO::WRITABLE, patience) until at_once || @connection.sync_flush
+        yield if block_given?
+        # Sending a long statement also reads, so its answer may be here already.
+        await(IO::READABLE, wait + patience) if at_once
+        receive(wait + patience)
       end
 
       # The commit can still fail after the rows have come, so all results are read.
@@ -93,10 +124,11 @@ module Queen
         @connection.consume_input
       end
 
-      # After a failover, the old primary may come back as a standby.
+      # After a failover, the old primary may come back as a standby. An internal error may come from a prepared
+      # CALL whose procedure has been replaced.
       def broken?(error)
         state = Database.sqlstate(error)
-        state.nil? || state.start_with?("08", "57P", "25006") || @connection&.status != PG::CONNECTION_OK
+        state.nil? || state.start_with?("08", "57P", "25006", "XX") || @connection&.status != PG::CONNECTION_OK
       end
     end
   end

@@ -2,12 +2,10 @@
 
 module Queen
   class Worker
-    # Runs one lease after another in a runner. A second thread only watches that, so neither the application nor the
-    # database can block it. It sleeps through short jobs, since a change of threads costs as much as such a job.
+    # Runs one series or batch after another in a runner. A second thread only watches that, so neither the application
+    # nor the database can block it. It sleeps through short jobs, since a change of threads costs as much as one.
     class Slot
       include Clock
-
-      attr_reader :lease
 
       def initialize(number, slots)
         @number = number
@@ -26,6 +24,7 @@ module Queen
         end
       end
 
+      def leases = @work&.leases || []
       def join = @thread.join
 
       def kill
@@ -34,21 +33,20 @@ module Queen
 
       private
 
-      # Handles one delivery in the runner's thread, and returns whether that can be used again.
+      # Runs one handler in the runner's thread, and returns whether that can be used again.
       def step(runner)
-        return false unless lease || next_lease
-        return handle(@slots.handler(runner, lease)) unless @slots.closed? || lease.doubtful?
-
-        settle(Outcome.new(:requeue, lease.current))
-        true
+        until (part = @work&.next_part)
+          return false unless next_work
+        end
+        handle(@slots.handler(runner, part))
       end
 
-      def next_lease
-        @position = 0
-        @lease = @slots.next_lease
-        @drained = lease.nil?
-        lease&.news = @news
-        lease
+      def next_work
+        @work = nil
+        @work = @slots.next_work
+        @drained = @work.nil?
+        leases.each { |lease| lease.news = @news }
+        @work
       end
 
       def handle(handler)
@@ -58,18 +56,9 @@ module Queen
         # In a child process that the job has forked, this is the main thread.
         return false if Thread.current == Thread.main || !handler.claim
 
-        settle(handler.outcome)
+        @work.settle(handler.outcome)
         # Rails lets a thread keep a connection whose transaction was left open, and the next job must not join that.
         !Statements.connection_held?
-      end
-
-      # The outcome is that of the last message that was looked at: those before it are complete.
-      def settle(outcome)
-        following = lease.deliveries[@position += 1] if outcome.kind == :complete
-        return lease.current = following if following
-
-        @slots.finish(lease, outcome)
-        @lease = nil
       end
 
       # Returns when another runner is needed. An interrupted one is not used again, lest the next job be hit.
@@ -79,10 +68,10 @@ module Queen
           handler = @handler
           next unless handler&.halt_if_due
 
-          @slots.abandon(lease, handler) if handler.running?
-          return settle(handler.outcome)
+          @slots.abandon(@work.in_progress, handler) if handler.running?
+          return @work.settle(handler.outcome)
         end
-        settle(@handler.outcome) if @handler&.claim
+        @work.settle(@handler.outcome) if @handler&.claim
       end
 
       # A handler that starts while the time is being worked out wakes the thread.

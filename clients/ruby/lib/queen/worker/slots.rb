@@ -18,10 +18,11 @@ module Queen
         @slots.each { |slot| slot.start(&failed) }
       end
 
-      def <<(lease)
-        @queued << lease if lease.move(from: %i[parked confirming], to: :queued)
+      def add(leases)
+        queued = leases.select { |lease| lease.move(from: %i[parked confirming], to: :queued) }
+        queued.group_by(&:bundle).each_value { |bundle| @queued << bundle }
       rescue ClosedQueueError
-        lease.requeue
+        leases.each(&:requeue)
       end
 
       # Whether a handler of this job or partition has lost its slot, and still runs.
@@ -35,12 +36,12 @@ module Queen
       # Starts no more, and tells the handlers that the worker is stopping.
       def close
         @queued.close
-        @slots.filter_map(&:lease).each(&:stop)
+        @slots.flat_map(&:leases).each(&:stop)
       end
 
       # Returns when each lease that has started has an outcome.
       def interrupt
-        @slots.filter_map(&:lease).each(&:interrupt)
+        @slots.flat_map(&:leases).each(&:interrupt)
         @slots.each(&:join)
       end
 
@@ -50,10 +51,14 @@ module Queen
 
       def closed? = @queued.closed?
 
-      # Waits for a lease and marks it as running. Returns nil once no more will come.
-      def next_lease
-        while (lease = @queued.pop)
-          return lease if lease.move(from: :queued, to: :running)
+      # Waits for a bundle and marks it as running. Returns nil once no more will come.
+      def next_work
+        while (bundle = @queued.pop)
+          leases = bundle.select { |lease| lease.move(from: :queued, to: :running) }
+          next if leases.empty?
+
+          limits = @sources.batches[leases.first.source]
+          return limits ? Batch.new(leases, limits.messages, self) : Series.new(leases.first, self)
         end
       end
 
@@ -61,13 +66,11 @@ module Queen
         Handler.new(runner, lease, @sources.consumer_of(lease.current), @settings.time_limit)
       end
 
-      def finish(lease, outcome)
-        lease.finish(outcome)
-        @mailbox.post
-      end
+      # Tells the loop that there is something to report.
+      def notify = @mailbox.post
 
-      def abandon(lease, handler)
-        @abandoned[lease.subject] = handler
+      def abandon(leases, handler)
+        leases.each { |lease| @abandoned[lease.subject] = handler }
       end
     end
   end

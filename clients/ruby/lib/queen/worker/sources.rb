@@ -24,6 +24,8 @@ module Queen
       # Each queue with its consumer group, or with nil. It is replaced rather than changed, since two threads read it.
       attr_reader :list
       attr_reader :asked, :recurring, :inventory
+      # The limits of each source whose consumer takes batches.
+      attr_reader :batches
 
       def self.pattern(name)
         /\A#{Regexp.escape(name).gsub('\*', '.*')}\z/
@@ -41,7 +43,9 @@ module Queen
         Rails.application.executor.wrap do
           @recurring = Recurring.new
           @inventory = Inventory.new(recurring)
-          @logs = consumers.to_h { |consumer| [[consumer.queue, consumer.group], consumer.name] }
+          by_source = consumers.index_by { |consumer| [consumer.queue, consumer.group] }
+          @logs = by_source.transform_values(&:name)
+          @batches = by_source.transform_values(&:batch_limits).compact
           @names = inventory.queues if @everything
         end
         @list = @logs.keys.freeze

@@ -4,6 +4,7 @@ module Queen
   class Worker
     # Keeps one connection waiting in the database, and posts each result to the loop. When the loop wants no news, it
     # waits on no queues, because the server sees through a pooler only the death of a worker that waits.
+    # It pauses while the loop waits in its place.
     class Waiter
       include Clock
 
@@ -20,6 +21,7 @@ module Queen
         @protocol = Protocol.new(@session, worker_id)
         @backoff = Backoff.new
         @deaf = @sent = false
+        @resume_at = 0
         @monitor = Monitor.new
         @changed = @monitor.new_cond
       end
@@ -41,6 +43,13 @@ module Queen
         change { @wanted = wanted } unless @wanted == wanted
       end
 
+      # Begins no wait for so many seconds.
+      def pause(seconds)
+        change { @resume_at = now + seconds }
+      end
+
+      def waiting? = @sent
+
       # Whether the loop must end a wait on no queues. It is true only once for each wait.
       def claim_wake
         @monitor.synchronize { @deaf.tap { @deaf = false } }
@@ -55,8 +64,9 @@ module Queen
         !@backoff.reason.nil?
       end
 
+      # Its next call ends a wait of the loop's.
       def stop
-        @state = "stopping"
+        change { @state = "stopping" }
       end
 
       # Begins no further wait.
@@ -76,13 +86,31 @@ module Queen
 
       def step
         discover if now >= @discover_at
+        return if rest
+
         result = wait
         @backoff.reset
-        @wanted = nil if result.fetch("ready").any?
+        heard_of_work if result.fetch("ready").any?
         @mailbox.post(result)
         @monitor.synchronize { @changed.wait(TIME_TO_TAKE) if @wanted.nil? }
       rescue *Session::ERRORS => e
         failed(e)
+      end
+
+      # Returns whether it was paused.
+      def rest
+        @monitor.synchronize do
+          return false if @state || failing? || now >= @resume_at
+
+          @changed.wait(until_time([@resume_at, @discover_at, now + LONGEST_WAIT].min))
+          true
+        end
+      end
+
+      # The server may have woken this session instead of the loop's, whose wait the next one here ends.
+      def heard_of_work
+        @wanted = nil
+        @resume_at = 0
       end
 
       # After a failure, the first wait is a mere look, so that the health check learns at once of the recovery.

@@ -9,4 +9,6 @@ class ScriptConsumer < Queen::Consumer
   def consume(message)
     instance_exec(message, &script)
   end
+
+  alias consume_batch consume
 end
