@@ -23,7 +23,7 @@
 # for check: SUITES="regress tap", TESTS="names", KEEP=1 (see tools/check.sh), for check-versions: VERSIONS="17 18" too,
 # for demo: INPUT=file, KEY=json.path or column, RATE=events/s, ENCODING, SEPARATOR, HEADER, SHEET, EVENTS, UI=1 (see demo/README.md),
 # for soak: MINUTES=5 or SECONDS=300, SEED=1, KILL_EVERY=60 (see tools/soak.sh),
-# and for bench: BENCHES="push hotlist wake idle held_snapshot retention timers workqueue state keys rights peers", PGMQ=dir with pgmq's sources, REPS, SECONDS_EACH, SYNC, … (see bench/*.sh).
+# and for bench: BENCHES="lives push hotlist wake idle timers workqueue state keys rights peers", PGMQ=dir with pgmq's sources, REPS, SECONDS_EACH, SYNC, … (see bench/*.sh).
 
 script_goals := cli install-cli demo psql check check-all check-assert check-cross check-release check-versions deb dist bench bench-core soak lint tidy format unit reference help
 

@@ -31,7 +31,8 @@ use_database() {
 	execute 'CREATE EXTENSION queen'
 }
 
-as_user=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../tools/as_user.sh")
+top=$(realpath "$(dirname "${BASH_SOURCE[0]}")/..")
+as_user=$top/tools/as_user.sh
 
 # as_server PROGRAM ARGUMENT…: one of the server's programs, as the server's user
 as_server() { (cd / && "$as_user" "$(command -v "$1")" "${@:2}" -D "$QUEEN_SERVER_DATA"); }
@@ -54,24 +55,48 @@ use_stock_server() {
 	QUEEN_SERVER_PID=$(head -n 1 "$QUEEN_SERVER_DATA/postmaster.pid")
 }
 
-# install_peers: pgmq from the folder PGMQ, into this private copy of the server. Sets peers to the versions of pgmq and PgQ.
+control_version() { sed -n "s/^default_version *= *'\(.*\)'.*/\1/p" "$1"; }
+
+# install_peers: pgmq, if PGMQ names its folder, into this private copy of the server. Sets peers to the versions of PgQ and pgmq.
 install_peers() {
-	local extensions version="s/^default_version *= *'\(.*\)'.*/\1/p"
-	[ -n "${PGMQ:-}" ] || die "where are pgmq's sources? PGMQ=dir make bench"
-	[ -f "$PGMQ/pgmq.control" ] || PGMQ+=/pgmq-extension
-	[ -f "$PGMQ/pgmq.control" ] || die "no pgmq.control in $PGMQ"
+	local extensions version
 	extensions=$(pg_config --sharedir)/extension
 	[ -f "$extensions/pgq.control" ] || die "PgQ is not installed; Debian's package is postgresql-$PG_MAJOR-pgq3"
+	peers="PgQ $(control_version "$extensions/pgq.control")"
+	[ -n "${PGMQ:-}" ] || return 0
+	[ -f "$PGMQ/pgmq.control" ] || PGMQ+=/pgmq-extension
+	[ -f "$PGMQ/pgmq.control" ] || die "no pgmq.control in $PGMQ"
+	version=$(control_version "$PGMQ/pgmq.control")
 	rm -f "$extensions"/pgmq.control "$extensions"/pgmq--*.sql
 	install -m 644 "$PGMQ/pgmq.control" "$extensions/"
-	install -m 644 "$PGMQ/sql/pgmq.sql" "$extensions/pgmq--$(sed -n "$version" "$PGMQ/pgmq.control").sql"
-	peers="pgmq $(sed -n "$version" "$PGMQ/pgmq.control"), PgQ $(sed -n "$version" "$extensions/pgq.control")"
+	install -m 644 "$PGMQ/sql/pgmq.sql" "$extensions/pgmq--$version.sql"
+	peers+=", pgmq $version"
+}
+need_pgmq() { [ -n "${PGMQ:-}" ] || die "where are pgmq's sources? PGMQ=dir make bench"; }
+
+# use_release COMMIT: sets RELEASE_TREE to a checkout of it, which is kept in build/, and RELEASE_BIN to the programs of a server that
+# has it installed. Set the first, or both, to absolute paths in order to use a build that exists.
+use_release() {
+	local commit
+	if [ -z "${RELEASE_TREE:-}" ]; then
+		commit=$(git -C "$top" rev-parse -q --verify "$1^{commit}") || die "commit $1 is not in this checkout"
+		RELEASE_TREE=$top/build/bench-release/$commit
+		if [ ! -d "$RELEASE_TREE" ]; then
+			mkdir -p "$RELEASE_TREE.new"
+			git -C "$top" archive "$commit" | tar -x -C "$RELEASE_TREE.new"
+			mv "$RELEASE_TREE.new" "$RELEASE_TREE"
+		fi
+	fi
+	[ -f "$RELEASE_TREE/queen.control" ] || die "RELEASE_TREE is no checkout of queen: $RELEASE_TREE"
+	chmod 755 "$dir"
+	RELEASE_BIN=${RELEASE_BIN:-$("$RELEASE_TREE/tools/tree.sh" "$dir/release")}
+	[ -x "$RELEASE_BIN/postgres" ] || die "RELEASE_BIN has no postgres: $RELEASE_BIN"
 }
 
 # build_client: sets client to the program of bench/client
 build_client() {
-	make -s -C "$(dirname "${BASH_SOURCE[0]}")/client"
-	client=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../build/bench-client")
+	make -s -C "$top/bench/client"
+	client=$top/build/bench-client
 }
 
 queen_megabytes() { answer "SELECT sum(pg_total_relation_size(oid))::bigint >> 20 FROM pg_class WHERE relnamespace = 'queen'::regnamespace AND relkind = 'r'"; }
@@ -181,6 +206,9 @@ compared() {
 	paste "$dir/$1.sample" "$dir/$2.sample" | awk '{ printf "%.2f\n", $1 / $2 }' >"$dir/compared.sample"
 	echo "$(median "$1") | $(median "$2") | $(median compared 2) | $(range compared)"
 }
+
+# at_least BAR: a cell with the bar, and whether the last comparison has met it
+at_least() { awk -v bar="$1" -v ratio="$(median compared 2)" 'BEGIN { print "≥ " bar ": " (ratio >= bar ? "met" : "**missed**") }'; }
 
 # percentiles PERCENT…: reads microseconds, one a line; prints milliseconds
 percentiles() {

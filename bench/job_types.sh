@@ -11,7 +11,7 @@
 SYNC=${SYNC:-on}
 . "$(dirname "$0")/common.sh"
 
-top=$(cd "$(dirname "$0")/.." && pwd) types=${TYPES:-100000}
+types=${TYPES:-100000}
 "$top/tools/need_npm.sh" >&2
 use_database job_types
 

@@ -5,7 +5,7 @@
 #   PARTS="table pairs bars"  all sides in all conditions; batches, and ways to consume a log; the ratios that queen is held to
 #   table:        CLIENTS="1 8 48", BATCHES="1 100", SYNC="on off", TABLE_REPS=1, TABLE_SECONDS=1,
 #                 SIDES="pgmq pgq log:1 log:100000 work work:100000" (behind the colon, the number of keys)
-#   pairs, bars:  REPS=3, SECONDS_EACH=2, ROWS=regex (only the pairs whose name matches); with PEERS=dir, also graphile-worker's bars
+#   pairs, bars:  REPS=3, SECONDS_EACH=2, ROWS=regex (only the pairs whose name matches). The bars need no pgmq
 #   a quick look: PGMQ=dir BENCHES=peers PARTS=table SYNC=off CLIENTS=8 make bench
 #
 # The sides take turns; medians. In its turn a side gets a new database, adds messages, is vacuumed and analyzed, and consumes
@@ -15,7 +15,7 @@
 # which new sessions fill their caches; processor time and WAL include it.
 #
 # log:   a call goes to a random one of the partitions, which exist. Consumers of one partition wait for their turn inside pop().
-# pgmq:  send() or send_batch(), read() and delete(). These know no keys and keep no order between consumers.
+# pgmq:  send() or send_batch(), read() and delete(). read() keeps no order between consumers; read_grouped(), which does, is not measured.
 # PgQ:   insert_event(), batches straight into current_event_table(); no keys. A subscription has one consumer, which takes a whole tick.
 #        Its ticker runs once a second, so here one tick holds all that a run has added, and there is no row for single messages.
 # shellcheck disable=SC2154 # common.sh sets them
@@ -23,6 +23,7 @@
 
 each=${SECONDS_EACH:-2}
 
+[ "${PARTS:-}" = bars ] || need_pgmq
 install_peers
 make_messages
 message=$(answer "SELECT message FROM messages WHERE n = 1")
@@ -197,7 +198,7 @@ pair() {
 	done
 	for step; do
 		IFS='=' read -r step bar <<<"$step"
-		row "$name: $step $batch" "$sync" "$clients" "$(compared "$step.$first" "$step.$second")" ${bar:+"≥ $bar"}
+		row "$name: $step $batch" "$sync" "$clients" "$(compared "$step.$first" "$step.$second")" ${bar:+"$(at_least "$bar")"}
 	done
 }
 pair_head() { head_row "first / second" synchronous_commit clients "first, messages/s" second ratio range "$@"; }
@@ -220,8 +221,6 @@ part_bars() {
 	pair "log, one partition / INSERT" log:1 insert 1 1 on add=0.9
 	pair "log, one partition / INSERT" log:1 insert 1 8 on add=0.9
 	pair "log, one partition / INSERT" log:1 insert 1 48 on add=0.7
-	if [[ -n ${PEERS:-} && "work queue / graphile-worker" =~ ${ROWS:-.} ]]; then "$(dirname "$0")/node_peers.sh" --bars; fi
-	row "held snapshot, fifth minute / clean: see BENCHES=held_snapshot" – – – – – – "≥ 0.9"
 }
 
 echo "$peers; messages of some 200 bytes."

@@ -3,6 +3,7 @@
 #
 #   REPS, SECONDS_EACH, SYNC: see bench/common.sh. A difference of a few per cent needs more pairs: REPS=9 SECONDS_EACH=2
 #   RELEASE=COMMIT            what to compare with; by default, the last release in sql/released/COMMITS
+#   RELEASE_TREE, RELEASE_BIN a build of it that exists: see use_release in bench/common.sh
 #   CASES="jobs_1 jobs_100 keyed_1 log_1 log_100"
 #
 # Each version has a server of its own and one client. Both run at once on one core, so that a slow moment of that core hits both.
@@ -11,21 +12,19 @@
 # shellcheck disable=SC2154 # common.sh sets them
 . "$(dirname "$0")/common.sh"
 
-release=${RELEASE:-$(awk 'END { print $2 }' "$(dirname "$0")/../sql/released/COMMITS")}
+use_release "${RELEASE:-$(awk 'END { print $2 }' "$top/sql/released/COMMITS")}"
 
-mkdir "$dir/release"
-git -C "$(dirname "$0")/.." archive "$release" | tar -x -C "$dir/release" || die "commit $release is not in this checkout"
-# shellcheck disable=SC2016 # for the inner shell. Its server stops when this script ends, and closes the pipe
-coproc env -u PGHOST -u PGDATABASE "$dir/release/tools/with_server.sh" -c "shared_buffers=$(answer 'SHOW shared_buffers')" \
-	-c "max_wal_size=$(answer 'SHOW max_wal_size')" sh -c 'echo "server $PGHOST $QUEEN_SERVER_PID" && cat' 2>"$dir/release.log"
-declare -A host=([current]=$PGHOST) postmaster=([current]=$QUEEN_SERVER_PID)
-until [ "${word:-}" = server ]; do
-	read -r word 'host[released]' 'postmaster[released]' <&"${COPROC[0]}" || { cat "$dir/release.log" >&2; die "$release does not start"; }
-done
-# shellcheck disable=SC2034 # the trap closes it
-input=${COPROC[1]} runner=$COPROC_PID
+declare -A host=([current]=$PGHOST [released]=$dir/server) postmaster=([current]=$QUEEN_SERVER_PID)
+released() { QUEEN_SERVER_DATA=$dir/server/data as_server "$RELEASE_BIN/$1" "${@:2}" >/dev/null; }
+install -d -o "$("$as_user" --name)" "$dir/server"
+released initdb -U postgres --auth=trust --no-locale --encoding=UTF8 --no-sync
+cat "$QUEEN_SERVER_DATA/postgresql.conf" >"$dir/server/data/postgresql.conf"
+released pg_ctl -l "$dir/server/log" -o "-k $dir/server" start
 cores=$(taskset -cp $$ | sed 's/.*: //')
-trap 'exec {input}>&-; wait "$runner"; taskset -cp "$cores" "${postmaster[current]}" >/dev/null; rm -rf "$dir"' EXIT
+trap 'released pg_ctl -m immediate stop; taskset -cp "$cores" "${postmaster[current]}" >/dev/null; clean_up' EXIT
+postmaster[released]=$(head -n 1 "$dir/server/data/postmaster.pid")
+createdb -h "$dir/server" queen
+PGHOST=$dir/server execute 'CREATE EXTENSION queen'
 for pid in $$ "${postmaster[@]}"; do taskset -cp "${cores%%[-,]*}" "$pid" >/dev/null; done
 
 job_script() { # job_script NAME BATCH ENQUEUE
@@ -59,7 +58,7 @@ rounds() (
 	dir=$samples note "$1" "$(quotient "$((scripts * $3 * 1000000))" "$server_us")"
 )
 
-head_row queue synchronous_commit batch "messages a processor second" "${release:0:8}" ratio range
+head_row queue synchronous_commit batch "messages a processor second" "queen $(control_version "$RELEASE_TREE/queen.control")" ratio range bar
 for sync in $syncs; do
 	for name in ${CASES:-jobs_1 jobs_100 keyed_1 log_1 log_100}; do
 		forget
@@ -68,6 +67,6 @@ for sync in $syncs; do
 			rounds current "$name" "${name#*_}" "$sync"
 			wait $!
 		done
-		row "${name%_*}" "$sync" "${name#*_}" "$(compared current released)"
+		row "${name%_*}" "$sync" "${name#*_}" "$(compared current released)" "$(at_least 0.95)"
 	done
 done

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # run.sh: what "make bench" runs, on a server of its own. Prints Markdown tables; docs/benchmarks.md keeps them with their
 # date and machine. Speeds differ between machines and hours: only ratios of one run mean something.
-# BENCHES="push hotlist wake idle databases space held_snapshot history retention timers workqueue enqueue finished dead jobs job_types failing_type keys limits rights browse listing send export memory state activity pages worker idle_workers release founding cluster cluster_faults speed peers node_peers celery" picks; speed and peers, only with PGMQ=dir, need pgmq's sources there.
+# BENCHES="lives wake …" picks from the names below; "lives" stands for all of bench/lives.sh. speed and peers need pgmq's sources in PGMQ=dir.
 # Each script's head says what else can be set.
 set -euo pipefail
 [ -z "${PGMQ:-}" ] || PGMQ=$(cd "$PGMQ" && pwd)
@@ -9,26 +9,39 @@ set -euo pipefail
 cd "$(dirname "$0")"
 [ "$(stat -f -c %T "${TMPDIR:-/tmp}")" != tmpfs ] || printf '**%s is in memory, so no commit below is durable.** Name a disk in TMPDIR.\n\n' "${TMPDIR:-/tmp}"
 
-for bench in ${BENCHES:-push hotlist wake idle databases space held_snapshot history retention timers workqueue enqueue finished dead jobs job_types failing_type keys limits rights browse listing send export memory state activity pages worker idle_workers release founding cluster cluster_faults ${PGMQ:+speed peers} node_peers celery}; do
+lives="single_jobs backlog celery libraries payloads events retention held_snapshot"
+all="lives hotlist wake idle databases space history timers workqueue finished dead jobs job_types failing_type keys limits rights browse
+	listing send export memory state pages worker idle_workers release founding cluster cluster_faults"
+if [ -n "${PGMQ:-}" ]; then all+=" speed peers"; else all+=" push"; fi
+
+declare -A aliases=([lives]=$lives [node_peers]="single_jobs backlog" [enqueue]=payloads [activity]=pages)
+chosen=
+for bench in ${BENCHES:-$all}; do chosen+=" ${aliases[$bench]:-$bench}"; done
+
+for bench in $chosen; do
 	case $bench in
-		push) printf '## Commits with pushes against bare INSERTs\n\n' ;;
+		single_jobs) printf '## Single jobs from Node\n\n' ;;
+		backlog) printf '## A backlog of jobs\n\n' ;;
+		celery) printf '## Celery\n\n' ;;
+		libraries) printf '## Python and Active Job\n\n' ;;
+		payloads) printf '## Payloads, retries and delays\n\n' ;;
+		events) printf '## Events of many customers\n\n' ;;
+		retention) printf '## Retention\n\n' ;;
+		held_snapshot) printf '## While a snapshot is held\n\n' ;;
+		push) printf '## Single pushes against an INSERT and PgQ\n\n' ;;
 		hotlist) printf '## A pop of any partition, by the number of partitions\n\n' ;;
 		wake) printf '## From a push to a waiting consumer\n\n' ;;
 		idle) printf '## Nothing happens, and %s consumers wait\n\n' "${WAITERS:-100}" ;;
 		databases) printf '## Many databases, on stock settings\n\n' ;;
 		full_pool) printf '## More pending partitions than the hot-list holds\n\n' ;;
 		space) printf '## Disk space after a backlog, on stock settings\n\n' ;;
-		held_snapshot) printf '## A held snapshot: push + pop + ack a second, 10 partitions, %s clients\n\n' "${HELD_CLIENTS:-4}" ;;
 		history) printf '## The same row or key again and again\n\n' ;;
-		retention) printf '## Retention under load\n\n' ;;
 		timers) printf '## Timers\n\n' ;;
 		workqueue) printf '## Work queues\n\n' ;;
 		finished) printf '## Finished and postponed jobs\n\n' ;;
-		enqueue) printf '## Jobs with options of their own\n\n' ;;
 		dead) printf '## Many jobs in one statement\n\n' ;;
 		memory) printf '## Shared memory\n\n' ;;
 		state) printf '## The state of queues\n\n' ;;
-		activity) printf '## Consumers and throughput\n\n' ;;
 		pages) printf '## The pages of queen ui\n\n' ;;
 		cluster) printf '## Several servers\n\n' ;;
 		cluster_faults) printf '## Several servers that fail\n\n' ;;
@@ -45,15 +58,19 @@ for bench in ${BENCHES:-push hotlist wake idle databases space held_snapshot his
 		listing) printf '## The memory of commands that list large jobs\n\n' ;;
 		worker) printf '## Programs and URLs as workers\n\n' ;;
 		idle_workers) printf '## An idle worker on 100 queues\n\n' ;;
-		celery) printf '## Celery, against Redis\n\n' ;;
 		release) printf '## Against the last release\n\n' ;;
 		long_run) printf '## A long run\n\n' ;;
 		founding) printf '## What a dedup key costs\n\n' ;;
 		speed) printf '## Against COPY, PgQ and pgmq\n\n' ;;
 		peers) printf '## The calls that take jsonb, against pgmq and PgQ\n\n' ;;
-		node_peers) printf '## From Node, against pg-boss and graphile-worker\n\n' ;;
 		*) echo "run.sh: no such benchmark: $bench" >&2 && exit 1 ;;
 	esac
-	"./$bench.sh"
+	if [[ " $lives " == *" $bench "* ]]; then
+		./lives.sh "$bench"
+	elif [ "$bench" = push ]; then
+		PARTS=bars ./peers.sh
+	else
+		"./$bench.sh"
+	fi
 	echo
 done

@@ -7,18 +7,21 @@
 # In each round every side has a turn, in alternating order: it gets a new database, adds messages, is vacuumed and analyzed, and
 # consumes them. Messages have 200 bytes and all differ. All sides use prepared statements, binary parameters and binary results, and
 # their clients receive each message with its id; bench/client/sides.cpp has the statements. What a client says that it has added or
-# consumed is checked in the tables. Removing consumed messages is included for no side.
+# consumed is checked in the tables. Consuming includes the DELETE for pgmq and work queues. Logs and PgQ delete later, which is not
+# included, and neither is vacuum: bench/lives has whole lives.
 #
-# queen: a push goes to a random one of 100 partitions. With keys, a batch of jobs gets a random one; if they are mixed, each job does.
+# queen: a batch goes to a random one of 100 partitions, or gets a random key. In the rows "mixed", each message does.
 #        A consumer acknowledges in its next call.
 # COPY:  into a table with one bytea column and no index, and all of it out again. COPY writes its pages itself, so in this
 #        comparison all sides end their adding with a checkpoint.
 # PgQ:   batches go straight into the event table. A tick has 5,000 events, and a subscription has one consumer.
-# pgmq:  send() or send_batch(); read() and delete(), which are two commits. It has no keys.
+# pgmq:  send() or send_batch(); delete() in the statement of the next read(), so one commit, like queen. Its read_grouped(), which
+#        knows keys, is not measured.
 # shellcheck disable=SC2154 # common.sh sets them
 . "$(dirname "$0")/common.sh"
 
 each=${SECONDS_EACH:-3} reps=${REPS:-5}
+need_pgmq
 install_peers
 build_client
 
@@ -37,19 +40,18 @@ declare -A create=(
 	[copy]="SELECT count(*) FROM bytes"
 )
 create[bytes]=${create[log]} backlog[bytes]=${backlog[log]} create[mixed]=${create[work]} backlog[mixed]=${backlog[work]}
+create[mixed_log]=${create[log]} backlog[mixed_log]=${backlog[log]}
 
 # step add|consume SIDE SETTING…: notes what it costs, and sets moved to the number of messages
 step() {
-	local name=$1.$2 wal_before cpu_before result seconds
+	local name=$1.$2 wal_before cpu_before result
 	wal_before=$(wal_position) cpu_before=$(server_cpu)
 	result=$("$client" "$1" "${@:3}")
-	read -r moved seconds <<<"$result"
+	read -r moved _ <<<"$result"
 	[ "$moved" -gt 0 ] || die "$name: no messages"
 	[ "$1/${checkpoints:-}" != add/yes ] || execute CHECKPOINT
 	note "$name" "$(quotient $(($(server_cpu) - cpu_before)) "$moved")"
 	note "$name.wal" "$(quotient $(($(wal_position) - wal_before)) "$moved")"
-	note "$name.rate" "$(quotient "$moved" "$seconds")"
-	note "$name.seconds" "$seconds"
 }
 
 # turn KIND[:KEYS] BATCH CLIENTS
@@ -65,7 +67,7 @@ turn() {
 	[ "$(answer "${backlog[$kind]}")" = "$moved" ] || die "$1: $moved messages were added, but others are there"
 
 	# A log is consumed faster than it is filled, and the consumers must have work for most of their time.
-	case $kind in log | bytes) PGOPTIONS='-c synchronous_commit=off' "$client" add "${settings[@]}" >/dev/null ;; esac
+	case $kind in log | bytes | mixed_log) PGOPTIONS='-c synchronous_commit=off' "$client" add "${settings[@]}" >/dev/null ;; esac
 	case $kind in pgq | copy) settings+=(clients=1) ;; esac
 	[ "$kind" != pgq ] || execute "SELECT pgq.force_tick('q')" "SELECT pgq.ticker('q')"
 	execute 'VACUUM ANALYZE'
@@ -79,9 +81,11 @@ turn() {
 	dropdb --force turn
 }
 
-# compare BATCH CLIENTS 'NAME|SIDE|PEER|BAR OF ADDING|BAR OF CONSUMING'…: two rows for each; they share their turns
+both_wal() { echo $(($(median "add.$1.wal") + $(median "consume.$1.wal"))); }
+
+# compare BATCH CLIENTS 'NAME|SIDE|PEER|BAR OF ADDING|BAR OF CONSUMING'…: a row for each; they share their turns
 compare() {
-	local batch=$1 clients=$2 chosen=() sides=() comparison name side peer step i
+	local batch=$1 clients=$2 chosen=() sides=() comparison name side peer step cells i
 	local -A bar
 	shift 2
 	for comparison; do
@@ -97,23 +101,25 @@ compare() {
 	done
 	for comparison in "${chosen[@]}"; do
 		IFS='|' read -r name side peer 'bar[add]' 'bar[consume]' <<<"$comparison"
+		cells=()
 		for step in add consume; do
-			row "$name" "$step $batch" "$clients" "$(median "$step.$side" 2) / $(median "$step.$peer" 2)" \
-				"$(compared "$step.$peer" "$step.$side" | cut -d ' ' -f 5-)" "≥ ${bar[$step]}" \
-				"$(median "$step.$side.wal") / $(median "$step.$peer.wal")" "$(median "$step.$side.rate")" \
-				"$(sort -g "$dir/$step".{"$side","$peer"}.seconds.sample | head -n 1)"
+			cells+=("$(median "$step.$side" 1) / $(median "$step.$peer" 1)" "$(compared "$step.$peer" "$step.$side" | awk -F ' [|] ' '{ print $3 " (" $4 ")" }')")
+			[ -z "${bar[$step]}" ] || bars+=("- Bar: $name, $step $batch, clients $clients $(at_least "${bar[$step]}")")
 		done
+		row "$name" "$batch" "$clients" "${cells[@]}" "$(both_wal "$side") / $(both_wal "$peer")"
 	done
 }
 
 printf '%s. Processor time and WAL are for a message: queen / the other.\n\n' "$peers"
-head_row comparison call clients "processor, µs" "ratio of speeds" range bar "WAL, bytes" "queen, messages/s" "shortest run, s"
+bars=()
+head_row comparison batch clients "adding, µs" speed "consuming, µs" speed "WAL, bytes"
 checkpoints=yes compare 1000 2 "log of bytes / COPY|bytes:100|copy|1.3|1.3" "log of bytes / PgQ|bytes:100|pgq|2.5|2.5"
 compare 1000 2 "log / pgmq|log:100|pgmq|4|14"
 work=("work queue / pgmq|work|pgmq|1.5|1.8" "200 keys / pgmq|work:200|pgmq|1.1|1.2" "100,000 keys / pgmq|work:100000|pgmq|1.1|1.2"
 	"200 keys, mixed / pgmq|mixed:200|pgmq|1.1|1.2" "100,000 keys, mixed / pgmq|mixed:100000|pgmq|1.1|1.2")
 compare 100 1 "${work[@]}"
-compare 100 8 "log / pgmq|log:100|pgmq|3.5|8" "${work[@]}"
+compare 100 8 "log / pgmq|log:100|pgmq|3.5|8" "log, mixed / pgmq|mixed_log:100|pgmq" "${work[@]}"
 for clients in 1 8; do
 	compare 1 "$clients" "log / pgmq|log:100|pgmq|1.3|2" "work queue / pgmq|work|pgmq|1.3|2"
 done
+printf '%s\n' "" "${bars[@]}"

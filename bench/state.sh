@@ -3,7 +3,7 @@
 #
 #   PARTS="read shallow logs held rollup"  which
 #   BACKLOGS="10000 1000000"   messages of one queue        QUEUES=10000 DEPTH=10   shallow queues
-#   PARTITIONS="1000 100000"   of one log, with a group     MINUTE=60, HELD_CLIENTS=4: as for bench/held_snapshot.sh
+#   PARTITIONS="1000 100000"   of one log, with a group     MINUTE=60, HELD_CLIENTS=4: seconds and clients of each part of "held"
 #   REPS, SECONDS_EACH, SYNC: see bench/common.sh
 #   a quick look: BENCHES=state REPS=1 SECONDS_EACH=2 SYNC=off MINUTE=4 make bench
 #
@@ -19,7 +19,6 @@
 parts=${PARTS:-read shallow logs held rollup} backlogs=${BACKLOGS:-10000 1000000} partitions=${PARTITIONS:-1000 100000}
 queues=${QUEUES:-10000} depth=${DEPTH:-10} minute=${MINUTE:-60} clients=${HELD_CLIENTS:-4}
 here=$(cd "$(dirname "$0")" && pwd)
-top=$(dirname "$here")
 holder=
 finish() {
 	[ -z "$holder" ] || kill "$holder" 2>/dev/null || true

@@ -19,7 +19,7 @@
 . "$(dirname "$0")/common.sh"
 
 width=${WIDTH:-1000000} parts=${PARTS:-calls restart push} release=${RELEASE:-3cf8575} tree=${RELEASE_TREE:-$dir/release}
-each=${PUSH_SECONDS:-15} top=$(realpath "$(dirname "$0")/..")
+each=${PUSH_SECONDS:-15}
 declare -A host=([wide]=$PGHOST) data=([wide]=$QUEEN_SERVER_DATA) log=([wide]=$QUEEN_SERVER_LOG)
 trap 'rm -rf "$dir"; wait' EXIT
 

@@ -2,7 +2,7 @@
 # workqueue.sh: work queues: what a claim costs by the backlog, and under a held snapshot.
 #
 #   REPS, SECONDS_EACH, SYNC: see bench/common.sh
-#   BACKLOGS="1000 1000000"  messages that a claim is measured at;   MINUTE=60, WORK_CLIENTS=4: as for bench/held_snapshot.sh
+#   BACKLOGS="1000 1000000"  messages that a claim is measured at;   MINUTE=60, WORK_CLIENTS=4: seconds and clients of each part of "held"
 #   PARTS="claim held"    which of them
 #   a quick look: BENCHES=workqueue REPS=1 SECONDS_EACH=1 SYNC=off BACKLOGS="1000 100000" MINUTE=5 make bench
 #

@@ -36,7 +36,7 @@ build=(make compiler server client headers zstd xxhash libpq)
 cli=(make compiler pkg-config libpq-pc curl ssl archive zlib bz2 lzma zstd expat1 uchardet simdjson cpp-httplib fmt csv kainjow-mustache xxhash)
 test=("${cli[@]}" gtest tap psycopg2 psycopg3 node-pg pgbouncer exporter plproxy repack cron)
 sanitizers=(gtest clang)
-lint=("${cli[@]}" clang clang-format clang-tidy perl binutils git shellcheck flake8 mypy promtool)
+lint=("${cli[@]}" clang clang-format clang-tidy perl binutils git shellcheck flake8 mypy psycopg3 promtool)
 parts=()
 for set in "$@"; do
 	case $set in

@@ -23,11 +23,22 @@ struct Client
 	Messages messages;
 	long calls = 0;
 	Array leases{Type::uuid}, ids{Type::uuid}, receipts{Type::uuid}; /* what the next call acknowledges */
+	Array pgmq_ids{Type::int8};
 
 	std::string
 	key()
 	{
 		return std::to_string(1 + messages.draw(keys));
+	}
+
+	Array
+	mixed_keys()
+	{
+		Array array(Type::text);
+
+		for (long n = 0; n < batch; n++)
+			array.add(key());
+		return array;
 	}
 
 	Array
@@ -48,18 +59,21 @@ struct Side
 };
 
 std::size_t
-pop_many(Client &client, const std::string &column)
+pop_many(Client &client, const std::string &column, long partitions = 1)
 {
 	const Result result =
 		client.connection.run("SELECT lease, message_ids, " + column + " FROM queen.pop_many('q', max_messages => " +
-								  client.most + ", ack => $1)",
+								  client.most + ", max_partitions => " + std::to_string(partitions) + ", ack => $1)",
 							  {client.leases});
+	std::size_t count = 0;
 
 	client.leases.clear();
-	if (result.rows() == 0)
-		return 0;
-	client.leases.add(result.get(0, 0));
-	return get_int4(result.get(0, 2), Array::length_at);
+	for (int row = 0; row < result.rows(); row++)
+	{
+		client.leases.add(result.get(row, 0));
+		count += get_int4(result.get(row, 2), Array::length_at);
+	}
+	return count;
 }
 
 void
@@ -92,6 +106,18 @@ consume_log(Client &client)
 }
 
 void
+add_mixed_log(Client &client)
+{
+	client.connection.run("SELECT queen.push_many('q', $1, $2)", {client.array(Type::text), client.mixed_keys()});
+}
+
+std::size_t
+consume_mixed_log(Client &client)
+{
+	return pop_many(client, "messages", client.batch);
+}
+
+void
 add_work(Client &client)
 {
 	if (client.batch == 1)
@@ -106,11 +132,8 @@ add_work(Client &client)
 void
 add_mixed(Client &client)
 {
-	Array keys(Type::text);
-
-	for (long n = 0; n < client.batch; n++)
-		keys.add(client.key());
-	client.connection.run("SELECT queen.enqueue_array('q', $1, keys => $2)", {client.array(Type::text), keys});
+	client.connection.run("SELECT queen.enqueue_array('q', $1, keys => $2)",
+						  {client.array(Type::text), client.mixed_keys()});
 }
 
 std::size_t
@@ -130,6 +153,8 @@ consume_work(Client &client)
 	return client.ids.size();
 }
 
+constexpr const char *pgmq_delete = "SELECT count(*) FROM pgmq.delete('q', $1::bigint[])";
+
 void
 add_pgmq(Client &client)
 {
@@ -143,16 +168,14 @@ add_pgmq(Client &client)
 std::size_t
 consume_pgmq(Client &client)
 {
-	const Result result = client.connection.run("SELECT msg_id, message FROM pgmq.read('q', 30, " + client.most + ")");
-	Array ids(Type::int8);
+	const Result result = client.connection.run("SELECT msg_id, message FROM pgmq.read('q', 30, " + client.most +
+													") WHERE (" + pgmq_delete + ") >= 0",
+												{client.pgmq_ids});
 
+	client.pgmq_ids.clear();
 	for (int row = 0; row < result.rows(); row++)
-		ids.add(result.get(row, 0));
-	if (ids.size() == 1)
-		client.connection.run("SELECT pgmq.delete('q', $1::bigint)", {result.get(0, 0)});
-	else if (ids.size() > 1)
-		client.connection.run("SELECT count(*) FROM pgmq.delete('q', $1::bigint[])", {ids});
-	return ids.size();
+		client.pgmq_ids.add(result.get(row, 0));
+	return client.pgmq_ids.size();
 }
 
 void
@@ -207,9 +230,10 @@ consume_copy(Client &client)
 }
 
 const std::map<std::string, Side> sides = {
-	{"bytes", {add_bytes, consume_bytes}}, {"log", {add_log, consume_log}},	   {"work", {add_work, consume_work}},
-	{"mixed", {add_mixed, consume_work}},  {"pgmq", {add_pgmq, consume_pgmq}}, {"pgq", {add_pgq, consume_pgq}},
-	{"copy", {add_copy, consume_copy}},
+	{"bytes", {add_bytes, consume_bytes}}, {"log", {add_log, consume_log}},
+	{"work", {add_work, consume_work}},	   {"mixed", {add_mixed, consume_work}},
+	{"pgmq", {add_pgmq, consume_pgmq}},	   {"pgq", {add_pgq, consume_pgq}},
+	{"copy", {add_copy, consume_copy}},	   {"mixed_log", {add_mixed_log, consume_mixed_log}},
 };
 
 } // namespace
@@ -234,6 +258,8 @@ run_side(bool adds)
 			client.connection.run("SELECT queen.ack_all($1)", {client.leases});
 		if (client.ids.size() > 0)
 			client.connection.run("SELECT queen.acknowledge_batch($1, $2)", {client.ids, client.receipts});
+		if (client.pgmq_ids.size() > 0)
+			client.connection.run(pgmq_delete, {client.pgmq_ids});
 	});
 	std::printf("%zu %.3f\n", total.load(), std::chrono::duration<double>(Clock::now() - start).count());
 }

@@ -1,0 +1,80 @@
+#!/usr/bin/env bash
+# lives.sh BENCHMARK: gets what a benchmark of bench/lives needs, and runs it. The top of each module there has its method.
+#
+#   REPS                   rounds; 5, or 3 where they are long
+#   SCALE=1                multiplies the numbers of messages and partitions. The bars are for 1
+#   ONLY=regex, ROWS=regex only the sides, or the workloads, whose name matches
+#   AGE=5, SECONDS_EACH=5  retention: for how many seconds events are kept, and a round lasts
+#   PGMQ=dir               pgmq's sources. Without them, pgmq is left out
+#   RELEASE=COMMIT         the queen to compare with; by default 1.2, which the bars refer to. See use_release in common.sh
+#   PEERS=dir              a directory whose node_modules take precedence over tools/pinned/npm-bench
+#   NODE, PYTHON, RUBY     the interpreters. Node must be 22.18 or later; Python needs psycopg, Celery and redis. By default,
+#                          these two come from conda-forge if there is micromamba
+#   a quick look: BENCHES=lives REPS=1 SCALE=0.1 make bench
+# shellcheck disable=SC2154 # common.sh sets them
+. "$(dirname "$0")/common.sh"
+
+# interpreter PROGRAM [LIST]
+interpreter() {
+	local bin
+	if command -v micromamba >/dev/null; then bin=$("$top/tools/need_conda.sh" "${@:2}") && echo "$bin/$1"; else echo "$1"; fi
+}
+
+use_packages() {
+	"$top/tools/need_pinned.sh" npm-bench
+	export NODE_PATH=${PEERS:+$PEERS/node_modules:}$top/build/npm-bench/node_modules
+	export WEBHOOKS=$top/build/npm-bench/node_modules/@octokit/webhooks-examples/api.github.com/index.json
+}
+
+use_node() {
+	local package
+	NODE=${NODE:-$(interpreter node node)}
+	if ! printf '%s\n' v22.18 "$("$NODE" --version)" | sort -VC; then
+		echo "Skipped: the peers need Node 22.18 or later. Set NODE, or install micromamba to get it from conda-forge."
+		exit
+	fi
+	"$top/tools/need_npm.sh"
+	use_packages
+	versions+=", Node $("$NODE" --version), $(redis_version)"
+	for package in bullmq pg-boss graphile-worker; do
+		versions+=", $package $("$NODE" -p 'require(process.env.NODE_PATH.split(":").map((dir) => path.join(dir, process.argv[1]))
+			.find(fs.existsSync)).version' "$package/package.json")"
+	done
+}
+
+redis_version() { redis-cli --version | sed 's/redis-cli/Redis/'; }
+
+use_old_queen() {
+	use_release "${RELEASE:-$(awk '$1 == "1.2" { print $2 }' "$top/sql/released/COMMITS")}"
+	RELEASE_NAME="queen $(control_version "$RELEASE_TREE/queen.control")"
+}
+
+compile_old_package() {
+	RELEASE_NODE=$dir/node
+	mkdir "$RELEASE_NODE"
+	cp -r "$RELEASE_TREE"/clients/node/{src,package.json,tsconfig.json} "$RELEASE_NODE"
+	ln -s "$top/build/npm/node_modules" "$RELEASE_NODE/"
+	"$RELEASE_NODE/node_modules/.bin/tsc" --noCheck -p "$RELEASE_NODE" >&2
+}
+
+python=${PYTHON:-$(interpreter python3)}
+versions="PostgreSQL $(answer "SELECT split_part(current_setting('server_version'), ' ', 1)")"
+export NODE RUBY=${RUBY:-ruby} RELEASE_NAME RELEASE_BIN RELEASE_TREE RELEASE_NODE
+
+case ${1:-} in single_jobs | celery | libraries | payloads | events | retention) use_old_queen ;; esac
+case ${1:-} in
+	single_jobs | backlog) use_node ;;&
+	single_jobs) compile_old_package ;;
+	celery) versions+=", Celery $("$python" -Ic 'import celery; print(celery.__version__)'), $(redis_version)" ;;
+	libraries) versions+=", $("$python" --version), Rails $("$RUBY" -r rails/version -e 'puts Rails.version')" ;;
+	payloads) use_packages ;;&
+	payloads | events | held_snapshot)
+		install_peers
+		versions+=", $peers"
+		;;
+esac
+printf '%s.\n\n' "$versions"
+
+# These would lead a library to another server than its side's.
+unset DATABASE_URL REDIS_SOCKET PGHOSTADDR PGSERVICE "${!CELERY_@}"
+PYTHONPATH=$top/bench PYTHONDONTWRITEBYTECODE=1 PYTHONUTF8=1 PYTHONWARNINGS=ignore C_FORCE_ROOT=1 "$python" -m lives "$@"

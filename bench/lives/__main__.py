@@ -1,0 +1,25 @@
+"""python3 -m lives BENCHMARK"""
+import signal
+import sys
+
+from . import events, held_snapshot, keeper, libraries, payloads
+from .servers import Failure
+
+BENCHMARKS = {
+    "single_jobs": libraries.single_jobs,
+    "backlog": libraries.backlog,
+    "celery": libraries.celery,
+    "libraries": libraries.python_and_ruby,
+    "payloads": payloads.run,
+    "events": events.run,
+    "retention": keeper.run,
+    "held_snapshot": held_snapshot.run,
+}
+
+if len(sys.argv) != 2 or sys.argv[1] not in BENCHMARKS:
+    sys.exit(f"usage: bench/lives.sh {'|'.join(BENCHMARKS)}")
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # unwinds, and so stops the servers
+try:
+    BENCHMARKS[sys.argv[1]]()
+except Failure as failure:
+    sys.exit(f"{sys.argv[1]}: {failure}")

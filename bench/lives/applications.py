@@ -1,0 +1,105 @@
+"""Applications that send and work jobs through a library: the programs in programs/, each with its own server.
+
+A program reads commands, one a line, and answers each with a line of JSON:
+
+    start, stop               its worker. Only Node's needs to stop
+    send FIRST COUNT PAUSE    numbered jobs, one by one, at least PAUSE seconds apart, so that no batch forms by chance
+    fill FIRST COUNT          the same in batches; only Node
+    wait COUNT                until so many jobs have run since the last wait; answers with their numbers
+"""
+import json
+import os
+import select
+import subprocess
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+from .servers import CURRENT, PATIENCE, Failure, Postgres, Redis, Version, spawn, wait_until
+
+PROGRAMS = Path(__file__).parent / "programs"
+
+
+class Application:
+    def __init__(self, stack: ExitStack, server: Postgres | Redis, unfinished: str, command: list[str],
+                 **environment: str) -> None:
+        """`unfinished` names the rows or keys that exist until all completions are stored."""
+        self.server = server
+        self.unfinished = unfinished
+        self.sent = self.done = 0
+        environment = {**os.environ, **server.environment, **environment, "TMPDIR": server.dir}
+        self.process = spawn(stack, *command, env=environment, cwd=server.dir,
+                             stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+
+    def tell(self, *words: object) -> Any:
+        assert self.process.stdin and self.process.stdout
+        print(*words, file=self.process.stdin, flush=True)
+        if not select.select([self.process.stdout], [], [], PATIENCE)[0]:
+            raise Failure(f"no answer to {words} in {PATIENCE} s")
+        if not (answer := self.process.stdout.readline()):
+            raise Failure(f"{self.process.args!r} has ended")
+        return json.loads(answer)
+
+    def send(self, count: int, pause: float) -> None:
+        self.tell("send", self.sent, count, pause)
+        self.sent += count
+
+    def fill(self, count: int) -> None:
+        self.tell("fill", self.sent, count)
+        self.sent += count
+
+    def finish(self) -> None:
+        if sorted(self.tell("wait", self.sent - self.done)) != list(range(self.done, self.sent)):
+            raise Failure("not every job ran exactly once")
+        self.done = self.sent
+        wait_until(lambda: not self.server.has(self.unfinished), "the last completions", 0.005)
+
+    def delete(self) -> None:
+        """For libraries that keep completed jobs."""
+
+
+def _node(library: str, options: dict[str, int]) -> list[str]:
+    return [os.environ["NODE"], str(PROGRAMS / "node_app.js"), library, json.dumps(options)]
+
+
+def node(stack: ExitStack, version: Version = CURRENT, **options: int) -> Application:
+    return Application(stack, Postgres(stack, version), "queen.messages", _node("queen", options),
+                       QUEEN_PACKAGE=version.node_package)
+
+
+def bullmq_on_redis(stack: ExitStack, durable: bool, **options: int) -> Application:
+    return Application(stack, Redis(stack, durable), "bull:q:wait bull:q:active", _node("bullmq", options))
+
+
+def bullmq_on_postgres(stack: ExitStack, **options: int) -> Application:
+    return Application(stack, Postgres(stack, None), "bullmq.job", _node("bullmq", options))
+
+
+def graphile(stack: ExitStack, **options: int) -> Application:
+    return Application(stack, Postgres(stack, None), "graphile_worker._private_jobs", _node("graphile", options))
+
+
+class PgBoss(Application):
+    def __init__(self, stack: ExitStack, **options: int) -> None:
+        self.postgres = Postgres(stack, None)
+        super().__init__(stack, self.postgres, "pgboss.job WHERE state < 'completed'", _node("pgBoss", options))
+
+    def delete(self) -> None:
+        self.postgres.execute("DELETE FROM pgboss.job WHERE state = 'completed'")
+
+
+def python(stack: ExitStack, library: str, version: Version = CURRENT) -> Application:
+    return Application(stack, Postgres(stack, version), "queen.messages",
+                       [sys.executable, str(PROGRAMS / "python_app.py"), library],
+                       PYTHONPATH=f"{version.tree}/clients/python/src")
+
+
+def celery_on_redis(stack: ExitStack, durable: bool) -> Application:
+    return Application(stack, Redis(stack, durable), "celery unacked",
+                       [sys.executable, str(PROGRAMS / "python_app.py"), "celery"])
+
+
+def rails(stack: ExitStack, version: Version = CURRENT) -> Application:
+    return Application(stack, Postgres(stack, version), "queen.messages",
+                       [os.environ["RUBY"], "-I", f"{version.tree}/clients/ruby/lib", str(PROGRAMS / "rails_app.rb")])

@@ -1,0 +1,101 @@
+"""What retention costs the keeper while events arrive at a steady rate.
+
+A pause would end the steady state, so each version has its rounds in a row, after a warm-up. Costs are for an event
+that was deleted in the round, so a keeper that falls behind gains nothing. In the end, all events must be gone.
+"""
+import json
+import time
+from contextlib import ExitStack
+from functools import partial
+from typing import NamedTuple
+
+from . import messages
+from .harness import Figures, Results, is_chosen, print_bar, print_table, scaled, setting, take_turns
+from .logs import GROUPS, Queen
+from .servers import CURRENT, RELEASED, Version, process_time, wait_until
+
+
+class Shape(NamedTuple):
+    option: str
+    rate: int
+    batch: int
+    partitions: int
+    groups: int
+    pushes_per_pop: int
+
+
+SHAPES = {
+    "200 single pushes a second, 10 partitions, 3 groups": Shape("completed_retention", 200, 1, 10, 3, 1),
+    "10,000 a second, 100,000 partitions, by age": Shape("retention", 10_000, 100, 100_000, 0, 10),
+    "10,000 a second, 100,000 partitions, by completion": Shape("completed_retention", 10_000, 100, 100_000, 1, 10),
+}
+
+
+def offer(shape: Shape, log: Queen) -> int:
+    """Pushes and consumes for a while, and returns the number of events."""
+    pushes = scaled(int(setting("SECONDS_EACH", 5) * shape.rate / shape.batch), shape.pushes_per_pop)
+    start = time.monotonic()
+    for push in range(1, pushes + 1):
+        log.add(messages.orders(shape.batch), messages.customers(shape.batch, scaled(shape.partitions)))
+        if push % shape.pushes_per_pop == 0:
+            log.consume(shape.pushes_per_pop * shape.batch)
+        time.sleep(max(0, start + push * shape.batch / shape.rate - time.monotonic()))
+    return pushes * shape.batch
+
+
+def turn(shape: Shape, log: Queen) -> Figures:
+    """Lasts until the keeper has deleted something."""
+    keeper = log.server.value("SELECT pid FROM pg_stat_activity"
+                              " WHERE backend_type = 'queen keeper' AND datname = current_database()")
+    pushed = deleted = 0
+
+    def stored() -> int:
+        return int(log.server.value("SELECT coalesce(sum(end_offset - base_offset + 1), 0) FROM queen.log_segments"))
+
+    def background_commits() -> int:
+        return log.server.usage().commits - log.commits
+
+    def go_on() -> int:
+        nonlocal pushed, deleted
+        pushed += offer(shape, log)
+        deleted = before + pushed - stored()
+        return deleted
+
+    before, microseconds, commits, start = stored(), process_time(keeper), background_commits(), time.monotonic()
+    wait_until(go_on, "the keeper to delete", 0)
+    return {
+        "rate": pushed / (time.monotonic() - start),
+        "cores": (process_time(keeper) - microseconds) / deleted * shape.rate / 1e6,
+        "transactions": (background_commits() - commits) / deleted,
+        "stored": before + pushed - deleted,
+    }
+
+
+def measure(shape: Shape, version: Version) -> Results:
+    with ExitStack() as stack:
+        log = Queen(stack, scaled(shape.partitions), version, GROUPS[:shape.groups],
+                    json.dumps({shape.option: setting("AGE", 5)}))
+        log.set_keeper(on=True)
+        turn(shape, log)
+        offer(shape, log)
+        results = take_turns({version.name: log}, partial(turn, shape), rounds=3)
+        log.wait_until_empty()
+    return results
+
+
+def run() -> None:
+    rows, bars = [], []
+    for title, shape in SHAPES.items():
+        for version in (CURRENT, RELEASED):
+            if not is_chosen("ROWS", title) or not is_chosen("ONLY", version.name):
+                continue
+            found = {figure: sides[version.name] for figure, sides in measure(shape, version).items()}
+            rows.append([title, version.name, found["cores"],
+                         *(found[figure].median for figure in ("transactions", "rate", "stored"))])
+            if version is CURRENT:
+                figure, limit = ("transactions", 0.05) if shape.batch == 1 else ("cores", 0.3)
+                bars.append((f"{title}: the keeper's {figure}", found[figure], limit))
+    print_table(["events", "version", "keeper's cores", "its transactions for an event", "rate reached",
+                 "events stored"], rows)
+    for what, sample, limit in bars:
+        print_bar(what, sample, at_most=limit)
