@@ -70,7 +70,8 @@ struct Report
 	std::span<Jsonb *> sends;
 	const ErrorData *refusal;
 	const ErrorData *result_refusal;
-	const char *plain; /* its text */
+	std::string_view plain; /* its text */
+	bool is_undrained;		/* a lease has ended, and more messages may follow it */
 };
 
 [[noreturn]] void
@@ -186,13 +187,18 @@ parse(Report *report)
 		verdict->detail = CStringGetTextDatum("its worker stopped while it was running");
 }
 
-/* Most reports have this form, and converting them to jsonb would cost more than applying them. */
-constexpr std::string_view plain_completion =
-	R"({"id":"xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx","lease":"xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx","outcome":"complete"})";
+/* Each of these reads what *json begins with, and moves past it. If the text is different, it returns false. */
+inline bool
+read_literal(char **json, std::string_view literal)
+{
+	if (strncmp(*json, literal.data(), literal.size()) != 0)
+		return false;
+	*json += literal.size();
+	return true;
+}
 
-/* Reads the two uuids if the text begins with that form. */
 bool
-match_plain_completion(const char *json, uint8 *uuids)
+read_uuid(char **json, const pg_uuid_t **uuid)
 {
 	static constexpr auto digits = [] {
 		std::array<int8, 256> table;
@@ -202,33 +208,67 @@ match_plain_completion(const char *json, uint8 *uuids)
 			table[(uint8) "0123456789abcdef"[i]] = i;
 		return table;
 	}();
+	auto *read = (pg_uuid_t *) palloc(sizeof(pg_uuid_t));
+	char *at = *json;
 
-	for (Size i = 0; i < plain_completion.size(); i++)
-		if (plain_completion[i] != 'x')
-		{
-			if (json[i] != plain_completion[i])
-				return false;
-		}
-		else if (digits[(uint8) json[i]] >= 0 && digits[(uint8) json[i + 1]] >= 0)
-		{
-			*uuids++ = (uint8) (digits[(uint8) json[i]] * 16 + digits[(uint8) json[i + 1]]);
-			i++;
-		}
-		else
+	if (*at++ != '"')
+		return false;
+	for (int i = 0; i < UUID_LEN; i++, at += 2)
+	{
+		if ((i == 4 || i == 6 || i == 8 || i == 10) && *at++ != '-')
 			return false;
-	return true;
+		if (digits[(uint8) at[0]] < 0 || digits[(uint8) at[1]] < 0)
+			return false;
+		read->data[i] = (uint8) (digits[(uint8) at[0]] * 16 + digits[(uint8) at[1]]);
+	}
+	*uuid = read;
+	*json = at + 1;
+	return *at == '"';
+}
+
+/* The report of a partition may have an offset before or after its outcome. */
+void
+read_any_offset(char **json, Report *report)
+{
+	constexpr int max_digits = 18;
+	char *at = *json;
+
+	if (report->verdict.message_id != nullptr || !read_literal(&at, R"(,"offset":)"))
+		return;
+	report->offset = 0;
+	for (int i = 0; i < max_digits && *at >= '0' && *at <= '9'; i++, *json = ++at)
+		report->offset = report->offset * 10 + (*at - '0');
+}
+
+/* Most reports have this form, and converting them to jsonb would cost more than applying them. */
+bool
+read_plain_completion(char *json, Report *report)
+{
+	char *at = json;
+
+	*report = {.verdict = {nullptr, nullptr, DeliveryEnd::complete}, .offset = -1};
+	if (*at++ != '{')
+		return false;
+	if (read_literal(&at, R"("id":)") && !(read_uuid(&at, &report->verdict.message_id) && *at++ == ','))
+		return false;
+	if (!read_literal(&at, R"("lease":)") || !read_uuid(&at, &report->verdict.receipt))
+		return false;
+	read_any_offset(&at, report);
+	if (!read_literal(&at, R"(,"outcome":"complete")"))
+		return false;
+	read_any_offset(&at, report);
+	report->plain = {json, (Size) (at + 1 - json)};
+	return *at == '}';
 }
 
 /* Plain completions at the start of the array are taken off its text, which the type json has checked. */
 void
 read_reports(char *json, LocalArray<Report> *reports)
 {
-	for (pg_uuid_t read[2]; *json == '[' && match_plain_completion(json + 1, (uint8 *) read); *json = '[')
+	for (Report report; *json == '[' && read_plain_completion(json + 1, &report); *json = '[')
 	{
-		const auto *uuids = (pg_uuid_t *) memcpy(palloc(sizeof(read)), read, sizeof(read));
-
-		reports->append({.verdict = {&uuids[0], &uuids[1], DeliveryEnd::complete}, .plain = json + 1});
-		json = strpbrk(json + 1 + plain_completion.size(), ",]");
+		reports->append(report);
+		json = strpbrk(json + 1 + report.plain.size(), ",]");
 		if (*json == ']')
 			return;
 	}
@@ -281,6 +321,7 @@ void
 apply(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *worker)
 {
 	LocalArray<JobVerdict> jobs = {};
+	HeldLease held;
 	int next = 0;
 
 	jobs.reserve((int) reports.size());
@@ -305,10 +346,14 @@ apply(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *worker)
 									report.offset,	  (text *) DatumGetPointer(verdict->detail),
 									verdict->delay,	  verdict->phase};
 
-		verdict->answer = verdict->message_id != nullptr ? jobs.items[next++].answer : lease_report(&of_log, worker);
+		verdict->answer =
+			verdict->message_id != nullptr ? jobs.items[next++].answer : lease_report(&held, &of_log, worker);
+		report.is_undrained =
+			verdict->message_id == nullptr && verdict->answer.queue_id != 0 && !lease_has_drained(&held);
 		if (verdict->answer.status >= ReportStatus::done)
 			std::ranges::for_each(report.sends, send);
 	}
+	lease_close(&held);
 }
 
 /* A quota may stay exceeded for good, and the job would show no reason for its wait. */
@@ -328,7 +373,7 @@ apply_apart(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *wo
 	Report *report = reports.data();
 
 	if (error != nullptr && reports.size() == 1 && report->given == nullptr)
-		report->given = DatumGetJsonbP(jsonb_parse(pnstrdup(report->plain, plain_completion.size())));
+		report->given = DatumGetJsonbP(jsonb_parse(pnstrdup(report->plain.data(), report->plain.size())));
 	if (error != nullptr && reports.size() > 1)
 	{
 		apply_apart(fcinfo, reports.first(reports.size() / 2), worker);
@@ -379,7 +424,9 @@ reports_apply(FunctionCallInfo fcinfo, int argno, const Lessee *worker, JsonWrit
 	if (reports.count > 0)
 	{
 		/* wait for VACUUM FULL and its like once, and not a little for each report */
-		const bool is_job = reports.items[0].given == nullptr || jsonb_member(reports.items[0].given, "id") != nullptr;
+		const Report *first = &reports.items[0];
+		const bool is_job = first->given == nullptr ? first->verdict.message_id != nullptr
+													: jsonb_member(first->given, "id") != nullptr;
 
 		table_close(open_table(is_job ? Table::messages : Table::log_cursors, RowExclusiveLock), NoLock);
 		apply_apart(fcinfo, {reports.items, (Size) reports.count}, worker, true);
@@ -393,7 +440,7 @@ reports_apply(FunctionCallInfo fcinfo, int argno, const Lessee *worker, JsonWrit
 		reported.has_news |= answer->status != ReportStatus::done && answer->status != ReportStatus::held;
 		if (answer->queue_id != 0)
 			reported.queues.append(answer->queue_id);
-		if (answer->queue_id != 0 && report.verdict.message_id == nullptr)
+		if (answer->queue_id != 0 && report.is_undrained)
 			reported.leases.append(lease_unpack(report.verdict.receipt));
 	}
 	out->close(']');

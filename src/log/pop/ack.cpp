@@ -36,19 +36,6 @@ count_left(const HeldLease *held, int64 up_to)
 	return count;
 }
 
-/* Complete a lease's messages up to an offset, or all; returns how many. */
-int64
-complete(const pg_uuid_t *lease, bool all, int64 up_to)
-{
-	HeldLease held;
-	int64 count = 0;
-
-	if (lease_open(&held, lease) == LeaseState::held)
-		count = lease_acknowledge(&held, all ? held.cursor.batch_end : up_to);
-	lease_close(&held);
-	return count;
-}
-
 /* An element of the argument "leases". */
 struct ListedLease
 {
@@ -119,11 +106,9 @@ each_held(const LocalArray<ListedLease> &leases, Use use)
 {
 	TimestampTz until = leases.count > 1 ? await_leases(leases) : (TimestampTz) DT_NOEND;
 	bool holds_any = false;
+	HeldLease held;
 
 	for (const ListedLease &listed : leases)
-	{
-		HeldLease held;
-
 		if (lease_try(&held, listed.lease, until) == LeaseState::held)
 		{
 			if (!holds_any)
@@ -131,8 +116,7 @@ each_held(const LocalArray<ListedLease> &leases, Use use)
 			holds_any = true;
 			use(&held, listed);
 		}
-		lease_close(&held);
-	}
+	lease_close(&held);
 }
 
 /* Never shortens the lease. Returns false if it has expired and lost its permit under max_in_flight. */
@@ -192,8 +176,7 @@ lease_move_end(HeldLease *held, const QueueRow *queue, TimestampTz until)
 	if (queue->queue_id != 0)
 		group_admission_open(&admission, queue, held->group.group_id);
 	held->cursor.lease_until = until;
-	if (!admission_extend(&admission, held->partition_id, ledger::no_key, row_is_own(held->cursors.scan.slot), was,
-						  until))
+	if (!admission_extend(&admission, held->partition_id, ledger::no_key, row_is_own(held->row), was, until))
 		return false;
 	lease_store(held);
 	lease_tell(held, until < was ? LeaseNews::shortened : LeaseNews::changed);
@@ -221,20 +204,22 @@ lease_release(HeldLease *held, int64 delay, text *reason)
 	lease_tell(held, LeaseNews::pending);
 }
 
-int64
-ack_leases(FunctionCallInfo fcinfo, int argno, const char *what, LocalArray<core::LeaseToken> *completed)
+Acknowledged
+ack_leases(FunctionCallInfo fcinfo, int argno, const char *what)
 {
-	int64 total = 0;
+	Acknowledged done = {};
+	HeldLease held;
 
 	for (const ListedLease &listed : leases_argument(fcinfo, argno, what))
 	{
-		const int64 count = complete(listed.lease, true, 0);
-
-		if (count > 0)
-			completed->append(listed.token);
-		total += count;
+		if (lease_open(&held, listed.lease) != LeaseState::held)
+			continue;
+		done.messages += lease_acknowledge(&held, held.cursor.batch_end);
+		if (!lease_has_drained(&held))
+			done.undrained.append(listed.token);
 	}
-	return total;
+	lease_close(&held);
+	return done;
 }
 
 QUEEN_FUNCTION(queen_ack)
@@ -250,22 +235,25 @@ queen_ack(PG_FUNCTION_ARGS)
 {
 	const bool all = !has_filter(fcinfo, 1, "up_to");
 	const int64 up_to = all ? 0 : PG_GETARG_INT64(1);
+	HeldLease held;
+	int64 count = 0;
 
 	guard_write("queen.ack()");
 	if (up_to < 0)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						errmsg("up_to %lld is out of range", (long long) up_to), errhint("Offsets begin at 0.")));
-	return Int64GetDatum(complete(lease_argument(fcinfo, 0), all, up_to));
+	if (lease_open(&held, lease_argument(fcinfo, 0)) == LeaseState::held)
+		count = lease_acknowledge(&held, all ? held.cursor.batch_end : up_to);
+	lease_close(&held);
+	return Int64GetDatum(count);
 }
 
 /* queen.ack_all(leases uuid[]) returns bigint */
 Datum
 queen_ack_all(PG_FUNCTION_ARGS)
 {
-	LocalArray<core::LeaseToken> completed = {};
-
 	guard_write("queen.ack_all()");
-	return Int64GetDatum(ack_leases(fcinfo, 0, "leases", &completed));
+	return Int64GetDatum(ack_leases(fcinfo, 0, "leases").messages);
 }
 
 /* queen.extend(lease uuid, lease_time interval) returns timestamptz */

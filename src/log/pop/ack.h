@@ -11,10 +11,16 @@
 namespace queen
 {
 
-/* Complete the leases in an array argument, and append their tokens to *completed. Returns the messages. Raises. */
-int64 ack_leases(FunctionCallInfo fcinfo, int argno, const char *what, LocalArray<core::LeaseToken> *completed);
+struct Acknowledged
+{
+	int64 messages;
+	LocalArray<core::LeaseToken> undrained; /* the leases that more messages may follow */
+};
 
-/* Each of the following writes a lease that is held, and must be the only one before lease_close. */
+/* Complete the leases in an array argument. */
+Acknowledged ack_leases(FunctionCallInfo fcinfo, int argno, const char *what);
+
+/* Each of the following writes a lease that is held. For a second write, the lease must be found again. */
 
 /* Complete the messages up to an offset; returns how many. */
 int64 lease_acknowledge(HeldLease *held, int64 up_to);

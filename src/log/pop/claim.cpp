@@ -7,8 +7,10 @@
 
 #include "log/catalog/partition_cache.h"
 #include "log/pop/bury.h"
+#include "log/pop/leases.h"
 #include "log/pop/window.h"
 #include "log/segments/segment_times.h"
+#include "log/segments/tail_cache.h"
 #include "message/failed_deliveries.h"
 #include "queue/consumers.h"
 #include "queue/event_counts.h"
@@ -38,7 +40,8 @@ struct Claim
 	bool first_of_call;
 	Cursor cursor;
 	bool is_new; /* the cursor has no row yet */
-	LogReader reader;
+	Snapshot snapshot;
+	LogReader &reader = tables->reader;
 	int64 passed;	  /* the last message before the head that is erased or for other groups, or -1 */
 	int64 head;		  /* -1: there are only such messages */
 	int32 deliveries; /* of the head, before this one */
@@ -85,21 +88,21 @@ look_at_start(Claim *claim, Snapshot snapshot)
 
 /* Read the cursor and decide from it alone whether the partition is available. */
 ClaimStep
-look_at_cursor(Claim *claim, Snapshot snapshot)
+look_at_cursor(Claim *claim)
 {
 	TimestampTz now;
 
 	claim->cursor = {};
 	claim->is_new = false;
-	switch (
-		era_seek(&claim->tables->cursors, {claim->candidate->partition_id, claim->request->group->group_id}, snapshot))
+	switch (era_seek(&claim->tables->cursors, {claim->candidate->partition_id, claim->request->group->group_id},
+					 claim->snapshot))
 	{
 		case EraSeek::running:
 			return give_up(claim, Verdict::locked);
 		case EraSeek::stale:
 			return ClaimStep::again;
 		case EraSeek::absent:
-			return look_at_start(claim, snapshot);
+			return look_at_start(claim, claim->snapshot);
 		case EraSeek::found:
 			break;
 	}
@@ -225,29 +228,28 @@ look_at_head(Claim *claim)
 	return give_up(claim, Verdict::none);
 }
 
-/* Find the head, or at least messages to skip. Leaves the reader open only if it returns ClaimStep::take. */
+/* Find the head, or at least messages to skip. */
 ClaimStep
 look_at_log(Claim *claim)
 {
 	const Candidate *candidate = claim->candidate;
-	ClaimStep look = ClaimStep::take;
 	ReadResult result;
 
 	claim->head = claim->passed = -1;
 	if (!candidate->likely &&
 		log_surely_empty_after(&claim->tables->segments, candidate->partition_id, claim->cursor.committed))
 		return give_up(claim, Verdict::empty);
-	log_reader_open(&claim->reader, &claim->tables->segments, candidate->partition_id, claim->cursor.committed + 1);
+	if (claim->tables->reader_open)
+		log_reader_restart(&claim->reader, candidate->partition_id, claim->cursor.committed + 1, claim->snapshot);
+	else
+		log_reader_open(&claim->reader, &claim->tables->segments, candidate->partition_id, claim->cursor.committed + 1);
+	claim->tables->reader_open = true;
 	result = find_head(claim);
 	if (result == ReadResult::segment)
-		look = look_at_head(claim);
-	else if (result != ReadResult::end)
-		look = give_up(claim, Verdict::behind_push);
-	else if (claim->passed < 0)
-		look = give_up(claim, Verdict::empty);
-	if (look != ClaimStep::take)
-		log_reader_close(&claim->reader);
-	return look;
+		return look_at_head(claim);
+	if (result != ReadResult::end)
+		return give_up(claim, Verdict::behind_push);
+	return claim->passed < 0 ? give_up(claim, Verdict::empty) : ClaimStep::take;
 }
 
 /* Look up the candidate's name if it has none. A deleted partition is empty. */
@@ -464,8 +466,11 @@ deliver(Claim *claim, int64 limit, const MessageOrigin *origin, const PopSink *s
 		corrupt = frames.trouble != nullptr;
 		segment_frames_close(&frames);
 		whole = last == claim->reader.end;
-		if (candidate->messages >= limit || corrupt)
+		if (whole && tail_follows(RelationGetRelid(claim->tables->segments.table), candidate->partition_id, last))
+			next = ReadResult::end;
+		if (candidate->messages >= limit || corrupt || next == ReadResult::end)
 			break;
+		log_reader_expect(&claim->reader, limit - candidate->messages);
 		next = log_reader_next(&claim->reader);
 		if (next != ReadResult::segment)
 			break;
@@ -552,6 +557,8 @@ take(Claim *claim, int64 budget, const PopSink *sink)
 			cursor->delivered_to = last;
 	}
 	store_cursor(claim);
+	if (cursor->leased)
+		lease_note_place(candidate->lease_number, &claim->tables->cursors);
 	candidate->verdict = Verdict::took;
 	note_delivery(claim, last);
 	consumer_note(request->queue->queue_id, request->group->group_id, candidate->messages);
@@ -567,7 +574,7 @@ take(Claim *claim, int64 budget, const PopSink *sink)
 		lease_arrays_put(sink->arrays, &origin);
 }
 
-/* Take the head that look_at_log found, and close its reader. */
+/* Take the head that look_at_log found. */
 ClaimStep
 claim_head(Claim *claim, int64 budget, const PopSink *sink)
 {
@@ -606,7 +613,6 @@ claim_head(Claim *claim, int64 budget, const PopSink *sink)
 	}
 	if (admitted)
 		admission_end(claim->request->admission, candidate->messages, candidate->messages > 0 ? candidate->until : 0);
-	log_reader_close(&claim->reader);
 	return look;
 }
 
@@ -619,13 +625,14 @@ with_cursor(Claim *claim, Proceed proceed)
 
 	for (int i = 0; i < tries; i++)
 	{
-		Snapshot snapshot = register_latest_snapshot();
-		ClaimStep look = look_at_cursor(claim, snapshot);
+		claim->snapshot = register_latest_snapshot();
+
+		ClaimStep look = look_at_cursor(claim);
 
 		if (look == ClaimStep::take)
 			look = proceed();
 		era_release_snapshot(&claim->tables->cursors);
-		UnregisterSnapshot(snapshot);
+		UnregisterSnapshot(claim->snapshot);
 		if (look != ClaimStep::again)
 			return;
 	}
@@ -639,6 +646,7 @@ claim_tables_open(ClaimTables *tables)
 {
 	tables->context = CurrentMemoryContext;
 	tables->damage = {};
+	tables->reader_open = false;
 	tables->positions_open = false;
 	tables->partitions_open = false;
 	segment_table_open(&tables->segments);
@@ -648,6 +656,8 @@ claim_tables_open(ClaimTables *tables)
 void
 claim_tables_close(ClaimTables *tables)
 {
+	if (tables->reader_open)
+		log_reader_close(&tables->reader);
 	if (tables->positions_open)
 		log_positions_close(&tables->positions);
 	if (tables->partitions_open)
@@ -678,7 +688,6 @@ claim_look(ClaimTables *tables, const ClaimRequest *request, Candidate *candidat
 			return give_up(&claim, Verdict::locked);
 		if (look_at_log(&claim) != ClaimStep::take)
 			return ClaimStep::give_up;
-		log_reader_close(&claim.reader);
 		if (look_at_bucket(&claim) == ClaimStep::take)
 			candidate->verdict = Verdict::took;
 		return ClaimStep::give_up;

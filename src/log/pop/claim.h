@@ -62,6 +62,8 @@ struct ClaimTables
 {
 	EraHandle cursors;
 	SegmentTable segments;
+	LogReader reader; /* opened for the first partition that may have messages */
+	bool reader_open;
 	LogPositions positions; /* opened for the first partition without a cursor */
 	bool positions_open;
 	PartitionTable partitions; /* opened for the first name that is looked up */

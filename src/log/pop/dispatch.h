@@ -19,7 +19,7 @@ struct ServeLimits
 	int64 messages;
 	int64 partitions;
 	const Name *partition;				/* the only one, or null */
-	LocalArray<core::LeaseToken> acked; /* by this call */
+	LocalArray<core::LeaseToken> acked; /* by this call, unless drained */
 };
 
 /*

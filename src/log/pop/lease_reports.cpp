@@ -64,39 +64,34 @@ apply(HeldLease *held, const LeaseReport *report, const Lessee *worker)
 } // namespace
 
 ReportAnswer
-lease_report(const LeaseReport *report, const Lessee *worker)
+lease_report(HeldLease *held, const LeaseReport *report, const Lessee *worker)
 {
 	ReportAnswer answer = {ReportStatus::lost};
-	HeldLease held;
-	LeaseState state = lease_try(&held, report->lease, DT_NOBEGIN);
+	LeaseState state = lease_try(held, report->lease, DT_NOBEGIN);
 
 	if (state == LeaseState::held)
 	{
-		const int64 last = report->offset >= 0 ? report->offset : held.cursor.batch_end;
+		const int64 last = report->offset >= 0 ? report->offset : held->cursor.batch_end;
 		const int64 up_to = report->end == DeliveryEnd::complete ? last : report->offset - 1;
 
-		if (last > held.cursor.batch_end)
+		if (last > held->cursor.batch_end)
 			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 							errmsg("the lease has no message at offset %lld", (long long) last)));
-		if (up_to > held.cursor.committed && up_to >= held.cursor.attempt_offset)
+		if (up_to > held->cursor.committed && up_to >= held->cursor.attempt_offset)
 		{
-			(void) lease_acknowledge(&held, up_to);
+			(void) lease_acknowledge(held, up_to);
 			answer = {ReportStatus::done};
 			state = LeaseState::completed;
-			if (held.cursor.leased)
-			{
-				lease_close(&held);
-				state = lease_try(&held, report->lease, DT_NOBEGIN);
-			}
+			if (held->cursor.leased)
+				state = lease_try(held, report->lease, DT_NOBEGIN);
 		}
 	}
 	if (state == LeaseState::held)
-		answer = apply(&held, report, worker);
+		answer = apply(held, report, worker);
 	else if (state == LeaseState::locked)
 		answer = {ReportStatus::locked};
 	if (answer.status > ReportStatus::held)
-		answer.queue_id = held.group.queue_id;
-	lease_close(&held);
+		answer.queue_id = held->group.queue_id;
 	return answer;
 }
 

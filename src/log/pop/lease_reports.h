@@ -4,6 +4,7 @@
 #ifndef QUEEN_LOG_POP_LEASE_REPORTS_H
 #define QUEEN_LOG_POP_LEASE_REPORTS_H
 
+#include "log/pop/leases.h"
 #include "message/worker_deliveries.h"
 
 namespace queen
@@ -19,8 +20,11 @@ struct LeaseReport
 	DeliveryPhase phase;
 };
 
-/* The messages before the offset are complete. Unless the lease is extended, those after it are given back. */
-ReportAnswer lease_report(const LeaseReport *report, const Lessee *worker);
+/*
+ * The messages before the offset are complete. Unless the lease is extended, those after it are given back. Call
+ * lease_close after the last report.
+ */
+ReportAnswer lease_report(HeldLease *held, const LeaseReport *report, const Lessee *worker);
 
 } // namespace queen
 

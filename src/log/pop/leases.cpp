@@ -7,9 +7,12 @@
 
 #include "hotlist/xact_notes.h"
 #include "log/pop/window.h"
+#include "log/segments/tail_cache.h"
 #include "server/calls/errors.h"
 #include "server/calls/uuids.h"
+#include "server/memory/local_cache.h"
 #include "server/settings.h"
+#include "server/tables/era_batch.h"
 #include "server/transactions/timed_wait.h"
 
 namespace queen
@@ -55,7 +58,62 @@ await_holder(HeldLease *held, TimestampTz until)
 	return left > 0;
 }
 
+/* By place_key. Only hints: the row may have been changed or moved since, or its place reused. */
+constinit LocalCache<ItemPointerData, 16384, bool> places = {};
+
+/* On a node, the last byte of a lease's number is not random. */
+uint64
+place_key(uint64 number)
+{
+	return number >> 8;
+}
+
+/* Lock the lease's cursor where this session has stored it, if it is still there and free. */
+bool
+lock_at_place(HeldLease *held, const core::Uuid &lease)
+{
+	const ItemPointerData *place = places.find(place_key(held->number), true);
+	int64 keys[2];
+
+	if (place == nullptr || !fetch_row_at(held->cursors.state, *place, held->snapshot, held->placed))
+		return false;
+	cursor_read_slot(held->placed, keys, &held->cursor);
+	held->row = held->placed;
+	if (held->cursor.leased && held->cursor.lease == lease &&
+		era_lock_found(&held->cursors, *place, held->snapshot, held->placed))
+		return true;
+	ExecClearTuple(held->placed);
+	return false;
+}
+
+/* Release the row that was found last, and take the latest snapshot. */
+void
+start_over(HeldLease *held)
+{
+	if (held->is_open)
+	{
+		ExecClearTuple(held->placed);
+		era_release_snapshot(&held->cursors);
+		UnregisterSnapshot(held->snapshot);
+	}
+	else
+	{
+		era_open(&held->cursors, &cursor_table);
+		held->placed = table_slot_create(held->cursors.state, nullptr);
+		held->group.group_id = -1;
+		held->is_open = true;
+	}
+	held->snapshot = register_latest_snapshot();
+	CHECK_FOR_INTERRUPTS();
+}
+
 } // namespace
+
+void
+lease_note_place(uint64 number, const EraHandle *cursors)
+{
+	places.enter(place_key(number), true) = cursors->writer.slot->tts_tid;
+}
 
 /* No index leads with the group, and a sequential scan is far cheaper than a seek for each partition. */
 void
@@ -115,10 +173,13 @@ lease_unpack(const pg_uuid_t *lease)
 	return token;
 }
 
-/* Find the lease's cursor and call lock(), whose result is as that of era_lock. Starts over if the row has changed. */
+/*
+ * Find the lease's cursor and call lock(), whose result is as that of era_lock. Starts over if the row has changed. With
+ * may_lock, a row that is free may be locked without that call.
+ */
 template <typename Lock>
 static LeaseState
-find_lease(HeldLease *held, const pg_uuid_t *lease, const pg_uuid_t *tenant, Lock lock)
+find_lease(HeldLease *held, const pg_uuid_t *lease, const pg_uuid_t *tenant, bool may_lock, Lock lock)
 {
 	const core::Uuid uuid = uuid_from_datum(UUIDPGetDatum(lease));
 	const core::LeaseToken token = lease_unpack(lease);
@@ -126,22 +187,21 @@ find_lease(HeldLease *held, const pg_uuid_t *lease, const pg_uuid_t *tenant, Loc
 
 	held->partition_id = (int64) token.partition_id;
 	held->number = token.nonce;
-	held->snapshot = nullptr;
 	held->lost = nullptr;
-	era_open(&held->cursors, &cursor_table);
-	if (!group_find_by_id((int64) token.group_id, &held->group) ||
+	start_over(held);
+	if ((held->group.group_id != (int64) token.group_id && !group_find_by_id((int64) token.group_id, &held->group)) ||
 		memcmp(&held->group.tenant, tenant != nullptr ? tenant : setting_tenant(), sizeof(pg_uuid_t)) != 0)
 		return LeaseState::lost;
+	if (may_lock && lock_at_place(held, uuid))
+		return LeaseState::held;
 
 	for (int tries = 0;; tries++)
 	{
-		EraSeek found;
+		const EraSeek found = era_seek(&held->cursors, {held->partition_id, held->group.group_id}, held->snapshot);
 
-		CHECK_FOR_INTERRUPTS();
-		held->snapshot = register_latest_snapshot();
-		found = era_seek(&held->cursors, {held->partition_id, held->group.group_id}, held->snapshot);
 		if (found == EraSeek::found)
 		{
+			held->row = held->cursors.scan.slot;
 			cursor_read(&held->cursors, cursor);
 			if (!cursor->leased || !(cursor->lease == uuid))
 			{
@@ -165,8 +225,7 @@ find_lease(HeldLease *held, const pg_uuid_t *lease, const pg_uuid_t *tenant, Loc
 		else if (found != EraSeek::stale || tries > 10)
 			return LeaseState::lost;
 		/* the row was changed or created since the snapshot: try again */
-		era_release_snapshot(&held->cursors);
-		UnregisterSnapshot(held->snapshot);
+		start_over(held);
 	}
 }
 
@@ -174,7 +233,7 @@ LeaseState
 lease_open(HeldLease *held, const pg_uuid_t *lease)
 {
 	/* the row's holder may be extending or completing the lease, or taking it over */
-	const LeaseState state = find_lease(held, lease, nullptr, [&] {
+	const LeaseState state = find_lease(held, lease, nullptr, true, [&] {
 		EraLock result = era_lock(&held->cursors, false);
 		const int left = result == EraLock::locked ? time_left(held, DT_NOEND) : 0;
 
@@ -193,7 +252,7 @@ lease_open(HeldLease *held, const pg_uuid_t *lease)
 LeaseState
 lease_try(HeldLease *held, const pg_uuid_t *lease, TimestampTz until, const pg_uuid_t *tenant)
 {
-	return find_lease(held, lease, tenant, [&] {
+	return find_lease(held, lease, tenant, true, [&] {
 		EraLock result = era_lock(&held->cursors, false);
 
 		while (result == EraLock::locked && await_holder(held, until))
@@ -208,8 +267,8 @@ lease_await(const pg_uuid_t *lease, TimestampTz until, TimestampTz *at_risk)
 	bool is_locked = false;
 	HeldLease held;
 
-	(void) find_lease(&held, lease, nullptr, [&] {
-		TupleTableSlot *row = held.cursors.scan.slot;
+	(void) find_lease(&held, lease, nullptr, false, [&] {
+		TupleTableSlot *row = held.row;
 
 		if (time_left(&held, DT_NOEND) == 0 || row_is_own(row))
 			return EraLock::ok;
@@ -265,9 +324,19 @@ lease_tell(const HeldLease *held, LeaseNews news)
 	}
 }
 
+bool
+lease_has_drained(const HeldLease *held)
+{
+	return tail_follows(own_install_id(), held->partition_id, held->cursor.committed);
+}
+
 void
 lease_close(HeldLease *held)
 {
+	if (!held->is_open)
+		return;
+	held->is_open = false;
+	ExecDropSingleTupleTableSlot(held->placed);
 	era_close(&held->cursors);
 	UnregisterSnapshot(held->snapshot);
 }

@@ -18,10 +18,19 @@ void read_group_leases(LeaseSearch *search);
 /* admission_open for a consumer group. */
 void group_admission_open(Admission *admission, const QueueRow *queue, int64 group_id);
 
-/* A lease whose cursor this transaction has locked. */
+/* A claim has just stored a lease with this handle. If the same session ends it, it need not search for the cursor. */
+void lease_note_place(uint64 number, const EraHandle *cursors);
+
+/*
+ * A lease whose cursor this transaction has locked. Before lease_close, the struct may be used for one lease after
+ * another, which then share the open table and the group's row.
+ */
 struct HeldLease
 {
+	bool is_open = false;
 	EraHandle cursors;
+	TupleTableSlot *placed; /* for a row that is fetched by its place */
+	TupleTableSlot *row;	/* the cursor as it was found */
 	Cursor cursor;
 	GroupRow group;
 	int64 partition_id;
@@ -68,6 +77,9 @@ enum class LeaseNews
 	shortened,	  /* it continues, but ends before the time that the ring knows */
 };
 void lease_tell(const HeldLease *held, LeaseNews news);
+
+/* Of a lease that has ended: is it known that no message follows the cursor? */
+bool lease_has_drained(const HeldLease *held);
 
 void lease_close(HeldLease *held);
 

@@ -133,13 +133,16 @@ begin(FunctionCallInfo fcinfo, const char *function, Pop *pop)
 void
 run(FunctionCallInfo fcinfo, Pop *pop)
 {
+	Acknowledged done = {};
+
 	if (has_argument(fcinfo, 8))
 		check_before_wait(fcinfo, 7, [&] {
 			lock_extension();
-			(void) ack_leases(fcinfo, 8, "ack", &pop->limits.acked);
+			done = ack_leases(fcinfo, 8, "ack");
 		});
+	pop->limits.acked = done.undrained;
 	/* sleeping would keep the acknowledgements uncommitted, and their partitions locked */
-	if (pop->wait > 0 && pop->limits.acked.count == 0)
+	if (pop->wait > 0 && done.messages == 0)
 	{
 		const WaitCalls calls = {look, pop, false, pop->consumer.queue, true, ring_news};
 

@@ -142,6 +142,31 @@ log_reader_open(LogReader *reader, SegmentTable *segments, int64 partition_id, i
 	new_snapshot(reader);
 }
 
+void
+log_reader_restart(LogReader *reader, int64 partition_id, int64 from, Snapshot snapshot)
+{
+	UnregisterSnapshot(reader->snapshot);
+	reader->snapshot = RegisterSnapshot(snapshot);
+	if (reader->scan_open)
+		index_scan_set_snapshot(&reader->scan, reader->snapshot);
+	reader->partition_id = partition_id;
+	reader->want = from;
+	reader->scanning_forward = reader->after_segment = reader->found = reader->ended = false;
+}
+
+void
+log_reader_expect(LogReader *reader, int64 messages)
+{
+	/* a scan of a range collects all matches on a page of the index, which can cost as much as this many descents */
+	constexpr int64 min_segments = 8;
+
+	Assert(reader->after_segment);
+	if (reader->scanning_forward || messages / min_segments <= reader->end - reader->base)
+		return;
+	start_scan(reader, key_from, reader->want);
+	reader->scanning_forward = true;
+}
+
 ReadResult
 log_reader_next(LogReader *reader)
 {

@@ -59,6 +59,12 @@ struct LogReader
 /* Read from an offset on. */
 void log_reader_open(LogReader *reader, SegmentTable *segments, int64 partition_id, int64 from);
 
+/* Like log_reader_close and log_reader_open, but keeps the scan. The reader registers this snapshot, a latest one. */
+void log_reader_restart(LogReader *reader, int64 partition_id, int64 from, Snapshot snapshot);
+
+/* The caller is done with the current segment, and wants so many more messages. Only the cost depends on this. */
+void log_reader_expect(LogReader *reader, int64 messages);
+
 /* Move to the segment that contains the next offset, or the first one after it. */
 ReadResult log_reader_next(LogReader *reader);
 

@@ -329,6 +329,15 @@ tail_find(Oid install_id, int64 partition_id, Tail *tail)
 	return found.base != no_tail;
 }
 
+bool
+tail_follows(Oid install_id, int64 partition_id, int64 offset)
+{
+	int64 base = no_tail;
+
+	with_entry(install_id, partition_id, false, [&](const Entry &entry) { base = entry.tail.base; });
+	return base != no_tail && base - 1 == offset;
+}
+
 void
 tail_put(Oid install_id, int64 partition_id, const Tail *tail)
 {

@@ -44,6 +44,12 @@ bool tail_find(Oid install_id, int64 partition_id, Tail *tail);
 void tail_put(Oid install_id, int64 partition_id, const Tail *tail);
 void tail_forget(Oid install_id, int64 partition_id);
 
+/*
+ * Is the tail cached, and this the last offset before it? Needs no tail lock: an append that has yet to advance the tail
+ * has yet to tell the hot-list, too, like one that begins after this call.
+ */
+bool tail_follows(Oid install_id, int64 partition_id, int64 offset);
+
 /* Set the tail, which may be no_tail, of a partition that this transaction creates. No other can append to it. */
 void tail_put_new(Oid install_id, int64 partition_id, Tail tail);
 
