@@ -5,6 +5,8 @@
  */
 #include "log/pop/dispatch.h"
 
+#include <algorithm>
+
 #include "hotlist/sweep.h"
 #include "log/pop/candidates.h"
 #include "log/pop/recent_pushes.h"
@@ -238,7 +240,56 @@ serve_acked(Serving *serving)
 	}
 }
 
-/* Try the ring's ready candidates. Those that get no verdict are added to left. */
+/* Try a candidate of the ring. One that gets no verdict is added to left. */
+void
+serve_note(Serving *serving, NoteNumber note, NoteNumber *left, uint32 *left_count)
+{
+	Candidate candidate = {};
+
+	candidate.partition_id = xact_notes_partition(note);
+	candidate.likely = true;
+	if (!serving->done)
+		try_candidate(serving, &candidate);
+	if (candidate.verdict != Verdict::none)
+		settle(serving, note, &candidate);
+	else if (*left_count < hotlist_max_taken)
+		/* keep it until the call ends, or we would take it again at once */
+		left[(*left_count)++] = note;
+	else
+	{
+		/* too many heads await redelivery; the next pop starts with the ones we kept */
+		xact_notes_settle(note, {.reached = true});
+		serving->done = true;
+	}
+}
+
+/*
+ * Check out as many candidates as the call is likely to need, judging by the leases so far, and try them in the order of
+ * their ids. Successive claims then use neighbouring pages, which saves many cache misses.
+ */
+void
+serve_sorted(Serving *serving, const ServedRing *served, NoteNumber *left, uint32 *left_count)
+{
+	const int64 delivered = serving->limits->messages - serving->budget;
+	const auto wanted = (uint32) Min(serving->limits->partitions - serving->partitions,
+									 serving->budget * serving->partitions / delivered);
+	NoteNumber notes[max_pop_partitions];
+	uint32 count = 0;
+	uint32 tried = 0;
+
+	Assert(wanted <= lengthof(notes));
+	for (uint32 got = 1; got > 0 && count < wanted; count += got)
+		got = xact_notes_take(served, Min(wanted - count, hotlist_max_taken), (uint64) serving->budget, notes + count);
+	std::ranges::sort(notes, notes + count, {}, xact_notes_partition);
+	while (tried < count && !serving->done)
+		serve_note(serving, notes[tried++], left, left_count);
+	/* the rest keep their turns, at the front of the ring */
+	std::sort(notes + tried, notes + count);
+	while (count > tried)
+		xact_notes_settle(notes[--count], {});
+}
+
+/* Try the ring's ready candidates. The first ones go by their turns, so that no partition starves for its id. */
 void
 serve_ready(Serving *serving, const ServedRing *served, NoteNumber *left, uint32 *left_count)
 {
@@ -250,28 +301,9 @@ serve_ready(Serving *serving, const ServedRing *served, NoteNumber *left, uint32
 	{
 		Assert(count <= most);
 		for (uint32 i = 0; i < count; i++)
-		{
-			Candidate candidate = {};
-
-			candidate.partition_id = xact_notes_partition(notes[i]);
-			candidate.likely = true;
-			if (!serving->done)
-				try_candidate(serving, &candidate);
-			if (candidate.verdict != Verdict::none)
-				settle(serving, notes[i], &candidate);
-			else if (*left_count < hotlist_max_taken)
-				/* keep it until the call ends, or we would take it again at once */
-				left[(*left_count)++] = notes[i];
-			else
-			{
-				hot::Outcome tried;
-
-				/* too many heads await redelivery; the next pop starts with the ones we kept */
-				tried.reached = true;
-				xact_notes_settle(notes[i], tried);
-				serving->done = true;
-			}
-		}
+			serve_note(serving, notes[i], left, left_count);
+		if (!serving->done && serving->partitions >= hotlist_max_taken)
+			serve_sorted(serving, served, left, left_count);
 	}
 }
 

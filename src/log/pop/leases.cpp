@@ -10,7 +10,6 @@
 #include "log/segments/tail_cache.h"
 #include "server/calls/errors.h"
 #include "server/calls/uuids.h"
-#include "server/memory/local_cache.h"
 #include "server/settings.h"
 #include "server/tables/era_batch.h"
 #include "server/transactions/timed_wait.h"
@@ -58,29 +57,36 @@ await_holder(HeldLease *held, TimestampTz until)
 	return left > 0;
 }
 
-/* By place_key. Only hints: the row may have been changed or moved since, or its place reused. */
-constinit LocalCache<ItemPointerData, 16384, bool> places = {};
-
-/* On a node, the last byte of a lease's number is not random. */
-uint64
-place_key(uint64 number)
+/* Only a hint: the row may have been changed or moved since, or its place reused. */
+struct LeasePlace
 {
-	return number >> 8;
+	uint16 tag; /* of the lease's number */
+	ItemPointerData tid;
+};
+
+constinit LeasePlace places[16384] = {};
+
+/* The partitions of a call come in order, so their entries are in order, too. */
+LeasePlace *
+place_of(int64 partition_id, int64 group_id)
+{
+	return &places[((uint64) partition_id + murmurhash32((uint32) group_id)) % lengthof(places)];
 }
 
 /* Lock the lease's cursor where this session has stored it, if it is still there and free. */
 bool
 lock_at_place(HeldLease *held, const core::Uuid &lease)
 {
-	const ItemPointerData *place = places.find(place_key(held->number), true);
+	const LeasePlace place = *place_of(held->partition_id, held->group.group_id);
 	int64 keys[2];
 
-	if (place == nullptr || !fetch_row_at(held->cursors.state, *place, held->snapshot, held->placed))
+	if (place.tag != (uint16) held->number ||
+		!fetch_row_at(held->cursors.state, place.tid, held->snapshot, held->placed))
 		return false;
 	cursor_read_slot(held->placed, keys, &held->cursor);
 	held->row = held->placed;
 	if (held->cursor.leased && held->cursor.lease == lease &&
-		era_lock_found(&held->cursors, *place, held->snapshot, held->placed))
+		era_lock_found(&held->cursors, place.tid, held->snapshot, held->placed))
 		return true;
 	ExecClearTuple(held->placed);
 	return false;
@@ -112,7 +118,7 @@ start_over(HeldLease *held)
 void
 lease_note_place(uint64 number, const EraHandle *cursors)
 {
-	places.enter(place_key(number), true) = cursors->writer.slot->tts_tid;
+	*place_of(cursors->keys[0], cursors->keys[1]) = {(uint16) number, cursors->writer.slot->tts_tid};
 }
 
 /* No index leads with the group, and a sequential scan is far cheaper than a seek for each partition. */

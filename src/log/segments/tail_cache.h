@@ -3,7 +3,7 @@
  * the partition's row and for its newest segment.
  *
  * queen.partition_cache_size fixes the size, so entries may be evicted; without preload there are none. A cached tail
- * is read, advanced and forgotten under its tail lock, and a missing one is added by the partition's owner. That
+ * is used, advanced and forgotten under its tail lock, and a missing one is added by the partition's owner. That
  * ensures that it is never below the newest segment or log_start. A name counts only while its tail is cached, which
  * proves that the partition has not been deleted. Unless noted, nothing here raises, allocates or waits.
  */
