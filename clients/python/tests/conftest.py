@@ -1,5 +1,6 @@
 """The tests need a server with queen, which tools/with_server.sh provides."""
 
+import threading
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 
@@ -8,6 +9,7 @@ import pytest
 from support import PATIENCE, Queue
 
 import pg_queen
+from pg_queen._worker.connection import Connection
 
 
 def unique(prefix):
@@ -86,6 +88,14 @@ def start(jobs, role):
 
 
 @pytest.fixture
+def go_on(start):
+    """It is set at the latest before the workers stop."""
+    event = threading.Event()
+    yield event
+    event.set()
+
+
+@pytest.fixture
 def drain(jobs):
     """Runs a worker until nothing is ready."""
     return lambda *args, **kwargs: pg_queen.Worker(jobs, *args, burst=True, **kwargs).run()
@@ -96,3 +106,16 @@ def quick_heartbeats(q, monkeypatch):
     """They come often, although no lease runs out."""
     q.create(visibility_timeout="1 hour")
     monkeypatch.setattr("pg_queen._worker.leases.Lease.heartbeat_interval", 0.02)
+
+
+@pytest.fixture
+def statements(monkeypatch):
+    """Those that workers have sent, each with its parameters in one string."""
+    sent, send = [], Connection.send
+
+    def note(conn, sql, params=(), sleep=0):
+        sent.append(" ".join([sql, *params]))
+        send(conn, sql, params, sleep)
+
+    monkeypatch.setattr(Connection, "send", note)
+    return sent

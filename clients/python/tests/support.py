@@ -20,6 +20,14 @@ def until(condition):
     return value
 
 
+def cut_off(db, conninfo):
+    name = conninfo.removeprefix("user=")
+    db.execute(f"ALTER ROLE {name} NOLOGIN")
+    query = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = %s"
+    until(lambda: not db.execute(query, [name]).rowcount)
+    return lambda: db.execute(f"ALTER ROLE {name} LOGIN")
+
+
 def need(module):
     try:
         return importlib.import_module(module)

@@ -7,7 +7,6 @@ import logging
 import os
 import socket
 import stat
-import threading
 from contextlib import closing
 
 import psycopg
@@ -17,14 +16,6 @@ from support import PATIENCE, Reports, until
 import pg_queen
 from pg_queen._drivers import open_connection
 from pg_queen._worker.connection import Connection
-
-
-@pytest.fixture
-def go_on(start):
-    """It is set at the latest before the workers stop."""
-    event = threading.Event()
-    yield event
-    event.set()
 
 
 @pytest.fixture

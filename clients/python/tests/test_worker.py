@@ -11,7 +11,7 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from support import PATIENCE, Reports, until
+from support import PATIENCE, Reports, cut_off, until
 
 import pg_queen
 from pg_queen import _cli
@@ -21,14 +21,6 @@ from pg_queen._worker.leases import Lease
 def sessions(db, name):
     query = "SELECT pid, query FROM pg_stat_activity WHERE application_name = %s"
     return db.execute(query, [name]).fetchall()
-
-
-def cut_off(db, conninfo):
-    name = conninfo.removeprefix("user=")
-    db.execute(f"ALTER ROLE {name} NOLOGIN")
-    query = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = %s"
-    until(lambda: not db.execute(query, [name]).rowcount)
-    return lambda: db.execute(f"ALTER ROLE {name} LOGIN")
 
 
 def test_an_idle_worker_sleeps_on_two_connections_and_wakes_for_a_job(db, q, jobs, start):
@@ -320,6 +312,7 @@ def test_the_command_says_what_is_wrong_and_keeps_passwords_to_itself(command, t
     cases = [
         (["shop:missing"], 2, "no pg_queen.App named 'missing'"),
         (["shop.py"], 2, "expected a module"),
+        (["shop", "--prefetch", "10001"], 2, "prefetch must be"),
         (["shop", "-d", "postgres"], 1, 'database "postgres" does not have the extension'),
         (["shop", "-d", f"host={tmp_path} password=secret"], 3, "cannot connect"),
         (["shop", "-d", "postgresql://me:secret%zz@/db"], 3, "is invalid"),

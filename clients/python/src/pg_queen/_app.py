@@ -34,6 +34,7 @@ OfMessages = TypeVar("OfMessages", bound=Callable[[list[Message[Any]]], object])
 M = TypeVar("M", bound=Middleware)
 
 LARGEST_BATCH = 10000
+_MOST_PARTITIONS = 1000
 
 # The header by which a worker tells the cron rules of its own app from those that others have put on its queues.
 OWN_RULE = {"declared_by": "pg_queen.App"}
@@ -52,6 +53,7 @@ class Handler:
     timeout: float | None = None
     concurrency: int | None = None
     start: str = "earliest"
+    max_partitions: int = 1
     middleware: Sequence[Middleware] = field(default_factory=list)
     own_codec: CodecOption = field(default=DEFAULT, repr=False)
 
@@ -62,6 +64,10 @@ class Handler:
     @cached_property
     def is_async(self) -> bool:
         return inspect.iscoroutinefunction(self.function) or inspect.iscoroutinefunction(type(self.function).__call__)
+
+    @cached_property
+    def leases_per_task(self) -> int:
+        return (self.batch_size or 1) if self.group is None else min(self.max_partitions, self.batch_size or 1)
 
     @cached_property
     def shares_takes(self) -> bool:
@@ -149,14 +155,21 @@ class App:
         *,
         group: str = "default",
         batch_size: int = 100,
+        max_partitions: int = 1,
         start: Start = "earliest",
         options: Options | None = None,
         decode: Decode | None = None,
         timeout: Duration | None = None,
         concurrency: int | None = None,
     ) -> Callable[[OfMessages], OfMessages]:
-        """Like consume, for a function that gets a list of consecutive messages of one partition."""
-        return self._decorator(queue, to_name(group), batch_size, options, decode, timeout, concurrency, start)
+        """Like consume, for a function that gets a list of up to batch_size messages.
+
+        They come from up to max_partitions partitions. Those of each partition are consecutive and in order.
+        """
+        if not isinstance(max_partitions, int) or not 1 <= max_partitions <= _MOST_PARTITIONS:
+            raise ValueError(f"max_partitions must be an integer between 1 and {_MOST_PARTITIONS}")
+        settings = (options, decode, timeout, concurrency, start, max_partitions)
+        return self._decorator(queue, to_name(group), batch_size, *settings)
 
     def middleware(self, function: M) -> M:
         """Wraps every call of a handler in the context manager that the function returns for its deliveries."""
@@ -175,6 +188,7 @@ class App:
         timeout: Duration | None,
         concurrency: int | None,
         start: Start = "earliest",
+        max_partitions: int = 1,
     ) -> Callable[[F], F]:
         if not isinstance(queue, str):
             raise TypeError('a handler needs the name of its queue, as in @app.work("mail")')
@@ -196,7 +210,7 @@ class App:
                     raise ValueError(f"queue {queue!r} already has the handler {other.function!r}")
             if self._running_workers:
                 warn(f"the worker that is already running will not serve queue {queue!r}: add handlers first")
-            settings = (options, decode, limit, concurrency, since)
+            settings = (options, decode, limit, concurrency, since, max_partitions)
             self._handlers.append(Handler(function, queue, group, batch_size, *settings, self._middleware, self._codec))
             return function
 

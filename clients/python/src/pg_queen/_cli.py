@@ -35,6 +35,7 @@ def _parser() -> argparse.ArgumentParser:
     add("-d", "--dbname", metavar="CONNINFO", help="a connection string, URL or database name, instead of the app's")
     add("-q", "--queue", action="append", help="work only on this queue; can be repeated")
     add("-c", "--concurrency", metavar="N", type=int, default=10, help="handler calls in progress at once (10)")
+    add("--prefetch", metavar="N", type=int, default=0, help="messages to take ahead of free handlers (0)")
     add("--stop-timeout", metavar="SECONDS", type=float, default=25, help="time to finish after SIGTERM (25)")
     add("--burst", action="store_true", help="stop when nothing is ready or in progress")
     add("--cluster", action="store_true", help="connect to a proxy, and work on all of its nodes")
@@ -84,6 +85,7 @@ def run(argv: Sequence[str]) -> int:
             conninfo,
             queues=args.queue,
             concurrency=args.concurrency,
+            prefetch=args.prefetch,
             stop_timeout=args.stop_timeout,
             burst=args.burst,
             cluster=args.cluster,

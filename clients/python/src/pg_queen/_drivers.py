@@ -217,6 +217,12 @@ def awaitable(build: Callable[P, Call[T]]) -> Callable[Concatenate[Connection, P
     return function
 
 
+def is_unprepared(error: psycopg.Error) -> bool:
+    """Has a statement failed before it ran, because the session's prepared statements are not what they were?"""
+    is_outdated = error.sqlstate == "0A000" and error.diag.source_function == "RevalidateCachedQuery"
+    return is_outdated or error.sqlstate in ("26000", "42P05")
+
+
 def process_name(program: str) -> str:
     """Lets the person on call find the process behind a session. PostgreSQL keeps 63 bytes of the name."""
     return f"{program} {socket.gethostname()[:40]}:{os.getpid()}"

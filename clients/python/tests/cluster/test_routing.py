@@ -41,6 +41,19 @@ def test_a_batch_is_split_and_keeps_its_order(rig, cluster, name):
     assert found == [list(map(str, ids[node::2])) for node in (0, 1)]
 
 
+def test_a_call_outlasts_the_loss_of_its_prepared_statement(rig, cluster, name, monkeypatch):
+    def reuse_after_reset(node, kind):
+        if conn := reuse(node, kind):
+            conn.pgconn.exec_(b"DEALLOCATE ALL")
+        return conn
+
+    reuse = Node.reuse
+    monkeypatch.setattr(Node, "reuse", reuse_after_reset)
+    for n in range(10):
+        pg_queen.enqueue(cluster, name, n, key="k")
+    assert sorted(rig.jobs(name)) == [[], list(range(10))]
+
+
 def test_only_plain_jobs_are_spread(rig, cluster, name):
     queue = rig.name_on(1, name)
     for n in range(10):

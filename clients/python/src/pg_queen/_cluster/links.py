@@ -17,7 +17,7 @@ import psycopg
 
 from .._app import Conninfo
 from .._calls import Call
-from .._drivers import Connection, execute, execute_async, parameters
+from .._drivers import Connection, execute, execute_async, is_unprepared, parameters
 from .._retries import backoff
 from .._threads import start_thread
 from ..errors import CannotConnect, Error, OutcomeUnknown
@@ -38,6 +38,16 @@ _RENEWAL_INTERVAL = 2.0
 
 # Otherwise each node would keep as many connections as were ever in use there at once.
 _LONGEST_IDLE = 60.0
+
+
+def _commit(conn: psycopg.Connection[Any], call: Call[T]) -> T:
+    try:
+        return execute(conn, call)
+    except psycopg.Error as error:
+        if not is_unprepared(error):
+            raise
+    conn.prepare_threshold = None
+    return execute(conn, call)
 
 
 class Link:
@@ -85,7 +95,7 @@ class Link:
         conn = self.reuse(psycopg.Connection) or self._open()
         with self.using(conn, psycopg.Connection, self._timeout):
             try:
-                result = execute(conn, call)
+                result = _commit(conn, call)
             except psycopg.OperationalError as error:
                 if error.sqlstate == "08001":  # a proxy says so of a node
                     raise CannotConnect(error.diag.message_primary) from error

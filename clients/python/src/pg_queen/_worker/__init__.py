@@ -5,6 +5,7 @@ loop, inbox                    what to take and when to stop; how other threads 
 server, sources, waiter        the calls to one server, its queues, and its waiting connection
 leases                         what is held there, and still to be reported
 slots, task, runner, handling  what may run and for how long; where it runs; the call of a handler
+prefetched                     what was taken ahead of free slots, and which of it comes next
 declaration, cluster           what is set up at the start; following the map of a cluster
 protocol, connection, health   shared with the Celery transport; `channel` is the loop's use of a connection
 """

@@ -5,20 +5,21 @@ It needs no thread, and looks up how to wait only when it does, so it also works
 
 from __future__ import annotations
 
+import hashlib
 import math
 import os
 import select
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from time import monotonic
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 from weakref import WeakSet
 
 import psycopg
 from psycopg.pq import ExecStatus
 from psycopg.pq.abc import PGresult
 
-from .._drivers import open_connection, process_name
+from .._drivers import is_unprepared, open_connection, process_name
 
 DEADLINE = 30.0
 _LATE = 10.0
@@ -26,7 +27,7 @@ _LATE = 10.0
 # A pooler makes up the process id that it announces; behind one, the isolation level would reach other clients. The
 # encoding and the name are settings that it keeps for each client.
 _SET_UP = (
-    "SELECT set_config('client_encoding', 'UTF8', false), CASE WHEN pg_backend_pid() = $1::bigint"
+    "SELECT pg_backend_pid(), set_config('client_encoding', 'UTF8', false), CASE WHEN pg_backend_pid() = $1::bigint"
     " THEN set_config('default_transaction_isolation', 'read committed', false) END,"
     " CASE WHEN current_setting('application_name') = '' THEN set_config('application_name', $2, false) END"
 )
@@ -39,9 +40,20 @@ class NoAnswer(psycopg.OperationalError):
     """A statement has passed its deadline, and may still commit."""
 
 
+class _Statement(NamedTuple):
+    sql: bytes
+    values: list[bytes | None]
+
+
+def _name_of(sql: bytes) -> bytes:
+    """If a proxy mixes up sessions, a name must not lead to another client's statement."""
+    return b"queen_" + hashlib.sha256(sql).hexdigest()[:32].encode()
+
+
 class Connection:
     """Connects on demand, and again after an error that calls for it. For one thread at a time.
 
+    A statement with parameters is prepared at its second use, except behind a pooler.
     Raises CannotConnect and psycopg's errors.
     """
 
@@ -50,9 +62,12 @@ class Connection:
         self._conn: psycopg.Connection[Any] | None = None
         self._result: PGresult | None = None
         self.backend_pid = 0
+        self.is_direct = self._may_prepare = False
+        self._names: dict[bytes, bytes | None] = {}  # None after the first use
         # Of the statement in progress.
         self.overdue_at = math.inf
         self.is_sending = False
+        self._statement: _Statement | None = None  # only if it goes by name
         close_after_fork(self)
 
     @property
@@ -86,7 +101,8 @@ class Connection:
                 break
         try:
             self.backend_pid = conn.info.backend_pid
-            self.run(_SET_UP, [str(self.backend_pid), process_name("pg-queen")])
+            pid = self.run(_SET_UP, [str(self.backend_pid), process_name("pg-queen")])
+            self.is_direct = self._may_prepare = pid == str(self.backend_pid)
         except BaseException:
             self.close()
             raise
@@ -95,6 +111,8 @@ class Connection:
     def close(self) -> None:
         conn, self._conn, self._result = self._conn, None, None
         self.overdue_at, self.is_sending = math.inf, False
+        self.is_direct = self._may_prepare = False
+        self._names, self._statement = {}, None
         if conn is not None:
             conn.close()
 
@@ -105,15 +123,26 @@ class Connection:
 
     def send(self, sql: str, params: Sequence[str | None] = (), sleep: float = 0) -> None:
         """Blocks only to connect. Parameters are written $1, $2 and so on."""
-        pgconn = self.open().pgconn
-        values = [None if param is None else param.encode() for param in params]
+        self.open()
+        self._send(_Statement(sql.encode(), [None if param is None else param.encode() for param in params]))
+        self.overdue_at = monotonic() + sleep + DEADLINE
+
+    def _send(self, statement: _Statement) -> None:
+        pgconn, (sql, values) = self.open().pgconn, statement
+        self._statement = statement if sql in self._names else None
         try:
-            pgconn.send_query_params(sql.encode(), values)
+            if name := self._names.get(sql):
+                pgconn.send_query_prepared(name, values)
+            elif self._statement:
+                pgconn.send_prepare(_name_of(sql), sql)
+            else:
+                pgconn.send_query_params(sql, values)
+                if self._may_prepare and values:
+                    self._names[sql] = None
             self.is_sending = bool(pgconn.flush())
         except BaseException:
             self.close()
             raise
-        self.overdue_at = monotonic() + sleep + DEADLINE
 
     def receive(self) -> str:
         try:
@@ -132,17 +161,33 @@ class Connection:
         """
         try:
             result = self._read()
+            if result is None or self._send_again(result):
+                return None
         except BaseException:
             self.close()
             raise
-        if result is None:
-            return None
+        self.overdue_at, self._statement = math.inf, None
         if result.status != ExecStatus.FATAL_ERROR:
             return (result.ntuples and result.get_value(0, 0) or b"").decode(errors="replace")
         error = psycopg.errors.error_from_result(result)
         if self.fileno() < 0 or error.sqlstate is None or error.sqlstate.startswith(_WRONG_SERVER):
             self.close()
         raise error
+
+    def _send_again(self, result: PGresult) -> bool:
+        """Returns true if the statement had yet to run: it has only been prepared, or its name was refused."""
+        if not (statement := self._statement):
+            return False
+        if result.status != ExecStatus.FATAL_ERROR:
+            if self._names[statement.sql]:
+                return False
+            self._names[statement.sql] = _name_of(statement.sql)
+        elif is_unprepared(psycopg.errors.error_from_result(result)):
+            self._names, self._may_prepare = {}, False
+        else:
+            return False
+        self._send(statement)
+        return True
 
     def _read(self) -> PGresult | None:
         assert self._conn
@@ -159,7 +204,7 @@ class Connection:
         while not pgconn.is_busy():
             result = pgconn.get_result()
             if result is None:
-                result, self._result, self.overdue_at = self._result, None, math.inf
+                result, self._result = self._result, None
                 return result
             # The commit can still fail after the rows have come.
             if self._result is None or self._result.status != ExecStatus.FATAL_ERROR:

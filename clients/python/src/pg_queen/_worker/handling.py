@@ -68,7 +68,7 @@ async def handle(task: Task, resolve: Resolve, is_stopping: Callable[[], bool] =
         if task.handler.group is None:
             await _handle_jobs(task, resolve)
         else:
-            task.leases[0].outcome = await _handle_messages(task, resolve, is_stopping)
+            await _handle_partitions(task, resolve, is_stopping)
     except (Exception, SystemExit) as error:  # as from an exception's own __str__; without an attempt, it would recur
         for lease in task.leases:
             lease.outcome = lease.outcome or Outcome("retry", describe(error), exception=error)
@@ -242,33 +242,92 @@ async def _handle_jobs(task: Task, resolve: Resolve) -> None:
             failure = failure and failure._replace(is_reported=True)  # one exception is one event
 
 
-async def _handle_messages(task: Task, resolve: Resolve, is_stopping: Callable[[], bool]) -> Outcome:
-    lease = task.leases[0]
-    turn_ends = time.monotonic() + min(_LONGEST_TURN, lease.heartbeat_interval)
-    time_limit, singly_until = task.time_limit, 0
+def _next_messages(lease: Lease, most: int) -> list[Delivery[Any]]:
+    """Stops before a message that cannot be decoded. If that is the first, the lease gets its outcome."""
+    messages = []
+    lease.is_started = True
+    try:
+        for index in range(lease.done, min(lease.done + most, len(lease.contents))):
+            messages.append(_delivery(lease, index))
+    except Exception as undecodable:
+        if not messages:
+            lease.outcome = _undecodable(undecodable)
+    return messages
+
+
+async def _handle_partitions(task: Task, resolve: Resolve, is_stopping: Callable[[], bool]) -> None:
+    """Halves a batch that fails until one partition is left."""
+    turn_ends = time.monotonic() + min(_LONGEST_TURN, task.leases[0].heartbeat_interval)
+    parts = [[it for it in task.leases if not it.singly_until], *([it] for it in task.leases if it.singly_until)]
+    has_progressed = has_warned = False
+    while parts and not is_stopping() and not (has_progressed and time.monotonic() > turn_ends):
+        leases = [lease for lease in parts.pop() if not lease.outcome and _may_start(lease)]
+        if len(leases) == 1:
+            leases[0].outcome = await _handle_messages(task, leases[0], resolve, is_stopping, turn_ends)
+            has_progressed = True
+        elif leases:
+            count, error = await _call_together(task, leases, resolve)
+            if error is None:
+                parts.append(leases)
+                has_progressed = True
+                continue
+            parts += leases[count:], leases[count // 2 : count], leases[: count // 2]
+            if not (has_warned or task.is_interrupted or isinstance(error, (Retry, Postpone))):
+                log.warning("a batch of queue %r has failed, and is tried in parts", task.handler.queue, exc_info=error)
+                has_warned = True
+    for lease in task.leases:
+        lease.outcome = lease.outcome or UNSTARTED
+
+
+async def _call_together(task: Task, leases: list[Lease], resolve: Resolve) -> tuple[int, BaseException | None]:
+    """Returns how many of the leases the batch has drawn on, and the handler's exception."""
+    size = task.call_size = task.handler.batch_size or 1
+    task.deadline = time.monotonic() + task.time_limit
+    batch: list[Delivery[Any]] = []
+    shares: dict[Lease, int] = {}
+    for lease in leases:
+        if len(batch) < size:
+            batch += (messages := _next_messages(lease, size - len(batch)))
+            shares[lease] = len(messages)
+    _, error = await _in_own_context(_call(task, batch, resolve)) if batch else (None, None)
+    for lease, share in shares.items():
+        if lease.cancelled.is_set():
+            lease.outcome = lease.outcome or task.cut_short(lease)
+        elif error is None:
+            lease.done += share
+            if lease.done == len(lease.contents):
+                lease.outcome = COMPLETED
+        else:
+            lease.ended_at = -math.inf
+        lease.is_started = False  # what happens in a later call is not its fault
+    return len(shares), error
+
+
+async def _handle_messages(
+    task: Task, lease: Lease, resolve: Resolve, is_stopping: Callable[[], bool], turn_ends: float
+) -> Outcome:
+    time_limit, handler = task.time_limit, task.handler
+    of_first_message = (Retry, Postpone, Lost) if handler.max_partitions == 1 else (Lost,)
     while lease.done < len(lease.contents):
-        is_searching = lease.done < singly_until
+        is_searching = lease.done < lease.singly_until
         if not _may_start(lease) or is_stopping() or (lease.done and not is_searching and time.monotonic() > turn_ends):
             return UNSTARTED
-        size = 1 if is_searching else lease.handler.batch_size or 1
-        messages = []
-        lease.is_started, task.deadline = True, time.monotonic() + time_limit
-        try:
-            for index in range(lease.done, min(lease.done + size, len(lease.contents))):
-                messages.append(_delivery(lease, index))
-        except Exception as undecodable:
-            if not messages:
-                return _undecodable(undecodable)
+        task.deadline = time.monotonic() + time_limit
+        task.call_size = min(1 if is_searching else handler.batch_size or 1, len(lease.contents) - lease.done)
+        messages = _next_messages(lease, task.call_size)
+        if lease.outcome:
+            return lease.outcome
         _, error = await _in_own_context(_call(task, messages, resolve))
         if lease.cancelled.is_set():
             return task.cut_short(lease, _stack(error))
         if error is None:
             lease.done += len(messages)
-        elif len(messages) == 1 or isinstance(error, (Retry, Postpone, Lost)):
+        elif len(messages) == 1 or isinstance(error, of_first_message):
             return _failure(error)
         else:
             # Only one message can be reported as failed, so find out which.
-            log.warning("the batch from %s has failed, and is tried one message at a time", lease, exc_info=error)
-            singly_until = lease.done + len(messages)
+            if not isinstance(error, (Retry, Postpone)):
+                log.warning("the batch from %s has failed, and is tried one message at a time", lease, exc_info=error)
+            lease.singly_until = lease.done + len(messages)
             lease.ended_at = -math.inf
     return COMPLETED

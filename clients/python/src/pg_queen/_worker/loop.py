@@ -1,7 +1,7 @@
 """The worker's loop: what to take and start, and when to end.
 
 Its thread waits only for all its sockets at once, so neither a handler nor a server that hangs delays a heartbeat or a
-time limit. It takes no more than can start at once, so nothing waits here that another worker could do.
+time limit. Without prefetch it takes only what can start at once, so nothing waits that another worker could do.
 """
 
 from __future__ import annotations
@@ -58,6 +58,7 @@ class Loop:
         handlers: Sequence[Handler],
         declaration: Mapping[str, Any],
         *,
+        prefetch: int,
         stop_timeout: float,
         burst: bool,
         cluster: bool,
@@ -66,7 +67,7 @@ class Loop:
         on_started: Callable[[], None],
     ) -> None:
         self.error: Exception | None = None
-        self.slots = Slots(declaration["slots"], log)
+        self.slots = Slots(declaration["slots"], prefetch, log)
         self._inbox = Inbox()
         self._shared = Shared(handlers, declaration, burst, self._inbox, self.slots, log, self._fail)
         self._nodes = Nodes(self._shared, conninfo) if cluster else None
@@ -157,7 +158,7 @@ class Loop:
                 self._fail(Error(f"{len(self.slots.overdue)} handlers are still running after they were told to stop"))
         self._watch_event_loop()
         tasks = []
-        if self.slots.waiting:
+        if self.slots.waiting or self.slots.prefetched:
             tasks = self.slots.admit(self.is_stopping, any(server.leases.has_outcomes for server in self.servers))
         if self.is_stopping and self._wind_down():
             return False
@@ -182,6 +183,7 @@ class Loop:
                 _BLOCKED_AFTER,
             )
         self._paused = self._runner.loop_users.union(it for it in self._shared.handlers if it.is_async)
+        self.slots.give_back(self._paused)
         for task in self._runner.recall():
             self.slots.finish(task)
         self._wake_by(self._now + _BLOCKED_INTERVAL)
@@ -205,9 +207,9 @@ class Loop:
 
     def _use(self, server: Server) -> None:
         now = self._now
-        has_room = self.slots.room > 0 and not self.is_stopping
+        has_room = (self.slots.room > 0 or self.slots.room_ahead > 0) and not self.is_stopping
         server.pause(self._paused)
-        if server.get_ready(now):
+        if server.get_ready(now) and not server.rest(now):
             if has_room and server.sources.ready and server.may_take and (choice := self._choose(server)):
                 server.take(*choice, now)
             else:
@@ -216,10 +218,12 @@ class Loop:
             self._wake_by(server.waiter.keep_waiting(now, has_room, server.taking is not None))
         self._wake_by(server.due_at(now))
 
-    def _choose(self, server: Server) -> tuple[Source, int] | None:
+    def _choose(self, server: Server) -> tuple[Source, int, int] | None:
+        """Returns where to take, for how many slots, and how many messages to prefetch."""
         takes = [it.taking for it in self.servers if it.taking]
         takes = [take for take in takes if not self._is_due(take.sent_at + _RESERVATION_TIME)]
         room = self.slots.room - sum(take.slots for take in takes)
+        ahead = max(self.slots.room_ahead - sum(take.ahead for take in takes), 0)
 
         def room_for(source: Source) -> int:
             handler = source.first
@@ -228,12 +232,15 @@ class Loop:
             reserved = sum(take.slots for take in takes if take.source.first is handler)
             return min(room, handler.concurrency - self.slots.used_by(handler) - reserved)
 
-        ready = [it for it in server.sources.ready if it.names.pairs and it.resume_at <= self._now and room_for(it) > 0]
-        if not ready:
-            return None
-        # A free slot goes to the source with the fewest tasks, and of those to the one that has waited longest.
-        source = min(ready, key=lambda it: (self.slots.used_by(it.first), it.last_turn))
-        return source, min(math.ceil(room / len(ready)), room_for(source))
+        ready = [it for it in server.sources.ready if it.names.pairs and it.resume_at <= self._now]
+        if startable := [it for it in ready if room_for(it) > 0]:
+            # A free slot goes to the source with the fewest tasks, and of those to the one that has waited longest.
+            source = min(startable, key=lambda it: (self.slots.used_by(it.first), it.last_turn))
+            return source, min(math.ceil(room / len(startable)), room_for(source)), math.ceil(ahead / len(ready))
+        if ready and ahead and self._is_due(self.slots.prefetched.refill_at):
+            source = min(ready, key=lambda it: (self.slots.prefetched.used_by(it.first), it.last_turn))
+            return source, 0, math.ceil(ahead / len(ready))
+        return None
 
     def _start(self, tasks: list[Task]) -> None:
         try:
@@ -278,7 +285,7 @@ class Loop:
                 )
             return True
         # What an unanswered take has leased loses an attempt, unless the server is told. A node is not worth the wait.
-        may_have_leases = not self._nodes and any(it.taking or it.session.unanswered for it in self.servers)
+        may_have_leases = not self._nodes and any(it.may_have_taken for it in self.servers)
         if has_leases or may_have_leases or not self.slots.is_empty:
             self._part_at = math.inf
             return False

@@ -22,6 +22,12 @@ MOST_SLOTS = 10_000
 LONGEST_WAIT = 30.0
 _DECLARATION_INTERVAL = 1.0
 
+# After a delivery, the next wait is put off for so long, so that it can carry the outcome of a short handler.
+OUTCOME_PATIENCE = 0.015
+
+# Reports are answered only when their wait ends. Until then, a worker could not stop cleanly during an outage.
+_LONGEST_REPORTING_WAIT = 2.0
+
 Kind: TypeAlias = Literal["extend", "complete", "retry", "fail", "postpone", "requeue", "interrupt", "replace"]
 Report: TypeAlias = dict[str, Any]
 
@@ -188,8 +194,11 @@ class Session:
         timeout: float = LONGEST_WAIT,
         **options: Any,
     ) -> None:
+        if reports:
+            timeout = min(timeout, _LONGEST_REPORTING_WAIT)
         params = [*sources.arrays, str(min(slots, MOST_SLOTS)), encode(reports), f"{timeout:.3f} s"]
-        sql = "CALL queen.worker_wait($1, $2, $3, $4, $5, $6, $7)"
+        # Even a prepared CALL would look up the default of a missing argument each time.
+        sql = "CALL queen.worker_wait($1, $2, $3, $4, $5, $6, $7, NULL)"
         self._send(conn, sql, params, options, slots > 0, sleep=timeout)
 
     def receive(self, conn: Connection) -> Result:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import math
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -18,8 +19,8 @@ from .channel import Channel
 from .connection import Connection, NoAnswer
 from .declaration import Problems, Refused, introduce, missing_right
 from .inbox import Inbox
-from .leases import Lease, Leases
-from .protocol import Result, Session
+from .leases import Leases
+from .protocol import OUTCOME_PATIENCE, Result, Session
 from .slots import Slots
 from .sources import Source, SourceSet
 from .waiter import Waiter
@@ -88,6 +89,7 @@ class Trouble:
 class Take(NamedTuple):
     source: Source
     slots: int
+    ahead: int
     sent_at: float
 
 
@@ -97,9 +99,9 @@ class Server:
         self.node = node
         self.session = Session(shared.worker)
         self.sources = SourceSet(shared.handlers)
-        self.leases = Leases(shared.log, self.sources.note_end, shared.slots.watch_now)
+        self.leases = Leases(shared.log, self.sources.note_end, shared.slots.note_loss)
         self.channel = Channel(conninfo, self.session, shared.inbox, self._fail)
-        self.waiter = Waiter(conninfo, self.session, shared.inbox, self.sources, self._check, self._fail_wait)
+        self.waiter = Waiter(conninfo, self.session, shared.inbox, self.sources, self._on_waited, self._fail_wait)
         self.trouble = Trouble(shared, self._where, is_essential=node is None)
         self.taking: Take | None = None
         self.last_turn = 0.0
@@ -109,12 +111,33 @@ class Server:
         self.is_absent = self.lacks_group = False  # these are for a cluster
         self._shared = shared
         self._problems = Problems(shared.log, self._where)
-        self._must_report = self._must_wake = False
+        self._must_report = self._must_wake = self._has_lost_take = False
+        self._taking_wait_at: float | None = None  # when the wait in progress began, if it has slots
+        self._answered_at = 0.0
 
     @property
     def may_take(self) -> bool:
         # Behind a pooler, only a wait lets the server notice that the first job has killed the process.
-        return not (self._must_report or self.is_absent or self.waiter.is_new)
+        return not (self._must_report or self.is_absent or self.waiter.is_new or self._taking_wait_at)
+
+    @property
+    def may_have_taken(self) -> bool:
+        """A wait counts only if the server answers, or an outage would hold up the stop of each idle worker."""
+        is_wait_due = self._taking_wait_at and self.waiter.is_ending
+        return bool(self.taking or is_wait_due or (self._has_lost_take and self.session.unanswered))
+
+    @property
+    def _rests_in_wait(self) -> bool:
+        """Only while no handler runs, since one that holds the interpreter lock would strand what the wait takes."""
+        return self._shared.slots.is_idle and not (self._shared.burst or self.session.state)
+
+    @property
+    def _report_at(self) -> float:
+        """Outcomes wait a moment for the next wait, or for those of prefetched messages."""
+        slots = self._shared.slots
+        if slots.prefetched:
+            return self.leases.due_at(self._answered_at + OUTCOME_PATIENCE)
+        return self.leases.due_at(self.waiter.put_off_until if slots.running else 0)
 
     @property
     def may_wait(self) -> bool:
@@ -159,12 +182,27 @@ class Server:
         if not self.is_introduced:
             return math.inf
         resumptions = (source.resume_at for source in self.sources.ready if source.resume_at > now)
-        return min(self.leases.due_at, math.inf if self.session.state else self.session.declare_at, *resumptions)
+        return min(self._report_at, math.inf if self.session.state else self.session.declare_at, *resumptions)
 
-    def take(self, source: Source, slots: int, now: float) -> None:
-        self.taking = take = Take(source, slots, now)
+    def rest(self, now: float) -> bool:
+        """Reports, sleeps and takes in a single call. Returns false if that is not possible now."""
+        if self._must_report or self.trouble.error or not (self._rests_in_wait and self.waiter.can_carry(now)):
+            return False
+        # The nodes of a cluster share the slots, so none can be offered them for the length of a wait.
+        slots = self._shared.slots
+        count, options = self.sources.request_from_all(slots.room, slots.room_ahead) if self.node is None else (0, {})
+        if count:
+            self._taking_wait_at = now
+            self.sources.ready.clear()
+        elif self.sources.ready:
+            return False
+        self.waiter.carry(self.leases.reports_for_wait(), count, options)
+        return True
+
+    def take(self, source: Source, slots: int, ahead: int, now: float) -> None:
+        self.taking = take = Take(source, slots, ahead, now)
         source.last_turn = self.last_turn = now
-        count, options = source.request(slots)
+        count, options = source.request(slots, ahead)
         reports, wake = self.leases.reports(), self._wakes(has_room=True)
         self.channel.call(
             lambda conn: self.session.start_take(conn, source.names, count, reports, wake=wake, **options),
@@ -174,7 +212,7 @@ class Server:
     def report(self, now: float, has_room: bool) -> None:
         """Makes a call if there is something to say."""
         wake = self._wakes(has_room)
-        if not (wake or self._must_report or self.leases.due_at <= now):
+        if not (wake or self._must_report or self._report_at <= now):
             return
         self._must_report = False
         start = partial(self.session.start_report, reports=self.leases.reports(), wake=wake)
@@ -186,22 +224,25 @@ class Server:
 
         def conclude(result: Result) -> None:
             self.waiter.hear(result)
+            self._check(result)
             self.drained_at = None if result["ready"] else received
 
         self.channel.call(partial(self.session.start_wait, sources=self.sources.names, timeout=0), conclude)
 
     def wind_down(self) -> None:
         before = self.session.state
-        self.session.state = "stopping" if self.leases or self.taking else "stopped"
+        self.session.state = "stopping" if self.leases or self.taking or self._taking_wait_at else "stopped"
         if self.session.state != before:
             self._must_report, self.trouble.retry_at = True, 0
+            self._must_wake |= self.waiter.channel.is_calling
         if not self.is_introduced and self.channel.is_free:
             self.has_parted = True
 
     def disconnect(self) -> None:
         self.channel.close()
         self.waiter.channel.close()
-        self.taking, self.trouble.retry_at = None, 0
+        self.taking, self._taking_wait_at, self.trouble.retry_at = None, None, 0
+        self.leases.repeat_wait()
         self._catch_up()
 
     def _wakes(self, has_room: bool) -> bool:
@@ -225,6 +266,7 @@ class Server:
         self.trouble.clear()
         self.leases.hear(result["answers"])
         self.waiter.note_woken()
+        self._answered_at, self._has_lost_take = monotonic(), False
 
     def _on_parted(self, result: Result) -> None:
         self.has_parted = True
@@ -232,12 +274,26 @@ class Server:
     def _on_taken(self, take: Take, result: Result) -> None:
         self.taking = None
         self._on_answers(result)
-        leases = [Lease(take.source.handlers[taken["queue"]], taken, self.node) for taken in result["deliveries"]]
-        self.leases.add(leases)
-        self.sources.note_take(take.source, take.slots, len(leases), "more" in result)
-        self.waiter.note_take(len(leases))
-        self._shared.slots.add(self.leases, leases)
+        self.sources.note_take(take.source, take.slots, len(result["deliveries"]), "more" in result)
+        self._receive(result, take.sent_at)
         self._check(result)
+
+    def _on_waited(self, result: Result) -> None:
+        asked_at, self._taking_wait_at = self._taking_wait_at, None
+        self.leases.hear_of_wait(result["answers"])
+        if asked_at:
+            for source, count in Counter(map(self.sources.source_of, result["deliveries"])).items():
+                source.last_turn = asked_at
+                slots = min(self._shared.slots.room, source.first.concurrency or self._shared.slots.room)
+                self.sources.note_take(source, slots, count, "more" in result)
+            self._receive(result, asked_at)
+        self._check(result)
+
+    def _receive(self, result: Result, asked_at: float) -> None:
+        leases = [self.sources.source_of(taken).lease_of(taken, self.node) for taken in result["deliveries"]]
+        self.leases.add(leases, asked_at)
+        self.waiter.note_take(len(leases), self._rests_in_wait)
+        self._shared.slots.add(self.leases, leases)
 
     def _check(self, result: Result) -> None:
         self._problems.of_take(result)
@@ -249,10 +305,11 @@ class Server:
     def _catch_up(self) -> None:
         """After a failure, outcomes go before any take, and heartbeats restore the leases that the server has cut."""
         self._must_report = True
-        self.leases.extend_now()
+        self.leases.doubt()
 
     def _fail(self, error: Exception) -> None:
         take, self.taking = self.taking, None
+        self._has_lost_take |= take is not None
         self._catch_up()
         # The wait is replaced only if it misses this wake-up, since closing a sound one would look like a crash.
         self._must_wake = self.waiter.channel.is_calling
@@ -267,6 +324,11 @@ class Server:
             self.trouble.note(error, 0.25 if self.leases else 5)
 
     def _fail_wait(self, error: Exception) -> None:
+        self.leases.repeat_wait()
+        if self._taking_wait_at and self.waiter.channel.conn.is_open:  # a message may be at fault
+            for source in self.sources.all:
+                source.failures += 1
+        self._taking_wait_at = None
         # Whatever has silenced one connection has probably silenced the other.
         if isinstance(error, NoAnswer) and (self.channel.is_free or self.channel.is_calling):
             self.channel.close()

@@ -5,13 +5,15 @@ from __future__ import annotations
 import logging
 import math
 from collections import Counter
+from collections.abc import Iterable
 from time import monotonic
 
 from .._app import Handler
 from ..errors import storable
 from .leases import UNSTARTED, Lease, Leases, Outcome
+from .prefetched import Prefetched
 from .runner import stack_of
-from .task import Task
+from .task import Task, batches_of
 
 # For a handler to notice that it should stop.
 _GRACE = 1.0
@@ -28,28 +30,35 @@ _NOT_ALONE = "it must run alone, and the worker has another delivery that follow
 
 
 class Slots:
-    def __init__(self, concurrency: int, log: logging.Logger) -> None:
+    def __init__(self, concurrency: int, prefetch: int, log: logging.Logger) -> None:
         self.received = 0
         self.put_off_for = 0.0
         """The delay of a delivery that was ready, but could not run alone. A burst waits for it, and resets this."""
         self.watch_at = math.inf
         self.running: set[Task] = set()
         self.waiting: list[Task] = []
+        """Those that have a slot, but cannot start yet."""
+        self.prefetched = Prefetched(prefetch)
         self.overdue: set[Task] = set()
         """Those that have lost their slots, but go on."""
         self._concurrency = concurrency
         self._log = log
         self._holders: dict[Task, Leases] = {}
         self._subjects: dict[object, Task] = {}  # of all handlers that have not returned
-        self._used: Counter[Handler | None] = Counter()  # by running and waiting tasks
+        self._used: Counter[Handler] = Counter()  # by running and waiting tasks
+        self._used_by_sharers = 0
         self._running_of: Counter[Handler] = Counter()
         self._alone: Task | None = None
         self._alone_until = 0.0  # the end of its wait, and then that of its time alone
-        self._is_giving_up = False
+        self._is_giving_up = self._has_losses = False
 
     @property
     def is_empty(self) -> bool:
-        return not (self.running or self.waiting)
+        return not (self.running or self.waiting or self.prefetched)
+
+    @property
+    def is_idle(self) -> bool:
+        return self.is_empty and not self.overdue
 
     @property
     def is_clogged(self) -> bool:
@@ -59,38 +68,54 @@ class Slots:
     def room(self) -> int:
         return 0 if self._alone else self._concurrency - len(self.running) - len(self.waiting)
 
+    @property
+    def room_ahead(self) -> int:
+        """How many more messages may be prefetched."""
+        return 0 if self._alone else self.prefetched.room
+
     def used_by(self, handler: Handler) -> int:
         """Handlers that share their takes count together."""
-        return self._used[None if handler.shares_takes else handler]
+        return self._used_by_sharers if handler.shares_takes else self._used[handler]
 
     def add(self, holder: Leases, leases: list[Lease]) -> None:
         """The leases are those of one take, which a handler of batches shares with no other."""
         self.received += len(leases)
-        batch: list[Lease] = []
+        tasks = []
+        batches: dict[Task | None, list[Lease]] = {}  # by the task that they have to wait for
+        has_rival = any("after_crash" in it.taken and "alone_ms" not in it.taken for it in leases)
         for lease in leases:
-            handler, is_alone = lease.handler, "alone_ms" in lease.taken
-            is_batched = handler.batch_size and not (handler.group or is_alone or lease.subject in self._subjects)
-            if is_alone and self._has_crashed_delivery():
-                holder.end(lease, Outcome("requeue", _NOT_ALONE, _PUT_OFF))
-                self.put_off_for = _PUT_OFF
-            elif is_batched and batch and len(batch) != handler.batch_size:
-                batch.append(lease)
+            if "alone_ms" in lease.taken:
+                self._add_alone(holder, lease, has_rival)
+            elif lease.handler.leases_per_task > 1:
+                batches.setdefault(self._subjects.get(lease.subject), []).append(lease)
             else:
-                task = Task(handler, [lease])
-                self.waiting.append(task)
-                self._holders[task] = holder
-                self._count(task, 1)
-                if is_batched:
-                    batch = task.leases
-                if is_alone:
-                    self._isolate(task)
+                tasks.append(Task(lease.handler, [lease]))
+        tasks += [task for batch in batches.values() for task in batches_of(batch)]
+        self._holders.update(dict.fromkeys(tasks, holder))
+        if self.prefetched.limit and tasks:
+            self.prefetched.add(tasks)
+            for task in tasks:
+                for lease in task.leases:
+                    holder.park(lease)
+        else:
+            for task in tasks:
+                self._give_slot(task)
+
+    def give_back(self, handlers: Iterable[Handler] | None = None) -> None:
+        """Requeues what was prefetched for these handlers, or for all."""
+        for task in self.prefetched.remove(handlers):
+            self._release(task, UNSTARTED)
 
     def admit(self, is_stopping: bool, has_outcomes: bool) -> list[Task]:
         """Returns the tasks to start. has_outcomes says that a crash would now repeat work that is done."""
         now, admitted = monotonic(), []
+        if is_stopping or self._alone:
+            has_outcomes |= bool(self.prefetched)
+            self.give_back()
+        self._fill_slots()
         candidates, self.waiting = self.waiting, []
         for task in candidates:
-            earlier = self._subjects.get(task.leases[0].subject)
+            earlier = next(filter(None, (self._subjects.get(lease.subject) for lease in task.leases)), None)
             if earlier and task.handler.group is None and now >= earlier.interrupted_at + _LONGEST_OVERDUE:
                 earlier = None
             if is_stopping:
@@ -129,18 +154,22 @@ class Slots:
                 task.interrupt(task.leases)
             for task in self.overdue:
                 self._conclude(task, stack_of(task))
-            self.watch_now()
+            self.watch_at = 0
 
-    def watch_now(self) -> None:
-        self.watch_at = 0
+    def note_loss(self) -> None:
+        self.watch_at, self._has_losses = 0, True
 
     def watch(self) -> None:
         """To be called at watch_at."""
         now = monotonic()
         due = [self._watch_task(task, now) for task in list(self.running)]
-        for task in [task for task in self.waiting if all(lease.is_lost for lease in task.leases)]:
+        for task in [task for task in self.waiting if task.is_lost]:
             self.waiting.remove(task)
             self._withdraw(task, UNSTARTED)
+        if self._has_losses:
+            self._has_losses = False
+            for task in self.prefetched.remove(condition=lambda task: task.is_lost):
+                self._release(task, UNSTARTED)
         if self._alone in self.running and now >= self._alone_until:
             self._alone = None
         self.watch_at = math.inf if self.is_empty else max(min([now + _WATCH_INTERVAL, *due]), now + 0.01)
@@ -174,8 +203,42 @@ class Slots:
         if not self._is_giving_up:
             self._log.warning("the handler of %s has not stopped; its slot goes to other work", task.leases[0])
         # A partition stays with its handler, or another worker would run its next message beside it.
-        if task.handler.group is None or task.leases[0].is_lost or self._is_giving_up:
+        if task.handler.group is None or task.is_lost or self._is_giving_up:
             self._conclude(task, stack_of(task))
+            return
+        for lease in task.leases:
+            if lease.outcome or not lease.is_started:  # it is not in the call that hangs
+                self._holders[task].end(lease, lease.outcome or UNSTARTED)
+                self._subjects.pop(lease.subject, None)
+
+    def _add_alone(self, holder: Leases, lease: Lease, has_rival: bool) -> None:
+        if has_rival or self._has_crashed_delivery():
+            holder.end(lease, Outcome("requeue", _NOT_ALONE, _PUT_OFF))
+            self.put_off_for = _PUT_OFF
+        else:
+            self._holders[task := Task(lease.handler, [lease])] = holder
+            self._give_slot(task)
+            self._isolate(task)
+
+    def _give_slot(self, task: Task) -> None:
+        self.waiting.append(task)
+        self._count(task, 1)
+
+    def _fill_slots(self) -> None:
+        while self.prefetched and self.room > 0 and (task := self.prefetched.pop(self._used)):
+            holder, first = self._holders[task], task.leases[0]
+            self._give_slot(task)
+            for lease in task.leases:
+                holder.unpark(lease)
+            if first.is_waiting and not first.is_fragile and not holder.is_sure(first):
+                self._clear_upcoming(task.handler)
+
+    def _clear_upcoming(self, handler: Handler) -> None:
+        """One call asks the server for many starts, or prefetching would save nothing after the first heartbeat."""
+        for task in self.prefetched.upcoming(handler):
+            for lease in task.leases:
+                if not lease.is_fragile:
+                    self._holders[task].clear_to_start(lease)
 
     def _has_crashed_delivery(self) -> bool:
         return any("after_crash" in lease.taken for task in (*self.running, *self.waiting) for lease in task.leases)
@@ -191,14 +254,14 @@ class Slots:
 
     def _take_turn(self, task: Task, has_turn: bool) -> bool:
         """Keeps the server told of whether the task waits. Returns whether it can start."""
-        can_start = has_turn
+        holder, can_start = self._holders[task], has_turn
         for lease in task.leases:
-            is_bound = lease.is_promised and not lease.is_lost
-            if lease.is_waiting == has_turn:
-                lease.is_waiting = not has_turn
-                if is_bound if has_turn else self._alone:
-                    self._holders[task].extend_now()
-            can_start &= not is_bound
+            if has_turn:
+                can_start &= holder.clear_to_start(lease)
+            elif not lease.is_waiting:
+                lease.is_waiting = True
+                if self._alone:
+                    holder.extend_now()
         return can_start
 
     def _isolate(self, task: Task) -> None:
@@ -218,13 +281,18 @@ class Slots:
         self._count(task, -1)
 
     def _withdraw(self, task: Task, outcome: Outcome) -> None:
+        self._release(task, outcome)
+        self._count(task, -1)
+
+    def _release(self, task: Task, outcome: Outcome) -> None:
         holder = self._holders.pop(task)
         for lease in task.leases:
             holder.end(lease, outcome)
-        self._count(task, -1)
 
     def _count(self, task: Task, change: int) -> None:
-        self._used[None if task.handler.shares_takes else task.handler] += change
+        self._used[task.handler] += change
+        if task.handler.shares_takes:
+            self._used_by_sharers += change
         if task is self._alone:
             self._alone = None
 

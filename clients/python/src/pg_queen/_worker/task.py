@@ -1,4 +1,4 @@
-"""What takes up one of the worker's slots: a job, a batch of jobs, or the lease of a partition."""
+"""What takes up one of the worker's slots: a job, a batch of jobs, or the leases of one or more partitions."""
 
 from __future__ import annotations
 
@@ -23,6 +23,8 @@ class Task:
     interrupted_at: float = math.inf
     thread: int = 0
     """The id of the thread of a plain handler."""
+    call_size: int = 1
+    """The number of a log's messages in the handler's latest call."""
 
     @property
     def time_limit(self) -> float:
@@ -31,6 +33,10 @@ class Task:
     @property
     def is_interrupted(self) -> bool:
         return self.interrupted_at != math.inf
+
+    @property
+    def is_lost(self) -> bool:
+        return all(lease.is_lost for lease in self.leases)
 
     def interrupt(self, leases: list[Lease]) -> None:
         """A batch goes on for as long as one of its jobs does."""
@@ -47,5 +53,18 @@ class Task:
             return UNSTARTED
         if min(self.interrupted_at, monotonic()) < self.deadline:
             return RUN_OUT if lease.has_run_out else INTERRUPTED
+        if self.handler.max_partitions > 1 and self.call_size > 1:  # the next delivery finds the slow message
+            lease.singly_until = len(lease.contents)
+            return UNSTARTED
         text = f"TimeoutError: the handler took longer than {self.time_limit:g} s\n{stack}"
         return Outcome("retry", storable(text.rstrip()))
+
+
+def batches_of(leases: list[Lease]) -> list[Task]:
+    """Divides the leases of one handler among as few tasks as its batches allow."""
+    handler = leases[0].handler
+    size = handler.leases_per_task
+    if handler.group is not None and handler.batch_size:
+        calls = math.ceil(sum(len(lease.contents) for lease in leases) / handler.batch_size)
+        size = min(size, math.ceil(len(leases) / calls))
+    return [Task(handler, leases[start : start + size]) for start in range(0, len(leases), size)]

@@ -1,11 +1,15 @@
-"""The connection that sleeps in queen.worker_wait. It tells the worker of messages, and the server of its death."""
+"""The connection that sleeps in queen.worker_wait. It tells the worker of messages, and the server of its death.
+
+The wait of an idle worker also carries its last outcomes, and takes its next messages.
+"""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from time import monotonic
+from typing import Any
 
 from .._app import Conninfo
 from .._retries import backoff
@@ -13,7 +17,7 @@ from ..errors import Error
 from .channel import Channel
 from .connection import Connection
 from .inbox import Inbox
-from .protocol import LONGEST_WAIT, Result, Session, Sources
+from .protocol import LONGEST_WAIT, OUTCOME_PATIENCE, Report, Result, Session, Sources
 from .sources import Source, SourceSet
 
 # A take usually empties its queues, so the next wait lets it go first, and need not be woken to include them.
@@ -36,7 +40,7 @@ class Waiter:
         self.channel = Channel(conninfo, session, inbox, self._fail)
         self.is_new = True
         """Neither has its first wait begun, nor has that failed."""
-        self.look_at = self._retry_at = 0.0
+        self.look_at = self.put_off_until = self._retry_at = 0.0
         self.failures = 0
         self._session = session
         self._sources = sources
@@ -54,6 +58,18 @@ class Waiter:
         """Does the wait in progress leave out queues that the worker needs to hear of?"""
         return self.channel.is_calling and not self._is_woken and not self._left_out <= self._sources.ready
 
+    @property
+    def is_ending(self) -> bool:
+        """The server has got the wake-up for the wait in progress."""
+        return self.channel.is_calling and self._deaf_at != math.inf
+
+    def can_carry(self, now: float) -> bool:
+        """Behind a pooler, a death shows only during a wait, so one must go on while a handler starts."""
+        return self.channel.is_free and self.channel.conn.is_direct and not self.failures and now >= self.look_at
+
+    def carry(self, reports: Sequence[Report], slots: int, options: dict[str, int]) -> None:
+        self._start(set(), reports=reports, slots=slots, **options)
+
     def note_waking(self) -> None:
         self._is_woken = True
 
@@ -61,10 +77,13 @@ class Waiter:
         if self._is_woken and self.channel.is_calling:
             self._deaf_at = min(self._deaf_at, monotonic() + _WAKE_PATIENCE)
 
-    def note_take(self, count: int) -> None:
-        self._patient_until = 0
+    def note_take(self, count: int, expects_outcome: bool) -> None:
         if count:
-            self.look_at = self._vain_waits = 0
+            self.look_at = self.put_off_until = self._vain_waits = 0
+            # Only once after each wait, or a backlog would keep the worker from hearing of its other queues.
+            if expects_outcome and self._patient_until and self.can_carry(now := monotonic()):
+                self.put_off_until = now + OUTCOME_PATIENCE
+        self._patient_until = 0
 
     def keep_waiting(self, now: float, has_room: bool, is_taking: bool) -> float:
         """Returns when to call it again."""
@@ -76,7 +95,8 @@ class Waiter:
             return 0
         if not self.channel.is_free:
             return math.inf
-        if now < (start_at := max(self.look_at, self._retry_at, self._patient_until if is_taking else 0)):
+        start_at = max(self.look_at, self._retry_at, self.put_off_until, self._patient_until if is_taking else 0)
+        if now < start_at:
             return start_at
         if not self.channel.conn.is_open:
             self.channel.lend(Connection.open)
@@ -93,22 +113,23 @@ class Waiter:
         # A message that looks ready but cannot be taken must not make the worker spin.
         self._vain_waits = self._vain_waits + 1 if result["ready"] else 0
         self.look_at = monotonic() + min((self._vain_waits - 3) * 0.005, 0.1)
-        self._on_result(result)
 
-    def _start(self, left_out: set[Source]) -> None:
+    def _start(self, left_out: set[Source], **arguments: Any) -> None:
+        self.put_off_until = 0
         self._left_out, self._is_woken, self._deaf_at, self.is_new = left_out, False, math.inf, False
         names = self._sources.names
         if left_out or self._sources.paused:
             names = Sources(pair for it in self._sources.all if it not in left_out for pair in it.names.pairs)
         # A new right ends no wait.
         timeout = backoff(self._troubled_waits + 2) if self._troubled_waits else LONGEST_WAIT
-        self.channel.call(partial(self._session.start_wait, sources=names, timeout=timeout), self._end)
+        self.channel.call(partial(self._session.start_wait, sources=names, timeout=timeout, **arguments), self._end)
 
     def _end(self, result: Result) -> None:
         is_denied = any(problem["sqlstate"] == "42501" for problem in result["problems"])
         self._troubled_waits = self._troubled_waits + 1 if is_denied else 0
         self.failures, self._patient_until = 0, monotonic() + _TAKE_PATIENCE
         self.hear(result)
+        self._on_result(result)
 
     def _fail(self, error: Exception) -> None:
         self.is_new = False

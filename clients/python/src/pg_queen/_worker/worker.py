@@ -20,6 +20,7 @@ from ..errors import storable
 from .declaration import declaration_of
 from .logbook import Logbook, log
 from .loop import Loop
+from .prefetched import MOST_PREFETCHED
 
 
 class Worker:
@@ -29,6 +30,7 @@ class Worker:
     to finish. With burst, the worker stops by itself when nothing is ready or in progress. With cluster, conninfo
     leads to a proxy, and the worker takes from all of its nodes directly. name is shown in
     queen.pg_stat_queen_app_workers, and defaults to that of the program. codec replaces that of the app.
+    prefetch is the number of messages to take ahead of free handlers, which speeds up a backlog of short jobs.
     """
 
     _library = "python"
@@ -40,6 +42,7 @@ class Worker:
         *,
         queues: Iterable[str] | None = None,
         concurrency: int = 10,
+        prefetch: int = 0,
         stop_timeout: Duration = 25,
         burst: bool = False,
         cluster: bool = False,
@@ -54,6 +57,8 @@ class Worker:
             raise ValueError("the app has no handlers: import the modules that define them first")
         if concurrency < 1:
             raise ValueError("concurrency must be at least 1")
+        if not isinstance(prefetch, int) or not 0 <= prefetch <= MOST_PREFETCHED:
+            raise ValueError(f"prefetch must be an integer between 0 and {MOST_PREFETCHED}")
         self._stop_timeout = seconds(stop_timeout)
         if self._stop_timeout < 0:
             raise ValueError("stop_timeout must not be negative")
@@ -61,7 +66,13 @@ class Worker:
         name = storable(os.path.basename("".join(sys.argv[:1]))) if name is None else to_name(name)
         self._make_declaration = partial(declaration_of, app, self._handlers, self._library, name, concurrency)
         self._make_loop = partial(
-            Loop, where, self._handlers, stop_timeout=self._stop_timeout, burst=burst, cluster=cluster
+            Loop,
+            where,
+            self._handlers,
+            prefetch=prefetch,
+            stop_timeout=self._stop_timeout,
+            burst=burst,
+            cluster=cluster,
         )
         self._log = Logbook()
         self._loop: Loop | None = None

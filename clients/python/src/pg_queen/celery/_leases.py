@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable
+from itertools import chain
 from logging import ERROR
 from math import inf
 from time import monotonic, time
 from typing import Any
 
-from .._worker.protocol import Answer, Kind, Report
+from .._worker.protocol import OUTCOME_PATIENCE, Answer, Kind, Report
 from ._calls import Job
 from ._log import warn_later
 
@@ -53,6 +54,8 @@ class Lease:
     awaits_answer = False
     # Its outcome is not to be reported yet.
     is_withheld = False
+    # Its outcome went with a wait that has failed, most likely after recording it.
+    is_repeated = False
     # When to report again, after another transaction has had the job locked.
     locked_until = 0.0
     # Called in the loop's thread when the job is cancelled, lost or overdue, and when it may be free to start.
@@ -162,6 +165,7 @@ class Leases:
         self._wake, self._wake_soon = wake, wake_soon
         self._held: dict[str, Lease] = {}
         self._settled: dict[Lease, None] = {}
+        self._in_wait: dict[Lease, Report] = {}
         self._urgent: set[Lease] = set()
         self._to_mark: deque[tuple[float, Lease]] = deque()
         # By job: tasks that have outlasted their lease. If their jobs come again, they must not run again.
@@ -184,7 +188,8 @@ class Leases:
 
     def hold(self, lease: Lease) -> None:
         self._held[lease.job.id] = lease
-        self._next_heartbeat = min(self._next_heartbeat, lease.extended_at + lease.job.heartbeat)
+        due = max(lease.extended_at + lease.job.heartbeat, monotonic() + OUTCOME_PATIENCE)
+        self._next_heartbeat = min(self._next_heartbeat, due)
 
     def settled(self, lease: Lease) -> None:
         if lease.outcome and not (lease.is_lost or lease.is_withheld):
@@ -212,8 +217,13 @@ class Leases:
 
     # ---- for the loop ----
 
+    @property
+    def is_idle(self) -> bool:
+        """No task runs, or is about to."""
+        return not any(lease.is_open or lease.is_running for lease in chain(self.held(), self._former.values()))
+
     def admit(self, job: Job, taken_at: float) -> Lease | None:
-        """Returns the lease, if the job is to be run."""
+        """Returns the lease, if the job is to be run. taken_at is the start of the call, which may be a long wait."""
         if earlier := self._held.get(job.id):
             self._lose(earlier, cancelled=False)
         former = self._former.get(job.id)
@@ -228,7 +238,9 @@ class Leases:
             lease.settle("requeue", "it must run alone, because it may be what kills workers", delay=_STAND_BACK)
         else:
             self._former.pop(job.id, None)
-            self._promise_at = taken_at + _PROMISE_AFTER
+            self._promise_at = monotonic() + _PROMISE_AFTER
+            if monotonic() > taken_at + job.lease / 2:
+                self._urgent.add(lease)
             if job.alone:
                 self.keep_alone(lease)
             if job.is_last or job.after_crash:
@@ -256,7 +268,7 @@ class Leases:
                 del self._former[min(self._former, key=lambda job: self._former[job].is_running)]
 
     def _lose(self, lease: Lease, cancelled: bool) -> None:
-        if not cancelled and lease.is_dispatched and not lease.is_fresh:
+        if not cancelled and lease.is_dispatched and not (lease.is_fresh or lease.is_repeated):
             warn_later("The lease of job %s in queue %r has run out", lease.job.id, lease.job.queue)
         lease.is_cancelled, lease.is_lost = cancelled, True
         self._forget(lease)
@@ -300,9 +312,25 @@ class Leases:
         batch = [(lease, lease.extension()) for lease in extended]
         return batch + [(lease, lease.verdict()) for lease in self._due(self._settled.copy(), now)]
 
+    def reports_for_wait(self) -> list[Report]:
+        """Returns only outcomes, whose answers can wait."""
+        self._in_wait = {lease: lease.verdict() for lease in self._due(self._settled.copy(), monotonic())}
+        for lease in self._in_wait:
+            del self._settled[lease]
+        return list(self._in_wait.values())
+
+    def end_wait(self, answers: list[Answer] | None) -> None:
+        """Without answers, its reports are due again."""
+        sent, self._in_wait = self._in_wait, {}
+        for lease in sent:
+            self._settled[lease] = None
+            lease.is_repeated |= answers is None
+        if answers is not None:
+            self._hear(list(sent.items()), answers, monotonic())
+
     def _due(self, leases: Iterable[Lease], now: float) -> Iterable[Lease]:
         for lease in leases:
-            if self._held.get(lease.job.id) is not lease:
+            if self._held.get(lease.job.id) is not lease or lease in self._in_wait:
                 self._urgent.discard(lease)
                 self._settled.pop(lease, None)
             elif lease.locked_until <= now:
@@ -320,6 +348,9 @@ class Leases:
 
     def answered(self, batch: Batch, answers: list[Answer], sent_at: float) -> None:
         self.is_cut_off = False
+        self._hear(batch, answers, sent_at)
+
+    def _hear(self, batch: Batch, answers: list[Answer], sent_at: float) -> None:
         for (lease, report), answer in zip(batch, answers, strict=True):
             status, job = answer["status"], lease.job
             if "error" in answer and status != "locked":

@@ -15,14 +15,14 @@ from contextlib import suppress
 from functools import partial
 from math import inf
 from time import monotonic
-from typing import Any
+from typing import Any, NamedTuple
 
 import psycopg
 from celery import signals
 
 from .._retries import backoff
 from .._threads import start_thread
-from .._worker.protocol import LONGEST_WAIT
+from .._worker.protocol import LONGEST_WAIT, OUTCOME_PATIENCE, Report, Result, Taken
 from ..errors import Error, NotAllowed, translate
 from . import _log, _node
 from ._calls import Job
@@ -40,10 +40,20 @@ _LINGER = 0.005
 _SHORT_WAIT = 0.25
 # How often a source is asked while the wait in progress does not cover it.
 _STOPGAP = 0.025
+# After a command or broadcast, waits take nothing for so long, since they would have to give the next one back.
+_FEED_PAUSE = 1.0
 _IDLE_EXIT = 10.0
 _FLUSH_TIMEOUT = 10.0
 # Longer than it takes to give up on a statement and on several hosts.
 _STUCK_AFTER = 180.0
+
+
+class _Offer(NamedTuple):
+    """The slots of a wait."""
+
+    intake: Intake
+    slots: int
+    made_at: float
 
 
 class Loop:
@@ -59,6 +69,14 @@ class Loop:
         self._due = inf
         self._next_stopgap = 0.0
         self._has_taken = False
+        self._offer: _Offer | None = None
+        self._no_offer_until = 0.0
+        # The latest deliveries, whose outcomes the next wait is to carry, and until when it is put off for them.
+        self._awaited: list[Lease] = []
+        self._put_off_until = 0.0
+        self._may_put_off = False
+        # Reports that give back what a wait has leased of a feed. A fetch takes those messages, at most once.
+        self._of_feeds: list[Report] = []
         self._is_closed = False
         self._turned_at = monotonic()
         self._pinged_at = inf
@@ -158,11 +176,11 @@ class Loop:
         return not self._is_closed and (self.node is not None or (self.mailbox.is_attended and bool(self._sources())))
 
     def _is_needed(self) -> bool:
-        return self._is_wanted() or not self.leases.is_empty
+        return self._is_wanted() or not self.leases.is_empty or bool(self._offer or self._of_feeds)
 
     def _run(self, bell: Bell) -> None:
         protocol = self._protocol = Protocol(self._database)
-        waiter = self._waiter = Waiter(self._database, protocol)
+        waiter = self._waiter = Waiter(self._database, protocol, self._on_waited)
         with self._database.precedence():
             self._turn_while_needed(bell)
             if self.pid != os.getpid():
@@ -189,7 +207,7 @@ class Loop:
                 return
             try:
                 self._work()
-                if self._is_closed and self.leases.is_empty:
+                if self._is_closed and not self._is_needed():
                     continue
                 until = min(self._plan_wait(), self._next_duty(), needed_at + _IDLE_EXIT)
                 self._trouble = AWAITING_UPDATE if self._protocol.is_outdated else None
@@ -233,11 +251,10 @@ class Loop:
             self._report(even_nothing=True)
             self._waiter.end_soon()  # it may be waiting on a server that is no more
         self._declare()
-        takers = [it for it in self._intakes() if it.is_ready and self._may_take(it) and not it.arrivals]
-        for intake in takers:
-            self._take(intake)
-        if not takers and (self._due == inf or monotonic() >= self.leases.next_duty()):
-            self._report()
+        if self._of_feeds:
+            answers = self._protocol.report(self._of_feeds)["answers"]
+            self._of_feeds = [it for it, to in zip(self._of_feeds, answers, strict=True) if to["status"] == "locked"]
+        self._report_and_take()
         for intake in self.mailbox.intakes:
             if intake.arrivals:
                 screen(self._database, intake.arrivals)
@@ -250,6 +267,59 @@ class Loop:
         if not self.node:
             self._reported.set()
         self._database.pool.close_spares()
+
+    def _report_and_take(self) -> None:
+        were_quick = bool(self._awaited) and not any(lease.is_open for lease in self._awaited)
+        if were_quick or monotonic() >= self._put_off_until:
+            self._awaited = []
+        intakes = self._intakes()
+        if offer := self._offer:
+            if intakes != [offer.intake] or offer.intake.is_ready or self._room(offer.intake) < offer.slots:
+                self._waiter.end_soon()
+        elif len(intakes) == 1 and (were_quick or not intakes[0].is_ready) and self._may_offer(intakes[0]):
+            self._wait_with_slots(intakes[0])
+        takers = [it for it in intakes if it.is_ready and self._may_take(it) and not it.arrivals]
+        for intake in takers:
+            self._take(intake)
+        if not takers and ((self._due == inf and not self._awaited) or monotonic() >= self.leases.next_duty()):
+            self._report()
+
+    def _room(self, intake: Intake) -> int:
+        return intake.room if monotonic() >= self.leases.no_takes_until else 0
+
+    def _may_carry(self) -> bool:
+        """A task that runs in this process could block it, and strand what a wait takes."""
+        if not self.node or not self._waiter.can_carry or monotonic() < self._no_offer_until:
+            return False
+        return self.node.is_prefork or self.leases.is_idle
+
+    def _may_offer(self, intake: Intake) -> bool:
+        if self._awaited or intake.arrivals or not self._may_carry():
+            return False
+        return self._room(intake) > 0 and not any(feed.is_ready for feed in self._feeds())
+
+    def _wait_with_slots(self, intake: Intake) -> None:
+        """Reports, sleeps and takes in a single call."""
+        offer = self._offer = _Offer(intake, max(intake.room, 1), monotonic())
+        intake.is_ready, self._due = False, inf
+        targets = intake.targets.union(*(feed.targets for feed in self._feeds()))
+        self._waiter.start(targets, LONGEST_WAIT, offer.slots, self.leases.reports_for_wait())
+
+    def _on_waited(self, result: Result | None) -> None:
+        offer, self._offer, self._may_put_off = self._offer, None, True
+        if not offer:
+            return
+        self.leases.end_wait(result["answers"] if result else None)
+        if not result:
+            self.leases.unanswered()
+            offer.intake.is_ready = True
+            return
+        if of_feeds := [it for it in result["deliveries"] if "group" in it]:
+            self._of_feeds += [{"lease": it["lease"], "outcome": "requeue"} for it in of_feeds]
+            for feed in self._feeds():
+                feed.is_ready |= any(it["queue"] == feed.target.queue for it in of_feeds)
+        offer.intake.is_ready |= "more" in result
+        self._receive(offer.intake, [it for it in result["deliveries"] if "group" not in it], offer.made_at)
 
     def _stop_taking(self) -> None:
         """Other workers need not wait for the prefetched tasks until the running ones are done."""
@@ -287,7 +357,7 @@ class Loop:
         if isinstance(source, Feed):
             return source.room > 0
         has_room = source.is_hungry or (source.room > 0 and self._due == inf)
-        return has_room and monotonic() >= self.leases.no_takes_until
+        return has_room and not self._offer and monotonic() >= self.leases.no_takes_until
 
     def _report(self, even_nothing: bool = False) -> None:
         now, batch = monotonic(), self.leases.batch()
@@ -299,10 +369,17 @@ class Loop:
         now, batch, slots = monotonic(), self.leases.batch(), max(intake.room, 1)
         result = self._protocol.take(intake.sources, slots, [report for _, report in batch])
         self.leases.answered(batch, result["answers"], now)
-        deliveries = result["deliveries"]
-        intake.is_ready, self._has_taken = len(deliveries) == slots or "more" in result, bool(deliveries)
+        intake.is_ready = len(result["deliveries"]) == slots or "more" in result
+        self._receive(intake, result["deliveries"], now)
+        if (error := refusal(result, len(intake.targets))) and not intake.has_changed:
+            self.mailbox.raise_soon(error)
+
+    def _receive(self, intake: Intake, deliveries: list[Taken], asked_at: float) -> None:
+        # Only once after each wait, or a backlog would keep the worker from hearing of commands.
+        puts_off, self._may_put_off = self._may_put_off and self._may_carry(), False
+        self._has_taken = bool(deliveries)
         for delivery in deliveries:
-            if lease := self.leases.admit(Job.of(delivery), now):
+            if lease := self.leases.admit(Job.of(delivery), asked_at):
                 lease.on_release = partial(self._release, intake, lease)
                 intake.unacked.add(lease)
                 intake.arrivals.append(lease)
@@ -310,8 +387,8 @@ class Loop:
                     lease.settle("requeue")
                 elif not self.node:
                     lease.may_start()  # only a Celery worker asks before it starts a job
-        if (error := refusal(result, len(intake.targets))) and not intake.has_changed:
-            self.mailbox.raise_soon(error)
+        if puts_off:
+            self._awaited, self._put_off_until = intake.arrivals[:], monotonic() + OUTCOME_PATIENCE
 
     def _release(self, intake: Intake, lease: Lease) -> None:
         intake.unacked.discard(lease)
@@ -328,12 +405,14 @@ class Loop:
             feed.consumer = None
             self._database.warn_once("This worker gets no commands", error)
         if feed.unread:
+            self._no_offer_until = monotonic() + _FEED_PAUSE
             self.mailbox.announce()
 
     def _next_duty(self) -> float:
         alone_until = self.leases.no_takes_until
         return min(
             self._due,
+            monotonic() + _STOPGAP if self._of_feeds else inf,
             self.leases.next_duty(),
             self._protocol.session.declare_at if self._is_worker() else inf,
             alone_until if alone_until > self._turned_at else inf,
@@ -343,6 +422,8 @@ class Loop:
         """Lets the waiter sleep on the sources that were found empty. Returns when there is more to do."""
         now, waiter, mailbox = monotonic(), self._waiter, self.mailbox
         sources: list[Intake | Feed] = [*self._intakes(), *self._feeds()]
+        if self._awaited:
+            return now if any(it.is_ready and self._may_take(it) for it in sources) else self._put_off_until
         empty = [source for source in sources if not source.is_ready]
         is_worker = self._protocol.is_spoken
         if not (is_worker or self.node or mailbox.bell) and (mailbox.drain_ends is None or mailbox.has_mail()):

@@ -51,10 +51,13 @@ class Node:
         return self.is_signalled or _is_set("should_stop") or is_terminating() or self.controller.blueprint.state > 1
 
     @property
+    def is_prefork(self) -> bool:
+        return bool(self.controller.pool.uses_semaphore)
+
+    @property
     def may_block(self) -> bool:
         """Only beside processes and threads does the main thread never wait for a task, until the worker stops."""
-        pool = self.controller.pool
-        return self.is_stopping or not (pool.uses_semaphore or hasattr(pool, "executor"))
+        return self.is_stopping or not (self.is_prefork or hasattr(self.controller.pool, "executor"))
 
     def call_soon(self, call: Callable[[], object]) -> None:
         """Calls it in Celery's main thread, unless that has stopped consuming."""

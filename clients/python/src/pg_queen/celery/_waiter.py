@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import selectors
 import socket
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from math import inf
 from time import monotonic
 
 from psycopg.errors import QueryCanceled
 
 from .._worker.connection import close_after_fork
-from .._worker.protocol import NO_SOURCES, Sources
+from .._worker.protocol import NO_SOURCES, Report, Result, Sources
 from ._database import Database
 from ._protocol import Protocol
 from ._sources import Target
@@ -53,12 +54,14 @@ class Bell:
 class Waiter:
     """A worker uses worker_wait. A process that only waits for events needs no updated server."""
 
-    def __init__(self, database: Database, protocol: Protocol) -> None:
+    def __init__(self, database: Database, protocol: Protocol, on_end: Callable[[Result | None], None]) -> None:
+        """on_end gets the result of each worker_wait, or None if there will be none."""
+        self._on_end = on_end
         self._conn = database.new_connection()
         self._protocol = protocol
         self._targets: frozenset[Target] = frozenset()
         self._sources = NO_SOURCES
-        self._is_worker = self._is_pooled = False
+        self._is_worker = False
         self._ends_at = 0.0
         self._give_up_at = inf
 
@@ -66,20 +69,25 @@ class Waiter:
     def is_waiting(self) -> bool:
         return self._conn.is_busy
 
+    @property
+    def can_carry(self) -> bool:
+        """Behind a pooler, a death shows only during a wait, so one must go on while a task starts."""
+        return self._conn.is_direct and not self.is_waiting
+
     def covers(self, targets: frozenset[Target]) -> bool:
         return self.is_waiting and targets <= self._targets
 
-    def start(self, targets: frozenset[Target], seconds: float) -> None:
+    def start(self, targets: frozenset[Target], seconds: float, slots: int = 0, reports: Sequence[Report] = ()) -> None:
         if not self._protocol.is_spoken:
-            if not self._conn.is_open:
-                self._is_pooled = self._conn.run("SELECT pg_backend_pid()") != str(self._conn.backend_pid)
+            self._conn.open()
             # As in worker_wait, so that the pool's other clients get a turn.
-            seconds = min(seconds, 1) if self._is_pooled else seconds
+            seconds = seconds if self._conn.is_direct else min(seconds, 1)
         self._is_worker, self._ends_at, self._give_up_at = self._protocol.is_spoken, monotonic() + seconds, inf
         if targets != self._targets:
             self._targets, self._sources = targets, Sources((it.queue, it.group or None) for it in sorted(targets))
         if self._is_worker:
-            self._protocol.session.start_wait(self._conn, self._sources, timeout=seconds)
+            with self._noting_failure():
+                self._protocol.session.start_wait(self._conn, self._sources, slots, reports, seconds)
         else:
             self._conn.send("CALL queen.wait_any($1, $2, $3)", [*self._sources.arrays, f"{seconds} s"], seconds)
 
@@ -116,11 +124,23 @@ class Waiter:
     def _poll(self) -> frozenset[Target]:
         if not self._is_worker:
             return frozenset() if self._conn.poll() in (None, "", "{}") else self._targets
-        result = self._protocol.session.poll(self._conn) or {}
+        with self._noting_failure():
+            result = self._protocol.session.poll(self._conn)
+        if result is None:
+            return frozenset()
+        self._on_end(result)
         self._protocol.log_problems(result)
         # A group that has expired is created again by its next fetch.
         found = result.get("ready", []) + [problem for problem in result.get("problems", ()) if "group" in problem]
         return frozenset(Target(it["queue"], it.get("group", "")) for it in found)
+
+    @contextmanager
+    def _noting_failure(self) -> Iterator[None]:
+        try:
+            yield
+        except BaseException:
+            self._on_end(None)
+            raise
 
     def finish(self, bell: Bell) -> None:
         """A worker's last report has ended its wait. The server would log a connection that is closed before that."""
@@ -129,4 +149,5 @@ class Waiter:
             self.sleep(bell, deadline)
 
     def close(self) -> None:
-        self._conn.close()
+        self._protocol.session.abandon(self._conn)
+        self._on_end(None)

@@ -210,6 +210,7 @@ class ArgumentTests(SimpleTestCase):
             "--backend=other": "Name those of this worker with --queue",
             "--queue=post": "Queue 'post' is not in TASKS['default']['QUEUES']",
             "--concurrency=0": "--concurrency must be at least 1",
+            "--prefetch=-1": "--prefetch must be between 0 and 10000",
         }.items():
             with self.subTest(argument), self.assertRaisesMessage(CommandError, message):
                 call_command("queen_worker", argument)

@@ -15,6 +15,7 @@ from django.tasks.exceptions import InvalidTaskBackend
 import pg_queen
 from pg_queen._cli import EscapingFormatter
 from pg_queen._drivers import open_connection, process_name
+from pg_queen._worker.prefetched import MOST_PREFETCHED
 
 from ..._backend import QueenBackend, job_priority, queen_backend
 from ..._messages import Call, encode_call
@@ -43,6 +44,9 @@ class Command(BaseCommand):
             "-c", "--concurrency", type=int, default=10, help="How many tasks run at once, in threads. Default: 10."
         )
         parser.add_argument(
+            "--prefetch", type=int, default=0, help="How many tasks to take ahead of free threads. Default: 0."
+        )
+        parser.add_argument(
             "--stop-timeout",
             type=float,
             default=25,
@@ -58,6 +62,8 @@ class Command(BaseCommand):
         queues = _queues(backend, options["queues"])
         if options["concurrency"] < 1 or options["stop_timeout"] < 0:
             raise CommandError("--concurrency must be at least 1, and --stop-timeout at least 0.")
+        if not 0 <= options["prefetch"] <= MOST_PREFETCHED:
+            raise CommandError(f"--prefetch must be between 0 and {MOST_PREFETCHED}.")
         _show_logs(options["verbosity"])
         logging.getLogger("pg_queen").addFilter(_tell_admins)
         backend.import_tasks()
@@ -70,7 +76,7 @@ class Command(BaseCommand):
         TaskRunner(backend, worker_id).register(app, queues)
         _declare_cron_rules(app, backend, queues)
         connections.close_all()  # system checks and imports may have opened some, which this thread never uses again
-        chosen = {name: options[name] for name in ("concurrency", "stop_timeout", "burst")}
+        chosen = {name: options[name] for name in ("concurrency", "prefetch", "stop_timeout", "burst")}
         worker = _Worker(app, name="queen_worker", **chosen)
         try:
             worker.run()

@@ -1,0 +1,125 @@
+"""Waits that report and take, and prepared statements."""
+
+from contextlib import closing
+
+import psycopg
+import pytest
+from support import PATIENCE, Reports, cut_off, until
+
+import pg_queen
+from pg_queen._worker.connection import Connection
+
+PREPARED = "SELECT count(*) FROM pg_prepared_statements"
+
+
+@pytest.fixture(autouse=True)
+def patient(monkeypatch):
+    for name in ("waiter.OUTCOME_PATIENCE", "waiter.LONGEST_WAIT", "protocol._LONGEST_REPORTING_WAIT"):
+        monkeypatch.setattr(f"pg_queen._worker.{name}", 3600)
+    monkeypatch.setattr("pg_queen._worker.leases.Lease.heartbeat_interval", 3600)
+
+
+@pytest.fixture
+def pooled(monkeypatch):
+    monkeypatch.setattr(psycopg.ConnectionInfo, "backend_pid", 1)
+
+
+def await_sleep(db, conninfo):
+    query = "SELECT FROM pg_stat_activity WHERE usename = %s AND wait_event_type = 'Extension'"
+    until(lambda: db.execute(query, [conninfo.removeprefix("user=")]).rowcount)
+
+
+@pytest.mark.parametrize("kinds, concurrency", [("work", 10), ("work", 1), ("work_batch", 10), ("work consume", 10)])
+def test_a_message_costs_the_worker_one_statement(db, q, other, jobs, start, statements, kinds, concurrency):
+    def send_one_each():
+        pg_queen.enqueue(db, q.name, 1)
+        until(lambda: not q.messages())
+        if "consume" in kinds:
+            pg_queen.push(db, other.name, 1)
+            until(lambda: not other.lag())
+
+    for kind, queue in zip(kinds.split(), (q, other), strict=False):
+        getattr(jobs, kind)(queue.name)(lambda delivery: None)
+    start(concurrency=concurrency)
+    send_one_each(), send_one_each()
+    statements.clear()
+    for _ in range(5):
+        send_one_each()
+    assert [it.partition("(")[0] for it in statements] == ["CALL queen.worker_wait"] * 5 * len(kinds.split())
+
+
+def test_a_backlog_does_not_hide_another_queue(db, q, other, jobs, start):
+    reports = Reports()
+    jobs.work(q.name)(lambda job: pg_queen.enqueue(db, q.name, job.message + 1) and None)
+    jobs.consume(other.name)(reports.put)
+    pg_queen.enqueue(db, q.name, 0)
+    start(concurrency=1)
+    until(lambda: max(q.messages(), default=0) > 3)
+    pg_queen.push(db, other.name, 1)
+    reports.next()
+
+
+def test_an_outcome_outlasts_the_wait_that_carries_it(db, q, jobs, start, role, go_on):
+    q.create(visibility_timeout="1 hour", worker_timeout="1 hour")
+    conninfo, reports = role("consumer"), Reports()
+    jobs.work(q.name)(lambda job: reports.put(job) or go_on.wait())
+    start(conninfo)
+    await_sleep(db, conninfo)
+    pg_queen.enqueue(db, q.name, 1)
+    reports.next()
+    cut_off(db, conninfo)()
+    go_on.set()
+    until(lambda: not q.messages())
+    assert reports.empty()
+
+
+def test_a_repeated_outcome_is_no_cause_for_a_warning(db, q, jobs, start, role, statements, caplog):
+    conninfo = role("consumer", "producer")
+    jobs.work(q.name)(lambda job: None)
+    worker = start(conninfo)
+    await_sleep(db, conninfo)
+    pg_queen.enqueue(db, q.name, 1)
+    until(lambda: not q.messages())
+    waiting = worker._loop.servers[0].waiter.channel.conn.backend_pid
+    db.execute("SELECT pg_terminate_backend(%s, %s)", [waiting, PATIENCE * 1000])
+    worker.finish()
+    assert sum('"complete"' in it for it in statements) > 1 and "no longer" not in caplog.text
+
+
+def test_an_idle_worker_stops_during_an_outage(db, q, jobs, start, role, monkeypatch):
+    monkeypatch.setattr("pg_queen._worker.loop._PARTING_TIME", 0)
+    conninfo = role("consumer", "producer")
+    jobs.work(q.name)(print)
+    worker = start(conninfo, stop_timeout=2 * PATIENCE)
+    await_sleep(db, conninfo)
+    cut_off(db, conninfo)
+    worker.finish()
+
+
+def test_behind_a_pooler_the_wait_is_not_put_off(db, q, jobs, start, role, go_on, pooled):
+    conninfo, reports = role("consumer", "producer"), Reports()
+    jobs.work(q.name)(lambda job: reports.put(job) or go_on.wait())
+    pg_queen.enqueue(db, q.name, 1)
+    start(conninfo)
+    reports.next()
+    await_sleep(db, conninfo)
+
+
+def test_behind_a_pooler_nothing_is_prepared(pooled):
+    with closing(Connection("")) as conn:
+        assert [conn.run("SELECT $1", [n]) for n in "123"] == ["1", "2", "3"]
+        assert conn.run(PREPARED) == "0"
+
+
+@pytest.mark.parametrize("trouble", ["DISCARD ALL", "ALTER TABLE {} ALTER n TYPE bigint", "a name in use"])
+def test_a_prepared_statement_runs_once_after(table, trouble):
+    insert = f"INSERT INTO {table} VALUES ($1) RETURNING n"
+    with closing(Connection("")) as conn:
+        assert [conn.run(insert, [n]) for n in "123"] == ["1", "2", "3"]
+        assert conn.run(PREPARED) == "1"
+        if trouble == "a name in use":
+            conn._names.clear()
+        else:
+            conn.run(trouble.format(table))
+        assert [conn.run(insert, [n]) for n in "456"] == ["4", "5", "6"]
+        assert conn.run(f"SELECT count(*) FROM {table}") == "6"
