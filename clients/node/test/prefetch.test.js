@@ -48,16 +48,17 @@ test('prefetch is an integer from 0 to 10000', async () => {
 test('a backlog is taken and reported in batches, in order and within the concurrency', async (t) => {
   const [queue, seen, user] = [await workQueue(), [], await createRole('consumer')];
   await queen.enqueueMany(queue, range(1000));
-  let [statements, running, most] = [0, 0, 0];
+  let [statements, running, most, answered] = [0, 0, 0];
   intercept(t, (send, { call, values }) => {
     statements += call === 'take' || values.includes('"complete"');
-    return send();
+    return call === 'wait' ? send() : answered = send();
   });
   const timing = { review: Infinity, gather: Infinity };
   await createWorker(t, { concurrency: 3, prefetch: 200, timing, connection: { user } }).work(queue, async (job) => {
     seen.push(job.message);
     most = Math.max(most, ++running);
-    await nextTurn();
+    // A slow server would make batches by itself.
+    await nextTurn().then(() => answered);
     running--;
   }).run({ burst: true });
   assert.deepEqual([seen, most, await left(queue)], [range(1000), 3, 0]);
