@@ -236,7 +236,7 @@ problems (item, object, problem, mend, first_id, second_id) AS (
 	-- timers
 	SELECT 'timer', t.what,
 		CASE
-			WHEN num_nonnulls(t.message, t.payload) <> t.messages THEN CASE t.messages WHEN 1 THEN 'has not one message' ELSE 'has a message that is not the rule''s' END
+			WHEN num_nonnulls(t.message, t.payload, t.message_text) <> t.messages THEN CASE t.messages WHEN 1 THEN 'has not one message' ELSE 'has a message that is not the rule''s' END
 			WHEN t.visible_at <> greatest(t.deliver_at, t.retry_at) OR NOT isfinite(t.visible_at)
 				THEN format('is seen at %s, due at %s, and tried again at %s', t.visible_at, t.deliver_at, t.retry_at)
 			WHEN t.attempts NOT BETWEEN 0 AND t.most_attempts THEN format('has failed %s times', t.attempts)
@@ -246,7 +246,7 @@ problems (item, object, problem, mend, first_id, second_id) AS (
 			ELSE 'has a name that no call lets in'
 		END, NULL, NULL, NULL
 	FROM pending t
-	WHERE num_nonnulls(t.message, t.payload) <> t.messages
+	WHERE num_nonnulls(t.message, t.payload, t.message_text) <> t.messages
 		OR t.visible_at <> greatest(t.deliver_at, t.retry_at) OR NOT isfinite(t.visible_at)
 		OR t.attempts NOT BETWEEN 0 AND t.most_attempts OR t.attempts > 0 AND num_nulls(t.retry_at, t.last_error) > 0
 		OR jsonb_typeof(t.headers) <> 'object' OR t.priority NOT BETWEEN 1 AND 3 OR t.ttl <= 0
@@ -297,7 +297,7 @@ FROM (VALUES ('queues', 24), ('log_partitions', 4), ('log_starts', 3), ('log_dro
 		-- the update adds these after those of users
 		AND NOT (k.name = 'messages' AND a.attname IN ('ttl_chosen', 'expires_by_id', 'message_text', 'delivery_tag'))
 		AND (k.name, a.attname) NOT IN (('log_cursors', 'delivery_tag'), ('log_cursors', 'completions'), ('log_groups', 'library_defaults'))
-		AND (k.name, a.attname) NOT IN (('log_txns', 'blob'), ('log_segments', 'pushed_at'))
+		AND (k.name, a.attname) NOT IN (('log_txns', 'blob'), ('log_segments', 'pushed_at'), ('log_timers', 'message_text'))
 		AND NOT (k.name IN ('messages', 'log_timers', 'dead_letters') AND a.attname = 'dedup_hash')
 		AND NOT (k.name = 'log_timer_rules' AND a.attname IN ('payload', 'options', 'last_message_id', 'ahead', 'skipped', 'last_skipped_at'))
 UNION ALL

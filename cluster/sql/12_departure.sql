@@ -229,14 +229,14 @@ BEGIN
 END
 $$;
 
--- An interrupted move can outlast the update to version 1.3, which adds a last column to timers.
+-- An interrupted move can outlast the update to version 1.3, which adds two last columns to timers.
 CREATE FUNCTION queen_node.update_timers(parcel text[])
 RETURNS text[] LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
 	PERFORM FROM queen_node.unpack(parcel, NULL::queen.log_timers);
 	RETURN parcel;
 EXCEPTION WHEN invalid_text_representation THEN
-	RETURN ARRAY(SELECT CASE WHEN starts_with(item, 'queen.log_timers(') THEN left(item, -1) || ',)' ELSE item END FROM unnest(parcel) item);
+	RETURN ARRAY(SELECT CASE WHEN starts_with(item, 'queen.log_timers(') THEN left(item, -1) || ',,)' ELSE item END FROM unnest(parcel) item);
 END
 $$;
 

@@ -25,6 +25,20 @@ CREATE INDEX outbox_failed_idx ON queen_cluster.outbox (tenant, queue, partition
 CREATE INDEX outbox_retry_idx ON queen_cluster.outbox (retry_at DESC, id) WHERE retry_at IS NOT NULL;
 COMMENT ON TABLE queen_cluster.outbox IS 'Messages and jobs that have not been forwarded yet. queen_cluster.list_outbox says why each one waits.';
 
+-- The outbox is compressed as jobs are, unless it has a method of its own.
+DO $$
+DECLARE
+	content name;
+BEGIN
+	FOR content IN
+		SELECT attname FROM pg_attribute own JOIN pg_attribute job USING (attname)
+		WHERE own.attrelid = 'queen_cluster.outbox'::regclass AND own.attcompression = '' AND job.attrelid = 'queen.messages'::regclass AND job.attcompression = 'l'
+	LOOP
+		EXECUTE format('ALTER TABLE queen_cluster.outbox ALTER %I SET COMPRESSION lz4', content);
+	END LOOP;
+END
+$$;
+
 CREATE FUNCTION queen_proxy.check_job(queue text, message jsonb, priority text, ttl interval, headers jsonb, delay interval, deliver_at timestamptz,
 	key text, dedup_key text, on_duplicate text)
 RETURNS void LANGUAGE C AS '$libdir/queen', 'queen_check_job';

@@ -56,5 +56,19 @@ FROM pg_attribute c, aclexplode(c.attacl) a
 WHERE c.attrelid = 'queen_cluster.outbox'::regclass AND c.attname = 'message' AND a.privilege_type = 'INSERT' AND a.grantee <> 0;
 DROP FUNCTION pg_temp.run_outside_extension(text);
 
+-- The outbox is compressed as jobs are, unless it has a method of its own.
+DO $$
+DECLARE
+	content name;
+BEGIN
+	FOR content IN
+		SELECT attname FROM pg_attribute own JOIN pg_attribute job USING (attname)
+		WHERE own.attrelid = 'queen_cluster.outbox'::regclass AND own.attcompression = '' AND job.attrelid = 'queen.messages'::regclass AND job.attcompression = 'l'
+	LOOP
+		EXECUTE format('ALTER TABLE queen_cluster.outbox ALTER %I SET COMPRESSION lz4', content);
+	END LOOP;
+END
+$$;
+
 -- This stays last.
 SELECT queen_proxy.settle_rights(current_setting('queen_update.members')::oid[]);

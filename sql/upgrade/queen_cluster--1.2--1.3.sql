@@ -1,6 +1,20 @@
 -- queen_cluster--1.2--1.3.sql: what ALTER EXTENSION queen_cluster UPDATE runs on version 1.2. It must end in what a fresh install of 1.3 makes.
 \echo Use "ALTER EXTENSION queen_cluster UPDATE TO '1.3'" to load this file. \quit
 
+-- The outbox is compressed as jobs are, unless it has a method of its own.
+DO $$
+DECLARE
+	content name;
+BEGIN
+	FOR content IN
+		SELECT attname FROM pg_attribute own JOIN pg_attribute job USING (attname)
+		WHERE own.attrelid = 'queen_cluster.outbox'::regclass AND own.attcompression = '' AND job.attrelid = 'queen.messages'::regclass AND job.attcompression = 'l'
+	LOOP
+		EXECUTE format('ALTER TABLE queen_cluster.outbox ALTER %I SET COMPRESSION lz4', content);
+	END LOOP;
+END
+$$;
+
 -- A change of pg_extension invalidates no cache. This does, so that open sessions compare the version with their library's again.
 ALTER TABLE queen.queues ALTER queue_id RESET (n_distinct_inherited);
 

@@ -146,7 +146,8 @@ move_timer(Run *run, const Job *job, TimerRow *row)
 	keyed_row_put(row, timer_col_deliver_at, TimestampTzGetDatum(now + run->delay));
 	keyed_row_put(row, timer_col_updated_at, TimestampTzGetDatum(now));
 	row->nulls[timer_col_retry_at] = row->nulls[timer_col_message] = row->nulls[timer_col_payload] = true;
-	keyed_row_put(row, message.raw ? timer_col_payload : timer_col_message, message.content);
+	row->nulls[timer_col_message_text] = true;
+	keyed_row_put(row, timer_content_column(message.raw, message.is_text), message.content);
 	if (message.headers != nullptr)
 		keyed_row_put(row, timer_col_headers, PointerGetDatum(message.headers));
 	if (run->correction.priority != 0)

@@ -22,12 +22,24 @@ namespace
 
 constexpr PartColumns rule_parts = {no_column, rule_col_partition, rule_col_message, rule_col_headers,
 									rule_col_payload};
-constexpr PartColumns timer_parts = {timer_col_message_id, timer_col_partition, timer_col_message, timer_col_headers,
-									 timer_col_payload};
+constexpr PartColumns timer_parts = {timer_col_message_id, timer_col_partition, timer_col_message,
+									 timer_col_headers,	   timer_col_payload,	timer_col_message_text};
 constexpr PartColumns dead_parts = {dead_col_message_id, dead_col_partition, dead_col_message, dead_col_headers,
 									dead_col_payload};
 constexpr PartColumns finished_parts = {finished_col_message_id, no_column, finished_col_message, finished_col_headers,
 										finished_col_payload};
+
+/* In the table, the text may follow the columns of users, and is missing before version 1.3. */
+PartColumns
+stored_timer_parts(const TimerTable *timers)
+{
+	const LateColumns late = late_columns(timers->table);
+	PartColumns parts = timer_parts;
+
+	if (timers->columns <= timer_col_message_text)
+		parts.message_text = late.count > 0 ? late.first + timer_col_message_text - late.kept_at : no_column;
+	return parts;
+}
 
 bool
 is_selected(Erasure *erasure, const PartColumns *columns, TupleTableSlot *slot)
@@ -302,7 +314,10 @@ erase_timers(Erasure *erasure)
 		bool more;
 
 		timer_table_open(&timers, RowExclusiveLock);
-		more = named_step(erasure, step, &timers, &timer_parts, from, delete_timer);
+
+		const PartColumns parts = stored_timer_parts(&timers);
+
+		more = named_step(erasure, step, &timers, &parts, from, delete_timer);
 		timer_table_close(&timers);
 		return more;
 	});

@@ -105,7 +105,7 @@ read_timer(const JobReader *reader, Job *job)
 	job->state = JobState::scheduled;
 	job->dedup_hash = message.dedup_hash;
 	job->priority = message.priority != 0 ? message.priority : priority_medium;
-	(message.raw ? job->payload : job->message) = message.content;
+	(message.raw ? job->payload : message.is_text ? job->message_text : job->message) = message.content;
 	job->headers = PointerGetDatum(message.headers);
 	job->last_error = datum_or_0(slot, timer_col_last_error);
 	job->enqueued_at = time_or_none(slot, timer_col_created_at);

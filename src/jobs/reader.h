@@ -50,7 +50,7 @@ struct Job
 	core::Uuid dedup_hash; /* nil: none, or the job has finished */
 	int16 priority;
 	Datum message;		/* these are 0 if null, and may be toasted */
-	Datum message_text; /* in the place message, JSON may be here instead: see message_jsonb */
+	Datum message_text; /* the JSON of a timer or message may be here instead */
 	Datum payload;
 	Datum headers;
 	Datum last_error;

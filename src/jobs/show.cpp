@@ -18,7 +18,7 @@
 #include "workqueue/end/history.h"
 #include "workqueue/put/dedup.h"
 #include "workqueue/rows/keys.h"
-#include "workqueue/rows/message_content.h"
+#include "message/json_text.h"
 
 namespace queen
 {
@@ -145,11 +145,13 @@ put_job(Showing *showing, const Job *job, const char *resume_after)
 			attempts_as_jsonb(&showing->attempts, reader->queue.queue_id, job->id, is_finished ? job->slot : nullptr);
 
 	const Period attempt = last_attempt(showing, job, attempts != 0);
+	const Datum message =
+		job->message_text != 0 ? JsonbPGetDatum(json_datum_to_jsonb(job->message_text)) : job->message;
 
 	put_row(showing->fcinfo, {reader->name,
 							  (const pg_uuid_t *) job->id.bytes,
 							  job_state_name(job->state),
-							  optional_cell(job->place == JobPlace::message ? message_jsonb(&job->row) : job->message),
+							  optional_cell(message),
 							  optional_cell(job->payload),
 							  optional_cell(job->headers),
 							  priority_text(job->priority),

@@ -447,7 +447,7 @@ examine(JobWalk *walk, Job *job)
 		return false;
 	if (stretch->range == Range::open)
 		return read_open_version(walk, job) && job_is_chosen(choice, job);
-	/* the content of an occurrence is in its rule, and other tenants' must not even raise a warning */
+	/* a timer's content may be text or in its rule, and other tenants' must not even raise a warning */
 	if (stretch->range == Range::dead_before_queue ||
 		(place == JobPlace::timer && slot_attisnull(slot, timer_col_message + 1)))
 		return job_read(walk->reader, place, slot, job) && job_is_chosen(choice, job);

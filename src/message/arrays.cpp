@@ -127,6 +127,7 @@ content_element(const Contents *contents, int i, StoredValue headers)
 					   {(const uint8 *) VARDATA_ANY(value), VARSIZE_ANY_EXHDR(value)},
 					   false,
 					   checked.is_text};
+		content.has_white_space = checked.has_white_space;
 		message_check_printable({content.bytes, value_form(content.raw, content.text)}, headers);
 	});
 	return content;

@@ -71,6 +71,7 @@ struct Content
 	core::ByteView bytes;
 	bool raw;
 	bool text;
+	bool has_white_space; /* see CheckedJson */
 };
 
 /* Message i: exactly one of both elements (22004, 22023), valid, and not too large with its headers, which may be null. */

@@ -18,10 +18,14 @@ struct CheckedJson
 {
 	const struct varlena *replacement; /* in the current memory context; null if the text is stored as it is */
 	bool is_text;					   /* otherwise the replacement is a jsonb */
+	bool has_white_space;			   /* it is text, which json_text_compact would shorten */
 };
 
 /* Check a text, and raise the error of the cast to jsonb if that would fail. */
 CheckedJson json_text_check(core::ByteView json);
+
+/* A copy of a checked text without the white space between its tokens. */
+Datum json_text_compact(core::ByteView json);
 
 /* The jsonb of a text, in the current memory context, where nothing else is left behind. */
 Jsonb *json_text_to_jsonb(core::ByteView json);

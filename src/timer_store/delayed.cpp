@@ -5,11 +5,32 @@
  */
 #include "timer_store/delayed.h"
 
+#include "message/json_text.h"
+#include "message/storage.h"
 #include "server/calls/uuids.h"
 #include "server/settings.h"
 
 namespace queen
 {
+
+namespace
+{
+
+TimerMessage
+as_stored(const TimerTable *timers, TimerMessage message)
+{
+	if (message.is_text &&
+		(timers->columns <= timer_col_message_text || column_has_readers(timers->table, timer_col_message)))
+	{
+		message.content = JsonbPGetDatum(json_datum_to_jsonb(message.content));
+		message.is_text = false;
+	}
+	message.content =
+		compress_if_medium(timers->table, timer_content_column(message.raw, message.is_text), message.content);
+	return message;
+}
+
+} // namespace
 
 TimestampTz
 deliver_at_argument(FunctionCallInfo fcinfo, int deliver_at_arg, int delay_arg, TimestampTz now)
@@ -40,7 +61,6 @@ delayed_add(DelayedWriter *delayed, Name queue, const TimerMessage *message)
 	const TimerName name = {setting_tenant(), queue, name_from_cstring(uuid_text(message->id))};
 	TimerRow row;
 
-	timer_row_fill(&name, message, &row);
 	if (!delayed->open)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(delayed->context);
@@ -50,6 +70,10 @@ delayed_add(DelayedWriter *delayed, Name queue, const TimerMessage *message)
 		delayed->open = true;
 		MemoryContextSwitchTo(caller);
 	}
+
+	const TimerMessage stored = as_stored(&delayed->timers, *message);
+
+	timer_row_fill(&name, &stored, &row);
 	timer_prepare_write(&row);
 	table_writer_add(&delayed->writer, &delayed->batch, row.values, row.nulls);
 }

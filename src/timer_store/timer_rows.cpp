@@ -7,6 +7,7 @@
 
 #include <string_view>
 
+#include "message/json_text.h"
 #include "queue/node.h"
 #include "queue/queues.h"
 #include "server/calls/uuids.h"
@@ -42,6 +43,14 @@ is_delayed(Name key, Datum message_id)
 
 } // namespace
 
+Datum
+timer_jsonb(const Datum *values, const bool *nulls)
+{
+	if (!nulls[timer_col_message_text])
+		return JsonbPGetDatum(json_datum_to_jsonb(values[timer_col_message_text]));
+	return nulls[timer_col_message] ? 0 : values[timer_col_message];
+}
+
 void
 timer_row_fill(const TimerName *name, const TimerMessage *message, TimerRow *row)
 {
@@ -57,7 +66,7 @@ timer_row_fill(const TimerName *name, const TimerMessage *message, TimerRow *row
 	put(timer_col_deliver_at, TimestampTzGetDatum(message->deliver_at));
 	put(timer_col_message_id, uuid_to_datum(message->id));
 	if (!is_occurrence(name->key))
-		put(message->raw ? timer_col_payload : timer_col_message, message->content);
+		put(timer_content_column(message->raw, message->is_text), message->content);
 	if (message->headers != nullptr)
 		put(timer_col_headers, PointerGetDatum(message->headers));
 	if (message->priority != 0)
@@ -75,10 +84,11 @@ timer_message_read(const Datum *values, const bool *nulls, TimerMessage *message
 {
 	message->id = uuid_from_datum(values[timer_col_message_id]);
 	message->deliver_at = DatumGetTimestampTz(values[timer_col_deliver_at]);
-	message->raw = nulls[timer_col_message];
+	message->is_text = !nulls[timer_col_message_text];
+	message->raw = nulls[timer_col_message] && !message->is_text;
 	if (message->raw && nulls[timer_col_payload])
 		ereport(ERROR, (errcode(ERRCODE_DATA_CORRUPTED), errmsg("timer has no message")));
-	message->content = values[message->raw ? timer_col_payload : timer_col_message];
+	message->content = values[timer_content_column(message->raw, message->is_text)];
 	message->headers = nulls[timer_col_headers] ? nullptr : DatumGetJsonbP(values[timer_col_headers]);
 	message->priority = nulls[timer_col_priority] ? (int16) 0 : DatumGetInt16(values[timer_col_priority]);
 	message->ttl = nulls[timer_col_ttl] ? 0 : DatumGetInt64(values[timer_col_ttl]);

@@ -32,7 +32,8 @@ enum TimerColumn : int
 	timer_col_updated_at,
 	timer_col_priority,
 	timer_col_ttl,
-	timer_col_dedup_hash, /* since version 1.3 */
+	timer_col_dedup_hash, /* this and the next one since version 1.3 */
+	timer_col_message_text,
 	timer_cols,
 };
 
@@ -73,12 +74,22 @@ struct TimerMessage
 	Name partition;
 	TimestampTz deliver_at;
 	bool raw;
-	Datum content;		   /* jsonb, raw: bytea */
+	Datum content;		   /* bytea if raw, checked JSON text if is_text, otherwise jsonb */
 	Jsonb *headers;		   /* may be null */
 	int16 priority;		   /* for a work queue; 0: the existing queue of either kind, or a new log queue */
 	int64 ttl;			   /* in a work queue; 0: the queue's default */
 	core::Uuid dedup_hash; /* of a job; nil: none */
+	bool is_text;		   /* only a job's */
 };
+
+inline TimerColumn
+timer_content_column(bool raw, bool is_text)
+{
+	return raw ? timer_col_payload : is_text ? timer_col_message_text : timer_col_message;
+}
+
+/* A row's JSON as jsonb, however it is stored; 0 if it has none. It may be toasted. */
+Datum timer_jsonb(const Datum *values, const bool *nulls);
 
 /* A new row: no attempts, created now. */
 void timer_row_fill(const TimerName *name, const TimerMessage *message, TimerRow *row);

@@ -137,10 +137,12 @@ Size
 size_of(TupleTableSlot *slot)
 {
 	Size size = 0;
+	TimerRow row;
 
-	for (TimerColumn column : {timer_col_message, timer_col_payload, timer_col_headers})
-		if (!slot_attisnull(slot, column + 1))
-			size += toast_raw_datum_size(slot_datum(slot, column));
+	read_known_columns(Table::log_timers, slot, timer_cols, row.values, row.nulls);
+	for (TimerColumn column : {timer_col_message, timer_col_message_text, timer_col_payload, timer_col_headers})
+		if (!row.nulls[column])
+			size += toast_raw_datum_size(row.values[column]);
 	return size;
 }
 

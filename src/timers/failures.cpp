@@ -29,13 +29,12 @@ insert_letter(const DueTimer *timer, const TimerRow *row, const TimerMessage *of
 		DeadColumn to;
 		TimerColumn from;
 	} kept[] = {
-		{dead_col_tenant, timer_col_tenant},		 {dead_col_queue, timer_col_queue},
-		{dead_col_partition, timer_col_partition},	 {dead_col_message_id, timer_col_message_id},
-		{dead_col_message, timer_col_message},		 {dead_col_payload, timer_col_payload},
-		{dead_col_headers, timer_col_headers},		 {dead_col_attempts, timer_col_attempts},
-		{dead_col_error, timer_col_last_error},		 {dead_col_enqueued_at, timer_col_created_at},
-		{dead_col_timer_key, timer_col_key},		 {dead_col_priority, timer_col_priority},
-		{dead_col_dedup_hash, timer_col_dedup_hash},
+		{dead_col_tenant, timer_col_tenant},		  {dead_col_queue, timer_col_queue},
+		{dead_col_partition, timer_col_partition},	  {dead_col_message_id, timer_col_message_id},
+		{dead_col_payload, timer_col_payload},		  {dead_col_headers, timer_col_headers},
+		{dead_col_attempts, timer_col_attempts},	  {dead_col_error, timer_col_last_error},
+		{dead_col_enqueued_at, timer_col_created_at}, {dead_col_timer_key, timer_col_key},
+		{dead_col_priority, timer_col_priority},	  {dead_col_dedup_hash, timer_col_dedup_hash},
 	};
 	const QueueOfTimer queue = timer_queue(timer);
 	Datum values[dead_cols];
@@ -47,6 +46,8 @@ insert_letter(const DueTimer *timer, const TimerRow *row, const TimerMessage *of
 		values[to] = row->values[from];
 		nulls[to] = row->nulls[from];
 	}
+	values[dead_col_message] = timer_jsonb(row->values, row->nulls);
+	nulls[dead_col_message] = values[dead_col_message] == 0;
 	/* may be 0: a dead letter must not depend on a queue that could not be created */
 	values[dead_col_queue_id] = Int64GetDatum(queue.id);
 	nulls[dead_col_queue_id] = false;

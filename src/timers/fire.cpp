@@ -145,7 +145,7 @@ push_timer(Delivery *delivery, const DueTimer *timer, const TimerMessage *messag
 		delivery->has_unflushed_key |= message->dedup_hash != core::Uuid{};
 		return toast_raw_datum_size(message->content);
 	}
-	if (message->priority != 0)
+	if (message->priority != 0 || message->is_text)
 		ereport(ERROR, (errcode(ERRCODE_WRONG_OBJECT_TYPE), errmsg("queue \"%s\" is a log queue", timer->queue.data),
 						errdetail("The timer has a priority, so it was meant for a work queue.")));
 	plain = PG_DETOAST_DATUM_PACKED(message->content);

@@ -19,14 +19,14 @@ constexpr int64 max_rows = 100000;
 
 /* A row of peek_timer, or of list_timers, which lacks the columns of the message. */
 void
-put_timer(FunctionCallInfo fcinfo, TupleTableSlot *slot)
+put_timer(FunctionCallInfo fcinfo, TupleTableSlot *slot, Datum message = 0)
 {
 	const auto cell = [&](TimerColumn column) { return slot_cell(slot, column); };
 
 	put_row(fcinfo, {cell(timer_col_key), cell(timer_col_partition), cell(timer_col_deliver_at),
 					 cell(timer_col_retry_at), cell(timer_col_message_id), cell(timer_col_attempts),
 					 cell(timer_col_last_error), cell(timer_col_created_at), cell(timer_col_updated_at),
-					 cell(timer_col_message), cell(timer_col_payload), cell(timer_col_headers)});
+					 datum_cell(message, message == 0), cell(timer_col_payload), cell(timer_col_headers)});
 }
 
 /* Call read(timers, snapshot). A snapshot of the caller's makes a scan take predicate locks, as a query would. */
@@ -62,7 +62,12 @@ queen_peek_timer(PG_FUNCTION_ARGS)
 
 		index_scan_open(&scan, timers->table, timers->by_key, snapshot);
 		if (index_scan_first(&scan, {name.tenant, name.queue, name.key}))
-			put_timer(fcinfo, scan.slot);
+		{
+			TimerRow row;
+
+			keyed_row_copy(timers, scan.slot, &row);
+			put_timer(fcinfo, scan.slot, timer_jsonb(row.values, row.nulls));
+		}
 		index_scan_close(&scan);
 	});
 	return (Datum) 0;

@@ -171,7 +171,7 @@ TABLES = {
     "job_attempts": ("r.queue_id = q.queue_id", ""),
     "key_limits": ("r.queue_id = q.queue_id", "changed_at"),
     "log_groups": ("r.queue_id = q.queue_id", "group_id, created_at, active_at"),
-    "log_timers": ("(r.tenant, r.queue) = (q.tenant, q.name)", "created_at, updated_at"),
+    "log_timers": ("(r.tenant, r.queue) = (q.tenant, q.name)", "created_at, updated_at, message_text"),
     "log_timer_rules": ("(r.tenant, r.queue) = (q.tenant, q.name)", ""),
     "dead_letters": ("r.queue_id = q.queue_id", "dead_id, partition_id"),
     "log_txns": ("r.partition_id IN (SELECT partition_id FROM queen.log_partitions p WHERE p.log_id = q.log_id)",
@@ -185,7 +185,7 @@ def stored(session, queue):
     for table, (join, own) in TABLES.items():
         # a job's JSON may be stored as jsonb or as text
         row = "to_jsonb(r)" + (" || jsonb_build_object('message', coalesce(message, message_text::jsonb))"
-                               if table == "messages" else "")
+                               if table in ("messages", "log_timers") else "")
         state[table] = session.sql(
             f"SELECT (({row}) - string_to_array(%s, ', '))::text FROM queen.queues q JOIN queen.{table} r ON {join}"
             " WHERE q.name = %s ORDER BY 1", f"tenant, queue, queue_id, log_id, {own}", queue)

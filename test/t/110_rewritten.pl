@@ -70,7 +70,7 @@ my $columns = q{
 $sql->('CREATE DATABASE old');
 $sql->(q{
 	CREATE EXTENSION queen VERSION '1.1';
-	ALTER TABLE queen.dead_letters ALTER message SET COMPRESSION pglz;
+	ALTER TABLE queen.dead_letters ALTER message SET COMPRESSION pglz, ALTER error SET COMPRESSION pglz;
 	CREATE VIEW own AS SELECT headers FROM queen.dead_letters;
 	SELECT queen.create_queue('jobs', 'work', '{"max_delivery_attempts": 1}');
 	SELECT queen.enqueue('jobs', '"secret"', headers => '{"a": "secret"}', dedup_key => 'k' || n), queen.push('log', '"secret"', 'p' || n),

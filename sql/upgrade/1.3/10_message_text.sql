@@ -11,6 +11,12 @@ DECLARE
 	reader record;
 	restores text[] := '{}';
 	reason text;
+	-- a change of the type resets these
+	storage text := (
+		SELECT format('ALTER TABLE queen.messages ALTER message_text SET STORAGE %s, ALTER message_text SET COMPRESSION %s',
+			CASE attstorage WHEN 'p' THEN 'PLAIN' WHEN 'e' THEN 'EXTERNAL' WHEN 'm' THEN 'MAIN' ELSE 'EXTENDED' END,
+			CASE attcompression WHEN 'p' THEN 'pglz' WHEN 'l' THEN 'lz4' ELSE 'DEFAULT' END)
+		FROM pg_attribute WHERE attrelid = 'queen.messages'::regclass AND attname = 'message_text');
 BEGIN
 	-- the server does not know what the body of a function depends on, and a trigger that fails would stop every enqueue
 	SELECT format('function %s may use it as json', p.oid::regprocedure) INTO reason
@@ -44,6 +50,7 @@ BEGIN
 	-- both types store the same bytes, and with a cast that says so the table is not rewritten
 	PERFORM pg_temp.run_outside_extension('CREATE CAST (json AS text) WITHOUT FUNCTION AS ASSIGNMENT');
 	ALTER TABLE queen.messages ALTER message_text TYPE text COLLATE "C";
+	EXECUTE storage;
 	DROP CAST (json AS text);
 	PERFORM pg_temp.run_outside_extension(statement) FROM unnest(restores) statement;
 -- older minor versions of the server raise internal_error for a publication or a BEGIN ATOMIC function on the column

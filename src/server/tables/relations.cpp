@@ -63,7 +63,7 @@ constexpr struct
 	int count = 1;
 } columns_of_1_3[] = {{Table::log_segments, "pushed_at"},	   {Table::log_groups, "library_defaults"},
 					  {Table::log_cursors, "delivery_tag", 2}, {Table::messages, "delivery_tag", 2},
-					  {Table::log_timers, "dedup_hash"},	   {Table::dead_letters, "dedup_hash"}};
+					  {Table::log_timers, "dedup_hash", 2},	   {Table::dead_letters, "dedup_hash"}};
 
 constexpr std::array<int, table_count> count_of_1_3 = [] {
 	std::array<int, table_count> counts = {};

@@ -277,7 +277,7 @@ job_end_delayed(const TimerRow *timer, JobEnd end, const QueueRow *queue)
 	QueueRow found;
 
 	/* an occurrence has its content in its rule */
-	if ((timer->nulls[timer_col_message] && timer->nulls[timer_col_payload]) ||
+	if ((timer->nulls[timer_col_message] && timer->nulls[timer_col_message_text] && timer->nulls[timer_col_payload]) ||
 		!is_default_partition(name_from_cstring(TextDatumGetCString(timer->values[timer_col_partition]))))
 		return;
 	if (queue == nullptr)

@@ -220,13 +220,14 @@ history_add_delayed(const QueueRow *queue, const TimerRow *timer, const char *st
 	if (!keeps_history(queue))
 		return;
 
+	const Datum message = timer_jsonb(timer->values, timer->nulls);
 	FinishedRow job = finished_row(queue, state, 0);
 
+	job.set(finished_col_message, message, message == 0);
 	job.copy(timer->values, timer->nulls,
 			 {{finished_col_message_id, timer_col_message_id},
 			  {finished_col_enqueued_at, timer_col_created_at},
 			  {finished_col_priority, timer_col_priority},
-			  {finished_col_message, timer_col_message},
 			  {finished_col_payload, timer_col_payload},
 			  {finished_col_headers, timer_col_headers},
 			  {finished_col_last_error, timer_col_last_error}});

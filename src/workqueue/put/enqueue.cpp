@@ -23,7 +23,6 @@
 #include "timer_store/delayed.h"
 #include "workqueue/put/dedup.h"
 #include "workqueue/rows/keys.h"
-#include "workqueue/rows/message_content.h"
 
 namespace queen
 {
@@ -84,7 +83,8 @@ set_content(WorkMessage *message, Datum content, bool raw)
 {
 	const varlena *plain = PG_DETOAST_DATUM(content);
 
-	message_check_printable(stored_value(PointerGetDatum(plain), value_form(raw)), stored_value(message->headers));
+	message_check_printable(stored_value(PointerGetDatum(plain), value_form(raw, message->is_text)),
+							stored_value(message->headers));
 	message->raw = raw;
 	message->content = PointerGetDatum(plain);
 }
@@ -188,9 +188,9 @@ record_producer(WorkMessage *message, bool wanted)
 void
 add_timer(DelayedWriter *delayed, Name queue, const WorkMessage *message)
 {
-	const Datum content = message->is_text ? JsonbPGetDatum(json_datum_to_jsonb(message->content)) : message->content;
-	const TimerMessage later = {message->id,	  default_partition, message->deliver_at, message->raw,		  content,
-								message->headers, message->priority, message->ttl,		  message->dedup_hash};
+	const TimerMessage later = {message->id,		 default_partition, message->deliver_at, message->raw,
+								message->content,	 message->headers,	message->priority,	 message->ttl,
+								message->dedup_hash, message->is_text};
 
 	delayed_add(delayed, queue, &later);
 }
@@ -527,7 +527,8 @@ queen_enqueue_array(PG_FUNCTION_ARGS)
 
 		const Content content = content_element(&contents, current, job.message.headers);
 
-		job.message.content = content.text ? json_text_compact(content.bytes) : content.value;
+		/* each version of its row would carry the white space */
+		job.message.content = content.has_white_space ? json_text_compact(content.bytes) : content.value;
 		job.message.raw = content.raw;
 		job.message.is_text = content.text;
 		return job;

@@ -18,6 +18,7 @@ job_of_timer(const TimerMessage *timer)
 {
 	WorkMessage job = {timer->id, timer->priority, timer->ttl, timer->raw, timer->content, timer->headers};
 
+	job.is_text = timer->is_text;
 	job.dedup_hash = timer->dedup_hash;
 	return job;
 }

@@ -7,6 +7,7 @@
 
 #include "message/json_text.h"
 #include "message/printable.h"
+#include "message/storage.h"
 #include "server/calls/uuids.h"
 
 namespace queen
@@ -19,64 +20,6 @@ Datum
 column_or_0(const MessageRow *row, MessageColumn column)
 {
 	return row->nulls[column] ? 0 : row->values[column];
-}
-
-bool
-reads_message(Relation index)
-{
-	const std::span<const int16> columns = {index->rd_index->indkey.values, (Size) index->rd_index->indnatts};
-	Bitmapset *used = nullptr;
-
-	pull_varattnos((Node *) RelationGetIndexExpressions(index), 1, &used);
-	pull_varattnos((Node *) RelationGetIndexPredicate(index), 1, &used);
-	for (const int16 column : columns)
-		if (column != InvalidAttrNumber)
-			used = bms_add_member(used, column - FirstLowInvalidHeapAttributeNumber);
-	/* number 0 is the whole row */
-	return bms_is_member(message_col_message + 1 - FirstLowInvalidHeapAttributeNumber, used) ||
-		   bms_is_member(0 - FirstLowInvalidHeapAttributeNumber, used);
-}
-
-bool
-has_index_on_message(Relation table)
-{
-	static constinit uint64 checked = PG_UINT64_MAX;
-	static constinit bool found = false;
-	const uint64 generation = relations_generation();
-
-	if (checked == generation)
-		return found;
-
-	List *indexes = RelationGetIndexList(table);
-
-	found = false;
-	for (int i = 0; !found && i < list_length(indexes); i++)
-	{
-		Relation index = index_open(list_nth_oid(indexes, i), RowExclusiveLock);
-
-		found = reads_message(index);
-		index_close(index, RowExclusiveLock);
-	}
-	checked = generation;
-	return found;
-}
-
-/* The position after the string whose opening quote is at start. */
-const uint8 *
-skip_string(const uint8 *start, const uint8 *end)
-{
-	for (const uint8 *quote = start;;)
-	{
-		quote = (const uint8 *) memchr(quote + 1, '"', (Size) (end - quote - 1));
-		Assert(quote != nullptr);
-
-		const uint8 *escapes = quote;
-
-		while (escapes[-1] == '\\')
-			escapes--;
-		if ((quote - escapes) % 2 == 0)
-			return quote + 1;
-	}
 }
 
 } // namespace
@@ -136,31 +79,8 @@ message_part_columns()
 bool
 message_table_takes_text(Relation table)
 {
-	return known_column_count(Table::messages) > message_col_message_text && !table_is_altered(table) &&
-		   !has_index_on_message(table);
-}
-
-/* In a server's encoding, no byte of a longer character is ASCII. */
-Datum
-json_text_compact(core::ByteView json)
-{
-	text *result = (text *) palloc(VARHDRSZ + json.size());
-	const uint8 *const end = json.data() + json.size();
-	char *to = VARDATA(result);
-
-	for (const uint8 *from = json.data(); from < end; from++)
-	{
-		const uint8 *run = from;
-
-		while (from != end && *from > ' ')
-			from = *from == '"' ? skip_string(from, end) : from + 1;
-		memcpy(to, run, (Size) (from - run));
-		to += from - run;
-		if (from == end)
-			break;
-	}
-	SET_VARSIZE(result, to - (char *) result);
-	return PointerGetDatum(result);
+	return known_column_count(Table::messages) > message_col_message_text &&
+		   !column_has_readers(table, message_col_message);
 }
 
 void

@@ -27,9 +27,6 @@ PartColumns message_part_columns();
 /* May new rows hold text? Not if the table lacks the column, or if users have added something that may read the jsonb. */
 bool message_table_takes_text(Relation table);
 
-/* A copy of valid JSON text without the white space between its tokens, which each version of its row would carry. */
-Datum json_text_compact(core::ByteView json);
-
 /* Store bytes, JSON text or jsonb in a row, in place of what it had. */
 void message_set_content(MessageRow *row, MessageColumn column, Datum content);
 

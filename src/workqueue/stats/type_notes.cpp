@@ -8,6 +8,7 @@
 #include "core/error_headlines.h"
 #include "message/dead_letters.h"
 #include "message/job_type.h"
+#include "message/storage.h"
 #include "server/calls/clipping.h"
 #include "server/memory/kept_array.h"
 #include "server/memory/row_context.h"
@@ -101,21 +102,35 @@ find_type(const QueueRow *queue, Name type)
 	return hint;
 }
 
+/* Searches for the word's rarest letter, which is at this index. */
+inline bool
+contains(std::string_view bytes, std::string_view word, Size rare)
+{
+	for (Size at = bytes.find(word[rare], rare); at != std::string_view::npos; at = bytes.find(word[rare], at + 1))
+		if (bytes.size() - (at - rare) >= word.size() &&
+			memcmp(bytes.data() + at - rare, word.data(), word.size()) == 0)
+			return true;
+	return false;
+}
+
 /* Could it be a framework's job that came without the header? Large messages would cost too much to read. */
 bool
 may_have_type_in_message(const MessageRow *row)
 {
 	const MessageColumn column = row->nulls[message_col_message] ? message_col_message_text : message_col_message;
-	const auto *message = (const varlena *) DatumGetPointer(row->values[column]);
+	auto *stored = (varlena *) DatumGetPointer(row->values[column]);
 
-	if (row->nulls[column] || VARATT_IS_EXTERNAL(message) || VARATT_IS_COMPRESSED(message))
+	if (row->nulls[column] || VARATT_IS_EXTERNAL(stored) ||
+		(VARATT_IS_COMPRESSED(stored) && toast_raw_datum_size(row->values[column]) > max_medium_content))
 		return false;
 
+	varlena *message = pg_detoast_datum_packed(stored);
 	const std::string_view bytes(VARDATA_ANY(message), VARSIZE_ANY_EXHDR(message));
-	const auto has = [&](std::string_view word) { return bytes.find(word) != std::string_view::npos; };
+	const bool found = contains(bytes, "job_class", 0) || (contains(bytes, "task", 3) && contains(bytes, "args", 2));
 
-	/* a rare letter is the quickest to rule out */
-	return has("job_class") || (has("k") && has("task") && has("args"));
+	if (message != stored)
+		pfree(message);
+	return found;
 }
 
 uint16
