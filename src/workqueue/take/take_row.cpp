@@ -10,9 +10,9 @@
 #include "workqueue/end/ending.h"
 #include "workqueue/rows/delivery_rows.h"
 #include "workqueue/rows/receipts.h"
-#include "workqueue/take/bulk.h"
 #include "workqueue/take/fairness.h"
 #include "workqueue/take/take_limits.h"
+#include "workqueue/take/write_delivery.h"
 
 namespace queen
 {
@@ -73,17 +73,6 @@ needs_turn(const Take *take, const MessageRow *row)
 	const KeyRotation *rotation = take->rotation;
 
 	return rotation != nullptr && (key_rotation_is_needed(rotation) || row->key_hash != 0);
-}
-
-bool
-write_delivery(Take *take, TupleTableSlot *slot, const MessageRow *before, MessageRow *row)
-{
-	if (bulk_may_move(take, slot, before, row))
-		return message_move_unless_locked(&take->messages, before, row, take->queue->queue_id);
-	if (!message_update_unless_locked(&take->messages, before, row, take->queue->queue_id))
-		return false;
-	receipt_note_place(take->messages.writer.slot);
-	return true;
 }
 
 /* Is the count of its rollbacks final? */
