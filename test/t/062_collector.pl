@@ -342,6 +342,8 @@ my $each = q{SELECT count(*), count(*) FILTER (WHERE ready = CASE priority WHEN 
 	FROM (SELECT *, substr(queue, 2)::int AS n FROM queen.pg_stat_queen_queues WHERE queue ~ '^s\d') q};
 is($sql->($each), '6000|6000', 'two thousand queues, a row for each of three priorities');
 # the other way: a table that is much larger than its messages
+# with pglz, jobs below 2 kB are not compressed, and so fill the table
+$sql->('ALTER TABLE queen.messages ALTER message SET COMPRESSION pglz');
 $sql->(q{SELECT queen.create_queue('bloat', 'work'); SELECT count(*) FROM generate_series(1, 60) i, LATERAL queen.enqueue_batch('bloat', (SELECT jsonb_agg(repeat(md5(i::text || j), 50)) FROM generate_series(1, 100) j))});
 cmp_ok($sql->($met->('')), '>=', 2000, 'beside a deep queue the indexes are read');
 is($sql->($each), '6000|6000', 'with the same result');

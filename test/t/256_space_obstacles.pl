@@ -10,7 +10,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my $node = new_node('primary', streaming => 'logical', settings => "autovacuum = off\nautovacuum_naptime = 1\nshared_buffers = 64MB\n"
+# with pglz, jobs below 2 kB are not compressed, and so fill the table
+my $node = new_node('primary', streaming => 'logical', settings => "autovacuum = off\nautovacuum_naptime = 1\nshared_buffers = 64MB\ndefault_toast_compression = pglz\n"
 	  . "queen.maintain_interval = 1\nhot_standby_feedback = on\nwal_receiver_status_interval = 1\nmax_standby_streaming_delay = 0\n");
 my $standby = PostgreSQL::Test::Cluster->new('standby');
 my $is_small = q{SELECT pg_relation_size('queen.messages') < 2e6};

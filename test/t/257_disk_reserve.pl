@@ -24,7 +24,8 @@ use Test::More;
 
 plan skip_all => 'not available: user namespaces' unless $ENV{QUEEN_MAY_MOUNT};
 
-my $node = new_node('disk_reserve', no_extension => 1, settings => "autovacuum = off\nqueen.maintain_interval = 1\n");
+# with pglz, jobs below 2 kB are not compressed, and so fill the table
+my $node = new_node('disk_reserve', no_extension => 1, settings => "autovacuum = off\nqueen.maintain_interval = 1\ndefault_toast_compression = pglz\n");
 my $disk = PostgreSQL::Test::Utils::tempdir_short;
 my $enqueue = q{queen.enqueue_array('jobs', array_fill(to_json(repeat('x', 1500))::text, ARRAY[100]))};
 
