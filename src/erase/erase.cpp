@@ -164,16 +164,23 @@ erase_under_lock(Erasure *erasure)
 	PG_END_TRY();
 }
 
-Datum
-result_row(int64 erased, FunctionCallInfo fcinfo)
+TupleDesc
+result_type(FunctionCallInfo fcinfo)
 {
-	Datum value = Int64GetDatum(erased);
-	bool isnull = false;
 	TupleDesc desc;
 
 	if (get_call_result_type(fcinfo, nullptr, &desc) != TYPEFUNC_COMPOSITE)
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("return type must be a row type")));
-	return HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(desc), &value, &isnull));
+	return BlessTupleDesc(desc);
+}
+
+Datum
+result_row(int64 erased, TupleDesc desc)
+{
+	Datum value = Int64GetDatum(erased);
+	bool isnull = false;
+
+	return HeapTupleGetDatum(heap_form_tuple(desc, &value, &isnull));
 }
 
 } // namespace
@@ -184,6 +191,8 @@ QUEEN_FUNCTION(queen_erase)
 Datum
 queen_erase(PG_FUNCTION_ARGS)
 {
+	/* first, because the procedure may be dropped between two steps */
+	TupleDesc desc = result_type(fcinfo);
 	Erasure erasure = {};
 
 	guard_procedure(fcinfo, "queen.erase()", "It commits after each step: CALL it on its own.");
@@ -208,7 +217,7 @@ queen_erase(PG_FUNCTION_ARGS)
 	if (erasure.erased > 0)
 		audit_queue("erased messages of", erasure.queue, erasure.erased);
 	SPI_finish();
-	return result_row(erasure.erased, fcinfo);
+	return result_row(erasure.erased, desc);
 }
 
 } // namespace queen
