@@ -68,6 +68,10 @@ CREATE TABLE queen.log_starts (
 	log_start       bigint      NOT NULL,
 	last_created_at timestamptz NOT NULL
 );
+-- Retention updates neighbouring rows in one transaction. All those updates are HOT, 29 % at fillfactor 100.
+ALTER TABLE queen.log_starts SET (fillfactor = 50);
+-- Even a backward scan reads merged entries oldest first, and so would visit the versions that an old snapshot keeps.
+ALTER INDEX queen.log_starts_pkey SET (deduplicate_items = off);
 
 -- Deleted objects whose rows await the clean-up: logs of dropped and purged queues, deleted partitions.
 CREATE TABLE queen.log_dropped (

@@ -54,6 +54,7 @@ constexpr Diagnosis diagnoses[] = {
 	{"workers", "waiting", Severity::warning, "worker_absent", "The background workers wait for a restore"},
 	{"timers", "off", Severity::notice, "timers_off", "Timers are switched off"},
 	{"cleaning", "off", Severity::notice, "cleaning_off", "The clean-up is switched off"},
+	{"cleaning", "behind", Severity::warning, "retention_behind", "Old messages are not deleted in time"},
 	{"state", "off", Severity::warning, "stale_statistics", "The state of the queues is not collected", true},
 	{"state", "no room", Severity::warning, "stale_statistics", "The state of the queues is not collected", true},
 	{"state", "incomplete", Severity::warning, "incomplete_statistics", "Not all queues are watched", true},

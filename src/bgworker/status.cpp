@@ -14,6 +14,7 @@
 #include "log/push/dedup_memory.h"
 #include "monitor/attendance.h"
 #include "monitor/published.h"
+#include "monitor/queue_problems.h"
 #include "queue/quotas.h"
 #include "server/calls/result_rows.h"
 #include "server/catalog_version.h"
@@ -21,6 +22,7 @@
 #include "server/processes/loading.h"
 #include "server/settings.h"
 #include "server/tables/relations.h"
+#include "upkeep/retention_watch.h"
 
 namespace queen
 {
@@ -139,7 +141,7 @@ put_workers(StatusItems *items)
 					   worker_hint(obstacle)});
 }
 
-/* What the configuration has switched off. */
+/* What the configuration has switched off, and a clean-up that is on but behind. */
 void
 put_switches(StatusItems *items)
 {
@@ -151,6 +153,12 @@ put_switches(StatusItems *items)
 	if (setting_maintain_interval == 0)
 		items->append({"cleaning", "off", "Old messages are deleted only if you call queen.maintain().",
 					   "Set queen.maintain_interval above 0 and reload the configuration."});
+	else if (const TimestampTz since = retention_behind_since(); since != 0)
+		items->append(
+			{"cleaning", "behind",
+			 psprintf("Messages of a log queue have been due for deletion for %s.",
+					  duration_in_words(GetCurrentTimestamp() - since)),
+			 "Look for errors and locked partitions in the server's log. If there are none, push in larger batches, or raise queen.max_workers if databases take turns."});
 	if (!hotlist_exists())
 		items->append({"hotlist", "off", "Pops look for work in the tables: slower with many partitions.",
 					   "Set queen.hotlist_size above 0 and restart the server."});

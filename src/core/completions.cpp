@@ -163,7 +163,7 @@ move_forward(Marks *marks, int64_t from, Mark to, uint32_t seconds) noexcept
 		marks->items[0] = to;
 	else
 		marks->prepend(to);
-	while (marks->count > 1 && marks->items[marks->count - 2].at <= to.at - retention)
+	while (marks->count > 1 && marks->items[marks->count - 2].at < to.at - retention)
 		marks->count--;
 }
 

@@ -37,6 +37,7 @@ struct CompletedBy
 	std::int64_t next_at; /* the first time for which that is greater, or completions_never */
 };
 
+/* Marks older than the retention are dropped, so ask with a recent reading of the clock. */
 CompletedBy completions_by(const Completions &list, std::int64_t committed, std::int64_t time) noexcept;
 
 } // namespace queen::core

@@ -5,12 +5,12 @@
  */
 #include "upkeep/maintain.h"
 
-#include "log/catalog/partition_walk.h"
 #include "log/push/dedup.h"
 #include "message/dead_letters.h"
 #include "queue/queues.h"
 #include "server/processes/loading.h"
 #include "server/rights/guards.h"
+#include "server/settings.h"
 #include "upkeep/dropped.h"
 #include "upkeep/retention.h"
 #include "upkeep/retired_groups.h"
@@ -23,30 +23,47 @@ namespace queen
 namespace
 {
 
-/* Partitions with nothing to do that one transaction visits. */
-constexpr int max_looks = 1000;
-
-/* Visit the queue's partitions until one has work, or max_looks have none. Returns false after the last. */
+/* Visit the queue's next partitions. Returns false after the last. */
 bool
 walk_partitions(MaintainPass *pass, const QueueRow *queue)
 {
 	const RetentionRules rules = retention_rules(&queue->options, pass->began);
-	Snapshot snapshot = register_latest_snapshot();
-	RetentionStep step = RetentionStep::nothing;
-	int looks = 0;
-	PartitionWalk walk;
-	const PartitionRow *partition = nullptr;
+	PartitionRow rows[retention_batch_size];
+	RetentionVisit visits[retention_batch_size];
+	PartitionTable partitions;
 
-	partition_walk_open(&walk, queue->log_id, pass->partition_id, snapshot);
-	while (step == RetentionStep::nothing && looks < max_looks && (partition = partition_walk_next(&walk)) != nullptr)
-	{
-		step = retention_step(queue, partition, &rules);
-		looks++;
-		pass->partition_id = step == RetentionStep::more ? partition->partition_id : partition->partition_id + 1;
-	}
-	partition_walk_close(&walk);
+	partition_table_open(&partitions, AccessShareLock);
+
+	Snapshot snapshot = register_latest_snapshot();
+	const int count =
+		partition_page(&partitions, queue->log_id, pass->partition_id, PG_INT64_MAX, snapshot, rows, lengthof(rows));
+
 	UnregisterSnapshot(snapshot);
-	return partition != nullptr;
+	partition_table_close(&partitions);
+	for (int i = 0; i < count; i++)
+		visits[i] = {rows[i].partition_id, true};
+
+	const bool holds_locks = count > 0 && retention_step(queue, &rules, {visits, (Size) count}, RetentionWait::never);
+
+	for (RetentionVisit &visit : std::span(visits, (Size) count))
+	{
+		using enum RetentionOutcome;
+
+		pass->partition_id = visit.partition_id;
+		if (visit.outcome == locked && !holds_locks)
+		{
+			(void) retention_step(queue, &rules, {&visit, 1}, RetentionWait::flush_timeout);
+			if (visit.outcome == locked)
+				retention_warn_locked(queue, visit.partition_id,
+									  psprintf("Waited %d ms for it (queen.flush_timeout).", setting_flush_timeout));
+			pass->partition_id += visit.outcome != more;
+			return true;
+		}
+		if (visit.outcome == locked || visit.outcome == more || visit.outcome == not_reached)
+			return true;
+		pass->partition_id++;
+	}
+	return count == retention_batch_size;
 }
 
 /* Advance to the next selected phase. Returns false if there is none. */

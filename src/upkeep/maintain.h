@@ -54,7 +54,7 @@ struct MaintainPass
 void maintain_begin(MaintainPass *pass, uint32 phases);
 
 /*
- * One bounded step, for all tenants. Commit after it, because it may hold a partition's lock. Returns false when the
+ * One bounded step, for all tenants. Commit after it, because it may hold partitions' locks. Returns false when the
  * pass is over. Raises. Waits only for a partition's locks, at most queen.flush_timeout.
  */
 bool maintain_step(MaintainPass *pass);

@@ -30,6 +30,7 @@ struct Watch
 	LocalHash<WatchedPartition> partitions;
 	LocalArray<int64> stale_ids; /* may also list partitions that have been read since */
 	uint64 feed_position;
+	int64 feed_read_at; /* by the monotonic clock */
 
 	/* A round over all partitions is a walk, or else advances by a page with each refresh. */
 	uint32 round;
@@ -255,6 +256,7 @@ int64
 partition_watch_read_feed()
 {
 	const uint64 from = watch.feed_position;
+	const int64 elapsed = monotonic_now() - watch.feed_read_at;
 	const bool walk_was_needed = watch.walk_needed;
 	bool whole = push_feed_exists();
 	core::Change listed[1000];
@@ -284,7 +286,8 @@ partition_watch_read_feed()
 		}
 	}
 	watch.walk_needed = walk_was_needed || !whole;
-	return push_feed_read_interval(watch.feed_position - from);
+	watch.feed_read_at += elapsed;
+	return push_feed_read_interval(watch.feed_position - from, elapsed);
 }
 
 void

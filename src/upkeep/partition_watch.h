@@ -33,8 +33,11 @@ struct WatchedPartition
 
 	/* for retention_watch.cpp */
 	bool in_line;
+	bool goes_alone; /* it was locked, or in a step that failed */
 	TimestampTz due = DT_NOEND;
 	pairingheap_node node;
+	TimestampTz pending_since; /* when it became due, until nothing more is; else 0 */
+	dlist_node pending;
 
 	/* for log_states.cpp: a bit for each group that has a cursor here, valid in the pass of that number */
 	uint64 groups;

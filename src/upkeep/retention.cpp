@@ -1,23 +1,25 @@
 /*
- * retention.cpp: deleting the segments at a partition's beginning. See retention.h; README.md says why it is safe.
+ * retention.cpp: deleting the segments at the beginnings of partitions. See retention.h; README.md says why it is safe.
  *
- * Raises. Locks: the partition's seek lock if groups are asked, then its append lock, both to the end of the
+ * Each phase reads an index once for all partitions of the step, and passes on those that still have work.
+ *
+ * Raises. Locks: the partitions' seek locks if groups are asked, then their append locks, both to the end of the
  * transaction. Runs in backends and workers.
  */
 #include "upkeep/retention.h"
 
-#include <algorithm>
-
 #include "hotlist/xact_notes.h"
-#include "log/catalog/group_activity.h"
-#include "log/segments/cursors.h"
+#include "log/catalog/groups.h"
 #include "log/segments/partition_lock.h"
 #include "log/segments/segment_rows.h"
 #include "log/segments/segment_times.h"
 #include "log/segments/starts.h"
-#include "log/segments/tail_cache.h"
 #include "server/settings.h"
+#include "server/tables/key_merge.h"
+#include "server/tables/step_budget.h"
+#include "server/transactions/locks.h"
 #include "upkeep/dropped.h"
+#include "upkeep/group_limits.h"
 
 namespace queen
 {
@@ -25,88 +27,95 @@ namespace queen
 namespace
 {
 
-/* Steps are short, because pushes to the partition wait for them. */
-constexpr int max_rows = 1000;
-constexpr int64 max_time = 4 * 1000; /* microseconds under the lock */
+constexpr int max_rows = 2000;
+constexpr int max_cursors = 2000;
+constexpr int brief_wait_ms = 25;
 
-/* How far the groups allow completed messages to be deleted. */
-struct GroupLimit
+struct SegmentAge
 {
-	int64 completed;	  /* every cursor has completed this offset */
-	TimestampTz start_at; /* the earliest start of a group without a cursor; DT_NOBEGIN: it needs everything */
-	int64 *asked;		  /* ids of the groups that are accounted for, sorted */
-	int count;
-};
-
-/* Lower the limit for each of these groups that is neither idle nor accounted for. */
-void
-ask_these(GroupLimit *limit, EraHandle *cursors, int64 partition_id, const GroupRow *groups, int count,
-		  TimestampTz idle)
-{
-	const int before = limit->count;
-
-	Assert(std::is_sorted(limit->asked, limit->asked + before));
-	limit->asked = (int64 *) repalloc_huge(limit->asked, sizeof(int64) * (Size) (before + count + 1));
-	for (int i = 0; i < count; i++)
-	{
-		int64 committed;
-
-		if (group_is_idle(&groups[i], idle) ||
-			std::binary_search(limit->asked, limit->asked + before, groups[i].group_id))
-			continue;
-		if (cursor_least(cursors, partition_id, groups[i].group_id, &committed))
-			limit->completed = Min(limit->completed, committed);
-		else
-			limit->start_at = Min(limit->start_at, groups[i].has_start ? groups[i].start_at : DT_NOBEGIN);
-		limit->asked[limit->count++] = groups[i].group_id;
-	}
-	if (limit->count > before)
-		std::sort(limit->asked, limit->asked + limit->count);
-}
-
-/*
- * Account for all groups, including uncommitted ones. The latest snapshot sees every committed group; a dirty scan may
- * miss a row that is being updated, but not one that is being inserted. Under the seek lock, cursors only advance, so
- * the limit stays valid to the end of the transaction.
- */
-void
-ask_groups(GroupLimit *limit, const QueueRow *queue, int64 partition_id, TimestampTz idle)
-{
-	Snapshot snapshot = register_latest_snapshot();
-	SnapshotData dirty;
-	EraHandle cursors;
-	GroupRow *groups;
-	int count;
-
-	InitDirtySnapshot(dirty);
-	era_open(&cursors, &cursor_table);
-	groups = group_list(queue->queue_id, snapshot, &count);
-	if (count == 0)
-		/* nobody has consumed anything */
-		limit->completed = -1;
-	ask_these(limit, &cursors, partition_id, groups, count, idle);
-	groups = group_list(queue->queue_id, &dirty, &count);
-	ask_these(limit, &cursors, partition_id, groups, count, idle);
-	era_close(&cursors);
-	UnregisterSnapshot(snapshot);
-}
-
-bool
-is_due(const RetentionRules *rules, const GroupLimit *limit, TimestampTz pushed_by, TimestampTz created_at,
-	   int64 end_offset)
-{
-	return pushed_by < rules->old ||
-		   (pushed_by < rules->completed && end_offset <= limit->completed && created_at < limit->start_at);
-}
-
-/* The partition's first segment. */
-struct FirstSegment
-{
-	bool any; /* one is visible */
 	TimestampTz pushed_by;
 	TimestampTz created_at;
 	int64 end;
 };
+
+struct Trim
+{
+	RetentionVisit *visit;
+	GroupLimit limit;
+	LogStart start;
+	bool is_empty;
+	SegmentAge first;
+	bool has_seek_lock;
+	bool has_lock;
+
+	int64
+	id() const
+	{
+		return visit->partition_id;
+	}
+};
+
+struct TrimStep
+{
+	const QueueRow *queue;
+	const RetentionRules *rules;
+	RetentionWait wait;
+	std::span<Trim> trims; /* that are left */
+	std::span<const GroupRow> groups;
+	SegmentTable segments;
+	Relation starts;
+	Relation starts_index;
+	bool has_changed;
+};
+
+/* ---- locks ---- */
+
+bool
+take_lock(const TrimStep *step, Trim *trim, LockClass lock_class, int64 id)
+{
+	const LOCKTAG tag = lock_tag(lock_class, id);
+
+	if (step->wait == RetentionWait::flush_timeout ? lock_in_time(tag, ExclusiveLock) : lock_try(tag, ExclusiveLock))
+		return true;
+	if (step->wait == RetentionWait::briefly &&
+		run_with_timeout(brief_wait_ms, false, [&] { lock_wait(tag, ExclusiveLock); }))
+		return true;
+	trim->visit->outcome = RetentionOutcome::locked;
+	return false;
+}
+
+/* This leaves the tail cached, so most pushes go on. */
+bool
+lock_appends(const TrimStep *step, Trim *trim)
+{
+	trim->has_lock = trim->has_lock || take_lock(step, trim, LockClass::append, trim->id());
+	return trim->has_lock;
+}
+
+/* Go on with the partitions for which the test holds, and unlock the others. */
+template <typename Test>
+void
+keep_if(TrimStep *step, Test test)
+{
+	Size kept = 0;
+
+	for (Trim &trim : step->trims)
+	{
+		CHECK_FOR_INTERRUPTS();
+		if (test(&trim))
+		{
+			step->trims[kept++] = trim;
+			continue;
+		}
+		if (trim.has_lock)
+			partition_unlock(trim.id());
+		if (trim.has_seek_lock)
+			partition_seek_unlock(trim.id());
+	}
+	step->trims = step->trims.first(kept);
+}
+
+/* ---- what is due ---- */
 
 /*
  * segment_pushed_by, unless the clock is already nearer to created_at. Then it may have been behind, and not quite have
@@ -122,204 +131,299 @@ pushed_by_of(SegmentTable table, TupleTableSlot *slot, int64 partition_id, Dated
 	return pushed_by < created_at && GetCurrentTimestamp() < pushed_by / 2 + created_at / 2 ? pushed_by : created_at;
 }
 
-/* Read the first segment without a lock, because usually there is nothing to do. */
-FirstSegment
-first_segment(Relation segments, Relation index, int64 partition_id, const LogStart *start)
+SegmentAge
+age_of(const TrimStep *step, const Trim *trim, TupleTableSlot *slot, DatedSegment *next = nullptr)
 {
-	IndexScan scan;
-	FirstSegment first = {};
-
-	index_scan_open(&scan, segments, index);
-	if (index_scan_first(&scan, {partition_id, {key_from, start->offset}}))
-		first = {true, pushed_by_of({segments, index}, scan.slot, partition_id),
-				 slot_int8(scan.slot, segment_col_created_at), slot_int8(scan.slot, segment_col_end_offset)};
-	index_scan_close(&scan);
-	return first;
+	return {pushed_by_of(step->segments, slot, trim->id(), next), slot_int8(slot, segment_col_created_at),
+			slot_int8(slot, segment_col_end_offset)};
 }
 
-/* The segments to delete, in order, and the partition's start after that. */
-struct Due
+/* When a rule's cutoff will have reached a time. */
+TimestampTz
+reached_at(const RetentionRules *rules, TimestampTz cutoff, TimestampTz time)
 {
-	ItemPointerData *tids;
-	int count;
-	bool more;
-	LogStart start;
-};
-
-/*
- * Under the lock, find the leading segments that are due. The dirty scan stops at the first uncommitted row: the start
- * must not move past a segment that may yet become visible.
- */
-void
-find_due(Relation segments, Relation index, int64 partition_id, const RetentionRules *rules, const GroupLimit *limit,
-		 TimestampTz stop_at, Due *due)
-{
-	DatedSegment next;
-	IndexScan scan;
-
-	Assert(holds_partition_lock(partition_id));
-	/* or a seek could move a cursor back below the groups' limit */
-	Assert(rules->completed <= rules->old || holds_seek_lock(partition_id));
-	due->tids = (ItemPointerData *) palloc(sizeof(ItemPointerData) * max_rows);
-	index_scan_open_dirty(&scan, segments, index);
-	index_scan_start(&scan, {partition_id, {key_from, due->start.offset}});
-	while (index_scan_next(&scan))
-	{
-		const TimestampTz pushed_by = pushed_by_of({segments, index}, scan.slot, partition_id, &next);
-		const TimestampTz created_at = slot_int8(scan.slot, segment_col_created_at);
-		const int64 end = slot_int8(scan.slot, segment_col_end_offset);
-
-		if (dirty_row_owner(&scan.dirty, scan.slot) == RowOwner::running ||
-			!is_due(rules, limit, pushed_by, created_at, end))
-			break;
-		/* half of the time is for the deletion */
-		if (due->count == max_rows || (due->count > 0 && GetCurrentTimestamp() >= stop_at))
-		{
-			due->more = true;
-			break;
-		}
-		due->tids[due->count++] = scan.slot->tts_tid;
-		due->start.offset = end + 1;
-		/* so a partition that has run empty forgets a time from the future */
-		due->start.last_created_at = pushed_by < created_at ? pushed_by : Max(due->start.last_created_at, created_at);
-	}
-	index_scan_close(&scan);
-}
-
-/*
- * Cache the tail again that the lock has evicted, as the owner's last step. A deletion ends at or below it, so it is
- * right whether or not we commit, and the next push needs neither a search nor the partition's lock.
- */
-void
-give_back(int64 partition_id, const Tail *tail)
-{
-	if (tail->base != no_tail && !is_from_future(tail->created_at))
-		tail_put(own_install_id(), partition_id, tail);
-}
-
-/* Release the locks of a step that has changed nothing. */
-RetentionStep
-unlock(int64 partition_id, bool locked, bool seek_locked)
-{
-	if (locked)
-		partition_unlock(partition_id);
-	if (seek_locked)
-		partition_seek_unlock(partition_id);
-	return RetentionStep::nothing;
-}
-
-RetentionStep
-warn_locked(const QueueRow *queue, const PartitionRow *partition)
-{
-	/* another tenant's names appear neither in a session's messages nor in its lines of the server log */
-	const bool is_ours =
-		whereToSendOutput == DestNone || memcmp(&queue->tenant, session_tenant(), sizeof(pg_uuid_t)) == 0;
-
-	ereport(is_ours ? WARNING : LOG_SERVER_ONLY,
-			(errcode(errcode_flush_timeout),
-			 is_ours ? errmsg("could not lock partition \"%s\" of queue \"%s\"; its clean-up is postponed",
-							  partition->name, queue->name)
-					 : errmsg("could not lock partition %lld; its clean-up is postponed",
-							  (long long) partition->partition_id),
-			 errdetail("Waited %d ms for it (queen.flush_timeout).", setting_flush_timeout)));
-	return RetentionStep::nothing;
+	return retention_due_since(false, time, cutoff == DT_NOBEGIN ? PG_INT64_MAX : rules->now - cutoff);
 }
 
 void
-tell_groups(const QueueRow *queue, int64 partition_id, decltype(xact_notes_touched) *note)
+leave(Trim *trim, TimestampTz due, bool is_held)
 {
-	int count;
-	const GroupRow *groups = group_list(queue->queue_id, nullptr, &count);
-
-	for (int i = 0; i < count; i++)
-		note(own_install_id(), queue->queue_id, groups[i].group_id, partition_id);
+	trim->visit->outcome = RetentionOutcome::nothing;
+	trim->visit->due = due;
+	trim->visit->is_held = is_held;
 }
 
-/* Delete as many due segments as the time allows. */
-RetentionStep
-delete_due(Relation segments, Relation index, const QueueRow *queue, const PartitionRow *partition,
-		   const RetentionRules *rules, const FirstSegment *first)
-{
-	const int64 partition_id = partition->partition_id;
-	const bool asks = rules->completed > rules->old;
-	TimestampTz stop_at;
-	GroupLimit limit = {PG_INT64_MAX, DT_NOEND, (int64 *) palloc(sizeof(int64)), 0};
-	Due due = {};
-	Tail tail = {no_tail};
-
-	if (asks)
-	{
-		if (!partition_seek_lock(partition_id))
-			return warn_locked(queue, partition);
-		/* before the append lock, so that pushes do not wait however many groups there are */
-		ask_groups(&limit, queue, partition_id, rules->idle);
-		if (!is_due(rules, &limit, first->pushed_by, first->created_at, first->end))
-			return unlock(partition_id, false, true);
-	}
-	if (!partition_lock(partition_id, &tail))
-	{
-		(void) unlock(partition_id, false, asks);
-		return warn_locked(queue, partition);
-	}
-	log_start_read(partition_id, &due.start);
-	if (asks)
-		/* ask the groups that were created, or became active, since we first asked */
-		ask_groups(&limit, queue, partition_id, rules->idle);
-	stop_at = GetCurrentTimestamp() + max_time / 2;
-	find_due(segments, index, partition_id, rules, &limit, stop_at, &due);
-	Assert(tail.base == no_tail || tail.base >= due.start.offset);
-	/* the rules must not come from a clock that has been set back since */
-	if (due.count == 0 || is_from_future(rules->now))
-	{
-		give_back(partition_id, &tail);
-		return unlock(partition_id, true, asks);
-	}
-	/* deleting TOAST chunks needs a snapshot, which must see what the dirty scan saw */
-	PushActiveSnapshot(GetLatestSnapshot());
-	for (int i = 0; i < due.count; i++)
-		delete_row_seen(segments, &due.tids[i], GetActiveSnapshot());
-	PopActiveSnapshot();
-	log_start_write(partition_id, &due.start);
-	/* a group may be waiting to retry one of the deleted messages, and can now go on with the next */
-	if (first->pushed_by < rules->old || rules->idle != DT_NOBEGIN)
-		tell_groups(queue, partition_id, xact_notes_touched);
-	CommandCounterIncrement();
-	give_back(partition_id, &tail);
-	return due.more ? RetentionStep::more : RetentionStep::done;
-}
-
-/* If the newest segment is undated, record that it was pushed by now, which dates all before it. Keeps the lock then. */
+/* May the segment go, as far as the groups have been asked? If not, the visit ends at it. */
 bool
-date_newest(Relation segments, Relation index, const QueueRow *queue, const PartitionRow *partition,
-			const LogStart *start)
+check_due(const RetentionRules *rules, Trim *trim, const SegmentAge &segment)
 {
-	const int64 partition_id = partition->partition_id;
-	IndexScan scan;
-	bool dates;
+	const GroupLimit &limit = trim->limit;
+	const bool is_ripe = segment.pushed_by < rules->completed;
 
-	if (tables_are_before_1_3())
-		return false;
-	index_scan_open(&scan, segments, index);
-	dates = index_scan_first(&scan, {partition_id, {key_from, start->offset}}, BackwardScanDirection) &&
-			is_from_future(segment_time(scan.slot)) && partition_lock(partition_id);
-	if (dates && lock_row(segments, &scan.slot->tts_tid, scan.snapshot, false) != TM_Ok)
+	if (segment.pushed_by < rules->old ||
+		(is_ripe && segment.end <= limit.completed && segment.created_at < limit.start_at))
+		return true;
+
+	const TimestampTz freed_at = is_ripe ? limit.rises_at : reached_at(rules, rules->completed, segment.pushed_by);
+
+	leave(trim, Min(reached_at(rules, rules->old, segment.pushed_by), freed_at),
+		  is_ripe || is_from_future(segment.pushed_by, rules->now));
+	return false;
+}
+
+/* Backwards, because an old snapshot may keep many versions of a row, of which the visible one tends to be the last. */
+void
+read_starts(TrimStep *step, Snapshot snapshot)
+{
+	KeyMerge rows;
+
+	key_merge_open(&rows, step->starts, step->starts_index, snapshot, BackwardScanDirection, step->trims.front().id());
+	for (Size i = step->trims.size(); i-- > 0;)
+		step->trims[i].start =
+			key_merge_seek(&rows, step->trims[i].id()) ? log_start_of_slot(rows.scan.slot) : LogStart{};
+	key_merge_close(&rows);
+}
+
+/* Without a lock, because there may be nothing to do. */
+void
+read_first_segments(TrimStep *step)
+{
+	Snapshot snapshot = register_latest_snapshot();
+	KeyMerge rows;
+
+	read_starts(step, snapshot);
+	key_merge_open(&rows, step->segments.table, step->segments.index, snapshot, ForwardScanDirection,
+				   step->trims.back().id());
+	for (Trim &trim : step->trims)
 	{
-		partition_unlock(partition_id);
-		dates = false;
+		trim.is_empty = !key_merge_seek(&rows, trim.id(), trim.start.offset);
+		if (!trim.is_empty)
+			trim.first = age_of(step, &trim, rows.scan.slot);
 	}
-	if (dates)
+	key_merge_close(&rows);
+	UnregisterSnapshot(snapshot);
+}
+
+void
+ask_groups(TrimStep *step, GroupSurvey *survey)
+{
+	GroupLimit *limits[retention_batch_size];
+	Size count = 0;
+
+	for (Trim &trim : step->trims)
+		limits[count++] = &trim.limit;
+	group_survey_ask(survey, {limits, count});
+}
+
+/* ---- changes ---- */
+
+void
+tell_groups(const TrimStep *step, const Trim *trim, decltype(xact_notes_touched) *note)
+{
+	for (const GroupRow &group : step->groups)
+		note(own_install_id(), step->queue->queue_id, group.group_id, trim->id());
+}
+
+bool
+find_partition(int64 partition_id, PartitionRow *row)
+{
+	PartitionTable partitions;
+	bool found;
+
+	partition_table_open(&partitions, AccessShareLock);
+	found = partition_find_by_id(&partitions, partition_id, row);
+	partition_table_close(&partitions);
+	return found;
+}
+
+/* Delete an empty partition if it has been unused for long enough. */
+void
+expire(TrimStep *step, Trim *trim)
+{
+	const RetentionRules *rules = step->rules;
+	const int64 log_row = log_start_of_new(step->queue->log_id);
+	TimestampTz used_at = trim->start.last_created_at;
+	PartitionRow partition = {0, nullptr, DT_NOBEGIN};
+
+	if (used_at < rules->unused && !find_partition(trim->id(), &partition))
+	{
+		trim->visit->outcome = RetentionOutcome::gone;
+		return;
+	}
+	used_at = Max(used_at, partition.created_at);
+	if (used_at >= rules->unused)
+		leave(trim, reached_at(rules, rules->unused, used_at), false);
+	/* partition_expire would wait for these. It takes them again, and keeps them if it succeeds */
+	else if (lock_appends(step, trim) && take_lock(step, trim, LockClass::append, log_row))
+	{
+		leave(trim, DT_NOEND, true);
+		if (partition_expire(&partition, &trim->start, rules->unused))
+		{
+			trim->visit->outcome = RetentionOutcome::gone;
+			step->has_changed = true;
+		}
+		partition_unlock(log_row);
+	}
+}
+
+/*
+ * If the newest segment is undated, record that it was pushed by now, which dates all before it. Returns true if the
+ * visit ends with that, or with the attempt.
+ */
+bool
+date_newest(TrimStep *step, Trim *trim)
+{
+	Relation table = step->segments.table;
+	IndexScan scan;
+	bool is_undated;
+
+	if (tables_are_before_1_3() ||
+		!(trim->visit->may_be_undated || is_from_future(trim->first.pushed_by, step->rules->now)))
+		return false;
+	index_scan_open(&scan, table, step->segments.index);
+	is_undated = index_scan_first(&scan, {trim->id(), {key_from, trim->start.offset}}, BackwardScanDirection) &&
+				 is_from_future(segment_time(scan.slot));
+	if (is_undated)
+		trim->visit->outcome = RetentionOutcome::locked;
+	/* partition_lock evicts the tail, and its hold lasts to the commit */
+	if (is_undated && lock_appends(step, trim) && lock_row(table, &scan.slot->tts_tid, scan.snapshot, false) == TM_Ok &&
+		partition_lock(trim->id()))
 	{
 		SegmentRow row(scan.slot);
 
 		row.set_pushed_at(GetCurrentTimestamp());
 		PushActiveSnapshot(scan.snapshot);
-		update_row(segments, scan.slot->tts_tid, known_column_count(Table::log_segments), row.values, row.nulls);
+		update_row(table, scan.slot->tts_tid, known_column_count(Table::log_segments), row.values, row.nulls);
 		PopActiveSnapshot();
 		/* a pop's dirty scan may have missed both versions */
-		tell_groups(queue, partition_id, xact_notes_pending);
+		tell_groups(step, trim, xact_notes_pending);
+		trim->visit->outcome = RetentionOutcome::more;
+		step->has_changed = true;
 	}
 	index_scan_close(&scan);
-	return dates;
+	return is_undated;
+}
+
+/*
+ * Delete the leading segments that are due, and advance trim->start. Returns false if there were none.
+ *
+ * The start must not pass a segment that may yet become visible, so the scan is dirty, and stops at the first one that
+ * the snapshot does not see. All predecessors of those that it sees were in the index before the scan began.
+ */
+bool
+delete_leading(const TrimStep *step, Trim *trim, KeyMerge *rows, Snapshot snapshot, StepBudget *budget)
+{
+	const int before = budget->deleted;
+	TupleTableSlot *slot = rows->scan.slot;
+	LogStart *start = &trim->start;
+	bool found = key_merge_seek(rows, trim->id(), start->offset);
+	bool was_ahead = false;
+	DatedSegment next;
+
+	Assert(holds_partition_lock(trim->id()));
+	/* or a seek could move a cursor back below the groups' limit */
+	Assert(step->rules->completed <= step->rules->old || holds_seek_lock(trim->id()));
+	for (; found; found = key_merge_next(rows))
+	{
+		const SegmentAge segment = age_of(step, trim, slot, &next);
+
+		if (!check_due(step->rules, trim, segment))
+			break;
+		if (row_is_own(slot) || !row_is_visible(step->segments.table, slot, snapshot))
+		{
+			leave(trim, DT_NOEND, true);
+			break;
+		}
+		if (!budget->allows_row())
+			break;
+		delete_row_seen(step->segments.table, &slot->tts_tid, snapshot);
+		budget->deleted++;
+		start->offset = segment.end + 1;
+		was_ahead = segment.pushed_by < segment.created_at;
+		start->last_created_at = was_ahead ? segment.pushed_by : Max(start->last_created_at, segment.created_at);
+	}
+	if (!found)
+		leave(trim, reached_at(step->rules, step->rules->unused, start->last_created_at), false);
+	/* a partition that has run empty forgets a time from the future, which its cached tail has, too */
+	if (!found && was_ahead)
+		(void) partition_lock(trim->id());
+	if (budget->deleted == before)
+		return false;
+	trim->visit->outcome =
+		trim->visit->outcome == RetentionOutcome::nothing ? RetentionOutcome::done : RetentionOutcome::more;
+	return true;
+}
+
+/* Under the locks, delete as many due segments as the budget allows. */
+void
+delete_due(TrimStep *step)
+{
+	Snapshot snapshot = register_latest_snapshot();
+	StepBudget budget = {max_rows, GetCurrentTimestamp() + retention_step_time};
+	TableWriter starts;
+	KeyMerge rows;
+
+	read_starts(step, snapshot);
+	/* for the deletion of TOAST chunks */
+	PushCopiedSnapshot(snapshot);
+	key_merge_open(&rows, step->segments.table, step->segments.index, nullptr, ForwardScanDirection,
+				   step->trims.back().id());
+	keep_if(step,
+			[&](Trim *trim) { return budget.allows_row() && delete_leading(step, trim, &rows, snapshot, &budget); });
+	key_merge_close(&rows);
+	table_writer_open(&starts, step->starts, start_cols, false);
+	for (const Trim &trim : step->trims)
+	{
+		log_start_write(&starts, trim.id(), &trim.start);
+		/* a group may be waiting to retry one of the deleted messages, and can now go on with the next */
+		if (trim.first.pushed_by < step->rules->old || step->rules->idle != DT_NOBEGIN)
+			tell_groups(step, &trim, xact_notes_touched);
+		step->has_changed = true;
+	}
+	table_writer_close(&starts);
+	PopActiveSnapshot();
+	UnregisterSnapshot(snapshot);
+	CommandCounterIncrement();
+}
+
+void
+run_phases(TrimStep *step)
+{
+	const RetentionRules *rules = step->rules;
+	const bool asks = rules->completed > rules->old;
+	GroupSurvey survey;
+
+	/* tables are locked before partitions */
+	if (asks)
+		group_survey_open(&survey, step->queue->queue_id, rules);
+	read_first_segments(step);
+	keep_if(step, [&](Trim *trim) {
+		if (trim->is_empty)
+			expire(step, trim);
+		return !trim->is_empty && !date_newest(step, trim) && check_due(rules, trim, trim->first);
+	});
+	if (asks)
+	{
+		keep_if(step,
+				[&](Trim *trim) { return trim->has_seek_lock = take_lock(step, trim, LockClass::seek, trim->id()); });
+		/* before the append locks, so that pushes do not wait however many groups there are */
+		ask_groups(step, &survey);
+	}
+	keep_if(step, [&](Trim *trim) { return check_due(rules, trim, trim->first) && lock_appends(step, trim); });
+	if (asks)
+	{
+		/* those that were created, or became active, since we first asked */
+		ask_groups(step, &survey);
+		group_survey_close(&survey);
+	}
+	/* the rules must not come from a clock that has been set back since */
+	if (is_from_future(rules->now))
+		keep_if(step, [](Trim *trim) {
+			leave(trim, DT_NOEND, true);
+			return false;
+		});
+	if (!step->trims.empty())
+		delete_due(step);
 }
 
 } // namespace
@@ -335,28 +439,53 @@ retention_rules(const QueueOptions *options, TimestampTz now)
 			now};
 }
 
-RetentionStep
-retention_step(const QueueRow *queue, const PartitionRow *partition, const RetentionRules *rules)
+bool
+retention_step(const QueueRow *queue, const RetentionRules *rules, std::span<RetentionVisit> visits, RetentionWait wait)
 {
-	const int64 partition_id = partition->partition_id;
-	Relation segments = open_table(Table::log_segments, RowExclusiveLock);
-	Relation index =
-		open_index(segments, {segment_col_partition_id + 1, segment_col_base_offset + 1}, RowExclusiveLock);
-	RetentionStep step = RetentionStep::nothing;
-	LogStart start;
-	FirstSegment first;
+	Trim trims[retention_batch_size];
+	TrimStep step = {queue, rules, wait};
+	int group_count;
 
-	log_start_read(partition_id, &start);
-	first = first_segment(segments, index, partition_id, &start);
-	if (!first.any)
-		step = partition_expire(partition, &start, rules->unused) ? RetentionStep::done : RetentionStep::nothing;
-	else if (date_newest(segments, index, queue, partition, &start))
-		step = RetentionStep::more;
-	else if (first.pushed_by < Max(rules->old, rules->completed))
-		step = delete_due(segments, index, queue, partition, rules, &first);
-	index_close(index, NoLock);
-	table_close(segments, NoLock);
-	return step;
+	Assert(!visits.empty() && visits.size() <= (wait == RetentionWait::never ? lengthof(trims) : 1));
+	for (Size i = 0; i < visits.size(); i++)
+	{
+		visits[i].outcome = RetentionOutcome::not_reached;
+		trims[i] = {&visits[i], {visits[i].partition_id}};
+	}
+	step.segments.table = open_table(Table::log_segments, RowExclusiveLock);
+	step.segments.index =
+		open_index(step.segments.table, {segment_col_partition_id + 1, segment_col_base_offset + 1}, RowExclusiveLock);
+	step.starts = open_table(Table::log_starts, RowExclusiveLock);
+	step.starts_index = open_index(step.starts, {start_col_partition_id + 1}, RowExclusiveLock);
+
+	const GroupRow *groups = group_list(queue->queue_id, nullptr, &group_count);
+
+	step.groups = {groups, (Size) group_count};
+	step.trims = {trims, Min(visits.size(), (Size) max_cursors / (step.groups.size() + 1) + 1)};
+	run_phases(&step);
+	index_close(step.starts_index, NoLock);
+	table_close(step.starts, NoLock);
+	index_close(step.segments.index, NoLock);
+	table_close(step.segments.table, NoLock);
+	return step.has_changed;
+}
+
+void
+retention_warn_locked(const QueueRow *queue, int64 partition_id, const char *detail)
+{
+	/* another tenant's names appear neither in a session's messages nor in its lines of the server log */
+	const bool is_ours =
+		whereToSendOutput == DestNone || memcmp(&queue->tenant, session_tenant(), sizeof(pg_uuid_t)) == 0;
+	PartitionRow partition;
+
+	if (!find_partition(partition_id, &partition))
+		return;
+	ereport(is_ours ? WARNING : LOG_SERVER_ONLY,
+			(errcode(errcode_flush_timeout),
+			 is_ours ? errmsg("could not lock partition \"%s\" of queue \"%s\"; its clean-up is postponed",
+							  partition.name, queue->name)
+					 : errmsg("could not lock partition %lld; its clean-up is postponed", (long long) partition_id),
+			 errdetail_internal("%s", detail)));
 }
 
 int64
@@ -375,22 +504,6 @@ retention_due_since(bool empty, TimestampTz since, int64 age)
 	if (empty)
 		age = setting_partition_expiry == 0 ? PG_INT64_MAX : (int64) setting_partition_expiry * USECS_PER_SEC;
 	return age == PG_INT64_MAX || pg_add_s64_overflow(since, age, &due) ? (TimestampTz) DT_NOEND : due;
-}
-
-TimestampTz
-retention_due(const PartitionRow *partition, int64 age)
-{
-	Relation segments = open_table(Table::log_segments, AccessShareLock);
-	Relation index = open_index(segments, {segment_col_partition_id + 1, segment_col_base_offset + 1}, AccessShareLock);
-	LogStart start;
-	FirstSegment first;
-
-	log_start_read(partition->partition_id, &start);
-	first = first_segment(segments, index, partition->partition_id, &start);
-	index_close(index, NoLock);
-	table_close(segments, NoLock);
-	return retention_due_since(!first.any,
-							   first.any ? first.pushed_by : Max(partition->created_at, start.last_created_at), age);
 }
 
 } // namespace queen

@@ -5,6 +5,8 @@
  */
 #include "upkeep/retention_watch.h"
 
+#include <algorithm>
+
 #include "log/catalog/push_feed.h"
 #include "server/clock_steps.h"
 #include "server/processes/agenda.h"
@@ -18,22 +20,42 @@ namespace queen
 namespace
 {
 
-/* Due partitions that one step checks without finding work. */
-constexpr int max_checks = 1000;
-/* Such a partition is checked again after an eighth of its queue's retention age, within bounds. */
-constexpr int64 retry_divisor = 8;
-constexpr int64 min_retry = 5 * USECS_PER_SEC;
-constexpr int64 max_retry = USECS_PER_HOUR;
+/* A partition is left alone for an eighth of its queue's retention age, within bounds. */
+constexpr int64 pause_divisor = 8;
+constexpr int64 min_pause = 5 * USECS_PER_SEC;
+constexpr int64 max_pause =
+	5 * USECS_PER_MINUTE; /* after a deletion, so that its next segments go together; or an error */
+constexpr int64 max_held_pause = USECS_PER_HOUR;
+
+/* The partitions that become due within this time share transactions. */
+constexpr int64 gather_time = USECS_PER_SEC;
+
+/* After a wait for a lock was in vain, there is no other for this long. */
+constexpr int64 wait_interval = 500 * 1000;
+constexpr int64 warning_interval = USECS_PER_MINUTE;
+constexpr int64 behind_after = 10 * USECS_PER_MINUTE;
 
 constexpr int64 walk_interval = USECS_PER_HOUR;
 constexpr int64 walk_share = 100;
+constexpr int64 urgent_walk_share = 1;
 constexpr int64 options_interval = 10 * USECS_PER_SEC;
 
 struct WatchedQueue
 {
 	int64 queue_id;
-	int64 age;	  /* retention_age() */
-	int64 tenant; /* a hash */
+	int64 age;			  /* retention_age() */
+	int64 tenant;		  /* a hash */
+	RetentionRules rules; /* at the time 0 */
+};
+
+/* The partitions of a step, in their order in the line. They are kept until the next, which knows whether it has committed. */
+struct WatchBatch
+{
+	WatchedPartition *entries[retention_batch_size]; /* null: gone */
+	int count;
+	TimestampTz alone_since; /* the pending_since of one that goes alone; else 0 */
+	bool has_ended;
+	TransactionId xid;
 };
 
 struct WatchedTenant
@@ -54,6 +76,14 @@ struct RetentionSchedule
 	pairingheap line; /* partitions that are due: one of each tenant in a round */
 	int64 round;
 	int64 queued;
+	WatchBatch batch;
+	int batch_size;
+	dlist_head pending;			 /* the oldest pending_since first */
+	TimestampTz inherited_since; /* the last keeper's oldest pending_since, until the first walk has ended */
+	TimestampTz checked_at;		 /* the last batch */
+	TimestampTz waited_at;
+	TimestampTz warned_at;
+	int64 urgent_walk; /* the number of the walk that is to apply a shorter option */
 	TimestampTz feed_read_at;
 	int64 feed_interval;
 	bool walk_turn; /* the next step continues the walk */
@@ -92,6 +122,10 @@ set_up(MemoryContext context)
 	schedule.heap.ph_compare = schedule.line.ph_compare = compare_due;
 	schedule.generation = names_generation();
 	schedule.expiry = setting_partition_expiry;
+	schedule.batch_size = retention_batch_size;
+	dlist_init(&schedule.pending);
+	if (const Agenda *agenda = agenda_here())
+		schedule.inherited_since = agenda->retention_due_since;
 }
 
 void
@@ -112,10 +146,52 @@ first_due()
 	return pairingheap_is_empty(&schedule.heap) ? DT_NOEND : partition_of(pairingheap_first(&schedule.heap))->due;
 }
 
+WatchedPartition *
+pending_of(dlist_node *node)
+{
+	return (WatchedPartition *) ((char *) node - offsetof(WatchedPartition, pending));
+}
+
+/* Only the oldest matters, so the list need not be in exact order. */
+void
+begin_pending(WatchedPartition *entry, TimestampTz since)
+{
+	dlist_head *list = &schedule.pending;
+
+	if (entry->pending_since != 0)
+		return;
+	entry->pending_since = since;
+	if (!dlist_is_empty(list) && since < pending_of(dlist_head_node(list))->pending_since)
+		dlist_push_head(list, &entry->pending);
+	else
+		dlist_push_tail(list, &entry->pending);
+}
+
+void
+end_pending(WatchedPartition *entry)
+{
+	if (entry->pending_since != 0)
+		dlist_delete(&entry->pending);
+	entry->pending_since = 0;
+}
+
+void
+publish_pending()
+{
+	TimestampTz since = schedule.inherited_since;
+
+	if (!dlist_is_empty(&schedule.pending))
+		since = pending_of(dlist_head_node(&schedule.pending))->pending_since;
+	if (Agenda *agenda = agenda_here())
+		agenda->retention_due_since = since;
+}
+
 void
 on_gone(WatchedPartition *entry)
 {
 	set_due(entry, DT_NOEND);
+	end_pending(entry);
+	std::ranges::replace(schedule.batch.entries, entry, nullptr);
 }
 
 /* Also true if the clock was set back. */
@@ -126,30 +202,55 @@ has_elapsed(TimestampTz since, int64 interval, TimestampTz now)
 }
 
 /* A queue that is gone, or not visible yet, has no limit of age. */
-const WatchedQueue *
+WatchedQueue *
 queue_of(int64 queue_id)
 {
-	WatchedQueue queue = {queue_id, PG_INT64_MAX, 0};
+	WatchedQueue queue = {queue_id, PG_INT64_MAX, 0, {DT_NOBEGIN, DT_NOBEGIN, DT_NOBEGIN}};
 	QueueRow row;
 
-	if (const WatchedQueue *known = schedule.queues.find(queue_id))
+	if (WatchedQueue *known = schedule.queues.find(queue_id))
 		return known;
 	if (queue_find_by_id(queue_id, &row))
-		queue = {queue_id, retention_age(&row.options), (int64) hash_bytes_extended(row.tenant.data, UUID_LEN, 0)};
+		queue = {queue_id, retention_age(&row.options), (int64) hash_bytes_extended(row.tenant.data, UUID_LEN, 0),
+				 retention_rules(&row.options, 0)};
 	return &(*schedule.queues.enter(queue_id) = queue);
 }
 
-/* Is any partition due? Those that have become due join the line, each after the others of its tenant. */
+/*
+ * Is any partition due? Those that have become due join the line, each after the others of its tenant. They are sorted, so
+ * that a step's partitions have one queue, and are near each other in the indexes.
+ */
 bool
 any_is_due(TimestampTz now)
 {
-	while (first_due() <= now)
+	struct Arrival
 	{
-		WatchedPartition *entry = partition_of(pairingheap_first(&schedule.heap));
-		WatchedTenant *tenant = schedule.tenants.enter(queue_of(entry->queue_id)->tenant);
+		int64 queue_id;
+		int64 partition_id;
+		WatchedPartition *entry;
+		WatchedTenant *tenant;
+	};
+	LocalArray<Arrival> arrivals = {};
 
-		tenant->round = Max(tenant->round, schedule.round) + 1;
-		set_due(entry, tenant->round, true);
+	/* The due ones are the top of the heap. They stay in it as long as anything can raise. */
+	const auto add_due = [&](const pairingheap_node *node) {
+		for (; node != nullptr; node = node->next_sibling)
+			if (WatchedPartition *entry = partition_of(node); entry->due <= now)
+				arrivals.append({entry->queue_id, entry->partition_id, entry,
+								 schedule.tenants.enter(queue_of(entry->queue_id)->tenant)});
+	};
+
+	add_due(schedule.heap.ph_root);
+	for (int i = 0; i < arrivals.count; i++)
+		add_due(arrivals.items[i].entry->node.first_child);
+	while (first_due() <= now)
+		set_due(partition_of(pairingheap_first(&schedule.heap)), DT_NOEND);
+	std::ranges::sort(arrivals, {}, [](const Arrival &it) { return std::pair(it.queue_id, it.partition_id); });
+	for (const Arrival &it : arrivals)
+	{
+		it.tenant->round = Max(it.tenant->round, schedule.round) + 1;
+		set_due(it.entry, it.tenant->round, true);
+		begin_pending(it.entry, schedule.inherited_since != 0 ? schedule.inherited_since : now);
 	}
 	return !pairingheap_is_empty(&schedule.line);
 }
@@ -170,7 +271,8 @@ on_walked(WatchedPartition *entry, TimestampTz used_at)
 {
 	const bool empty = entry->last < entry->first;
 
-	if (entry->in_line)
+	/* a retry keeps its time, unless that is from a clock that was ahead */
+	if (entry->in_line || (entry->pending_since != 0 && entry->due <= GetCurrentTimestamp() + max_pause))
 		return;
 	/* only a step can tell how old undated segments are */
 	if (const TimestampTz now = GetCurrentTimestamp();
@@ -186,6 +288,27 @@ on_walked(WatchedPartition *entry, TimestampTz used_at)
 constexpr WatchListener listener = {set_up, on_pushed, on_walked, on_gone};
 
 /* A shorter retention makes partitions due that the feed does not name. */
+void
+note_options(WatchedQueue *known, const QueueOptions *options)
+{
+	const RetentionRules rules = retention_rules(options, 0);
+
+	if (rules.old > known->rules.old || rules.completed > known->rules.completed || rules.idle > known->rules.idle)
+	{
+		partition_watch_need_walk();
+		schedule.urgent_walk = partition_watch_state().walks + 1;
+	}
+	known->rules = rules;
+	known->age = retention_age(options);
+}
+
+int64
+walk_delay()
+{
+	return partition_watch_walk_delay(partition_watch_state().walks < schedule.urgent_walk ? urgent_walk_share
+																						   : walk_share);
+}
+
 void
 read_options(TimestampTz now)
 {
@@ -204,78 +327,174 @@ read_options(TimestampTz now)
 		QueueRow row;
 
 		if (queue_find_by_id(&queues, known->queue_id, &row))
-		{
-			if (retention_age(&row.options) < known->age)
-				partition_watch_need_walk();
-			known->age = retention_age(&row.options);
-		}
+			note_options(known, &row.options);
 		else
 			schedule.queues.remove(known->queue_id);
 	});
 	queue_table_close(&queues);
 }
 
-/* Apply retention to a partition that is due. Returns whether there was work. */
-bool
-check(WatchedPartition *entry, QueueTable *queues, PartitionTable *partitions, TimestampTz now)
+TimestampTz
+after_pause(const WatchedPartition *entry, TimestampTz now, int64 longest)
 {
-	const int64 age = queue_of(entry->queue_id)->age;
-	PartitionRow partition;
-	QueueRow queue;
-	RetentionRules rules;
-	TimestampTz due;
-
-	/* first, so that an error in this partition does not hold up the others */
-	set_due(entry, now + Min(Max(age / retry_divisor, min_retry), max_retry));
-	if (!partition_find_by_id(partitions, entry->partition_id, &partition) ||
-		!queue_find_by_id(queues, entry->queue_id, &queue) || queue.log_id != partition.log_id)
-	{
-		partition_watch_remove(entry);
-		return false;
-	}
-	rules = retention_rules(&queue.options, now);
-	if (retention_step(&queue, &partition, &rules) != RetentionStep::nothing)
-	{
-		partition_watch_touch(entry);
-		set_due(entry, now);
-		return true;
-	}
-	due = retention_due(&partition, age);
-	if (due > now)
-		set_due(entry, due);
-	else
-	{
-		/* unless a consumer goes on, only its age or the expiry of a group can free the partition's first segment */
-		const QueueOptions &options = queue.options;
-
-		due = retention_due(&partition, options.retention == option_off ? PG_INT64_MAX : options.retention);
-		if (options.group_expiry != option_off)
-			due = Min(due, now + options.group_expiry / retry_divisor);
-	}
-	agenda_foresee(due == entry->due ? Chore::punctual : Chore::clean_up, due);
-	return false;
+	return now + Min(Max(queue_of(entry->queue_id)->age / pause_divisor, min_pause), longest);
 }
 
-/* Check due partitions until one has work. */
+/* If the last step has failed, try its partitions one by one, so that a damaged one does not hold up the others. */
 void
-check_due(TimestampTz now)
+close_batch(TimestampTz now)
 {
-	QueueTable queues;
-	PartitionTable partitions;
+	WatchBatch &batch = schedule.batch;
+	/* if the clean-up was switched off for long, the server may have forgotten the transaction */
+	const bool is_known = TransactionIdIsValid(batch.xid) && !has_elapsed(schedule.checked_at, walk_interval, now);
+	const bool has_failed = !batch.has_ended || (is_known && TransactionIdDidAbort(batch.xid));
 
-	queue_table_open(&queues, AccessShareLock);
-	partition_table_open(&partitions, AccessShareLock);
-	for (int i = 0; i < max_checks && any_is_due(now); i++)
+	for (WatchedPartition *entry : batch.entries)
+		if (entry != nullptr && has_failed)
+		{
+			set_due(entry, batch.alone_since != 0 ? after_pause(entry, now, max_pause) : now);
+			agenda_foresee(Chore::punctual, entry->due);
+			begin_pending(entry, batch.alone_since != 0 ? batch.alone_since : now);
+			entry->goes_alone = true;
+		}
+	batch = {};
+}
+
+void
+reschedule(WatchedPartition *entry, const QueueRow *queue, const RetentionVisit &visit, TimestampTz now)
+{
+	const bool went_alone = entry->goes_alone;
+	TimestampTz due = Max(visit.due, now + 1);
+
+	entry->goes_alone = visit.outcome == RetentionOutcome::locked;
+	switch (visit.outcome)
+	{
+		case RetentionOutcome::not_reached:
+			return;
+		case RetentionOutcome::gone:
+			partition_watch_remove(entry);
+			return;
+		case RetentionOutcome::locked:
+			set_due(entry, went_alone ? now + gather_time : now);
+			agenda_foresee(Chore::statistics);
+			if (now - entry->pending_since >= warning_interval &&
+				has_elapsed(schedule.warned_at, warning_interval, now))
+			{
+				schedule.warned_at = now;
+				retention_warn_locked(queue, entry->partition_id, "It has been due for more than a minute.");
+			}
+			return;
+		case RetentionOutcome::more:
+			partition_watch_touch(entry);
+			set_due(entry, now);
+			return;
+		case RetentionOutcome::done:
+			partition_watch_touch(entry);
+			due = std::max(due, after_pause(entry, now, max_pause));
+			break;
+		case RetentionOutcome::nothing:
+			break;
+	}
+	end_pending(entry);
+	agenda_foresee(Chore::punctual, due);
+	set_due(entry, visit.is_held ? std::min(due, after_pause(entry, now, max_held_pause)) : due);
+	/* whatever else lets go of it writes the tables, which wakes the database */
+	if (visit.is_held && queue->options.group_expiry != option_off)
+		agenda_foresee(Chore::clean_up, now + queue->options.group_expiry / pause_divisor);
+}
+
+/* Apply retention to the batch's partitions of one queue. Returns how many were reached. */
+int
+check_queue(int64 queue_id, PartitionTable *partitions, TimestampTz now)
+{
+	WatchedPartition *entries[retention_batch_size];
+	RetentionVisit visits[retention_batch_size];
+	QueueRow queue;
+	const bool exists = queue_find_by_id(queue_id, &queue);
+	Size count = 0;
+	int reached = 0;
+
+	for (WatchedPartition *entry : schedule.batch.entries)
+	{
+		if (entry == nullptr || entry->queue_id != queue_id)
+			continue;
+		/* the feed does not say which log a new partition belongs to */
+		if (PartitionRow row; entry->log_id == 0 && partition_find_by_id(partitions, entry->partition_id, &row))
+			entry->log_id = row.log_id;
+		if (exists && entry->log_id == queue.log_id)
+			entries[count++] = entry;
+		else
+		{
+			partition_watch_remove(entry);
+			reached++;
+		}
+	}
+	if (count == 0)
+		return reached;
+	note_options(queue_of(queue_id), &queue.options);
+	std::ranges::sort(entries, entries + count, {}, &WatchedPartition::partition_id);
+	for (Size i = 0; i < count; i++)
+		visits[i] = {entries[i]->partition_id, is_from_future(Max(entries[i]->first_at, entries[i]->last_at), now)};
+
+	/* large pushes may follow each other so closely that only a place in the lock's queue gets us a turn */
+	const bool waits = entries[0]->goes_alone && has_elapsed(schedule.waited_at, wait_interval, now);
+	const RetentionRules rules = retention_rules(&queue.options, now);
+
+	(void) retention_step(&queue, &rules, {visits, count}, waits ? RetentionWait::briefly : RetentionWait::never);
+	if (waits && visits[0].outcome == RetentionOutcome::locked)
+		schedule.waited_at = now;
+	for (Size i = 0; i < count; i++)
+	{
+		reached += visits[i].outcome != RetentionOutcome::not_reached;
+		reschedule(entries[i], &queue, visits[i], now);
+	}
+	return reached;
+}
+
+/* Copy the head of the line. A partition keeps its place until it has been reached. */
+void
+open_batch()
+{
+	WatchBatch &batch = schedule.batch;
+
+	while (batch.count < schedule.batch_size && !pairingheap_is_empty(&schedule.line))
 	{
 		WatchedPartition *entry = partition_of(pairingheap_first(&schedule.line));
 
-		schedule.round = entry->due;
-		CHECK_FOR_INTERRUPTS();
-		if (check(entry, &queues, &partitions, now))
+		if (batch.count > 0 && (entry->goes_alone || batch.entries[0]->goes_alone))
 			break;
+		batch.entries[batch.count++] = partition_of(pairingheap_remove_first(&schedule.line));
 	}
+	for (int i = batch.count; i-- > 0;)
+	{
+		pairingheap_add(&schedule.line, &batch.entries[i]->node);
+		schedule.round = batch.entries[i]->due;
+	}
+}
+
+void
+check_batch(TimestampTz now)
+{
+	WatchBatch &batch = schedule.batch;
+	const int64 end = monotonic_now() + retention_step_time;
+	LocalArray<int64> checked = {};
+	PartitionTable partitions;
+	int reached = 0;
+
+	partition_table_open(&partitions, AccessShareLock);
+	open_batch();
+	batch.alone_since = batch.entries[0]->goes_alone ? batch.entries[0]->pending_since : 0;
+	schedule.checked_at = now;
+	for (const WatchedPartition *entry : batch.entries)
+		if (entry != nullptr && std::ranges::count(checked, entry->queue_id) == 0 &&
+			(reached == 0 || monotonic_now() < end))
+			reached += check_queue(*checked.append(entry->queue_id), &partitions, now);
 	partition_table_close(&partitions);
-	queue_table_close(&queues);
+	/* where a few partitions fill a step, the others would be locked and read in vain */
+	schedule.batch_size =
+		std::clamp(2 * (reached < batch.count ? reached : schedule.batch_size), 2, retention_batch_size);
+	batch.xid = GetTopTransactionIdIfAny();
+	batch.has_ended = true;
 }
 
 } // namespace
@@ -283,14 +502,16 @@ check_due(TimestampTz now)
 int64
 retention_watch_step()
 {
-	const TimestampTz now = GetCurrentTimestamp();
+	TimestampTz now = GetCurrentTimestamp();
 	WatchState state;
 	int64 delay;
+	bool is_due;
 	bool walks;
 
 	if (!push_feed_exists())
 		return USECS_PER_HOUR;
 	partition_watch_start(&listener);
+	close_batch(now);
 	if (has_elapsed(schedule.feed_read_at, schedule.feed_interval, now))
 	{
 		schedule.feed_interval = partition_watch_read_feed();
@@ -301,21 +522,45 @@ retention_watch_step()
 	/* the times in the heap may come from a clock that was ahead */
 	if (clock_watch.step() < 0 || (!state.walking && now - state.walked_at >= walk_interval))
 		partition_watch_need_walk();
+	is_due = any_is_due(now);
+	/* also before the work, which may fail or wait for a table */
+	publish_pending();
 	/* never both in one transaction: a page of the walk takes longer than a partition's lock may be held */
-	walks = partition_watch_walk_delay(walk_share) == 0 && (schedule.walk_turn || !any_is_due(now));
+	walks = walk_delay() == 0 && (schedule.walk_turn || !is_due);
 	schedule.walk_turn = !walks;
 	if (walks)
+	{
 		(void) partition_watch_walk();
-	else
-		check_due(now);
-
-	if (any_is_due(now))
+		now = GetCurrentTimestamp();
+	}
+	else if (is_due)
+		check_batch(now);
+	/* it may fail once more, at the commit, and then is still behind */
+	if (schedule.batch.alone_since != 0 && TransactionIdIsValid(schedule.batch.xid))
 		return 0;
-	if (const int64 walk_delay = partition_watch_walk_delay(walk_share); walk_delay != 0 && walk_delay != PG_INT64_MAX)
+	is_due = any_is_due(now);
+	if (partition_watch_state().walked_at != 0)
+		schedule.inherited_since = 0;
+	publish_pending();
+	if (is_due)
+		return 0;
+
+	delay = walk_delay();
+	if (delay != 0 && delay != PG_INT64_MAX)
 		agenda_foresee(Chore::statistics);
 	/* the feed is read far more often than a walk falls due */
-	delay = Min(schedule.feed_read_at + schedule.feed_interval, first_due()) - now;
-	return Max(Min(delay, partition_watch_walk_delay(walk_share)), 0);
+	delay = std::min({delay, schedule.feed_read_at + schedule.feed_interval - now,
+					  Max(first_due(), Min(schedule.checked_at, now) + gather_time) - now});
+	return Max(delay, 0);
+}
+
+TimestampTz
+retention_behind_since()
+{
+	const Agenda *agenda = agenda_here();
+	const TimestampTz since = agenda != nullptr ? agenda->retention_due_since.load() : 0;
+
+	return since <= GetCurrentTimestamp() - behind_after ? since : 0;
 }
 
 void

@@ -12,11 +12,13 @@ namespace queen
 {
 
 /*
- * One bounded step: read the feed, then continue a walk or apply retention to one partition. Commit after it, because
- * it may hold that partition's locks. Returns the microseconds until the next step. Raises; the partition is then
- * retried later.
+ * One bounded step: read the feed, then continue a walk or apply retention to a batch of partitions. Commit after it,
+ * because it may hold their locks. Returns the microseconds until the next step. Raises; they are then retried one by one.
  */
 int64 retention_watch_step();
+
+/* For any process: since when a partition of this database has been due, if that is too long; else 0. Never raises. */
+TimestampTz retention_behind_since();
 
 /* Only the tests' module reads this. */
 struct RetentionWatchState

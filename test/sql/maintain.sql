@@ -19,6 +19,10 @@ BEGIN
 	UPDATE queen.log_segments SET created_at = created_at - amount WHERE partition_id = ANY (parts);
 	UPDATE queen.log_partitions SET created_at = created_at - amount WHERE partition_id = ANY (parts);
 	UPDATE queen.log_starts SET last_created_at = last_created_at - amount WHERE partition_id = ANY (parts);
+	-- the time of the newest mark, from which the others count
+	UPDATE queen.log_cursors SET completions = overlay(completions PLACING
+		int8send(('x' || encode(substr(completions, 5, 8), 'hex'))::bit(64)::bigint - (extract(epoch FROM amount) * 1000)::bigint) FROM 5)
+	WHERE partition_id = ANY (parts) AND length(completions) > 4;
 	UPDATE queen.log_txns SET pushed_at = pushed_at - amount WHERE partition_id = ANY (parts);
 	UPDATE queen.log_groups g SET active_at = active_at - amount FROM queen.queues q WHERE q.queue_id = g.queue_id AND q.name = of_queue;
 	UPDATE queen.dead_letters SET dead_at = dead_at - amount WHERE queue = of_queue;
@@ -54,8 +58,13 @@ SELECT log_of('m');
 SELECT count(*) FROM queen.pop('m', 'b', 10, partition => 'p0', auto_ack => true);
 CALL queen.maintain();
 SELECT log_of('m');
+-- it counts from the last completion
+SELECT grow_older('m', '25 h');
+CALL queen.maintain();
+SELECT log_of('m');
 -- consumers that are behind go on, ahead of what was deleted they meet a gap
 SELECT partition, msg_offset, message FROM queen.pop('m', 'b', 10, auto_ack => true);
+SELECT grow_older('m', '25 h');
 CALL queen.maintain();
 SELECT log_of('m');
 SELECT push_it('m', '5', 'p0'), push_it('m', '6', 'p1');

@@ -191,11 +191,9 @@ all_succeed('large', '0 1 2', $holder, $waiter);
 sql(q{SELECT queen.create_queue('retained', options => '{"completed_retention": 0}')});
 $holder = stall('retained');
 sql("SELECT count(*) FROM queen.pop('retained', auto_ack => true)");
-is(outcome(start($impatient, 'CALL queen.maintain()')), 'QN002', 'retention gives up on a partition whose tail is locked');
-$waiter = start('CALL queen.maintain()');
-is(waits_for($waiter), 'tail', 'retention waits for an append');
+is(outcome(start($impatient, 'CALL queen.maintain()')), 'ok', 'retention does not wait for an append');
 resume();
-all_succeed('retained', '1', $holder, $waiter);
+all_succeed('retained', '1', $holder);
 
 $holder = stall('dropped');
 $waiter = start("SELECT queen.drop_queue('dropped')");

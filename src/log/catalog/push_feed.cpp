@@ -200,10 +200,10 @@ push_feed_read(Oid install_id, uint64 *position, core::Change *out, uint32 room,
 }
 
 int64
-push_feed_read_interval(uint64 advanced)
+push_feed_read_interval(uint64 advanced, int64 elapsed)
 {
-	/* aim at a quarter of the feed between two reads */
-	const int64 interval = (int64) ((uint64) max_read_interval * (capacity / 4) / Max(advanced, 1));
+	/* aim at a quarter of the feed between two reads; a quiet moment says little about the rate */
+	const int64 interval = (int64) ((uint64) Min(elapsed, max_read_interval) * (capacity / 4) / Max(advanced, 256));
 
 	return Max(Min(interval, max_read_interval), min_read_interval);
 }

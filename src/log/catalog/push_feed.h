@@ -36,8 +36,8 @@ uint64 push_feed_end();
  */
 bool push_feed_read(Oid install_id, uint64 *position, core::Change *out, uint32 room, uint32 *count);
 
-/* The microseconds within which to read again, after a read that advanced the position by this much. */
-int64 push_feed_read_interval(uint64 advanced);
+/* The microseconds within which to read again, after a read that advanced the position by this much in that time. */
+int64 push_feed_read_interval(uint64 advanced, int64 elapsed);
 
 /* The following three are for a single call that looks at one queue. They raise, and need no feed. */
 struct FeedMark

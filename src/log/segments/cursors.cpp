@@ -7,7 +7,6 @@
 
 #include "log/catalog/push_feed.h"
 #include "log/segments/log_reader.h"
-#include "log/segments/partition_lock.h"
 #include "log/segments/starts.h"
 #include "message/failed_deliveries.h"
 #include "queue/queue_options.h"
@@ -293,33 +292,6 @@ cursor_uncount_delivery(Cursor *cursor)
 	if (head_is_left)
 		cursor->attempts = 0;
 	cursor->delivered_to = cursor->committed;
-}
-
-static void
-take_least(TupleTableSlot *slot, void *arg)
-{
-	int64 *least = (int64 *) arg;
-
-	*least = Min(*least, slot_int8(slot, col_committed));
-}
-
-bool
-cursor_least(EraHandle *handle, int64 partition_id, int64 group_id, int64 *committed)
-{
-	int64 least = PG_INT64_MAX;
-
-	Assert(holds_seek_lock(partition_id));
-	/* no version was visited if the one found was replaced and committed meanwhile: retry */
-	while (era_each_version(handle, {partition_id, group_id}, take_least, &least))
-	{
-		CHECK_FOR_INTERRUPTS();
-		if (least != PG_INT64_MAX)
-		{
-			*committed = least;
-			return true;
-		}
-	}
-	return false;
 }
 
 int32

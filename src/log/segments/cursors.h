@@ -103,12 +103,6 @@ void cursor_set_error(Cursor *cursor, text *error);
 void cursor_uncount_delivery(Cursor *cursor);
 
 /*
- * The least committed among a cursor's current and uncommitted versions. Returns false if there is no cursor. Seeks
- * move back under the partition's seek lock, so a caller that holds it misses none.
- */
-bool cursor_least(EraHandle *handle, int64 partition_id, int64 group_id, int64 *committed);
-
-/*
  * Add the head's failed deliveries to a cursor that was just read, and return their number. If there are any, the
  * cursor is blocked for the retry delay. own: this transaction wrote the cursor, so what it added then is left out. The
  * caller holds no lock yet; failures counted later are for the next claim.

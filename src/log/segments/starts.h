@@ -30,6 +30,8 @@ struct LogStart
 	ItemPointerData tid = {};
 };
 
+LogStart log_start_of_slot(TupleTableSlot *slot);
+
 /* Find a partition's row with a scan on the table's key, whatever its snapshot; the default when there is none. */
 void log_start_find(IndexScan *scan, int64 partition_id, LogStart *start);
 
@@ -38,6 +40,7 @@ void log_start_read(int64 partition_id, LogStart *start);
 
 /* Write over what was read under the partition's lock, which must then be held to the transaction's end. */
 void log_start_write(int64 partition_id, const LogStart *start);
+void log_start_write(TableWriter *writer, int64 partition_id, const LogStart *start);
 
 /*
  * A log has a row as well, under its negated id, with the first offset of new partitions. That is above all offsets of
