@@ -39,7 +39,9 @@ log_start_read(int64 partition_id, LogStart *start)
 	index_scan_close(&scan);
 }
 
-static std::array<Datum, start_cols>
+using StartValues = std::array<Datum, start_cols>;
+
+static StartValues
 values_of(int64 partition_id, const LogStart *start)
 {
 	/* only the first row of a new partition is written without the lock */
