@@ -43,6 +43,13 @@ constexpr int fast_chain_log = 12;
 constexpr std::size_t short_frame_max = 512;
 constexpr int short_hash_log = 11;
 
+/*
+ * For a few short messages, building Huffman tables takes most of the time, and every consumer group builds them again.
+ * zstd's negative levels do without them.
+ */
+constexpr std::size_t small_batch_max = 2048;
+constexpr int small_batch_level = -1;
+
 /* The window covers an ordinary block, so that a huge block needs no extra memory. */
 constexpr int window_log = 16;
 static_assert(std::size_t{1} << window_log == block_target_raw);
@@ -207,6 +214,14 @@ hash_log_for(int level, const Plan &plan, std::size_t frames) noexcept
 	return level <= fast_level_max ? fast_hash_log : 0;
 }
 
+int
+zstd_level_for(int level, const Plan &plan, std::size_t frames) noexcept
+{
+	if (level == zstd_level_default && frames > 1 && plan.raw_total <= small_batch_max)
+		return small_batch_level;
+	return level < zstd_level_max ? level : zstd_level_max;
+}
+
 /* The caller's compressor, set up for a level; null when there is none. */
 ZSTD_CCtx *
 set_up_compressor(Compressor *compressor, int level, int hash_log) noexcept
@@ -302,7 +317,7 @@ segment_encode(std::span<const Frame> frames, int level, EncodeMemory memory, By
 	ZSTD_CCtx *zstd = nullptr;
 	if (level > 0 && plan.raw_largest >= compress_min(frames.size()))
 	{
-		zstd = set_up_compressor(memory.compressor, level < zstd_level_max ? level : zstd_level_max,
+		zstd = set_up_compressor(memory.compressor, zstd_level_for(level, plan, frames.size()),
 								 hash_log_for(level, plan, frames.size()));
 		if (zstd == nullptr)
 			return Status::no_space;

@@ -153,6 +153,27 @@ TEST(Segment, CompressorsStaySmall)
 	}
 }
 
+/* Random bytes of six bits repeat nothing, so only Huffman coding shrinks them. */
+TEST(Segment, SmallBatchesSkipHuffmanCoding)
+{
+	const auto codec_of = [](std::size_t count, std::size_t size, int level) {
+		std::vector<OwnedFrame> frames(count);
+
+		for (std::size_t i = 0; i < count; i++)
+		{
+			frames[i].payload = noise(size, i);
+			for (auto &byte : frames[i].payload)
+				byte &= 63;
+		}
+		return entry_of(encode(frames, level), 0).codec;
+	};
+
+	EXPECT_EQ(codec_of(2, 900, 1), core::Codec::stored);
+	EXPECT_EQ(codec_of(2, 900, 2), core::Codec::zstd);
+	EXPECT_EQ(codec_of(3, 900, 1), core::Codec::zstd);
+	EXPECT_EQ(codec_of(1, 1800, 1), core::Codec::zstd);
+}
+
 TEST(Segment, OverAMegabyte)
 {
 	std::vector<OwnedFrame> frames = batch(3, 100, 9);
