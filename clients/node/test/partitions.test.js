@@ -76,6 +76,22 @@ test('the halves of a batch get their messages unchanged', async (t) => {
   assert.deepEqual(seen, [[1, 2], [1], [2]]);
 });
 
+test('a split copies only the messages of each call', async (t) => {
+  const [queue, parse] = [await logQueue(), t.mock.method(JSON, 'parse')];
+  await queen.pushMany(queue, ['marked', ...range(63)]);
+  await consume(t, queue, ({ length }) => assert.equal(length, 1));
+  // Once from the server, and once for each halving.
+  assert.equal(parse.mock.calls.filter((call) => call.arguments[0].includes('marked')).length, 7);
+});
+
+test('the error of a batch is logged once, even if its parts succeed', async (t) => {
+  const [queue, lines] = [await filled(8, 4), []];
+  const logger = { info() {}, warn: (line) => lines.push(line) };
+  await consume(t, queue, ({ length }) => assert.ok(length <= 2, 'too large'), {}, { logger });
+  assert.deepEqual([lines.length, await lag(queue)], [1, 0]);
+  assert.match(lines[0], /a batch of 8 messages .* too large/);
+});
+
 test('a handler that returns at a verdict skips nothing, and a message that does not parse fails alone', async (t) => {
   const [queue, done] = [await filled(20, 4), []];
   await consume(t, queue, (batch) => {

@@ -131,6 +131,24 @@ test('jobs with a single attempt survive the crash of a worker that has only pre
   assert.deepEqual(await column('SELECT message FROM queen.dequeue($1, 9) ORDER BY 1', queue), [1, 2, 3, 4]);
 });
 
+test('behind a pooler, a prefetched job starts during a wait, even while a take is under way', async (t) => {
+  const [queue, started, release, counted] = [await workQueue(), gate(), gate(), gate()];
+  let [waits, isSlow] = [0, false];
+  intercept(t, async (send, { call }) => {
+    if (call === 'take' && isSlow) await nextTurn().then(release.open).then(() => counted);
+    waits += call === 'wait';
+    const answer = await send().finally(() => { waits -= call === 'wait'; });
+    return { rows: [{ result: answer.rows[0].result.replace('{', '{"pooled":true,') }] };
+  });
+  await queen.enqueueMany(queue, range(2));
+  await createWorker(t, { concurrency: 1, prefetch: 10, timing: { review: Infinity, pause: Infinity } })
+    .work(queue, ({ message }) => (message ? counted.open(waits) : (started.open(), release))).start();
+  await started;
+  isSlow = true;
+  await queen.enqueue(queue, 2);
+  assert.equal(await counted, 1);
+});
+
 test('a suspect runs alone, after the prefetched jobs are parked', async (t) => {
   const [queue, release, seen, parked] = [await workQueue({ max_delivery_attempts: 2 }), gate(), [], watchParked(t)];
   const suspect = await queen.enqueue(queue, 'suspect');

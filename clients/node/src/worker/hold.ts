@@ -1,5 +1,6 @@
 import { decode } from '../encoding';
 import type { Interruption } from '../errors';
+import type { MessageHeaders } from '../types';
 import { Abort } from './abort';
 import { encodeReport, type TakenJob, type TakenLease } from './protocol';
 import type { Source } from './source';
@@ -77,7 +78,7 @@ export class LeaseHold extends AnyHold<TakenLease> {
   done = 0;
   /** How many the handler has acknowledged in transactions of its own, which may or may not commit. */
   acknowledged = 0;
-  private original?: string;
+  private readonly originals: (string | undefined)[] = [];
 
   get length(): number {
     return this.taken.ids.length;
@@ -92,12 +93,13 @@ export class LeaseHold extends AnyHold<TakenLease> {
     return decode(this.taken.messages?.[index], this.taken.payloads?.[index]);
   }
 
-  /** Undoes what a handler has changed in the messages since the first call. */
-  refresh(): void {
-    const { messages, headers } = this.taken;
+  /** Undoes what a handler has changed in the message since the first call. */
+  refresh(index: number): void {
+    const { messages = [], headers = [] } = this.taken;
+    const original = this.originals[index];
     try {
-      if (this.original === undefined) this.original = JSON.stringify({ messages, headers });
-      else Object.assign(this.taken, JSON.parse(this.original));
+      if (original === undefined) this.originals[index] = JSON.stringify([messages[index], headers[index]]);
+      else [messages[index], headers[index]] = JSON.parse(original) as [unknown, MessageHeaders | null];
     } catch {
       // A message can be nested too deeply to be copied.
     }

@@ -95,6 +95,7 @@ export class Loop implements Owner {
     this.server = new Server(settings, node?.worker ?? randomUUID(), declaration, {
       // Other nodes may fill each slot as soon as it is free, and leave one only to a node that has messages.
       wanted: () => (this.isStopping || (!this.runner.hasRoom && !node) ? [] : this.quietSources()),
+      hasUnstarted: () => this.runner.hasUnstarted,
       wake: () => { this.wake(); },
       onWaitFailure: (error) => {
         if (!this.isStopping && this.trouble === undefined) this.log.warn(`${messageOf(error)}; trying again`);

@@ -73,7 +73,7 @@ export interface BatchOptions {
   batchSize?: number;
 }
 
-export interface LogBatchOptions extends BatchOptions {
+export interface PartitionOptions {
   /**
    * How many partitions one call may get, up to 1,000. It also raises the default of `batchSize` to that number.
    * A batch that fails is then split, so that only the message that fails by itself uses an attempt.

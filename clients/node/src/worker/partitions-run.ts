@@ -25,6 +25,7 @@ export class PartitionsRun extends Run<LeaseHold> {
   /** The calls that are still to be made. A partition's messages are consecutive. */
   private batches?: Entry[][];
   private called: LeaseHold[] = [];
+  private hasSplit = false;
   private readonly settled = new Set<LeaseHold>();
 
   protected override get inHand(): LeaseHold[] {
@@ -72,7 +73,7 @@ export class PartitionsRun extends Run<LeaseHold> {
   /** Returns the batches that take its place. */
   private async attempt(batch: Entry[]): Promise<Entry[][]> {
     this.called = holdsOf(batch);
-    for (const hold of this.called) hold.refresh();
+    for (const { hold, index } of batch) hold.refresh(index);
     const stored = batch.map(({ hold, index }) => hold.message(index));
     const inputs = stored.some(isEnvelope) ? await this.decode(stored) : stored.map(asInput);
     if (this.abort.reason) return this.fail(batch, ({ abort }) => verdictBeforeStart(abort.reason));
@@ -126,11 +127,21 @@ export class PartitionsRun extends Run<LeaseHold> {
   private fail(batch: Entry[], verdictOn: (hold: LeaseHold) => Verdict, isForAll = false): Entry[][] {
     const { reason } = this.abort;
     if (batch.length > 1 && !isForAll && (!reason || reason.kind === 'timeout')) {
+      this.warnOfSplit(batch.length, verdictOn);
       const half = Math.ceil(batch.length / 2);
       return [batch.slice(0, half), batch.slice(half)];
     }
     for (const hold of holdsOf(batch)) this.settleWith(hold, verdictOn(hold));
     return [];
+  }
+
+  /** If the halves succeed, nothing else tells of the error. */
+  private warnOfSplit(size: number, verdictOn: (hold: LeaseHold) => Verdict): void {
+    if (this.hasSplit) return;
+    this.hasSplit = true;
+    const { error = '' } = verdictOn(this.called[0] as LeaseHold);
+    const queue = JSON.stringify(this.source.queue);
+    this.context.log.warn(`a batch of ${size} messages of queue ${queue} failed, and is tried in parts: ${error}`);
   }
 
   /**

@@ -64,6 +64,10 @@ export class Runner {
     return this.prefetch.size > 0 && !this.alone;
   }
 
+  get hasUnstarted(): boolean {
+    return this.waiting.size + this.prefetch.size > 0;
+  }
+
   runsOf(owner: Owner): Run[] {
     return [...this.runs.keys()].filter((run) => this.runs.get(run) === owner);
   }
@@ -94,7 +98,7 @@ export class Runner {
       if (performance.now() >= this.alone.endsAt) this.alone = undefined;
       else this.alarm.ringBy(this.alone.endsAt);
     }
-    if (this.waiting.size + this.prefetch.size === 0 || this.isAdvancing) return;
+    if (!this.hasUnstarted || this.isAdvancing) return;
     this.isAdvancing = true;
     for (const run of this.waiting) if (this.isMoot(run)) this.finish(run);
     for (const run of this.waiting) if (!this.seated.has(run)) this.seat(run);

@@ -25,6 +25,7 @@ const FAREWELL = 2 * SECOND;
 export interface ServerContext {
   /** The sources that the next wait should cover. */
   wanted(): Source[];
+  hasUnstarted(): boolean;
   wake(): void;
   /** Called for the first of a series. */
   onWaitFailure(error: unknown): void;
@@ -91,6 +92,7 @@ export class Server {
     this.waiter = new Waiter(this.waiting, timing, {
       wanted: () => (this.isOutdated ? undefined : context.wanted()),
       sleep: (wanted) => this.markReady(this.calls.waiting, wanted, LONGEST_WAIT),
+      hasUnstarted: () => context.hasUnstarted(),
       onFailure: (error, isFirst) => {
         if (isFirst) context.onWaitFailure(error);
         this.noteFailure(error);

@@ -14,6 +14,8 @@ export interface WaitContext {
   wanted(): Source[] | undefined;
   /** Sleeps in the server, and returns whether a source is ready. */
   sleep(sources: Source[]): Promise<boolean>;
+  /** Can a handler start without another take? */
+  hasUnstarted(): boolean;
   onFailure(error: unknown, isFirst: boolean): void;
   onEnd(): void;
 }
@@ -73,11 +75,22 @@ export class Waiter {
       this.renewal.ringBy(beginAt);
       return;
     }
-    this.use(sources, async () => {
-      // A message that cannot be taken must not make the worker spin.
-      this.vainWaits = await this.context.sleep(sources) ? this.vainWaits + 1 : 0;
-      this.resumeAt = performance.now() + Math.min(Math.max(this.vainWaits - 3, 0) * 5, LONGEST_REST);
-    });
+    this.use(sources, async () => { this.rest(await this.context.sleep(sources) ? this.vainWaits + 1 : 0); });
+  }
+
+  /** Leaves no gap between waits. During a rest, the wait is on no queues. */
+  private waitAtOnce(): void {
+    const wanted = this.context.wanted();
+    if (!wanted || this.isClosed || this.failures > 0) return;
+    const sources = performance.now() < this.resumeAt ? [] : wanted;
+    this.use(sources, async () => { if (await this.context.sleep(sources)) this.rest(this.vainWaits + 1); });
+    this.wakeAt = this.resumeAt;
+  }
+
+  /** A message that cannot be taken must not make the worker spin. */
+  private rest(vainWaits: number): void {
+    this.vainWaits = vainWaits;
+    this.resumeAt = performance.now() + Math.min(Math.max(vainWaits - 3, 0) * 5, LONGEST_REST);
   }
 
   /** Runs a statement on the connection. `sources` are those for which it sleeps. */
@@ -93,6 +106,7 @@ export class Waiter {
       this.ended = this.watched = undefined;
       this.pauseEndsAt = performance.now() + this.timing.pause;
       if (!this.isClosed) this.renewal.ringBy(this.pauseEndsAt);
+      if (this.isPooled && this.context.hasUnstarted()) this.waitAtOnce();
       this.context.onEnd();
     });
   }

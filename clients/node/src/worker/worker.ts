@@ -15,7 +15,7 @@ import { Fleet } from './fleet';
 import { serveHealth } from './health';
 import { Loop } from './loop';
 import type {
-  BatchOptions, ConsumeOptions, LogBatchOptions, Logger, Middleware, RunOptions, WorkerOptions, WorkOptions,
+  BatchOptions, ConsumeOptions, Logger, Middleware, PartitionOptions, RunOptions, WorkerOptions, WorkOptions,
 } from './options';
 import type { Settings } from './settings';
 import { DEFAULT_TIMING } from './time';
@@ -136,7 +136,7 @@ export class Worker<Queues = AnyQueues> {
   consumeBatch<Name extends QueueName<Queues>>(
     queue: Name,
     handler: (messages: Message<Queues[Name]>[], signal: AbortSignal) => unknown,
-    options: ConsumeOptions<Queues[Name]> & LogBatchOptions = {},
+    options: ConsumeOptions<Queues[Name]> & BatchOptions & PartitionOptions = {},
   ): this {
     checkOptions(options, [...CONSUME_OPTIONS, 'batchSize', 'maxPartitions']);
     if (options.maxPartitions !== undefined) count(options.maxPartitions, 'maxPartitions', MAX_PARTITIONS);
@@ -264,12 +264,13 @@ export class Worker<Queues = AnyQueues> {
 
   private async stopped(): Promise<void> {
     const left = await this.unrecorded;
-    if (left) throw new QueenError(`${left} outcome(s) could not be recorded; those messages will be delivered again`);
+    if (left === 0) return;
+    throw new QueenError(`${left} outcome(s) could not be recorded or confirmed; those messages may run again`);
   }
 
   private add(
     name: string, handler: (given: never, signal: AbortSignal) => unknown,
-    options: ConsumeOptions<unknown> & LogBatchOptions,
+    options: ConsumeOptions<unknown> & BatchOptions & PartitionOptions,
   ): this {
     const { sources, codec } = this.settings;
     const { batchSize, concurrency, timeout, start = 'earliest' } = options;

@@ -143,7 +143,7 @@ module Queen
       await(TIME_TO_RECORD) { !@loop.holding? }
       @loop.join(TIME_TO_LEAVE) unless @loop.holding?
       raise @error if @error
-      raise Error, "some results could not be recorded: their messages will be delivered again" if @loop.holding?
+      raise Error, "some results could not be recorded or confirmed: their messages may run again" if @loop.holding?
 
       Log.info "worker stopped"
     end
