@@ -6,6 +6,7 @@ A program reads commands, one a line, and answers each with a line of JSON:
     send FIRST COUNT PAUSE    numbered jobs, one by one, at least PAUSE seconds apart, so that no batch forms by chance
     fill FIRST COUNT          the same in batches; only Node
     wait COUNT                until so many jobs have run since the last wait; answers with their numbers
+    elapsed                   answers with the seconds since the worker's first job; only Node
 """
 import json
 import os

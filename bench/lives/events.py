@@ -20,7 +20,8 @@ def life(customers: int, log: Log) -> Figures:
     for _ in range(meter.count // BURST):
         with meter.step("add"):
             for _ in range(BURST // BATCH):
-                log.add(messages.orders(BATCH), messages.customers(BATCH, customers))
+                ids = messages.customers(BATCH, customers)
+                log.add(messages.orders_of(ids), ids)
         log.prepare_to_consume()
         with meter.step("consume"):
             log.consume(BURST)

@@ -122,9 +122,13 @@ def print_table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
     print(flush=True)
 
 
-def print_bar(what: str, sample: Sample, at_least: float = -math.inf, at_most: float = math.inf) -> None:
+def print_bar(what: str, sample: Sample, at_least: float = -math.inf, at_most: float = math.inf,
+              shortfall: str = "") -> None:
+    """With a `shortfall`, the bar is missed whatever the sample."""
     limit = f"≥ {at_least}" if at_most == math.inf else f"≤ {at_most}"
     verdict = "not measured"
-    if sample.values:
+    if shortfall:
+        verdict = f"{sample}, **missed**: {shortfall}"
+    elif sample.values:
         verdict = f"{sample}, {'met' if at_least <= statistics.median(sample.values) <= at_most else '**missed**'}"
     print(f"- Bar: {what} {limit}: {verdict}", flush=True)

@@ -1,11 +1,13 @@
 """Jobs that do nothing, through the libraries: at an ordinary rate, at one sender's full speed, and from a backlog."""
+import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from functools import partial
 
 from . import applications as apps
 from .applications import Application
-from .harness import Figures, Meter, Sample, is_chosen, print_bar, print_table, scaled, started, take_turns
+from .harness import Figures, Meter, Results, Sample, is_chosen, print_bar, print_table, scaled, started, take_turns
+from .job_queues import INDEX_SCANS
 from .servers import RELEASED, Postgres
 
 Makers = Mapping[str, Callable[[ExitStack], Application]]
@@ -26,14 +28,34 @@ def stream(app: Application, count: int, pause: float) -> Figures:
     return clean_up(app, meter)
 
 
+def tune_plans(app: Application) -> None:
+    """A stream's queue is nearly empty, so a peer on PostgreSQL gets the statistics of a backlog, and index scans."""
+    if isinstance(app.server, Postgres) and not app.server.queen:
+        app.server.execute(*(f"ALTER SYSTEM {statement}" for statement in INDEX_SCANS), "SELECT pg_reload_conf()")
+        drain(app, 500)
+
+
+def paced_turns(sides: Mapping[str, Application], rate: int) -> Results:
+    """The keeper's periodic work falls into too few turns to reach a median, so each is charged its mean load."""
+    servers = {name: app.server for name, app in sides.items() if isinstance(app.server, Postgres)}
+    before, start = {name: server.keeper_time() for name, server in servers.items()}, time.monotonic()
+    results = take_turns(sides, lambda app: stream(app, scaled(2 * rate), 1 / rate))
+    seconds = time.monotonic() - start
+    for name, server in servers.items():
+        share = (server.keeper_time() - before[name]) / seconds / rate
+        results["all"][name] = Sample(cost + share for cost in results["all"][name].values)
+    return results
+
+
 def compare_streams(title: str, rate: int, makers: Makers) -> dict[str, Sample]:
     """Prints a table, and returns each side's µs for a job at that rate."""
     with started(makers) as sides:
         for app in sides.values():
+            tune_plans(app)
             app.tell("start")
             stream(app, scaled(100), 0)  # connects
             stream(app, scaled(20), 1 / rate)  # prepares what an idle worker calls
-        paced = take_turns(sides, lambda app: stream(app, scaled(2 * rate), 1 / rate))
+        paced = paced_turns(sides, rate)
         fastest = take_turns(sides, lambda app: stream(app, scaled(10 * rate), 0), rounds=3)
     cost = paced["all"]
     print_table([title, f"µs a job at {rate} a second", "queen's speed against it", "WAL, bytes",
@@ -87,6 +109,8 @@ def drain(app: Application, count: int) -> Figures:
     with meter.step("work"):
         app.tell("start")
         app.finish()
+        seconds = app.tell("elapsed")
+    meter.figures["work rate"] = count / seconds  # without the worker's start
     app.tell("stop")
     return clean_up(app, meter)
 
@@ -108,7 +132,7 @@ def backlog() -> None:
     with started(makers) as sides:
         for app in sides.values():
             drain(app, scaled(2000))  # warms up
-        # The fast sides need many jobs to outweigh the worker's start. BullMQ would take minutes for those.
+        # The fast sides need many jobs for a time that can be measured. BullMQ would take minutes for those.
         jobs = {app: scaled(3000 if name.startswith("BullMQ") else 30_000) for name, app in sides.items()}
         results = take_turns(sides, lambda app: drain(app, jobs[app]))
     rate = results["work rate"]

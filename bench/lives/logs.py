@@ -1,4 +1,4 @@
-"""Logs through SQL: each event belongs to a customer, and every group receives it."""
+"""Logs through SQL: each event has its customer's id in the payload, and every group receives it."""
 import time
 from abc import ABC, abstractmethod
 from contextlib import ExitStack
@@ -112,8 +112,7 @@ class PgQ(Log):
         self.table = self.server.value("SELECT pgq.current_event_table('q')")
 
     def add(self, events: list[str], customers: list[str]) -> None:
-        self.server.call(f"INSERT INTO {self.table} (ev_time, ev_data, ev_extra1)"
-                         " SELECT now(), * FROM unnest(%b::text[], %b::text[])", events, customers)
+        self.server.call(f"INSERT INTO {self.table} (ev_time, ev_data) SELECT now(), unnest(%b::text[])", events)
 
     def consume(self, expected: int) -> None:
         self.server.call("SELECT pgq.force_tick('q'), pgq.ticker('q')")
@@ -122,7 +121,7 @@ class PgQ(Log):
     def read(self, group: str) -> int:
         count = 0
         while batch := self.server.value("SELECT pgq.next_batch('q', %s)", group):
-            count += self.server.call("SELECT ev_id, ev_extra1, ev_data FROM pgq.get_batch_events(%s)", batch).rowcount
+            count += self.server.call("SELECT ev_id, ev_data FROM pgq.get_batch_events(%s)", batch).rowcount
             self.server.call("SELECT pgq.finish_batch(%s)", batch)
         return count
 

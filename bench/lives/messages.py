@@ -12,11 +12,15 @@ def _compact(value: object) -> str:
     return json.dumps(value, separators=(",", ":"))
 
 
-def orders(count: int) -> list[str]:
+def orders_of(customer_ids: Iterable[str]) -> list[str]:
     """About 200 bytes. 64 are random digits, so that compression gains no more than in an application."""
-    return [_compact({"order": draw.randrange(10**11, 10**12), "customer": draw.randbytes(16).hex(), "state": "paid",
+    return [_compact({"order": draw.randrange(10**11, 10**12), "customer": int(customer), "state": "paid",
                       "amount": draw.randrange(1000, 9999), "note": "as an application would send it, with some text",
-                      "token": draw.randbytes(16).hex()}) for _ in range(count)]
+                      "token": draw.randbytes(32).hex()}) for customer in customer_ids]
+
+
+def orders(count: int) -> list[str]:
+    return orders_of(customers(count, 100_000))
 
 
 def customers(count: int, among: int) -> list[str]:

@@ -93,6 +93,7 @@ class Postgres:
     )
 
     def __init__(self, stack: ExitStack, queen: Version | None, *settings: str) -> None:
+        self.queen = queen
         self.bin = (queen or CURRENT).bin
         self.dir = stack.enter_context(tempfile.TemporaryDirectory())
         shutil.chown(self.dir, output(AS_USER, "--name"))
@@ -132,6 +133,11 @@ class Postgres:
         written = self.call("SELECT (pg_current_wal_insert_lsn() - '0/0')::int8,"
                             " txid_snapshot_xmax(txid_current_snapshot())").fetchall()[0]
         return Usage(family_time(self.pid), *written)
+
+    def keeper_time(self) -> float:
+        """Microseconds of queen's keeper in this database; 0 without queen."""
+        return sum(process_time(pid) for pid, in self.call(
+            "SELECT pid FROM pg_stat_activity WHERE backend_type = 'queen keeper' AND datname = current_database()"))
 
     def used_tables(self) -> list[str]:
         """Leaves out those that are too small for autovacuum to visit."""

@@ -91,9 +91,17 @@ async function main() {
   const library = await libraries[process.argv[2]]();
   const handled = [];
   let stopWorker;
+  let firstJobAt;
   const commands = {
     async start() {
-      stopWorker = await library.work(({ order }) => void handled.push(order));
+      firstJobAt = undefined;
+      stopWorker = await library.work(({ order }) => {
+        firstJobAt ??= performance.now();
+        handled.push(order);
+      });
+    },
+    async elapsed() {
+      return (performance.now() - firstJobAt) / 1000;
     },
     async stop() {
       await stopWorker();

@@ -32,7 +32,7 @@ def celery() -> Library:
         broker = f"queen:///{os.environ['PGDATABASE']}"
     app = import_module("celery").Celery("bench", broker=broker)
     task = app.task(handle, name="handle", ignore_result=True)
-    arguments = ["--quiet", "worker", "--loglevel=error", "--without-mingle", "--without-gossip"]
+    arguments = ["--quiet", "worker", "--loglevel=error"]
     return Library(lambda order: task.delay(order, NOTE), lambda: app.worker_main(arguments))
 
 
