@@ -110,3 +110,18 @@ def test_a_batch_is_completed_in_the_handlers_transaction(db, q, table, jobs, dr
 def test_an_invalid_number_of_partitions_is_refused(jobs, most):
     with pytest.raises(ValueError, match="between 1 and 1000"):
         jobs.consume_batch("events", max_partitions=most)
+
+
+@pytest.mark.parametrize("culprits", [{1500}, set(range(0, 1600, 100))], ids=["one", "all"])
+def test_a_slow_handlers_turn_lasts_until_a_culprit_is_found(db, q, jobs, drain, statements, monkeypatch, culprits):
+    monkeypatch.setattr("pg_queen._worker.handling._LONGEST_TURN", 0)
+
+    @jobs.consume_batch(q.name, max_partitions=100)
+    def handle(messages):
+        if any(it.message in culprits for it in messages):
+            raise Fail
+
+    push(db, q, 16, 1)
+    drain(concurrency=1)
+    assert next(it for it in statements if '"fail"' in it or '"requeue"' in it).count('"fail"') == 1
+    assert {message for message, _ in q.dead()} == culprits

@@ -1,3 +1,5 @@
+from functools import partial
+
 import pytest
 from support import Reports, until
 
@@ -98,8 +100,8 @@ def test_a_job_that_may_be_lost_does_not_start_after(db, q, start, started, go_o
         worker._loop._inbox.post(worker._loop.servers[0].disconnect)
         until(lambda: "cannot connect" in caplog.text)
     else:
-        for task in list(slots._holders):
-            task.leases[0].held_since -= 1800
+        for lease in list(slots._parked_in):
+            lease.held_since -= 1800
     pg_queen.cancel_job(db, q.name, ids[1], force=True)
     go_on.set()
     if cause == "an outage":
@@ -149,3 +151,28 @@ def test_a_handlers_concurrency_holds_and_leaves_slots_to_others(db, q, other, j
 def test_an_invalid_prefetch_is_refused(jobs, started, prefetch):
     with pytest.raises(ValueError, match="between 0 and 10000"):
         pg_queen.Worker(jobs, prefetch=prefetch)
+
+
+@pytest.mark.parametrize("kind", ["work", "log"])
+def test_messages_that_arrive_one_by_one_share_batches(db, q, jobs, start, go_on, kind):
+    batches = Reports()
+    register = jobs.work_batch if kind == "work" else partial(jobs.consume_batch, max_partitions=100)
+    register(q.name, batch_size=4)(lambda batch: batches.put([it.message for it in batch]) or go_on.wait())
+    worker = start(concurrency=1, prefetch=100)
+    for n in range(7):
+        pg_queen.enqueue(db, q.name, n) if kind == "work" else pg_queen.push(db, q.name, n, partition=str(n))
+        until(lambda n=n: not batches.empty() and len(worker._loop.slots.prefetched) == n)
+    go_on.set()
+    assert [batches.next() for _ in range(3)] == [[0], [1, 2, 3, 4], [5, 6]]
+
+
+def test_a_cancelled_job_leaves_its_prefetched_batch(db, q, jobs, start, go_on, quick_heartbeats):
+    batches = Reports()
+    jobs.work_batch(q.name, batch_size=2)(lambda batch: batches.put([it.message for it in batch]) or go_on.wait())
+    ids = pg_queen.enqueue_many(db, q.name, range(5))
+    start(concurrency=1, prefetch=10)
+    assert batches.next() == [0, 1]
+    pg_queen.cancel_job(db, q.name, ids[2])
+    until(lambda: len(q.messages()) == 4)
+    go_on.set()
+    assert batches.next() == [3, 4]

@@ -260,17 +260,24 @@ async def _handle_partitions(task: Task, resolve: Resolve, is_stopping: Callable
     turn_ends = time.monotonic() + min(_LONGEST_TURN, task.leases[0].heartbeat_interval)
     parts = [[it for it in task.leases if not it.singly_until], *([it] for it in task.leases if it.singly_until)]
     has_progressed = has_warned = False
-    while parts and not is_stopping() and not (has_progressed and time.monotonic() > turn_ends):
+    suspects: set[Lease] = set()  # if the turn ended before the search, the culprit would spoil the next batch, too
+    while parts and not is_stopping():
         leases = [lease for lease in parts.pop() if not lease.outcome and _may_start(lease)]
+        if has_progressed and time.monotonic() > turn_ends:
+            leases = [lease for lease in leases if lease in suspects]
         if len(leases) == 1:
             leases[0].outcome = await _handle_messages(task, leases[0], resolve, is_stopping, turn_ends)
             has_progressed = True
+            if leases[0].outcome not in (COMPLETED, UNSTARTED):
+                suspects.clear()
         elif leases:
             count, error = await _call_together(task, leases, resolve)
             if error is None:
+                suspects.difference_update(leases[:count])
                 parts.append(leases)
                 has_progressed = True
                 continue
+            suspects = set(leases[:count])
             parts += leases[count:], leases[count // 2 : count], leases[: count // 2]
             if not (has_warned or task.is_interrupted or isinstance(error, (Retry, Postpone))):
                 log.warning("a batch of queue %r has failed, and is tried in parts", task.handler.queue, exc_info=error)

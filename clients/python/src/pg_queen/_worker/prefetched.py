@@ -1,4 +1,4 @@
-"""The tasks that were taken ahead of free slots. There may be thousands, so a turn of the loop must not scan them."""
+"""The leases taken ahead of free slots. There may be thousands, so a turn of the loop must not scan them."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from itertools import chain, islice
 from time import monotonic
 
 from .._app import Handler
-from .task import Task
+from .leases import Lease
 
 MOST_PREFETCHED = 10_000
 
@@ -31,7 +31,7 @@ class Prefetched:
 
     def __init__(self, limit: int) -> None:
         self.limit = limit
-        self._lines: dict[Handler, list[deque[Task]]] = {}  # one for each priority; the longest unserved handler first
+        self._lines: dict[Handler, list[deque[Lease]]] = {}  # one per priority; the longest unserved handler first
         self._sizes: Counter[Handler | None] = Counter()
         self._size = 0
         self._capacity = limit
@@ -53,54 +53,72 @@ class Prefetched:
     def used_by(self, handler: Handler) -> int:
         return self._sizes[None if handler.shares_takes else handler]
 
-    def add(self, tasks: list[Task]) -> None:
-        interval = min(task.leases[0].heartbeat_interval for task in tasks)
+    def add(self, leases: list[Lease]) -> None:
+        interval = min(lease.heartbeat_interval for lease in leases)
         self._capacity = min(self._capacity if self else self.limit, math.ceil(interval * _HEARTBEATS_PER_SECOND))
         self._filled_at = monotonic()
-        for task in tasks:
-            self._append(task)
+        for lease in leases:
+            self._append(lease)
 
-    def pop(self, busy: Mapping[Handler, int]) -> Task | None:
-        """Returns the next task of the handler that has the fewest slots, among those that may have another."""
+    def pop(self, busy: Mapping[Handler, int]) -> list[Lease]:
+        """Returns the next batch of the handler that has the fewest slots, among those that may have another."""
         allowed = (it for it in self._lines if it.concurrency is None or busy[it] < it.concurrency)
         if (handler := min(allowed, key=busy.__getitem__, default=None)) is None:
-            return None
+            return []
         lines = self._lines.pop(handler)
-        task = next(filter(None, lines)).popleft()
+        batch = _pop_batch(handler, lines)
         if any(lines):
             self._lines[handler] = lines
-        self._count(task, -1)
+        for lease in batch:
+            self._count(lease, -1)
         self._popped_at.append(monotonic())
-        return task
+        return batch
 
-    def upcoming(self, handler: Handler) -> Iterator[Task]:
-        """Returns the handler's tasks that will start in a moment, at the recent pace."""
+    def upcoming(self, handler: Handler, per_batch: int) -> Iterator[Lease]:
+        """Returns the handler's leases that will start in a moment, at the recent pace."""
         since = monotonic() - _LOOKAHEAD
         while self._popped_at and self._popped_at[0] < since:
             self._popped_at.popleft()
-        count = max(len(self._popped_at) - 1, 0) // max(len(self._lines), 1)
-        return islice(chain(*self._lines.get(handler, ())), count)
+        batches = max(len(self._popped_at) - 1, 0) // max(len(self._lines), 1)
+        return islice(chain(*self._lines.get(handler, ())), batches * per_batch)
 
     def remove(
-        self, handlers: Iterable[Handler] | None = None, condition: Callable[[Task], bool] = lambda task: True
-    ) -> list[Task]:
-        removed: list[Task] = []
+        self, handlers: Iterable[Handler] | None = None, condition: Callable[[Lease], bool] = lambda lease: True
+    ) -> list[Lease]:
+        removed: list[Lease] = []
         for handler in list(self._lines if handlers is None else handlers):
-            for task in chain(*self._lines.pop(handler, ())):
-                self._count(task, -1)
-                if condition(task):
-                    removed.append(task)
+            for lease in chain(*self._lines.pop(handler, ())):
+                self._count(lease, -1)
+                if condition(lease):
+                    removed.append(lease)
                 else:
-                    self._append(task)
+                    self._append(lease)
         return removed
 
-    def _append(self, task: Task) -> None:
-        if task.handler not in self._lines:
-            self._lines[task.handler] = [deque() for _ in _RANKS]
-        self._lines[task.handler][_RANKS[task.leases[0].taken.get("priority", "medium")]].append(task)
-        self._count(task, 1)
+    def _append(self, lease: Lease) -> None:
+        if lease.handler not in self._lines:
+            self._lines[lease.handler] = [deque() for _ in _RANKS]
+        self._lines[lease.handler][_RANKS[lease.taken.get("priority", "medium")]].append(lease)
+        self._count(lease, 1)
 
-    def _count(self, task: Task, sign: int) -> None:
-        for lease in task.leases:
-            self._size += sign * len(lease.contents)
-            self._sizes[None if task.handler.shares_takes else task.handler] += sign * len(lease.contents)
+    def _count(self, lease: Lease, sign: int) -> None:
+        self._size += sign * len(lease.contents)
+        self._sizes[None if lease.handler.shares_takes else lease.handler] += sign * len(lease.contents)
+
+
+def _pop_batch(handler: Handler, lines: list[deque[Lease]]) -> list[Lease]:
+    """A batch is formed only when it gets a slot, so messages that arrived one by one share it. It has one node."""
+    batch = [next(filter(None, lines)).popleft()]
+    if handler.leases_per_task == 1:
+        return batch
+    room = (handler.batch_size or 1) - len(batch[0].contents)
+    for line in lines:
+        of_other_nodes = []
+        while line and len(batch) < handler.leases_per_task and len(line[0].contents) <= room:
+            if (lease := line.popleft()).node == batch[0].node:
+                batch.append(lease)
+                room -= len(lease.contents)
+            else:
+                of_other_nodes.append(lease)
+        line.extendleft(reversed(of_other_nodes))
+    return batch

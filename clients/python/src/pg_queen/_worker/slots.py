@@ -44,6 +44,7 @@ class Slots:
         self._concurrency = concurrency
         self._log = log
         self._holders: dict[Task, Leases] = {}
+        self._parked_in: dict[Lease, Leases] = {}
         self._subjects: dict[object, Task] = {}  # of all handlers that have not returned
         self._used: Counter[Handler] = Counter()  # by running and waiting tasks
         self._used_by_sharers = 0
@@ -80,31 +81,24 @@ class Slots:
     def add(self, holder: Leases, leases: list[Lease]) -> None:
         """The leases are those of one take, which a handler of batches shares with no other."""
         self.received += len(leases)
-        tasks = []
-        batches: dict[Task | None, list[Lease]] = {}  # by the task that they have to wait for
         has_rival = any("after_crash" in it.taken and "alone_ms" not in it.taken for it in leases)
+        others = []
         for lease in leases:
             if "alone_ms" in lease.taken:
                 self._add_alone(holder, lease, has_rival)
-            elif lease.handler.leases_per_task > 1:
-                batches.setdefault(self._subjects.get(lease.subject), []).append(lease)
             else:
-                tasks.append(Task(lease.handler, [lease]))
-        tasks += [task for batch in batches.values() for task in batches_of(batch)]
-        self._holders.update(dict.fromkeys(tasks, holder))
-        if self.prefetched.limit and tasks:
-            self.prefetched.add(tasks)
-            for task in tasks:
-                for lease in task.leases:
-                    holder.park(lease)
+                others.append(lease)
+        if self.prefetched.limit and others:
+            self.prefetched.add(others)
+            for lease in others:
+                self._parked_in[lease] = holder
+                holder.park(lease)
         else:
-            for task in tasks:
-                self._give_slot(task)
+            self._give_slots(holder, others)
 
     def give_back(self, handlers: Iterable[Handler] | None = None) -> None:
         """Requeues what was prefetched for these handlers, or for all."""
-        for task in self.prefetched.remove(handlers):
-            self._release(task, UNSTARTED)
+        self._requeue(self.prefetched.remove(handlers))
 
     def admit(self, is_stopping: bool, has_outcomes: bool) -> list[Task]:
         """Returns the tasks to start. has_outcomes says that a crash would now repeat work that is done."""
@@ -168,8 +162,7 @@ class Slots:
             self._withdraw(task, UNSTARTED)
         if self._has_losses:
             self._has_losses = False
-            for task in self.prefetched.remove(condition=lambda task: task.is_lost):
-                self._release(task, UNSTARTED)
+            self._requeue(self.prefetched.remove(condition=lambda lease: lease.is_lost))
         if self._alone in self.running and now >= self._alone_until:
             self._alone = None
         self.watch_at = math.inf if self.is_empty else max(min([now + _WATCH_INTERVAL, *due]), now + 0.01)
@@ -216,29 +209,40 @@ class Slots:
             holder.end(lease, Outcome("requeue", _NOT_ALONE, _PUT_OFF))
             self.put_off_for = _PUT_OFF
         else:
-            self._holders[task := Task(lease.handler, [lease])] = holder
-            self._give_slot(task)
+            self._give_slot(holder, task := Task(lease.handler, [lease]))
             self._isolate(task)
 
-    def _give_slot(self, task: Task) -> None:
+    def _give_slots(self, holder: Leases, leases: list[Lease]) -> None:
+        batches: dict[Task | None, list[Lease]] = {}  # by the task that they have to wait for
+        for lease in leases:
+            if lease.handler.leases_per_task > 1:
+                batches.setdefault(self._subjects.get(lease.subject), []).append(lease)
+            else:
+                self._give_slot(holder, Task(lease.handler, [lease]))
+        for batch in batches.values():
+            for task in batches_of(batch):
+                self._give_slot(holder, task)
+
+    def _give_slot(self, holder: Leases, task: Task) -> None:
+        self._holders[task] = holder
         self.waiting.append(task)
         self._count(task, 1)
 
     def _fill_slots(self) -> None:
-        while self.prefetched and self.room > 0 and (task := self.prefetched.pop(self._used)):
-            holder, first = self._holders[task], task.leases[0]
-            self._give_slot(task)
-            for lease in task.leases:
-                holder.unpark(lease)
+        while self.prefetched and self.room > 0 and (batch := self.prefetched.pop(self._used)):
+            holder = self._parked_in[first := batch[0]]
+            for lease in batch:
+                self._parked_in.pop(lease).unpark(lease)
+            self._give_slots(holder, batch)
             if first.is_waiting and not first.is_fragile and not holder.is_sure(first):
-                self._clear_upcoming(task.handler)
+                # One call asks the server for many starts, or prefetching would save nothing after a heartbeat.
+                for lease in self.prefetched.upcoming(first.handler, len(batch)):
+                    if not lease.is_fragile:
+                        self._parked_in[lease].clear_to_start(lease)
 
-    def _clear_upcoming(self, handler: Handler) -> None:
-        """One call asks the server for many starts, or prefetching would save nothing after the first heartbeat."""
-        for task in self.prefetched.upcoming(handler):
-            for lease in task.leases:
-                if not lease.is_fragile:
-                    self._holders[task].clear_to_start(lease)
+    def _requeue(self, prefetched: list[Lease]) -> None:
+        for lease in prefetched:
+            self._parked_in.pop(lease).end(lease, UNSTARTED)
 
     def _has_crashed_delivery(self) -> bool:
         return any("after_crash" in lease.taken for task in (*self.running, *self.waiting) for lease in task.leases)
@@ -281,13 +285,10 @@ class Slots:
         self._count(task, -1)
 
     def _withdraw(self, task: Task, outcome: Outcome) -> None:
-        self._release(task, outcome)
-        self._count(task, -1)
-
-    def _release(self, task: Task, outcome: Outcome) -> None:
         holder = self._holders.pop(task)
         for lease in task.leases:
             holder.end(lease, outcome)
+        self._count(task, -1)
 
     def _count(self, task: Task, change: int) -> None:
         self._used[task.handler] += change
