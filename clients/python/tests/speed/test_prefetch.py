@@ -5,6 +5,8 @@ from support import Reports, until
 
 import pg_queen
 from pg_queen import NewJob, NewMessage
+from pg_queen._worker.leases import Lease
+from pg_queen._worker.prefetched import Prefetched
 
 
 @pytest.fixture
@@ -176,3 +178,12 @@ def test_a_cancelled_job_leaves_its_prefetched_batch(db, q, jobs, start, go_on, 
     until(lambda: len(q.messages()) == 4)
     go_on.set()
     assert batches.next() == [3, 4]
+
+
+def test_a_batch_has_the_jobs_of_one_node_by_priority(jobs):
+    jobs.work_batch("mail", batch_size=3)(print)
+    [handler], prefetched = jobs._handlers, Prefetched(10)
+    for job_id, node in zip("abcdefg", [1, 2, 2, 1, 1, 2, 1], strict=True):
+        taken = {"id": job_id, "priority": "high" if job_id == "g" else "low", "lease_ms": 3000, "heartbeat_ms": 1000}
+        prefetched.add([Lease(handler, taken, node)])
+    assert ["".join(it.taken["id"] for it in prefetched.pop({handler: 0})) for _ in range(3)] == ["gad", "bcf", "e"]
