@@ -51,8 +51,7 @@ wait_any_for_proxy(FunctionCallInfo fcinfo)
 	auto *info = (FmgrInfo *) palloc0(sizeof(FmgrInfo));
 
 	info->fn_oid = DatumGetObjectId(DirectFunctionCall1(regprocin, CStringGetDatum("queen.wait_any")));
-	if (!DatumGetBool(DirectFunctionCall2(has_function_privilege_id, ObjectIdGetDatum(info->fn_oid),
-										  CStringGetTextDatum("EXECUTE"))))
+	if (!may_execute(info->fn_oid))
 		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_PROCEDURE, "wait_any");
 	guard_take("queen.wait_any()");
 	InitFunctionCallInfoData(*call, info, 2, InvalidOid, nullptr, nullptr);

@@ -295,6 +295,8 @@ wait_and_take(WorkerCall *call, FunctionCallInfo fcinfo, int64 timeout)
 		if (own_install_id() != install_id)
 			return {};
 		/* a right may have been revoked, and the keeper started, during the sleep */
+		if (!may_execute(fcinfo->flinfo->fn_oid))
+			return {};
 		queue_list_check_rights(fcinfo, call->list);
 		call->lessee.is_watched = agenda_is_served();
 	}
@@ -366,11 +368,15 @@ queen_worker_wait(PG_FUNCTION_ARGS)
 			call.out.close(']');
 		}();
 	}
-	PG_FINALLY();
+	PG_CATCH();
 	{
 		roster_wait_end();
+		/* the worker repeats its reports, and takes their answer "lost" for final */
+		XLogFlush(call.flush.owed);
+		PG_RE_THROW();
 	}
 	PG_END_TRY();
+	roster_wait_end();
 	call.flush.settle();
 	return make_row(type, {datum_cell(finish(&call))});
 }

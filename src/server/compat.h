@@ -222,6 +222,16 @@ holds_lock(const LOCKTAG &tag, LOCKMODE mode)
 #endif
 }
 
+inline bool
+may_execute(Oid function)
+{
+#if PG_VERSION_NUM >= 160000
+	return object_aclcheck(ProcedureRelationId, function, GetUserId(), ACL_EXECUTE) == ACLCHECK_OK;
+#else
+	return pg_proc_aclcheck(function, GetUserId(), ACL_EXECUTE) == ACLCHECK_OK;
+#endif
+}
+
 /* 16 made one function of those that ask for an owner */
 inline bool
 owns_database(Oid database)

@@ -52,6 +52,14 @@ sql(q{SELECT queen.enqueue_array('many', array_fill('1'::text, '{3000}'))});
 is(scalar(grep { $_->{status} eq 'done' } @{ report($worker, [ on('complete', take($worker, 'many', 3000)) ], { state => 'stopped' })->{answers} }),
 	3000, 'all reports of its last call count');
 
+sql(qq{CREATE ROLE sleeper IN ROLE pg_read_all_stats; SELECT queen.grant_consumer('sleeper'); SET ROLE sleeper; SELECT queen.worker_declare('$worker', '{}')});
+{
+	local $ENV{PGOPTIONS} = '-c role=sleeper';
+	$wait = start_wait($worker, 'many', 1);
+}
+sql(q{SELECT queen.revoke_consumer('sleeper'); SELECT queen.enqueue('many', '1')});
+is_deeply(finish_wait($wait)->{deliveries}, [], 'a wait takes nothing after its right is revoked');
+
 # A pooler gives the session to other clients, whose death says nothing about the worker.
 foreach my $case ([ 1, 'idle', 'a pooled' ], [ 'pg_backend_pid()', 'gone', 'a direct' ])
 {

@@ -47,6 +47,14 @@ foreach my $slots (0, 1)
 	report($worker, [], { wake => \1 });
 	is(finish_wait($wait)->{answers}[0]{status} . ' ' . sql($is_flushed), 'done t', "$slots slots: and flushes them before it answers");
 }
+
+my $reports = completion();
+my $before = sql('SELECT pg_current_wal_insert_lsn()');
+my $cancelled = start_wait($worker, 'jobs', 1, $reports);
+
+sql(q{SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query LIKE 'CALL%'});
+$cancelled->{run}->finish;
+is(sql("SELECT pg_current_wal_flush_lsn() > '$before'"), 't', 'also before it fails');
 kill 'CONT', $writer;
 
 configure('wal_level = replica', 'max_wal_senders = 1', 'synchronous_commit = local', 'synchronous_standby_names = away');

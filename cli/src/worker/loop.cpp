@@ -431,7 +431,19 @@ Loop::linger()
 	/* after an error, takes that name one queue each find out whose it is */
 	wary_until_ = sent + wary_time;
 
-	Reply reply = exchange(reports, [&] { return protocol_.wait_and_take(*connection_, reports, room, linger_time); });
+	Reply reply = exchange(reports, [&] {
+		try
+		{
+			return protocol_.wait_and_take(*connection_, reports, room, linger_time);
+		}
+		catch (const Error &)
+		{
+			/* it commits the reports before it sleeps */
+			for (const Report &report : reports)
+				report.task->is_in_doubt = true;
+			throw;
+		}
+	});
 
 	wary_until_ = {};
 	waiter_.stand_by(Clock::now() + (reply.deliveries.empty() ? 0ms : short_job_time));
