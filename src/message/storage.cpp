@@ -9,10 +9,6 @@
 
 #include "server/tables/relations.h"
 
-/* of access/toast_internals.h and access/toast_compression.h */
-extern "C" [[gnu::visibility("default")]] Datum toast_compress_datum(Datum value, char cmethod);
-constexpr char TOAST_LZ4_COMPRESSION = 'l';
-
 namespace queen
 {
 

@@ -306,26 +306,6 @@ create_wait_event_set(int events)
 #endif
 }
 
-/* 17 lets the caller supply the lexer's state, which queen leaves null, and added the function that frees it */
-#if PG_VERSION_NUM < 170000
-inline JsonLexContext *
-makeJsonLexContextCstringLen(JsonLexContext *, const char *json, size_t size, int encoding, bool need_escapes)
-{
-	return ::makeJsonLexContextCstringLen(const_cast<char *>(json), (int) size, encoding, need_escapes);
-}
-
-inline void
-freeJsonLexContext(JsonLexContext *lex)
-{
-	if (lex->strval != nullptr)
-	{
-		pfree(lex->strval->data);
-		pfree(lex->strval);
-	}
-	pfree(lex);
-}
-#endif
-
 /* 16 made the pointer const */
 inline void
 buffile_write(BufFile *file, const void *data, Size size)
