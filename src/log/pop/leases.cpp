@@ -73,6 +73,24 @@ place_of(int64 partition_id, int64 group_id)
 	return &places[((uint64) partition_id + murmurhash32((uint32) group_id)) % lengthof(places)];
 }
 
+/*
+ * Unlike a search, a fetch by place does not prune the page, so cursors that are leased together would keep moving to
+ * new pages. Clears the slot if it prunes, which needs the only pin.
+ */
+void
+prune_if_full(HeldLease *held)
+{
+	const auto *row = (const BufferHeapTupleTableSlot *) held->placed;
+	ItemPointerData tid = held->placed->tts_tid;
+
+	/* without the page's lock this is an estimate, as in heap_page_prune_opt */
+	if (!TTS_IS_BUFFERTUPLE(held->placed) ||
+		PageGetHeapFreeSpace(BufferGetPage(row->buffer)) >= 2 * (Size) row->base.tuple->t_len)
+		return;
+	ExecClearTuple(held->placed);
+	(void) table_index_fetch_tuple_check(held->cursors.state, &tid, held->snapshot, nullptr);
+}
+
 /* Lock the lease's cursor where this session has stored it, if it is still there and free. */
 bool
 lock_at_place(HeldLease *held, const core::Uuid &lease)
@@ -84,10 +102,17 @@ lock_at_place(HeldLease *held, const core::Uuid &lease)
 		!fetch_row_at(held->cursors.state, place.tid, held->snapshot, held->placed))
 		return false;
 	cursor_read_slot(held->placed, keys, &held->cursor);
-	held->row = held->placed;
-	if (held->cursor.leased && held->cursor.lease == lease &&
-		era_lock_found(&held->cursors, place.tid, held->snapshot, held->placed))
-		return true;
+	if (held->cursor.leased && held->cursor.lease == lease)
+	{
+		prune_if_full(held);
+		if (era_lock_found(&held->cursors, place.tid, held->snapshot, held->placed))
+		{
+			/* pruning may have moved the row within its page */
+			cursor_read(&held->cursors, &held->cursor);
+			held->row = held->placed;
+			return true;
+		}
+	}
 	ExecClearTuple(held->placed);
 	return false;
 }
