@@ -231,6 +231,7 @@ CREATE TABLE queen.log_timers (
 	priority        smallint,               -- it goes to a work queue ...
 	ttl             bigint,                 -- ... and lives that long there, microseconds; null: as the queue says
 	dedup_hash      uuid,
+	message_text    text        COLLATE "C", -- in place of message, as in queen.messages
 	PRIMARY KEY (tenant, queue, timer_key)
 );
 -- Due timers, oldest first: overall, and by queue, so that a queue with many does not delay the others. The id makes each entry unique, so a scan

@@ -4,9 +4,6 @@
 -- their id would cost 3 us, since each call prepares it.
 CREATE INDEX log_timers_message_id_idx ON queen.log_timers (message_id);
 
--- A delayed job keeps its JSON as text, as it will in queen.messages.
-ALTER TABLE queen.log_timers ADD message_text text COLLATE "C";
-
 CREATE TYPE queen.job AS (
 	queue           text,
 	message_id      uuid,

@@ -62,7 +62,7 @@ DECLARE
 	content name;
 BEGIN
 	FOR content IN
-		SELECT attname FROM pg_attribute own JOIN pg_attribute job USING (attname)
+		SELECT attname FROM pg_attribute own JOIN pg_attribute job USING (attname, atttypid)
 		WHERE own.attrelid = 'queen_cluster.outbox'::regclass AND own.attcompression = '' AND job.attrelid = 'queen.messages'::regclass AND job.attcompression = 'l'
 	LOOP
 		EXECUTE format('ALTER TABLE queen_cluster.outbox ALTER %I SET COMPRESSION lz4', content);

@@ -14,6 +14,7 @@
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
+#include "timer_store/delayed.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/end/history.h"
 #include "workqueue/put/moves.h"
@@ -145,9 +146,8 @@ move_timer(Run *run, const Job *job, TimerRow *row)
 
 	keyed_row_put(row, timer_col_deliver_at, TimestampTzGetDatum(now + run->delay));
 	keyed_row_put(row, timer_col_updated_at, TimestampTzGetDatum(now));
-	row->nulls[timer_col_retry_at] = row->nulls[timer_col_message] = row->nulls[timer_col_payload] = true;
-	row->nulls[timer_col_message_text] = true;
-	keyed_row_put(row, timer_content_column(message.raw, message.is_text), message.content);
+	row->nulls[timer_col_retry_at] = true;
+	delayed_set_content(&run->reader.timers, row, value_form(message.raw, message.is_text), message.content);
 	if (message.headers != nullptr)
 		keyed_row_put(row, timer_col_headers, PointerGetDatum(message.headers));
 	if (run->correction.priority != 0)
@@ -192,11 +192,11 @@ run_letter(Run *run, const Job *job)
 }
 
 void
-correct_row(MessageRow *row, const WorkMessage &message)
+correct_row(const MessageTable *messages, MessageRow *row, const WorkMessage &message)
 {
 	row->priority = message.priority;
 	if (!message.is_text)
-		message_set_content(row, message.raw ? message_col_payload : message_col_message, message.content);
+		message_set_content(messages, row, value_form(message.raw), message.content);
 	row->values[message_col_headers] = PointerGetDatum(message.headers);
 	row->nulls[message_col_headers] = message.headers == nullptr;
 }
@@ -267,7 +267,7 @@ run_message(Run *run, const Job *job)
 		return row_is_locked(job->slot) ? Steered::running : Steered::moved;
 	if (!is_ready)
 		work_dedup_reclaim(&run->target, job->dedup_hash, job->id);
-	correct_row(&row, corrected(run, job));
+	correct_row(&run->reader.messages, &row, corrected(run, job));
 	if (!is_ready || run->delay > 0)
 		make_ready(run, job, &row);
 	if (run->delay > 0)

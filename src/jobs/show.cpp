@@ -10,6 +10,7 @@
 #include "jobs/waits.h"
 #include "message/arguments.h"
 #include "message/headers.h"
+#include "message/json_text.h"
 #include "message/redriven.h"
 #include "server/calls/result_rows.h"
 #include "server/calls/uuids.h"
@@ -18,7 +19,6 @@
 #include "workqueue/end/history.h"
 #include "workqueue/put/dedup.h"
 #include "workqueue/rows/keys.h"
-#include "message/json_text.h"
 
 namespace queen
 {

@@ -71,7 +71,8 @@ has_index_on(Relation table, int column)
 bool
 column_has_readers(Relation table, int column)
 {
-	return table_is_altered(table) || has_index_on(table, column);
+	return table_is_altered(table) || TupleDescAttr(RelationGetDescr(table), column)->attnotnull ||
+		   has_index_on(table, column);
 }
 
 Datum

@@ -9,7 +9,7 @@
 namespace queen
 {
 
-/* Have users added a trigger, check, column or index that may read it? Then JSON must go there, and not stay text. */
+/* Have users added a trigger, constraint, column or index that may read it? Then JSON must not stay text. */
 bool column_has_readers(Relation table, int column);
 
 /* The server compresses nothing in a row of less than about this size. */

@@ -13,25 +13,6 @@
 namespace queen
 {
 
-namespace
-{
-
-TimerMessage
-as_stored(const TimerTable *timers, TimerMessage message)
-{
-	if (message.is_text &&
-		(timers->columns <= timer_col_message_text || column_has_readers(timers->table, timer_col_message)))
-	{
-		message.content = JsonbPGetDatum(json_datum_to_jsonb(message.content));
-		message.is_text = false;
-	}
-	message.content =
-		compress_if_medium(timers->table, timer_content_column(message.raw, message.is_text), message.content);
-	return message;
-}
-
-} // namespace
-
 TimestampTz
 deliver_at_argument(FunctionCallInfo fcinfo, int deliver_at_arg, int delay_arg, TimestampTz now)
 {
@@ -56,11 +37,26 @@ deliver_at_argument(FunctionCallInfo fcinfo, int deliver_at_arg, int delay_arg, 
 }
 
 void
+delayed_set_content(const TimerTable *timers, TimerRow *row, ValueForm form, Datum content)
+{
+	TimerColumn column = timer_content_column(form == ValueForm::bytes, form == ValueForm::text);
+
+	if (form == ValueForm::text && (timers->columns <= column || column_has_readers(timers->table, timer_col_message)))
+	{
+		column = timer_col_message;
+		content = JsonbPGetDatum(json_datum_to_jsonb(content));
+	}
+	row->nulls[timer_col_message] = row->nulls[timer_col_payload] = row->nulls[timer_col_message_text] = true;
+	keyed_row_put(row, column, compress_if_medium(timers->table, column, content));
+}
+
+void
 delayed_add(DelayedWriter *delayed, Name queue, const TimerMessage *message)
 {
 	const TimerName name = {setting_tenant(), queue, name_from_cstring(uuid_text(message->id))};
 	TimerRow row;
 
+	timer_row_fill(&name, message, &row);
 	if (!delayed->open)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(delayed->context);
@@ -70,10 +66,7 @@ delayed_add(DelayedWriter *delayed, Name queue, const TimerMessage *message)
 		delayed->open = true;
 		MemoryContextSwitchTo(caller);
 	}
-
-	const TimerMessage stored = as_stored(&delayed->timers, *message);
-
-	timer_row_fill(&name, &stored, &row);
+	delayed_set_content(&delayed->timers, &row, value_form(message->raw, message->is_text), message->content);
 	timer_prepare_write(&row);
 	table_writer_add(&delayed->writer, &delayed->batch, row.values, row.nulls);
 }

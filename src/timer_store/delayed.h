@@ -4,7 +4,7 @@
 #ifndef QUEEN_TIMER_STORE_DELAYED_H
 #define QUEEN_TIMER_STORE_DELAYED_H
 
-#include "server/pg.h"
+#include "message/printable.h"
 #include "timer_store/timer_rows.h"
 
 namespace queen
@@ -13,6 +13,9 @@ namespace queen
 /* The time that either deliver_at or delay specifies. Raises 22023 for neither, both, or an infinite time. */
 TimestampTz deliver_at_argument(FunctionCallInfo fcinfo, int deliver_at_arg, int delay_arg,
 								TimestampTz now = GetCurrentTimestamp());
+
+/* Replace a timer's content, in the form that message_set_content would choose for a job. */
+void delayed_set_content(const TimerTable *timers, TimerRow *row, ValueForm form, Datum content);
 
 /* Inserts messages as timers whose keys are their ids as text. Initialize it with the memory context that outlives it. */
 struct DelayedWriter

@@ -461,8 +461,9 @@ line_of_scan(const Export *out, TupleTableSlot *slot, Line *line)
 			return true;
 		case Part::timers:
 			*line = line_of_row(LineType::timer, Table::log_timers, slot, timer_cols);
-			if (line->has(timer_col_message_text))
-				line->set(timer_col_message, timer_jsonb(line->values, line->nulls));
+			line->message_is_text = line->has(timer_col_message_text);
+			if (line->message_is_text)
+				line->set(timer_col_message, line->values[timer_col_message_text]);
 			return true;
 		case Part::crons:
 			*line = cron_line(out, slot);

@@ -10,6 +10,7 @@
 #include "message/json_text.h"
 #include "queue/event_counts.h"
 #include "server/calls/uuids.h"
+#include "timer_store/delayed.h"
 #include "timers/occurrences.h"
 #include "timers/recurrence.h"
 #include "timers/rule_options.h"
@@ -244,11 +245,15 @@ keyed_row_of(const Import *in, const Line *line)
 }
 
 void
-insert_timer(TimerRow *row, const char *key)
+insert_timer(TimerRow *row, const char *key, bool is_text = false)
 {
+	const bool raw = !row->nulls[timer_col_payload];
+	const TimerColumn content = raw ? timer_col_payload : timer_col_message;
 	TimerTable timers;
 
 	timer_table_open(&timers, RowExclusiveLock);
+	if (!row->nulls[content])
+		delayed_set_content(&timers, row, value_form(raw, is_text), row->values[content]);
 	if (!timer_insert(&timers, row))
 		ereport(ERROR, (errcode(ERRCODE_UNIQUE_VIOLATION), errmsg("the queue already has a timer \"%s\"", key),
 						errhint("Cancel that timer, or import under another name.")));
@@ -329,8 +334,8 @@ import_job(Import *in, Line *line)
 {
 	PutTarget *target = &in->jobs;
 	Jsonb *headers = line->jsonb(message_col_headers);
-	MessageColumn column = line->has(message_col_payload) ? message_col_payload : message_col_message;
-	Datum content = line->values[column];
+	const bool raw = line->has(message_col_payload);
+	const Datum content = line->values[raw ? message_col_payload : message_col_message];
 	MessageRow row = {};
 
 	if (line->int8(message_col_expires_at) <= line->int8(message_col_enqueued_at))
@@ -345,11 +350,7 @@ import_job(Import *in, Line *line)
 	line->nulls[message_col_log_id] = line->nulls[message_col_order] = false;
 	std::copy_n(line->values, message_cols, row.values);
 	std::copy_n(line->nulls, message_cols, row.nulls);
-	if (line->message_is_text && message_table_takes_text(target->messages.table))
-		column = message_col_message_text;
-	else if (line->message_is_text)
-		content = JsonbPGetDatum(json_datum_to_jsonb(content));
-	message_set_content(&row, column, content);
+	message_set_content(&target->messages, &row, value_form(raw, line->message_is_text), content);
 	row.log_id = in->queue.log_id;
 	row.priority = DatumGetInt16(line->values[message_col_priority]);
 	row.key_hash = key_hash_of(key_of(headers));
@@ -434,10 +435,16 @@ import_timer(Import *in, Line *line)
 		!(line->has(timer_col_retry_at) && line->has(timer_col_last_error)))
 		raise_bad_line("a timer that has failed needs retry_at and last_error");
 	claim_id(in, take_timer_id(in, line, timer_col_message_id, timer_col_key));
+	/* without a priority it may go to a log queue, whose timers hold jsonb */
+	if (line->message_is_text && !line->has(timer_col_priority))
+	{
+		line->set(timer_col_message, JsonbPGetDatum(json_datum_to_jsonb(line->values[timer_col_message])));
+		line->message_is_text = false;
+	}
 
 	TimerRow row = keyed_row_of(in, line);
 
-	insert_timer(&row, line->cstring(timer_col_key));
+	insert_timer(&row, line->cstring(timer_col_key), line->message_is_text);
 }
 
 void

@@ -283,7 +283,8 @@ datum_from(Text value, const Field &field)
 void
 set_field(Line *line, const Field &field, Text value)
 {
-	if (field.kind != FieldKind::message || (line->type != LineType::message && line->type != LineType::job))
+	if (field.kind != FieldKind::message ||
+		(line->type != LineType::message && line->type != LineType::job && line->type != LineType::timer))
 		return line->set(field.column, datum_from(value, field));
 
 	const CheckedJson checked = json_text_check({(const uint8 *) value.data(), value.size()});

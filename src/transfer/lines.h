@@ -138,7 +138,7 @@ struct Line
 	LineType type;
 	Datum values[max_line_columns] = {};
 	bool nulls[max_line_columns];
-	bool message_is_text = false; /* rather than jsonb; only in the lines of messages and jobs */
+	bool message_is_text = false; /* rather than jsonb; only in the lines of messages, jobs and timers */
 
 	explicit Line(LineType of) : type(of)
 	{

@@ -48,6 +48,18 @@ my $everywhere = q{
 is(sql($everywhere), $large, 'so are bytes, the history, dead letters and rules');
 is(sql(q{SELECT method(message) FROM queen.log_timers WHERE queue = 'kept'}), $medium, 'and delayed jobs');
 
+sql(q{
+	SELECT queen.run_job('corrected', queen.enqueue('corrected', '0', delay => d), d, content(1000)::jsonb) FROM unnest('{0, 1 h}'::interval[]) d;
+	SELECT queen.import_queue('imported', string_agg(line, E'\n'), new_ids => true) FROM queen.export_queue('corrected') line});
+foreach my $queue ('corrected', 'imported')
+{
+	my $method = 'CASE WHEN message IS NULL THEN method(message_text) ELSE method(message) END';
+
+	is(sql("SELECT $method FROM queen.messages JOIN queen.queues USING (log_id) WHERE name = '$queue'; SELECT $method FROM queen.log_timers WHERE queue = '$queue'"),
+		"$medium\n$medium", "and $queue jobs, ready or delayed");
+	sql("SELECT queen.cancel_job(queue, message_id) FROM queen.list_jobs('$queue')");
+}
+
 my ($dump) = run_command([ 'pg_dump', $node->connstr('postgres') ]);
 new_database('restored', $dump);
 is(sql($everywhere), $large, 'a restore compresses them, too');
@@ -76,6 +88,14 @@ foreach ([ 'COMPRESSION pglz', 'pglz' ], [ 'STORAGE EXTERNAL', 'none' ])
 	sql("DROP EXTENSION queen; CREATE EXTENSION queen VERSION '1.2'; ALTER TABLE queen.messages ALTER message_text SET $choice");
 	is(sql("ALTER EXTENSION queen UPDATE; $enqueue $methods"), "none none $method", "a column keeps $choice");
 }
+
+new_database('proxy', q{
+	CREATE EXTENSION queen VERSION '1.2';
+	CREATE EXTENSION queen_cluster VERSION '1.2' CASCADE;
+	ALTER TABLE queen_cluster.outbox ADD payload integer;
+	ALTER EXTENSION queen UPDATE;
+	ALTER EXTENSION queen_cluster UPDATE});
+is(sql("$with_lz4 AND attrelid = 'queen_cluster.outbox'::regclass"), $has_lz4 ? 3 : 0, "an update compresses the outbox, and skips a user's column");
 
 $node->stop;
 done_testing();

@@ -36,6 +36,8 @@ is(sql(q{SELECT message_id FROM queen.list_jobs('q', 'scheduled', containing => 
 is(sql('SELECT * FROM queen.verify()'), '', 'verify accepts it');
 sql(q{SELECT queen.import_queue('copy', string_agg(line, E'\n'), new_ids => true) FROM queen.export_queue('q') line});
 is(sql(q{SELECT sum((message -> 'n')::integer) FROM queen.list_jobs('copy', 'scheduled')}), '21', 'an export has it');
+sql(q{SELECT queen.run_job(queue, message_id) FROM queen.list_jobs('copy', containing => '{"n": 1}')});
+is(sql(q{SELECT message FROM queen.dequeue_many('copy') WHERE queen.complete(message_id, receipt)}), as_text(1), 'an import keeps its spelling');
 sql("SELECT queen.drop_queue('copy'); SELECT queen.cancel_job('q', '$ids[0]')");
 is(sql(q{SELECT message FROM queen.list_jobs('q', 'cancelled')}), as_jsonb(0), 'the history keeps it');
 is(erase(1), '5', 'it is erased by its content');
@@ -66,13 +68,28 @@ is(sql(q{VACUUM queen.log_timers; SELECT count(*) FROM queen.dequeue_many('large
 
 foreach (
 	[ 'an index', q{CREATE INDEX own ON queen.log_timers ((message -> 'n'))} ],
-	[ 'a check', 'DROP INDEX queen.own; ALTER TABLE queen.log_timers ADD CHECK (message IS NOT NULL)' ])
+	[ 'a NOT NULL constraint', 'DROP INDEX queen.own; ALTER TABLE queen.log_timers ALTER message SET NOT NULL' ],
+	[ 'a check', 'ALTER TABLE queen.log_timers ALTER message DROP NOT NULL, ADD CHECK (message IS NOT NULL)' ])
 {
 	sql($_->[1]);
 	delay(8);
 	is(sql('SELECT message FROM queen.log_timers'), as_jsonb(8), "$_->[0] of a user gets jsonb");
 	erase(8);
 }
+
+sql(q{
+	SELECT queen.drop_queue('large');
+	DELETE FROM queen.messages;
+	ALTER TABLE queen.messages ALTER message SET NOT NULL;
+	SELECT queen.enqueue_array('q', '{1e1}')});
+is(take_all(), '10', 'so does a NOT NULL constraint on queen.messages');
+
+new_database('logs', 'CREATE EXTENSION queen');
+sql(q{
+	SELECT queen.create_queue('log', 'log'), queen.schedule('log', 'key', '[9]', delay => '1 h');
+	SELECT queen.import_queue('copy', string_agg(line, E'\n'), new_ids => true) FROM queen.export_queue('log') line});
+fire();
+is(sql(q{SELECT message FROM queen.pop('copy')}), '[9]', 'an imported timer of a log queue fires');
 
 new_database('old', q{CREATE EXTENSION queen VERSION '1.2'});
 delay($_) foreach 1 .. 3;

@@ -50,6 +50,13 @@ foreach (
 }
 
 one_job($plain);
+sql(q{SELECT queen.configure('q', '{"max_in_flight": 2}')});
+cmp_ok(sql("SELECT wal_of(\$\$SELECT queen.$take\$\$)"), '<', $size, 'under a limit: less WAL than content');
+sql("SELECT queen.$plain FROM generate_series(1, 2)");
+is(sql("SELECT count(*) FROM queen.dequeue('q', 2)"), '1', 'under a limit: the delivery counts once');
+sql(q{SELECT queen.cancel_job('q', message_id) FROM queen.messages WHERE receipt IS NULL; SELECT queen.configure('q', '{"max_in_flight": null}')});
+
+one_job($plain);
 sql("BEGIN; SELECT queen.$take; ROLLBACK");
 is(sql('SELECT state, delivery_tag FROM queen.messages'), 'READY|', 'a rollback undoes both updates');
 sql(q{SELECT queen.cancel_job('q', message_id) FROM queen.messages});

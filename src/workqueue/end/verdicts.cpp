@@ -119,7 +119,7 @@ may_start_again(const QueueRow *queue, const MessageRow *row)
 }
 
 void
-revise(const QueueRow *queue, MessageRow *row, const JobRevision *revision)
+revise(const MessageTable *messages, const QueueRow *queue, MessageRow *row, const JobRevision *revision)
 {
 	const Datum content = revision->message != 0 ? revision->message : revision->payload;
 	Jsonb *headers = headers_of(row);
@@ -139,7 +139,7 @@ revise(const QueueRow *queue, MessageRow *row, const JobRevision *revision)
 	else if (revision->extra_attempt)
 		headers = jsonb_with(headers, retries_header, psprintf("%d", job_header_count(headers, retries_header) + 1));
 	if (content != 0)
-		message_set_content(row, revision->message != 0 ? message_col_message : message_col_payload, content);
+		message_set_content(messages, row, value_form(revision->message == 0), content);
 	for (MessageColumn column : {message_col_message, message_col_payload, message_col_message_text})
 		if (!row->nulls[column])
 			message_check_printable(stored_value(row->values[column], value_form(column == message_col_payload,
@@ -262,7 +262,7 @@ delivery_give_back(ReceiptReader *reader, const JobVerdict *verdict)
 	row.tag = {.unreported = said == DeliveryEnd::requeue ? row.tag.unreported - 1 : 0};
 	row.nulls[message_col_receipt] = true;
 	if (verdict->revision != nullptr)
-		revise(queue, &row, verdict->revision);
+		revise(&reader->messages, queue, &row, verdict->revision);
 
 	const JobEnd end = end_of(queue, &row, claim, said);
 	const int64 delay = end == JobEnd::none ? delay_of(queue, &row, verdict) : 0;

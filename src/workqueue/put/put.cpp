@@ -6,8 +6,6 @@
  */
 #include "workqueue/put/put.h"
 
-#include "message/json_text.h"
-#include "message/storage.h"
 #include "queue/drop_lock.h"
 #include "queue/event_counts.h"
 #include "queue/node.h"
@@ -93,19 +91,6 @@ lock_queue(const pg_uuid_t *tenant, Name name, bool may_create, QueueRow *queue)
 	return shard;
 }
 
-void
-store_content(Relation table, const WorkMessage *message, MessageRow *row)
-{
-	MessageColumn column = message->raw ? message_col_payload : message_col_message;
-	Datum content = message->content;
-
-	if (message->is_text && message_table_takes_text(table))
-		column = message_col_message_text;
-	else if (message->is_text)
-		content = JsonbPGetDatum(json_datum_to_jsonb(content));
-	message_set_content(row, column, compress_if_medium(table, column, content));
-}
-
 } // namespace
 
 /* a rollback to a savepoint releases the locks, so it drops their notes */
@@ -175,7 +160,7 @@ put_message(PutTarget *target, const WorkMessage *message)
 	row.values[message_col_id] = PointerGetDatum(message->id.bytes);
 	row.values[message_col_enqueued_at] = TimestampTzGetDatum(target->now);
 	row.values[message_col_shard] = Int16GetDatum(target->shard);
-	store_content(target->messages.table, message, &row);
+	message_set_content(&target->messages, &row, value_form(message->raw, message->is_text), message->content);
 	row.values[message_col_headers] = PointerGetDatum(message->headers);
 	row.nulls[message_col_headers] = message->headers == nullptr;
 	uuid_store_unless_nil(message->dedup_hash, row.values, row.nulls, message_col_dedup_hash);

@@ -6,7 +6,6 @@
 #include "workqueue/rows/message_content.h"
 
 #include "message/json_text.h"
-#include "message/printable.h"
 #include "message/storage.h"
 #include "server/calls/uuids.h"
 
@@ -76,18 +75,18 @@ message_part_columns()
 			known_column_count(Table::messages) > message_col_message_text ? message_col_message_text : no_column};
 }
 
-bool
-message_table_takes_text(Relation table)
-{
-	return known_column_count(Table::messages) > message_col_message_text &&
-		   !column_has_readers(table, message_col_message);
-}
-
 void
-message_set_content(MessageRow *row, MessageColumn column, Datum content)
+message_set_content(const MessageTable *messages, MessageRow *row, ValueForm form, Datum content)
 {
+	MessageColumn column = form == ValueForm::bytes ? message_col_payload : message_col_message;
+
+	if (form == ValueForm::text && known_column_count(Table::messages) > message_col_message_text &&
+		!column_has_readers(messages->table, message_col_message))
+		column = message_col_message_text;
+	else if (form == ValueForm::text)
+		content = JsonbPGetDatum(json_datum_to_jsonb(content));
 	row->nulls[message_col_message] = row->nulls[message_col_payload] = row->nulls[message_col_message_text] = true;
-	row->values[column] = content;
+	row->values[column] = compress_if_medium(messages->table, column, content);
 	row->nulls[column] = false;
 }
 

@@ -8,6 +8,7 @@
 #define QUEEN_WORKQUEUE_ROWS_MESSAGE_CONTENT_H
 
 #include "message/filter.h"
+#include "message/printable.h"
 #include "workqueue/rows/message_rows.h"
 
 namespace queen
@@ -24,11 +25,8 @@ void message_json_free(const MessageRow *row, Datum json);
 /* For a filter on the table, which must be open. */
 PartColumns message_part_columns();
 
-/* May new rows hold text? Not if the table lacks the column, or if users have added something that may read the jsonb. */
-bool message_table_takes_text(Relation table);
-
-/* Store bytes, JSON text or jsonb in a row, in place of what it had. */
-void message_set_content(MessageRow *row, MessageColumn column, Datum content);
+/* Replace a row's content. Text becomes jsonb if the table lacks its column, or if users may read the jsonb. */
+void message_set_content(const MessageTable *messages, MessageRow *row, ValueForm form, Datum content);
 
 } // namespace queen
 

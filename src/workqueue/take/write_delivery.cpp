@@ -69,8 +69,8 @@ write_delivery(Take *take, TupleTableSlot *slot, const MessageRow *before, Messa
 	if (!spares && bulk_may_move(take, slot, before, row))
 		return message_move_unless_locked(&take->messages, before, row, take->queue->queue_id);
 
-	/* a user's trigger, or a count of open leases, would see both versions */
-	const bool written = spares && is_tagged && !take->admission.limited && !table_is_altered(take->messages.table)
+	/* a user's trigger would see both updates */
+	const bool written = spares && is_tagged && !table_is_altered(take->messages.table)
 							 ? update_with_tag_last(take, before, row)
 							 : message_update_unless_locked(&take->messages, before, row, take->queue->queue_id);
 
