@@ -34,6 +34,7 @@ struct WatchedPartition
 	/* for retention_watch.cpp */
 	bool in_line;
 	bool goes_alone; /* it was locked, or in a step that failed */
+	bool is_busy;	 /* pushes have committed since then, so its lock changes hands */
 	TimestampTz due = DT_NOEND;
 	pairingheap_node node;
 	TimestampTz pending_since; /* when it became due, until nothing more is; else 0 */

@@ -23,15 +23,18 @@ namespace
 /* A partition is left alone for an eighth of its queue's retention age, within bounds. */
 constexpr int64 pause_divisor = 8;
 constexpr int64 min_pause = 5 * USECS_PER_SEC;
-constexpr int64 max_pause =
-	5 * USECS_PER_MINUTE; /* after a deletion, so that its next segments go together; or an error */
+constexpr int64 max_pause = 5 * USECS_PER_MINUTE; /* after a deletion or an error */
 constexpr int64 max_held_pause = USECS_PER_HOUR;
 
 /* The partitions that become due within this time share transactions. */
 constexpr int64 gather_time = USECS_PER_SEC;
 
-/* After a wait for a lock was in vain, there is no other for this long. */
-constexpr int64 wait_interval = 500 * 1000;
+/* After a wait for a lock has timed out, there is no other of its kind for this long. */
+constexpr int64 brief_wait_interval = 500 * 1000;
+constexpr int64 long_wait_interval = USECS_PER_MINUTE;
+
+/* Retries slow down to this, because an open purge may lock very many partitions. */
+constexpr int64 max_locked_pause = 30 * USECS_PER_SEC;
 constexpr int64 warning_interval = USECS_PER_MINUTE;
 constexpr int64 behind_after = 10 * USECS_PER_MINUTE;
 
@@ -81,7 +84,8 @@ struct RetentionSchedule
 	dlist_head pending;			 /* the oldest pending_since first */
 	TimestampTz inherited_since; /* the last keeper's oldest pending_since, until the first walk has ended */
 	TimestampTz checked_at;		 /* the last batch */
-	TimestampTz waited_at;
+	TimestampTz brief_timeout_at;
+	TimestampTz long_timeout_at;
 	TimestampTz warned_at;
 	int64 urgent_walk; /* the number of the walk that is to apply a shorter option */
 	TimestampTz feed_read_at;
@@ -173,6 +177,7 @@ end_pending(WatchedPartition *entry)
 	if (entry->pending_since != 0)
 		dlist_delete(&entry->pending);
 	entry->pending_since = 0;
+	entry->is_busy = false;
 }
 
 void
@@ -264,6 +269,8 @@ on_pushed(WatchedPartition *entry)
 	/* this matters if the partition was empty; otherwise an older segment has made it due sooner */
 	if (due < entry->due)
 		set_due(entry, due);
+	/* the push came after the previous read of the feed */
+	entry->is_busy |= entry->goes_alone && entry->pending_since <= schedule.feed_read_at;
 }
 
 void
@@ -274,6 +281,7 @@ on_walked(WatchedPartition *entry, TimestampTz used_at)
 	/* a retry keeps its time, unless that is from a clock that was ahead */
 	if (entry->in_line || (entry->pending_since != 0 && entry->due <= GetCurrentTimestamp() + max_pause))
 		return;
+	end_pending(entry);
 	/* only a step can tell how old undated segments are */
 	if (const TimestampTz now = GetCurrentTimestamp();
 		!empty && is_from_future(Max(entry->first_at, entry->last_at), now))
@@ -375,7 +383,8 @@ reschedule(WatchedPartition *entry, const QueueRow *queue, const RetentionVisit 
 			partition_watch_remove(entry);
 			return;
 		case RetentionOutcome::locked:
-			set_due(entry, went_alone ? now + gather_time : now);
+			due = now + std::clamp<int64>((now - entry->pending_since) / pause_divisor, gather_time, max_locked_pause);
+			set_due(entry, went_alone ? due : now);
 			agenda_foresee(Chore::statistics);
 			if (now - entry->pending_since >= warning_interval &&
 				has_elapsed(schedule.warned_at, warning_interval, now))
@@ -401,6 +410,18 @@ reschedule(WatchedPartition *entry, const QueueRow *queue, const RetentionVisit 
 	/* whatever else lets go of it writes the tables, which wakes the database */
 	if (visit.is_held && queue->options.group_expiry != option_off)
 		agenda_foresee(Chore::clean_up, now + queue->options.group_expiry / pause_divisor);
+}
+
+/* Large pushes may follow each other so closely that only a place in the lock's queue, however long, gets us a turn. */
+RetentionWait
+wait_for(const WatchedPartition *entry, TimestampTz now)
+{
+	if (!entry->goes_alone)
+		return RetentionWait::never;
+	if (entry->is_busy && has_elapsed(schedule.long_timeout_at, long_wait_interval, now))
+		return RetentionWait::flush_timeout;
+	return has_elapsed(schedule.brief_timeout_at, brief_wait_interval, now) ? RetentionWait::briefly
+																			: RetentionWait::never;
 }
 
 /* Apply retention to the batch's partitions of one queue. Returns how many were reached. */
@@ -436,13 +457,15 @@ check_queue(int64 queue_id, PartitionTable *partitions, TimestampTz now)
 	for (Size i = 0; i < count; i++)
 		visits[i] = {entries[i]->partition_id, is_from_future(Max(entries[i]->first_at, entries[i]->last_at), now)};
 
-	/* large pushes may follow each other so closely that only a place in the lock's queue gets us a turn */
-	const bool waits = entries[0]->goes_alone && has_elapsed(schedule.waited_at, wait_interval, now);
+	const RetentionWait wait = wait_for(entries[0], now);
 	const RetentionRules rules = retention_rules(&queue.options, now);
 
-	(void) retention_step(&queue, &rules, {visits, count}, waits ? RetentionWait::briefly : RetentionWait::never);
-	if (waits && visits[0].outcome == RetentionOutcome::locked)
-		schedule.waited_at = now;
+	(void) retention_step(&queue, &rules, {visits, count}, wait);
+	if (wait != RetentionWait::never && visits[0].outcome == RetentionOutcome::locked)
+	{
+		(wait == RetentionWait::briefly ? schedule.brief_timeout_at : schedule.long_timeout_at) = GetCurrentTimestamp();
+		entries[0]->is_busy = false;
+	}
 	for (Size i = 0; i < count; i++)
 	{
 		reached += visits[i].outcome != RetentionOutcome::not_reached;

@@ -72,6 +72,17 @@ after(11);
 after(81);
 is(kept('deep'), 0, 'what does not fit into a step follows at once');
 
+# ---- idle partitions ----
+
+create('idle', '"retention": 0');
+fill('idle', $_) for 1 .. 5;
+sql(q{SELECT count(queen.push('idle', '1', n::text)) FROM generate_series(1, 5) n, generate_series(1, 3 * n)});
+after($_) for 11, 2;
+after(sql(q{SELECT setting::int + 1 FROM pg_settings WHERE name = 'queen.partition_expiry'}));
+is(sql(q{SELECT count(*) FROM queen.log_partitions JOIN queen.queues q USING (log_id) WHERE q.name = 'idle'}), 0, 'idle partitions expire in a batch');
+fill('idle', 1);
+is(sql('SELECT base_offset FROM ' . rows_of('log_segments', 'idle')), 16, '... and new ones begin after the longest');
+
 # ---- a held snapshot ----
 
 create('held', '"retention": 0');
@@ -128,17 +139,34 @@ cmp_ok(after($interval + 0.3), '<', $interval * 1.1, 'at a steady rate of pushes
 # ---- locks ----
 
 resume_clock();
+# a step that waits for the lock's holder fails
+$watcher->query_safe("SET queen.flush_timeout = 0; SET statement_timeout = '${PostgreSQL::Test::Utils::timeout_default}s'");
+$errors = 0;
 for my $lock (qw(partition seeks))
 {
 	fill('done', 100);
 	complete('done', $_) for qw(a b c);
-	$other->query_safe("BEGIN; SELECT queen_test_lock_$lock(partition_id) FROM " . rows_of('log_starts', 'done') . " AND p.name = '50'");
+	$other->query_safe("BEGIN; SELECT queen_test_lock_$lock(partition_id) FROM " . rows_of('log_segments', 'done') . " AND p.name = '50'");
 	after($_) for 11, 81;
-	is(kept('done'), 1, "a lock on one's $lock holds up no other partition");
+	is(kept('done') . " $errors", '1 0', "lock_$lock on one partition holds up no other");
 	$other->query_safe('COMMIT');
 	after(2);
 	is(kept('done'), 0, '... and that one follows');
 }
+
+# The seek lock stands in for a long queue of large pushes: the keeper does not get it, although pushes commit.
+fill('done', 1);
+complete('done', $_) for qw(a b c);
+$other->query_safe('BEGIN; SELECT queen_test_lock_seeks(partition_id) FROM ' . rows_of('log_starts', 'done') . " AND p.name = '1'");
+after($_) for 11, 81;
+cmp_ok(after(300), '>', 2, 'the retries of a partition that stays locked slow down');
+fill('done', 1);
+advance_clock(31);
+$watcher->query_until(qr/sent/, "\\echo sent\n" . "SELECT FROM queen_test_retention_watch_step();\n" x 5);
+wait_for_sql($node, q{SELECT count(*) = 1 FROM pg_locks WHERE waitstart < clock_timestamp() - interval '200 ms'}, 'a long wait');
+$other->query_safe('COMMIT');
+$watcher->query_safe('SELECT 1');
+is(kept('done'), 1, "while pushes commit, the keeper stays in the lock's queue");
 
 $_->quit for $session, $watcher, $other;
 check_partitions($node);

@@ -47,12 +47,14 @@ ask(q{ALTER SYSTEM SET queen.max_workers = 2; SELECT pg_reload_conf();
 	SELECT queen.configure('q', '{"retention": 0}')});
 advance_clock(61);
 eventually('SELECT count(*) < 2999 FROM queen.log_segments');
+my $first_keeper = wait_until(sub { ask("SELECT pid FROM $keeper") }, 'a keeper');
 for my $database (qw(postgres other))
 {
 	$node->safe_psql($database, q{SELECT queen.push('timed', '1', delay => '10 ms')});
 	$node->poll_query_until($database, 'SELECT count(*) = 0 FROM queen.log_timers') or die 'no timer';
 	is(ask('SELECT count(*) > 1000 FROM queen.log_segments'), 't', "a timer of $database does not wait for the backlog");
 }
+isnt(ask("SELECT pid FROM $keeper"), $first_keeper, "for that, the keeper's turn was cut short");
 advance_clock(601);
 ok(eventually($is_behind), 'a keeper that is too slow is a problem');
 ask('DELETE FROM slow');

@@ -24,7 +24,7 @@ partition_lock_for_append(int64 partition_id)
 }
 
 bool
-partition_lock(int64 partition_id, Tail *evicted)
+partition_lock(int64 partition_id)
 {
 	if (!partition_lock_for_append(partition_id))
 		return false;
@@ -37,8 +37,6 @@ partition_lock(int64 partition_id, Tail *evicted)
 		partition_unlock(partition_id);
 		return false;
 	}
-	if (evicted != nullptr)
-		(void) tail_find(install_id, partition_id, evicted);
 	tail_forget(install_id, partition_id);
 	tail_unlock();
 	return true;

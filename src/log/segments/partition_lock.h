@@ -10,16 +10,14 @@
 namespace queen
 {
 
-struct Tail;
-
 /*
  * Lock the partition until partition_unlock or the end of the transaction. Returns false after queen.flush_timeout.
  *
  * An append that finds a cached tail takes only the tail lock. So partition_lock waits for that, too, and evicts the
  * tail; no other process can cache a new one until the lock is released. partition_lock_for_append leaves both steps
- * to its caller. *evicted is set only if a tail was cached.
+ * to its caller.
  */
-bool partition_lock(int64 partition_id, Tail *evicted = nullptr);
+bool partition_lock(int64 partition_id);
 bool partition_lock_for_append(int64 partition_id);
 void partition_unlock(int64 partition_id);
 
