@@ -8,6 +8,7 @@
 #include "core/uuid7.h"
 #include "server/calls/uuids.h"
 #include "server/clock_steps.h"
+#include "server/memory/kept_memory.h"
 
 namespace queen
 {
@@ -60,6 +61,7 @@ messages_argument(FunctionCallInfo fcinfo, int argno, const char *single)
 	if (PG_ARGISNULL(argno))
 		raise_null_argument("messages");
 	messages = PG_GETARG_JSONB_P(argno);
+	keep_memory_for(Size{16} * VARSIZE(messages));
 	if (!JB_ROOT_IS_ARRAY(messages) || JB_ROOT_IS_SCALAR(messages))
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("messages must be a JSON array"),
 						errhint("Each of its elements is a message; %s takes a single one.", single)));

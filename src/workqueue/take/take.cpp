@@ -8,6 +8,7 @@
 #include "message/failed_deliveries.h"
 #include "queue/consumers.h"
 #include "queue/node.h"
+#include "server/memory/kept_memory.h"
 #include "workqueue/counts/shard_choice.h"
 #include "workqueue/take/bulk.h"
 #include "workqueue/take/take_limits.h"
@@ -29,6 +30,9 @@ constexpr int64 lookups_of_step = 1000;
 
 /* A call that has something to return does so for this many keys for each message that it lacks. */
 constexpr int64 lookups_of_message = 10;
+
+/* About what a statement allocates to take, print and complete a small job. */
+constexpr Size memory_of_job = 4096;
 
 /* Take messages of one priority. For patience, see key_rotation_open. Returns how many keys were looked up in vain. */
 int64
@@ -156,6 +160,7 @@ deliver(Take *take)
 		take_in_order(take);
 	if (take->taken.count > 0)
 		consumer_note(queue->queue_id, 0, take->taken.count);
+	keep_memory_for(memory_of_job * (Size) take->taken.count);
 	return take->taken;
 }
 
