@@ -25,7 +25,7 @@ CREATE FUNCTION queen.hotlist_candidates(queue text, consumer_group text, k inte
 	OUT partition_id bigint, OUT partition text, OUT ready_age double precision)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_hotlist_candidates';
 COMMENT ON FUNCTION queen.hotlist_candidates(text, text, integer) IS
-'Returns up to k (1 to 10000) partitions in the order in which the group''s next pop would try them, and for how many seconds each has been ready. It takes nothing, and does not change that order; each pop does. Returns no rows until the group has popped without naming a partition.
+'Returns up to k (1 to 10000) partitions in the order in which the group''s next pop would try them, and for how many seconds each has been ready. It takes nothing, and does not change that order; each pop does. A pop of more than 64 partitions may reorder the later ones. Returns no rows until the group has popped without naming a partition.
 
 Errors: 42704 for an unknown queue or group, 55000 if there is no hot-list.';
 
