@@ -180,13 +180,6 @@ groups:
           summary: "Dedup keys of log queues do not fit into memory"
           description: "Duplicates are still rejected, but pushes take longer. Shorten dedup_window, or raise queen.dedup_size and restart the server."
 
-      - alert: QueenRetentionIsBehind
-        expr: queen_retention_behind == 1
-        for: 5m
-        annotations:
-          summary: "Old messages of database {{ $labels.datname }} are not deleted in time"
-          description: "Look for errors and locked partitions in the server's log. If there are none, push in larger batches, or raise queen.max_workers if databases take turns."
-
       - alert: QueenHorizonIsHeld
         expr: queen_horizon_age_transactions > 1e6
         for: 30m

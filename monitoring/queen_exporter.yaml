@@ -226,13 +226,6 @@ queen_limits:
     - datname: { usage: "LABEL", description: "Database" }
     - overflowing: { usage: "GAUGE", description: "1 if keys, leases or rates did not fit into queen.limits_size in the last five minutes" }
 
-queen_retention:
-  query: |
-    SELECT pg_catalog.current_database() AS datname, pg_catalog.count(*) AS behind FROM queen.status() s WHERE s.item = 'cleaning' AND s.state = 'behind'
-  metrics:
-    - datname: { usage: "LABEL", description: "Database" }
-    - behind: { usage: "GAUGE", description: "1 if messages of a log queue have been due for deletion for ten minutes" }
-
 queen_dedup:
   query: |
     SELECT pg_catalog.current_database() AS datname, d.bytes, d.bytes_used AS used_bytes, d.overflowing::int AS overflowing FROM queen.stat_dedup() d

@@ -166,18 +166,6 @@ tests:
           - {labels: '{alertname="QueenStateIsOld"}', value: 1}
           - {labels: '{alertname="QueenWorkerIsAbsent"}', value: 1}
 
-  - name: retention falls behind, and catches up
-    interval: 1m
-    input_series:
-      - {series: 'queen_retention_behind{datname="app"}', values: '1x9 0x9'}
-    promql_expr_test:
-      - {expr: *firing, eval_time: 4m, exp_samples: []}
-      - expr: *firing
-        eval_time: 5m
-        exp_samples:
-          - {labels: '{alertname="QueenRetentionIsBehind"}', value: 1}
-      - {expr: *firing, eval_time: 10m, exp_samples: []}
-
   - name: keys do not fit into memory
     interval: 1m
     input_series:
