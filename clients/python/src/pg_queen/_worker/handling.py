@@ -278,7 +278,8 @@ async def _handle_partitions(task: Task, resolve: Resolve, is_stopping: Callable
                 has_progressed = True
                 continue
             suspects = set(leases[:count])
-            parts += leases[count:], leases[count // 2 : count], leases[: count // 2]
+            half = count // 2
+            parts += leases[count:], leases[half:count], leases[:half]
             if not (has_warned or task.is_interrupted or isinstance(error, (Retry, Postpone))):
                 log.warning("a batch of queue %r has failed, and is tried in parts", task.handler.queue, exc_info=error)
                 has_warned = True

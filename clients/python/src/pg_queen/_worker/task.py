@@ -67,4 +67,4 @@ def batches_of(leases: list[Lease]) -> list[Task]:
     if handler.group is not None and handler.batch_size:
         calls = math.ceil(sum(len(lease.contents) for lease in leases) / handler.batch_size)
         size = min(size, math.ceil(len(leases) / calls))
-    return [Task(handler, leases[start : start + size]) for start in range(0, len(leases), size)]
+    return [Task(handler, leases[slice(start, start + size)]) for start in range(0, len(leases), size)]
