@@ -56,7 +56,7 @@ run_tests() {
 		if wait "${pids[$name]}"; then
 			sed -n "s/^ok [0-9]* - /ok node $name: /p" "$name.tap"
 		else
-			verdict "node $name" "$(tail -n 300 "$name.tap" && say "it has failed")"
+			verdict "node $name" "$({ grep -A 60 '^ *not ok' "$name.tap" || tail -n 300 "$name.tap"; } && say "it has failed")"
 		fi
 	done
 	[ -n "${TESTS:-}" ] || (cd "$TOP" && test/docs/examples.py --suite node) || failed=1

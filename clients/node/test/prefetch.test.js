@@ -14,6 +14,7 @@ const {
 const inFlight = (queue) => value('SELECT sum(in_flight)::integer FROM queen.count_messages($1)', queue);
 const left = (queue) => value('SELECT sum(ready + in_flight)::integer FROM queen.count_messages($1)', queue);
 const drained = (queue) => until(async () => await left(queue) === 0);
+const misplaced = (numbers) => numbers.filter((n, place) => n !== place);
 
 /** The jobs of which the server knows that they have not started. */
 function watchParked(t) {
@@ -61,8 +62,22 @@ test('a backlog is taken and reported in batches, in order and within the concur
     await nextTurn().then(() => answered);
     running--;
   }).run({ burst: true });
-  assert.deepEqual([seen, most, await left(queue)], [range(1000), 3, 0]);
+  assert.deepEqual([seen.length, misplaced(seen), most, await left(queue)], [1000, [], 3, 0]);
   assert.ok(statements <= 40, `${statements} statements`);
+});
+
+test('jobs start in order even if the worker holds them back for its own work', async (t) => {
+  const [queue, seen] = [await workQueue(), []];
+  await queen.enqueueMany(queue, range(400));
+  const worker = createWorker(t, { concurrency: 5, prefetch: 400, timing: { review: Infinity } });
+  let seed = 1;
+  const draw = (below) => (seed = seed * 48271 % 0x7fffffff) % below;
+  Object.defineProperty(worker.settings.timing, 'stretch', { get: () => (draw(4) ? Infinity : -1) });
+  await worker.work(queue, async ({ message }) => {
+    seen.push(message);
+    while (draw(3)) await nextTurn();
+  }).run({ burst: true });
+  assert.deepEqual([seen.length, misplaced(seen)], [400, []]);
 });
 
 test('jobs that are about to start are not parked, and fast handlers get no more than those', () => {

@@ -239,6 +239,8 @@ export class Runner {
     this.isYielding = true;
     for (let turn = 0; turn < TURNS_FOR_A_STATEMENT; turn++) await nextTurn();
     this.isYielding = false;
+    // Those that were about to start have come back behind others that got their slots later.
+    for (const run of this.seated) if (this.waiting.delete(run)) this.waiting.add(run);
     this.advance();
   }
 
