@@ -276,9 +276,9 @@ insert_waiting(TableWriter *writer, PlainIndex &plain)
 	plain.waiting.sort_by(&WaitingEntry::rank);
 	for (WaitingEntry &entry : plain.waiting)
 	{
-		CHECK_FOR_INTERRUPTS();
 		(void) index_insert(plain.index, entry.values, nulls, &entry.tid, writer->table, UNIQUE_CHECK_NO, false,
 							&plain.info);
+		CHECK_FOR_INTERRUPTS();
 	}
 	plain.waiting.count = 0;
 }
@@ -327,6 +327,8 @@ insert_plain_entries(TableWriter *writer, TupleTableSlot *slot, ItemPointer befo
 		(void) index_insert(plain.index, values, nulls, &slot->tts_tid, writer->table,
 							plain.info.ii_Unique && !kept ? UNIQUE_CHECK_YES : UNIQUE_CHECK_NO, kept && !moved,
 							&plain.info);
+		/* after another lock wait, a pending lock timeout would pass for the user's cancel */
+		CHECK_FOR_INTERRUPTS();
 		if (writer->indexes->briefly)
 		{
 			index_close(plain.index, RowExclusiveLock);

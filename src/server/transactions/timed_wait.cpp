@@ -112,6 +112,9 @@ run_timed(int timeout_ms, bool respect_lock_timeout, TimestampTz stall_limit, vo
 	PG_TRY();
 	{
 		fn(arg);
+		/* a wait under a buffer lock, as for extending an index, goes on after its timeout, and leaves that pending */
+		if (get_timeout_indicator(LOCK_TIMEOUT, false))
+			CHECK_FOR_INTERRUPTS();
 	}
 	PG_CATCH();
 	{

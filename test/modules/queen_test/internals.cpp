@@ -35,6 +35,24 @@ queen_lock_partition(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
+QUEEN_FUNCTION(queen_extend_slowly)
+Datum
+queen_extend_slowly(PG_FUNCTION_ARGS)
+{
+	Relation index = index_open(PG_GETARG_OID(0), AccessShareLock);
+
+	LockRelationForExtension(index, ExclusiveLock);
+	while (RelationExtensionLockWaiterCount(index) < 2)
+	{
+		CHECK_FOR_INTERRUPTS();
+		pg_usleep(1000);
+	}
+	pg_usleep(200000);
+	UnlockRelationForExtension(index, ExclusiveLock);
+	index_close(index, AccessShareLock);
+	PG_RETURN_VOID();
+}
+
 QUEEN_FUNCTION(queen_ring_floor_step)
 Datum
 queen_ring_floor_step(PG_FUNCTION_ARGS)

@@ -108,3 +108,7 @@ END
 $$;
 COMMENT ON PROCEDURE queen_test_reset() IS
 'Make queen an empty, new installation, much faster than dropping and creating it. What a test has added to its tables stays, and a dump would lack queen.log_segments.';
+
+CREATE FUNCTION queen_test_extend_slowly(regclass) RETURNS void LANGUAGE C STRICT AS '$libdir/queen', 'queen_extend_slowly';
+COMMENT ON FUNCTION queen_test_extend_slowly(regclass) IS
+'Holds the lock for extending an index until another session has waited 0.2 s for it.';
