@@ -24,6 +24,7 @@
 #include "queue/quotas.h"
 #include "server/processes/agenda.h"
 #include "server/processes/clock_history.h"
+#include "server/processes/handler_slots.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
 #include "server/tables/altered_tables.h"
@@ -84,6 +85,7 @@ _PG_init(void)
 	queen::statements_init();
 	queen::agenda_init();
 	queen::registry_init();
+	queen::handler_slots_init();
 	queen::transaction_init();
 	queen::transaction_join(queen::TransactionStage::import, &queen::import_participant);
 	queen::transaction_join(queen::TransactionStage::log_push, &queen::push_participant);

@@ -4,6 +4,7 @@
  * Raises. Waits for and locks the rows of the queue, its groups, rules, timers and their dead letters. Locks each
  * partition briefly, and waits for the transactions that have written to the log.
  */
+#include "handlers/handler_rows.h"
 #include "hotlist/xact_notes.h"
 #include "limits/overrides.h"
 #include "log/catalog/groups.h"
@@ -235,6 +236,7 @@ queen_drop_queue(PG_FUNCTION_ARGS)
 	name = queue_argument(fcinfo, Right::admin);
 	/* do this before deleting the queue's row: a transaction that is firing one of these would wait for us */
 	waiting = rules_delete_of_queue(setting_tenant(), name) + timers_delete_of_queue(setting_tenant(), name);
+	waiting += handlers_delete_of_queue(setting_tenant(), name);
 	queue_table_open(&queues, RowExclusiveLock);
 	found = queue_delete(&queues, setting_tenant(), name, &queue);
 	queue_table_close(&queues);

@@ -8,6 +8,7 @@
 
 #include "bgworker/registry.h"
 #include "server/clock.h"
+#include "server/processes/handler_slots.h"
 #include "server/transactions/locks.h"
 
 namespace queen
@@ -39,7 +40,7 @@ evict_workers(Oid database)
 	/* shared, because several sessions may copy one template */
 	lock_wait(tag_of(database), ShareLock);
 	ConditionVariablePrepareToSleep(registry_gone());
-	while (registry_evict(database) > 0 && waited < give_up_after)
+	while (registry_evict(database) + handler_slots_break_off(database) > 0 && waited < give_up_after)
 	{
 		if (waited >= terminate_after)
 			registry_terminate(database);

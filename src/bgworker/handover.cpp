@@ -161,7 +161,7 @@ handover_leave_task()
 bool
 handover_is_notifying()
 {
-	return notify_pending() || work_notify_due() == 0;
+	return notify_pending() || work_notify_is_busy();
 }
 
 void

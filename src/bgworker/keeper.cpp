@@ -7,6 +7,8 @@
 #include "consumer/roster.h"
 #include "consumer/work_notify.h"
 #include "consumer/worker_leases.h"
+#include "handlers/dispatch.h"
+#include "handlers/orphans.h"
 #include "hotlist/sweep.h"
 #include "limits/rate_rows.h"
 #include "log/catalog/groups.h"
@@ -223,7 +225,7 @@ name_ring(const core::hotlist::RingKey &key, StringInfo out)
 constexpr Task tasks[] = {
 	{"stand-in: wake", TaskNeeds::nothing, false, [] { return true; }, pulse_tick, true},
 	{"stand-in", TaskNeeds::tables, false, timer_wakeup_exists, pulse_fire, true},
-	{"stand-in: work queues", TaskNeeds::tables, false, work_notify_take_news, work_notify_step, true},
+	{"stand-in: work queues", TaskNeeds::tables, false, work_notify_take_news, handlers_dispatch, true},
 	{"upkeep", TaskNeeds::nothing, false, nullptr, [](core::Micros) { return hotlist_upkeep(name_ring); }},
 	{"floor", TaskNeeds::tables, false, [] { return agenda_here()->clock_was_set.load(); },
 	 [](core::Micros) { return after(ring_floor_step()); }},
@@ -236,6 +238,7 @@ constexpr Task tasks[] = {
 	{"state", TaskNeeds::tables, true, nullptr, collect_state},
 	{"throughput", TaskNeeds::tables, false, nullptr, sample_throughput},
 	{"leases", TaskNeeds::tables, false, roster_take_news, worker_leases_sweep},
+	{"handlers", TaskNeeds::tables, false, handlers_have_orphans, handlers_sweep_orphans},
 	{"space", TaskNeeds::tables, false, compactor_has_news, compactor_plan},
 	{"clock", TaskNeeds::tables, false, nullptr, [](core::Micros) { return after(deadlines_follow_clock()); }},
 };

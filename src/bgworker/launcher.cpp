@@ -10,6 +10,7 @@
 
 #include "bgworker/databases.h"
 #include "bgworker/evict.h"
+#include "bgworker/handler_launch.h"
 #include "bgworker/process.h"
 #include "bgworker/timer_file.h"
 #include "server/memory/containers.h"
@@ -50,32 +51,40 @@ constinit struct
 
 /* The fields that all kinds of process share. */
 BackgroundWorker
-describe_worker(WorkerKind kind)
+describe_worker(const char *kind)
 {
 	BackgroundWorker worker = {};
 
-	(void) snprintf(worker.bgw_type, sizeof(worker.bgw_type), "queen %s", worker_name(kind));
-	(void) snprintf(worker.bgw_function_name, sizeof(worker.bgw_function_name), "queen_%s_main", worker_name(kind));
+	(void) snprintf(worker.bgw_type, sizeof(worker.bgw_type), "queen %s", kind);
+	(void) snprintf(worker.bgw_function_name, sizeof(worker.bgw_function_name), "queen_%s_main", kind);
 	strlcpy(worker.bgw_library_name, "queen", sizeof(worker.bgw_library_name));
 	worker.bgw_flags = BGWORKER_SHMEM_ACCESS | BGWORKER_BACKEND_DATABASE_CONNECTION;
 	worker.bgw_start_time = BgWorkerStart_RecoveryFinished;
 	return worker;
 }
 
-/* Ask the postmaster for a worker and keep the handle. Returns false if there is no free slot. */
-bool
-register_worker(Oid database, const char *name, int index, WorkerKind kind)
+BackgroundWorker
+describe_child(const char *kind, const char *database)
 {
-	children.reserve(children.count + 1, TopMemoryContext);
-
-	Child child = {{database, index, kind, registry_launch(index, kind)}};
 	BackgroundWorker worker = describe_worker(kind);
-	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
 
-	(void) snprintf(worker.bgw_name, sizeof(worker.bgw_name), "queen %s: %s", worker_name(kind), name);
+	(void) snprintf(worker.bgw_name, sizeof(worker.bgw_name), "queen %s: %s", kind, database);
 	/* the launcher restarts it if it is still wanted */
 	worker.bgw_restart_time = BGW_NEVER_RESTART;
 	worker.bgw_notify_pid = MyProcPid;
+	return worker;
+}
+
+/* Ask the postmaster for a worker and keep the handle. Returns false if there is no free slot. */
+bool
+register_worker(const char *name, int index, WorkerKind kind)
+{
+	children.reserve(children.count + 1, TopMemoryContext);
+
+	Child child = {{agendas()[index].database, index, kind, registry_launch(index, kind)}};
+	BackgroundWorker worker = describe_child(worker_name(kind), name);
+	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
+
 	memcpy(worker.bgw_extra, &child.launch, sizeof(Launch));
 
 	const bool registered = RegisterDynamicBackgroundWorker(&worker, &child.handle);
@@ -99,11 +108,11 @@ note_refusal(const char *database, int taken)
 	refusal = {taken, monotonic_now() + slot_retry_interval, taken == 0};
 }
 
-/* Start a worker, unless a session is about to drop, copy, rename or move the database. */
+/* Call start(name of the database), unless a session is about to drop, copy, rename or move the database. */
+template <typename Start>
 void
-launch(int index, WorkerKind kind, int taken)
+launch(Oid database, int taken, Start start)
 {
-	const Oid database = agendas()[index].database;
 	const MemoryContext caller = CurrentMemoryContext;
 
 	StartTransactionCommand();
@@ -115,7 +124,7 @@ launch(int index, WorkerKind kind, int taken)
 	/* the transaction that is responsible pokes us when it ends */
 	if (const char *name = get_database_name(database); !is_free || name == nullptr)
 		(void) registry_evict(database);
-	else if (register_worker(database, name, index, kind))
+	else if (start(name))
 		refusal.is_logged = false;
 	else
 		note_refusal(name, taken);
@@ -195,7 +204,20 @@ take_turns(core::Micros now)
 		next = Min(next, refusal.until);
 	}
 
-	const core::TurnMove move = core::turns_next(databases, room, exiting, now, &history);
+	const HandlerPlan handlers = handler_launch_plan(databases, room, taken, now);
+
+	taken += handlers.taken;
+	next = Min(next, handlers.again);
+	if (handlers.next != nullptr && taken < handlers.room)
+	{
+		launch(handlers.next->database, taken,
+			   [&](const char *name) { return handler_launch(handlers.next, describe_child("handler", name)); });
+		return 0;
+	}
+
+	const int own_room = (handlers.next != nullptr ? handlers.room - 1 : room) - handlers.taken;
+	const core::TurnMove move =
+		core::turns_next(databases, Max(own_room, now < refusal.until ? 0 : 1), exiting, now, &history);
 
 	/* the database that found no slot may be gone, and no other may need one for an hour */
 	if (move.action == core::TurnMove::none && room > 0 && refusal.is_logged)
@@ -207,7 +229,8 @@ take_turns(core::Micros now)
 	if (move.action == core::TurnMove::none)
 		return room == 0 ? next : Min(next, move.again);
 	if (move.action == core::TurnMove::start)
-		launch((int) move.database, move.kind, taken);
+		launch(agendas()[move.database].database, taken,
+			   [&](const char *name) { return register_worker(name, (int) move.database, move.kind); });
 	else
 		registry_end_turn((int) move.database, move.kind);
 	return 0;
@@ -245,7 +268,7 @@ constexpr Task tasks[] = {
 void
 launcher_init()
 {
-	BackgroundWorker worker = describe_worker(WorkerKind::launcher);
+	BackgroundWorker worker = describe_worker(worker_name(WorkerKind::launcher));
 
 	if (!process_shared_preload_libraries_in_progress || IsBinaryUpgrade)
 		return;

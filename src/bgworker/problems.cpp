@@ -3,6 +3,7 @@
  *
  * Raises. Locks: those of status.cpp and monitor/queue_problems.cpp. Runs in backends, also on a standby.
  */
+#include "bgworker/handler_states.h"
 #include "bgworker/registry.h"
 #include "bgworker/shortages.h"
 #include "bgworker/status.h"
@@ -178,6 +179,7 @@ queen_list_problems(PG_FUNCTION_ARGS)
 		shortages_add_problems(&problems);
 		space_problems_find(&problems);
 	}
+	handler_problems_find(fcinfo, tenant, only.queue_id != 0 ? &only : nullptr, &problems);
 	type_problems_find(fcinfo, tenant, only.queue_id, &problems);
 
 	const int64 so_far = problems.count;

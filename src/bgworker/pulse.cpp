@@ -5,6 +5,7 @@
  */
 #include "bgworker/process.h"
 #include "consumer/work_notify.h"
+#include "handlers/dispatch.h"
 #include "queue/notify.h"
 #include "server/clock.h"
 #include "server/settings.h"
@@ -76,7 +77,7 @@ pulse_fire(core::Micros)
 static constexpr Task tasks[] = {
 	{"wake", TaskNeeds::nothing, false, [] { return true; }, pulse_tick, true},
 	{"timers", TaskNeeds::tables, false, timer_wakeup_exists, pulse_fire, true},
-	{"work queues", TaskNeeds::tables, false, work_notify_take_news, work_notify_step, true},
+	{"work queues", TaskNeeds::tables, false, work_notify_take_news, handlers_dispatch, true},
 };
 
 } // namespace queen

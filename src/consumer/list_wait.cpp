@@ -146,7 +146,7 @@ look_at_log(const ListWait *wait, const Consumer *consumer, const ConsumerState 
 bool
 is_ready_by_tables(const ListWait *wait, SetMember *member)
 {
-	const Consumer consumer = {member->queue, member->group};
+	const Consumer consumer = {.queue = member->queue, .group = member->group, .tenant = member->tenant};
 	const MemberProblem before = member->problem;
 	WaitLook found = {false, hot::never, {}};
 	ConsumerState state;
@@ -302,6 +302,17 @@ list_wait(const ListWait *request)
 	SPI_finish();
 	MemoryContextDelete(wait.per_look);
 	return wait.ready;
+}
+
+void
+list_wait_pace(ListWait *wait, int64 vain_waits)
+{
+	constexpr int64 rest_step = 5000;
+	constexpr int64 max_rest = 100000;
+
+	/* others may be quicker once or twice, but what keeps looking ready and cannot be taken must not make us spin */
+	wait->rest = Min(Max(vain_waits - 2, 0) * rest_step, max_rest);
+	wait->trusts_news = vain_waits == 0;
 }
 
 bool

@@ -28,6 +28,9 @@ struct ListWait
  */
 LocalArray<const SetMember *> list_wait(const ListWait *request);
 
+/* For a caller that takes after each wait: set rest and trusts_news, after so many waits in a row that were in vain. */
+void list_wait_pace(ListWait *wait, int64 vain_waits);
+
 /* One look at a member, in the caller's transaction. */
 bool member_is_ready(QueueSet *set, SetMember *member);
 

@@ -5,7 +5,8 @@
  */
 #include "consumer/work_notify.h"
 
-#include "consumer/queue_set.h"
+#include <algorithm>
+
 #include "queue/notify.h"
 #include "server/processes/agenda.h"
 #include "server/settings.h"
@@ -61,7 +62,7 @@ is_outdated()
 }
 
 void
-read_queues(hot::Micros began)
+read_queues(hot::Micros began, const SetGuest *guest)
 {
 	QueueSet *set = queue_set_create();
 
@@ -71,6 +72,7 @@ read_queues(hot::Micros began)
 	const uint32 epoch = board_epoch();
 	Snapshot snapshot = register_latest_snapshot();
 
+	guest->add_members(set);
 	queues_each(snapshot, add_if_notified, set);
 	UnregisterSnapshot(snapshot);
 	(void) queue_set_check_install(set);
@@ -95,7 +97,7 @@ look(QueueSet *set, SetMember *member)
 }
 
 void
-look_at_pending(QueueSet *set)
+look_at_pending(QueueSet *set, const SetGuest *guest)
 {
 	const int count = set->pending.count;
 
@@ -107,9 +109,19 @@ look_at_pending(QueueSet *set)
 		known.next_member = known.next_member % count + 1;
 		if (member_is_idle(set, member))
 			continue;
-		look(set, member);
+		(member->wanted == WantedKind::no_worker ? look : guest->look)(set, member);
 		looks++;
 	}
+}
+
+/* Their leases and delays end without a commit. */
+bool
+has_parked_partitions(const SetMember &member)
+{
+	hot::RingStatistics ring;
+
+	return member.ring.id != 0 && hot::ring_statistics(hotlist(), member.ring.index, &ring) &&
+		   ring.ready + ring.parked + ring.checked_out > 0;
 }
 
 } // namespace
@@ -117,13 +129,13 @@ look_at_pending(QueueSet *set)
 bool
 work_notify_has_news()
 {
-	return board_told();
+	return board_told() || agenda_here()->has_handler_news;
 }
 
 bool
 work_notify_take_news()
 {
-	if (!board_told())
+	if (!agenda_here()->has_handler_news.exchange(false) && !board_told())
 		return false;
 	board_stop();
 	idle_until = 0;
@@ -131,7 +143,7 @@ work_notify_take_news()
 }
 
 hot::Micros
-work_notify_step(hot::Micros now)
+work_notify_step(hot::Micros now, const SetGuest *guest)
 {
 	board_stop();
 	idle_until = 0;
@@ -139,9 +151,11 @@ work_notify_step(hot::Micros now)
 	if (now < known.next_step)
 		return known.next_step;
 	if (now >= known.next_read && is_outdated())
-		read_queues(now);
+		read_queues(now, guest);
+	guest->before_looks(known.set);
 	queue_set_update(known.set);
-	look_at_pending(known.set);
+	look_at_pending(known.set, guest);
+	guest->after_looks();
 	/* a wait for a lock may have reset the latch that was set for another task */
 	SetLatch(MyLatch);
 	known.next_step = now + (hot::Micros) setting_wake_interval * 1000;
@@ -152,10 +166,22 @@ work_notify_step(hot::Micros now)
 	return idle_until = Min(known.set->until, is_outdated() ? Max(known.next_read, known.next_step) : hot::never);
 }
 
+bool
+work_notify_is_busy()
+{
+	return work_notify_has_news() || idle_until == 0;
+}
+
 hot::Micros
 work_notify_due()
 {
-	return board_told() ? 0 : idle_until;
+	if (work_notify_is_busy())
+		return 0;
+	/* the deadline may be another database's, so not each of them may start a process */
+	if (std::ranges::any_of(known.set->members, has_parked_partitions))
+		return std::min(idle_until,
+						std::max<hot::Micros>(hot::next_deadline(hotlist()), monotonic_now() + USECS_PER_SEC / 2));
+	return idle_until;
 }
 
 } // namespace queen

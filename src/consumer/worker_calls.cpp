@@ -74,18 +74,10 @@ struct WorkerCall
 	SharedFlush flush;
 };
 
-int64
-count_option(const WorkerCall *call, Option option, int64 most, int64 otherwise)
+int32
+count_option(const WorkerCall *call, Option option, int32 most, int32 otherwise)
 {
-	const int32 value = DatumGetInt32(call->options[option].value);
-
-	if (call->options[option].isnull)
-		return otherwise;
-	if (value < 1 || value > most)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg("option \"%s\" value %d is out of range", option_fields[option].name, value),
-						errhint("The value must be between 1 and %lld.", (long long) most)));
-	return value;
+	return json_option_count(call->options[option], option_fields[option].name, most, otherwise);
 }
 
 WorkerStage
@@ -259,8 +251,6 @@ bounded_timeout(const WorkerCall *call, int64 timeout)
 LocalArray<const SetMember *>
 wait_and_take(WorkerCall *call, FunctionCallInfo fcinfo, int64 timeout)
 {
-	constexpr int64 rest_step = 5000;
-	constexpr int64 max_rest = 100000;
 	const int64 deadline = monotonic_now() + timeout;
 	const Oid install_id = own_install_id();
 	WorkerTake *take = &call->take;
@@ -281,9 +271,7 @@ wait_and_take(WorkerCall *call, FunctionCallInfo fcinfo, int64 timeout)
 		if (take->count > 0 || worker_take_left_more(take) || wait.timeout <= 0 ||
 			(timeout > short_wait && is_due_to_declare(call)))
 			return {};
-		/* others may be quicker once or twice, but what keeps looking ready and cannot be taken must not make us spin */
-		wait.rest = Min(Max(vain - 2, 0) * rest_step, max_rest);
-		wait.trusts_news = vain == 0;
+		list_wait_pace(&wait, vain);
 
 		const LocalArray<const SetMember *> ready = list_wait(&wait);
 

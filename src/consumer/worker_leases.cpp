@@ -99,7 +99,7 @@ cut_end(const RosterEntry *worker, const QueueRow *queue)
 
 /* These two return false if the row is locked. Sleeping consumers must be told, since they know the old end. */
 bool
-sweep_job(const RosterEntry *worker, const WorkerLease *lease)
+sweep_job(const RosterEntry *worker, const WorkerLease *lease, TimestampTz latest = DT_NOEND)
 {
 	const JobVerdict requeue = {&lease->job_id, &lease->lease, DeliveryEnd::requeue};
 	ReceiptReader reader;
@@ -107,7 +107,7 @@ sweep_job(const RosterEntry *worker, const WorkerLease *lease)
 	receipt_reader_open(&reader, true, &worker->tenant);
 	if (receipt_lock(&reader, &lease->job_id, &lease->lease))
 	{
-		const TimestampTz until = Max(cut_end(worker, &reader.queue), lease->since);
+		const TimestampTz until = std::max(std::min(cut_end(worker, &reader.queue), latest), lease->since);
 
 		if (can_take_back(worker, reader.row.tag))
 			(void) delivery_give_back(&reader, &requeue);
@@ -120,7 +120,7 @@ sweep_job(const RosterEntry *worker, const WorkerLease *lease)
 }
 
 bool
-sweep_partition(const RosterEntry *worker, const WorkerLease *lease)
+sweep_partition(const RosterEntry *worker, const WorkerLease *lease, TimestampTz latest = DT_NOEND)
 {
 	HeldLease held;
 	QueueRow queue;
@@ -128,7 +128,7 @@ sweep_partition(const RosterEntry *worker, const WorkerLease *lease)
 
 	if (state == LeaseState::held && queue_find_by_id(held.group.queue_id, &queue))
 	{
-		const TimestampTz until = cut_end(worker, &queue);
+		const TimestampTz until = std::min(cut_end(worker, &queue), latest);
 
 		if (can_take_back(worker, held.cursor.tag))
 			lease_release(&held);
@@ -180,6 +180,14 @@ worker_leases_read(bool of_logs)
 	era_close(&cursors);
 	UnregisterSnapshot(snapshot);
 	return leases;
+}
+
+bool
+worker_lease_cut(const WorkerLease *lease, const pg_uuid_t *tenant, TimestampTz until)
+{
+	const RosterEntry unlisted = {.tenant = *tenant};
+
+	return (lease->log_id != 0 ? sweep_job : sweep_partition)(&unlisted, lease, until);
 }
 
 core::Micros

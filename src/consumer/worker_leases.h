@@ -25,6 +25,9 @@ struct WorkerLease
 /* The leases of all workers that have not expired. Those of logs cost a scan of all cursors. */
 LocalArray<WorkerLease> worker_leases_read(bool of_logs);
 
+/* Make a lease end by that time. Returns false if its row is locked. */
+bool worker_lease_cut(const WorkerLease *lease, const pg_uuid_t *tenant, TimestampTz until);
+
 /* The keeper's task: cut the leases of workers that are gone, and take back those that were never started. */
 core::Micros worker_leases_sweep(core::Micros now);
 

@@ -6,6 +6,7 @@
  */
 #include "jobs/choice.h"
 #include "jobs/steering.h"
+#include "server/processes/handler_slots.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/transactions/audit.h"
@@ -115,6 +116,7 @@ cancel_message(JobReader *reader, const Job *job, bool force)
 			return Steered::moved;
 	}
 	leave_note(queue->log_id, job);
+	handler_note_cancellation(row->tag.worker);
 	message_leave(&reader->messages, row, queue->queue_id);
 	/* a consumer that has buried the job did so without seeing the note */
 	if (job_has_arrived(reader, job->id, JobPlace::dead))

@@ -16,9 +16,10 @@ namespace queen
 /* The worker for which a call takes or extends leases. */
 struct Lessee
 {
-	uint64 key;		 /* in the roster; 0: anonymous */
-	uint32 take;	 /* its number for this call */
-	bool is_watched; /* a keeper would cut its leases if it died */
+	uint64 key;		  /* in the roster; 0: anonymous */
+	uint32 take;	  /* its number for this call */
+	bool is_watched;  /* a keeper would cut its leases if it died */
+	int64 lease_time; /* 0: as the queue says */
 };
 
 /* How long a lease outlasts a worker that is known to be gone. */
@@ -31,6 +32,8 @@ short_lease_time(const QueueRow *queue)
 inline int64
 lessee_lease_time(const Lessee *lessee, const QueueRow *queue)
 {
+	if (lessee->lease_time != 0)
+		return lessee->lease_time;
 	return Max(short_lease_time(queue), lessee->is_watched ? queue->options.worker_timeout : 0);
 }
 
@@ -78,14 +81,15 @@ struct WorkerDeliveries
 	bool normalizes;	 /* JSON is written as jsonb prints it */
 	int64 count;
 	int64 log_messages;
-	bool has_redelivery; /* of a log's message */
+	bool has_redelivery;   /* of a log's message */
+	FunctionCallInfo rows; /* without out, jobs go there, as from queen.dequeue */
 };
 
 /* The document is one value, of which the server and the driver each hold several copies. */
 inline bool
 worker_deliveries_are_full(const WorkerDeliveries *deliveries)
 {
-	return deliveries != nullptr && deliveries->out->text.len > 64 << 20;
+	return deliveries != nullptr && deliveries->out != nullptr && deliveries->out->text.len > 64 << 20;
 }
 
 /* The tag for a new delivery. deliveries is null for queen.dequeue and queen.pop. */

@@ -7,16 +7,17 @@
 
 #include "server/calls/uuids.h"
 #include "server/memory/shared_cache.h"
+#include "server/processes/handler_slots.h"
 #include "server/settings.h"
 
 namespace queen
 {
 
-/* Workers of other extensions, such as pg_cron, run the statements of users. */
+/* Handlers, and workers of other extensions, such as pg_cron, run the statements of users. */
 bool
 quota_exempt()
 {
-	return MyBgworkerEntry != nullptr && strcmp(MyBgworkerEntry->bgw_library_name, "queen") == 0;
+	return is_own_background_worker();
 }
 
 void

@@ -232,6 +232,14 @@ may_execute(Oid function)
 #endif
 }
 
+#if PG_VERSION_NUM < 160000
+inline bool
+member_can_set_role(Oid member, Oid role)
+{
+	return is_member_of_role(member, role);
+}
+#endif
+
 /* 16 made one function of those that ask for an owner */
 inline bool
 owns_database(Oid database)

@@ -25,6 +25,9 @@ int setting_log_hotlist_rings = 10;
 int setting_maintain_interval = 60;
 int setting_partition_expiry = 7 * 24 * 60 * 60;
 int setting_max_databases = 8192;
+bool setting_handlers = true;
+int setting_max_handler_timeout = SECS_PER_HOUR;
+int setting_max_handler_workers = -1;
 int setting_max_workers = -1;
 int setting_sleep_after = 30;
 int setting_max_groups = 0;
@@ -294,6 +297,13 @@ settings_init()
 	define_int("queen.max_workers", &setting_max_workers, -1, INT_MAX, PGC_SIGHUP, 0,
 			   "Sets the maximum number of background processes, the launcher included.",
 			   "-1 means half of max_worker_processes. The minimum is 2.", check_max_workers);
+	define_bool("queen.handlers", &setting_handlers, PGC_SIGHUP, "Enables running handlers in background processes.",
+				"If off, their messages wait. queen.run_handlers() runs them by hand.");
+	define_int("queen.max_handler_workers", &setting_max_handler_workers, -1, INT_MAX, PGC_SIGHUP, 0,
+			   "Sets the maximum number of background processes that run handlers.",
+			   "They count toward queen.max_workers, and leave a third of those. -1 means no further limit.");
+	define_int("queen.max_handler_timeout", &setting_max_handler_timeout, 1, 7 * SECS_PER_DAY, PGC_SUSET, GUC_UNIT_S,
+			   "Sets the longest time that a call of a handler may take.", "Can be set for roles.");
 	define_int("queen.sleep_after", &setting_sleep_after, -1, INT_MAX / 1000, PGC_SIGHUP, GUC_UNIT_S,
 			   "Sets how long an idle database keeps its background processes.",
 			   "-1 means until another database needs them.");

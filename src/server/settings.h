@@ -26,6 +26,9 @@ extern bool setting_log_hotlist;
 extern int setting_log_hotlist_rings;
 extern int setting_maintain_interval; /* s, 0: off */
 extern int setting_max_databases;
+extern bool setting_handlers;
+extern int setting_max_handler_timeout;	 /* s */
+extern int setting_max_handler_workers;	 /* -1: as the budget allows */
 extern int setting_max_workers;			 /* -1: half of max_worker_processes */
 extern int setting_sleep_after;			 /* s, -1: never */
 extern int setting_max_groups;			 /* per queue, 0: no limit */
@@ -69,6 +72,9 @@ const pg_uuid_t *setting_tenant(bool required = true);
  * set before the library was loaded, because that must not open the nil tenant's queues.
  */
 const pg_uuid_t *session_tenant();
+
+/* Does the role get this tenant when it logs in, or may it choose one? */
+bool role_has_tenant(Oid role, const pg_uuid_t *tenant);
 
 /* The 36-character form that uuid_out prints, in upper or lower case. Never raises. */
 bool parse_tenant(const char *in, pg_uuid_t *out);

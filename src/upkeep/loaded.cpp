@@ -7,6 +7,7 @@
  * Raises. Locks: queen.log_segments or log_txns against pushes, to the end of the transaction; keeps workers out to the end of the
  * session. Runs in backends.
  */
+#include "handlers/handler_rows.h"
 #include "hotlist/xact_notes.h"
 #include "limits/overrides.h"
 #include "log/catalog/push_feed.h"
@@ -60,7 +61,7 @@ QUEEN_FUNCTION(queen_loaded)
 
 /*
  * queen.loaded(): fires before a statement that changes queues, log_partitions, log_starts, log_segments, messages,
- * log_txns, job_keys, log_timers, key_limits, log_groups or log_cursors. The last two affect neither tails nor names. Also fires before a
+ * log_txns, job_keys, log_timers, key_limits, handlers, log_groups or log_cursors. The last two affect neither tails nor names. Also fires before a
  * message's expiry is changed.
  */
 Datum
@@ -78,6 +79,15 @@ queen_loaded(PG_FUNCTION_ARGS)
 	agenda_may_change = true;
 	if (TRIGGER_FIRED_FOR_ROW(trigger->tg_event) && TRIGGER_FIRED_BY_UPDATE(trigger->tg_event) && is_on("messages"))
 		return PointerGetDatum(with_expiry_entry(trigger));
+	if (TRIGGER_FIRED_FOR_ROW(trigger->tg_event) && is_on("handlers"))
+	{
+		/* a row chooses the role as which a function runs, so the right to write the table is not enough */
+		if (!superuser())
+			ereport(ERROR,
+					(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE), errmsg("only a superuser may write table queen.handlers"),
+					 errhint("Call queen.declare_handler().")));
+		return (Datum) 0;
+	}
 	if (is_on("log_txns"))
 	{
 		/* until we end, nobody builds a summary of keys that would lack these rows */
@@ -95,6 +105,11 @@ queen_loaded(PG_FUNCTION_ARGS)
 	{
 		/* any of them may be due, however long ago */
 		timer_wakeup_note(MIN_TIMESTAMP);
+		return (Datum) 0;
+	}
+	if (is_on("handlers"))
+	{
+		handlers_note_change();
 		return (Datum) 0;
 	}
 	if (is_on("key_limits"))

@@ -33,11 +33,12 @@ struct ClaimRequest
 	Admission *admission; /* not needed by claim_look */
 };
 
-/* Where its messages go. One of the two is set. */
+/* Where its messages go. One of the first two is set. */
 struct PopSink
 {
-	MessageSink *rows;	 /* queen.pop */
-	LeaseArrays *arrays; /* queen.pop_many, which may end a lease early */
+	MessageSink *rows;				 /* queen.pop */
+	LeaseArrays *arrays;			 /* queen.pop_many, which may end a lease early */
+	const WorkerDeliveries *handler; /* with rows: for the tags of a handler's leases */
 };
 
 /* A partition that may have work, and the result of its claim. */

@@ -25,7 +25,7 @@ namespace hot = core::hotlist;
 static ConsumerFind
 find_group(const Consumer *consumer, const QueueRow *queue, GroupRow *group)
 {
-	const pg_uuid_t *tenant = setting_tenant();
+	const pg_uuid_t *tenant = &queue->tenant;
 	GroupFind found = group_look(queue->queue_id, consumer->group, group);
 
 	if (found == GroupFind::running && consumer->takes)
@@ -68,7 +68,8 @@ find_names(const Consumer *consumer, QueueRow *queue, GroupRow *group)
 		CHECK_FOR_INTERRUPTS();
 		/* an unknown queue is no error: its first push may be under way */
 		result = ConsumerFind::no_queue;
-		if (!queue_find(&queues, setting_tenant(), consumer->queue, queue))
+		if (!queue_find(&queues, consumer->tenant != nullptr ? consumer->tenant : setting_tenant(), consumer->queue,
+						queue))
 			break;
 		if (!consumer->takes && queue->kind == QueueKind::work)
 		{

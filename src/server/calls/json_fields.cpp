@@ -188,6 +188,20 @@ json_array_read(Jsonb *array, const char *name)
 	return elements;
 }
 
+int32
+json_option_count(NullableDatum option, const char *name, int32 most, int32 otherwise)
+{
+	const int32 value = DatumGetInt32(option.value);
+
+	if (option.isnull)
+		return otherwise;
+	if (value < 1 || value > most)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("option \"%s\" value %d is out of range", name, value),
+						errhint("The value must be between 1 and %d.", most)));
+	return value;
+}
+
 Jsonb *
 jsonb_with_string(Jsonb *object, const char *key, Name value)
 {

@@ -33,6 +33,9 @@ std::span<Jsonb *> json_array_read(Jsonb *array, const char *name);
 /* Like jsonb_with, but prints and parses nothing. */
 Jsonb *jsonb_with_string(Jsonb *object, const char *key, Name value);
 
+/* An option of type integer, from 1 to most (22023). */
+int32 json_option_count(NullableDatum option, const char *name, int32 most, int32 otherwise);
+
 /* A field of type jsonb; null if it is missing. */
 inline Jsonb *
 json_field_jsonb(NullableDatum field)

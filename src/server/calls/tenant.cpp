@@ -127,6 +127,13 @@ tenant_of_code(const pg_uuid_t *session, Oid role)
 
 } // namespace
 
+bool
+role_has_tenant(Oid role, const pg_uuid_t *tenant)
+{
+	return pg_parameter_aclcheck("queen.tenant", role, ACL_SET) == ACLCHECK_OK ||
+		   memcmp(&tenant_of_role(role)->tenant, tenant, UUID_LEN) == 0;
+}
+
 const pg_uuid_t *
 setting_tenant(bool required)
 {

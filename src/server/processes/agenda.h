@@ -21,6 +21,14 @@ using core::WorkerKind;
 /* A keeper comes at least this often, for whatever has changed the tables unseen. */
 inline constexpr int64 longest_sleep = USECS_PER_HOUR;
 
+/* The handler of a database that is next to get a process. */
+struct HandlerRequest
+{
+	int64 handler; /* it stays when the request has been met, so that handlers take turns */
+	Oid role;	   /* InvalidOid: there is no request */
+	core::Micros since;
+};
+
 /* Processes are named by their number plus one; 0 is none. A stale number only sets an unrelated latch. */
 struct Agenda
 {
@@ -28,7 +36,7 @@ struct Agenda
 	std::atomic<Oid> schema;	 /* the extension's; invalid until a worker has found it */
 	std::atomic<bool> is_served; /* its workers run, or will start when they are due */
 	std::atomic<bool> changed;	 /* the tables were written since the last keeper started */
-	std::atomic<bool> notifies;	 /* a work queue has the option notify, so each change needs the pulse */
+	std::atomic<bool> notifies;	 /* there is a handler or the option notify, so each change needs the pulse */
 	std::atomic<bool> clock_was_set;
 	std::atomic<bool> standing_in; /* the keeper is in a task of the pulse */
 	std::atomic<int32> keeper;
@@ -50,6 +58,12 @@ struct Agenda
 
 	/* for upkeep/retention_watch: since when the partition that has waited longest is due; 0: none is */
 	std::atomic<TimestampTz> retention_due_since;
+
+	/* for handler_slots, whose lock guards the first */
+	HandlerRequest handler_request;
+	std::atomic<bool> has_handler_news; /* a process has started or exited */
+	std::atomic<bool> handler_has_died;
+	std::atomic<bool> handlers_were_swept; /* since the server started */
 
 	/* for src/monitor */
 	std::atomic<TimestampTz> quiet_until; /* the last collection stays true until then */

@@ -43,8 +43,8 @@ constexpr const char *functions_of_readers[] = {
 	"next_timer", "peek", "peek_timer", "search_dead",
 	/* those of queen.change_statistics_right() */
 	"list_blocked", "list_limit_stats", "list_problems", "list_queue_stats", "stat_app_workers", "stat_blocked",
-	"stat_consumers", "stat_group_states", "stat_groups", "stat_job_types", "stat_limits", "stat_queue_states",
-	"stat_queues", "sum_queue_stats", "throughput"};
+	"stat_consumers", "stat_group_states", "stat_groups", "stat_handlers", "stat_job_types", "stat_limits",
+	"stat_queue_states", "stat_queues", "sum_queue_stats", "throughput"};
 
 /* They are not about single queues, and an admin of some queues lacks them. */
 constexpr const char *functions_of_no_queue[] = {"list_rights", "maintain", "status"};
@@ -217,11 +217,11 @@ read_call(CallKey key, Right right)
 	return call;
 }
 
-/* What the current role may do with the function, which always needs the same right. Valid until refresh_cache. */
+/* What the role may do with the function, which always needs the same right. Valid until refresh_cache. */
 const Call *
-cached_call(Oid function, Right right)
+cached_call(Oid function, Right right, Oid role = GetUserId())
 {
-	const CallKey key = {GetUserId(), function};
+	const CallKey key = {role, function};
 
 	if (last_call == nullptr || last_call->key.role != key.role || last_call->key.function != key.function)
 		last_call = calls.find(key);
@@ -242,6 +242,24 @@ current_call(FunctionCallInfo fcinfo, Right right)
 {
 	refresh_cache();
 	return cached_call(fcinfo->flinfo->fn_oid, right);
+}
+
+/* Needs no USAGE on the schema. */
+const Call *
+call_by_name(Oid role, const char *name, Right right)
+{
+	static constinit const Call none = {};
+	const Oid schema = get_namespace_oid("queen", false);
+	CatCList *namesakes = SearchSysCacheList1(PROCNAMEARGSNSP, CStringGetDatum(name));
+	Oid function = InvalidOid;
+
+	for (int i = 0; i < namesakes->n_members; i++)
+		if (const auto routine = (Form_pg_proc) GETSTRUCT(&namesakes->members[i]->tuple);
+			routine->pronamespace == schema)
+			function = routine->oid;
+	ReleaseSysCacheList(namesakes);
+	refresh_cache();
+	return OidIsValid(function) ? cached_call(function, right, role) : &none;
 }
 
 bool
@@ -392,6 +410,20 @@ bool
 may_use_queue(FunctionCallInfo fcinfo, Right right, Name queue, const Name *group)
 {
 	return covers(current_call(fcinfo, right), queue, group);
+}
+
+bool
+role_may_call(Oid role, const char *function, Right right, Name queue, const Name *group)
+{
+	const Call *call = call_by_name(role, function, right);
+
+	return call->is_granted && covers(call, queue, group);
+}
+
+bool
+role_may_call(Oid role, const char *function)
+{
+	return call_by_name(role, function, Right::admin)->is_granted;
 }
 
 bool

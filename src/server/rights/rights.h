@@ -37,7 +37,13 @@ void check_queue_right(FunctionCallInfo fcinfo, Right right, Name queue, const N
 /* May the current role use the queue in that way? */
 bool may_use_queue(FunctionCallInfo fcinfo, Right right, Name queue, const Name *group = nullptr);
 
-/* The same for all queues, including future ones. */
+/* May a role call that function of ours, which needs this right, for the queue? */
+bool role_may_call(Oid role, const char *function, Right right, Name queue, const Name *group = nullptr);
+
+/* Does it have EXECUTE on a function that is not about single queues? */
+bool role_may_call(Oid role, const char *function);
+
+/* may_use_queue for all queues, including future ones. */
 bool may_use_all_queues(FunctionCallInfo fcinfo, Right right);
 
 /*

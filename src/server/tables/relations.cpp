@@ -44,6 +44,7 @@ constexpr const char *const names[name_count] = {
 	"finished_jobs",
 	"job_attempts",
 	"key_limits",
+	"handlers",
 	"queue_ids",
 	"partition_ids",
 	"group_ids",
@@ -53,7 +54,7 @@ constexpr const char *const names[name_count] = {
 };
 
 /* the columns of version 1.2, in the order of enum class Table; more may follow, see check_columns */
-constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 5, 9, 4, 3, 15, 19, 17, 20, 20, 4, 7, 4, 7, 16, 11, 7};
+constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 5, 9, 4, 3, 15, 19, 17, 20, 20, 4, 7, 4, 7, 16, 11, 7, 14};
 
 /* version 1.3 has added columns to these, from the named one on */
 constexpr struct
@@ -120,6 +121,8 @@ is_since_1_1(int name)
 bool
 is_of_later_version(int name)
 {
+	if (name == (int) Table::handlers)
+		return number_of_1_3[(int) Table::messages] == 0;
 	return is_since_1_1(name) && (version_1_0 || (before_1_2 && name >= (int) Table::finished_jobs));
 }
 

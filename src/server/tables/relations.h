@@ -36,6 +36,7 @@ enum class Table : int
 	finished_jobs, /* this and the following ones are missing before version 1.2 */
 	job_attempts,
 	key_limits,
+	handlers, /* missing before version 1.3 */
 	count,
 };
 

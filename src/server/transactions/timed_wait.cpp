@@ -6,6 +6,8 @@
  */
 #include "server/transactions/timed_wait.h"
 
+#include "server/processes/handler_slots.h"
+
 namespace queen
 {
 
@@ -70,8 +72,7 @@ may_wait_for_standby()
 {
 	const char *standbys = GetConfigOption("synchronous_standby_names", false, false);
 
-	return standbys != nullptr && standbys[0] != '\0' &&
-		   (MyBgworkerEntry == nullptr || strcmp(MyBgworkerEntry->bgw_library_name, "queen") != 0);
+	return standbys != nullptr && standbys[0] != '\0' && !is_own_background_worker();
 }
 
 void

@@ -53,6 +53,7 @@ enum class TransactionStage : int
 	job_types,
 	consumers,
 	workers,
+	handlers,
 	rollup,			/* the last to write: only its row locks are held through the fsync */
 	altered_tables, /* fires users' triggers on what the others have written */
 	agenda,

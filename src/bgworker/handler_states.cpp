@@ -1,0 +1,199 @@
+/*
+ * handler_states.cpp: queen.stat_handlers, and the problems of handlers. See handler_states.h.
+ *
+ * Raises. Locks: those of handlers/target.cpp. Runs in backends, also on a standby.
+ */
+#include "bgworker/handler_states.h"
+
+#include "bgworker/registry.h"
+#include "core/handler_turns.h"
+#include "handlers/target.h"
+#include "hotlist/pool.h"
+#include "server/calls/json_fields.h"
+#include "server/calls/result_rows.h"
+#include "server/clock.h"
+#include "server/processes/handler_slots.h"
+#include "server/rights/rights.h"
+#include "server/settings.h"
+#include "workqueue/take/take_scan.h"
+
+namespace queen
+{
+
+namespace
+{
+
+namespace hot = core::hotlist;
+
+/* Handlers take turns, so a shorter wait for a process is no problem. */
+constexpr core::Micros long_wait = USECS_PER_MINUTE;
+
+constexpr const char *budget_hint =
+	"Raise max_worker_processes, or queen.max_workers and queen.max_handler_workers if they are set.";
+
+struct Survey
+{
+	HandlerRequest request;
+	LocalArray<HandlerSlot> slots;
+	Obstacle of_all;
+};
+
+struct HandlerState
+{
+	const char *name;
+	Obstacle reason;
+	const char *problem; /* its code, or null */
+	LocalArray<Datum> pids;
+	TimestampTz running_since = DT_NOEND;
+};
+
+Obstacle
+obstacle_of_all()
+{
+	RegistryEntry entry;
+
+	if (RecoveryInProgress())
+		return {0, "the server is a standby", "Handlers run on the primary, and here after a promotion."};
+	if (!setting_preloaded())
+		return {0, "queen is not preloaded", "Add queen to shared_preload_libraries, or CALL queen.run_handlers()."};
+	if (!setting_handlers)
+		return {0, "queen.handlers is off", "Set it to on, and reload the configuration."};
+	if (!registry_entry_of(MyDatabaseId, &entry) || entry.dismissed)
+		return {0, "the database gets no background workers", "queen.status() says why."};
+	if (core::handler_turns_limit(registry_budget() - 1, setting_max_handler_workers) == 0)
+		return {0, "the settings leave no process for handlers", budget_hint};
+	return {};
+}
+
+Survey
+take_survey()
+{
+	Survey survey = {.of_all = obstacle_of_all()};
+
+	survey.slots = handler_slots_read(MyDatabaseId, &survey.request);
+	return survey;
+}
+
+/* By shared memory, which the pulse's looks keep current. */
+bool
+may_have_messages(const QueueRow *queue, const GroupRow *group)
+{
+	hot::RingRef ring;
+	TimestampTz until;
+
+	if (queue->kind == QueueKind::work)
+		return !take_marks_show_none(own_install_id(), queue->log_id, &until);
+	return hotlist_exists() &&
+		   hot::ring_find(hotlist(), hotlist_ring_key(own_install_id(), queue->queue_id, group->group_id), &ring) &&
+		   hot::ready_count(hotlist(), ring) > 0;
+}
+
+/* Of a handler that is not running. */
+HandlerState
+state_at_rest(const Survey *survey, const HandlerRow *row, bool has_process)
+{
+	HandlerTarget target;
+	GroupRow group = {};
+
+	if (const Obstacle obstacle = handler_resolve(row, &target); obstacle.message != nullptr)
+		return {"blocked", obstacle, "handler_blocked"};
+	if (survey->of_all.message != nullptr)
+		return {"off", survey->of_all};
+	if (const char *trouble = handler_trouble(row->id, 3 * handler_retry_interval))
+		return {"blocked",
+				{0, trouble, "It is tried again every few seconds. The server's log says more."},
+				"handler_blocked"};
+	if (!target.has_queue ||
+		(row->is_of_log() && !group_find(target.queue.queue_id, name_from_cstring(row->group), &group)))
+		return {"idle"};
+	if (target.queue.paused || group.paused)
+		return {"paused", {0, target.queue.paused ? "the queue is paused" : "the consumer group is paused"}};
+	if (has_process || !OidIsValid(survey->request.role) ||
+		(survey->request.handler != row->id && !may_have_messages(&target.queue, &group)))
+		return {"idle"};
+	return {"waiting",
+			{0, "no process is free", budget_hint},
+			monotonic_now() - survey->request.since >= long_wait ? "handler_waiting" : nullptr};
+}
+
+HandlerState
+state_of(const Survey *survey, const HandlerRow *row)
+{
+	HandlerState state = {"running"};
+
+	for (const HandlerSlot &slot : survey->slots)
+		if (slot.handler == row->id && slot.pid != 0)
+		{
+			state.pids.append(Int32GetDatum(slot.pid));
+			if (slot.running_since != 0)
+				state.running_since = Min(state.running_since, slot.running_since);
+		}
+	if (state.running_since != DT_NOEND)
+		return state;
+
+	HandlerState at_rest = state_at_rest(survey, row, state.pids.count > 0);
+
+	at_rest.pids = state.pids;
+	return at_rest;
+}
+
+Cell
+interval_cell(int64 microseconds)
+{
+	auto *interval = (Interval *) palloc0(sizeof(Interval));
+
+	interval->time = microseconds;
+	return datum_cell(IntervalPGetDatum(interval), microseconds == 0);
+}
+
+} // namespace
+
+void
+handler_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, const QueueRow *queue,
+					  LocalArray<Problem> *problems)
+{
+	const Name name = queue != nullptr ? name_from_cstring(queue->name) : Name{};
+	const Survey survey = take_survey();
+	bool sees_any = false;
+
+	for (const HandlerRow &row : queue != nullptr ? handlers_read(&queue->tenant, &name) : handlers_read(tenant))
+	{
+		if (!may_use_queue(fcinfo, Right::admin, name_from_cstring(row.queue)))
+			continue;
+		sees_any = true;
+		if (const HandlerState state = state_of(&survey, &row); state.problem != nullptr)
+			problems->append({Severity::warning, state.problem,
+							  psprintf("The handler of queue \"%s\" does not run", row.queue),
+							  psprintf("Its messages wait, because %s.", state.reason.message), state.reason.hint, 0,
+							  &row.tenant, row.queue, row.is_of_log() ? row.group : nullptr});
+	}
+	if (sees_any && survey.of_all.message != nullptr && !RecoveryInProgress())
+		problems->append({Severity::warning, "handlers_off", "Handlers do not run",
+						  psprintf("Their messages wait, because %s.", survey.of_all.message), survey.of_all.hint});
+}
+
+QUEEN_FUNCTION(queen_stat_handlers)
+
+/* queen.stat_handlers(options) returns setof record */
+Datum
+queen_stat_handlers(PG_FUNCTION_ARGS)
+{
+	const Survey survey = take_survey();
+
+	check_no_options(fcinfo);
+	InitMaterializedSRF(fcinfo, 0);
+	for (const HandlerRow &row : handlers_read(sees_all_statistics(fcinfo) ? nullptr : setting_tenant()))
+	{
+		const HandlerState state = state_of(&survey, &row);
+		ArrayType *pids =
+			construct_array(state.pids.items, state.pids.count, INT4OID, sizeof(int32), true, TYPALIGN_INT);
+
+		put_row(fcinfo, {&row.tenant, row.queue, null_if(!row.is_of_log(), row.group), handler_function_text(&row),
+						 row.role, state.name, state.reason.message, datum_cell(PointerGetDatum(pids)),
+						 null_if(state.running_since == DT_NOEND, state.running_since), row.workers, row.max_messages,
+						 interval_cell(row.timeout), row.search_path, row.declared_at});
+	}
+	return keep_visible_statistics(fcinfo);
+}
+
+} // namespace queen

@@ -1,0 +1,214 @@
+/*
+ * batch.cpp: taking, locking and ending a handler's messages. See batch.h.
+ *
+ * Raises. Locks: the rows of jobs and cursors, to the end of the transaction. Runs in handlers' processes and backends.
+ */
+#include "handlers/batch.h"
+
+#include "log/pop/consumer.h"
+#include "log/pop/dispatch.h"
+#include "log/pop/lease_reports.h"
+#include "log/pop/leases.h"
+#include "workqueue/end/verdicts.h"
+#include "workqueue/take/take.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* Attributes of queen.delivery and queen.message. */
+constexpr AttrNumber job_id_attribute = 2;
+constexpr AttrNumber job_receipt_attribute = 3;
+constexpr AttrNumber job_message_attribute = 4;
+constexpr AttrNumber log_offset_attribute = 3;
+constexpr AttrNumber log_message_attribute = 5;
+constexpr AttrNumber log_lease_attribute = 11;
+
+bool
+take_jobs(WorkerDeliveries *deliveries, const HandlerRow *row, const QueueRow *queue)
+{
+	InitMaterializedSRF(deliveries->rows, MAT_SRF_USE_EXPECTED_DESC);
+
+	const TakeResult taken = take_for_worker(deliveries, queue, row->max_messages);
+
+	return taken.count > 0 || taken.must_commit || taken.passed;
+}
+
+bool
+take_partitions(WorkerDeliveries *deliveries, const HandlerRow *row)
+{
+	const Consumer consumer = {name_from_cstring(row->queue), name_from_cstring(row->group)};
+	const ServeLimits limits = {row->max_messages, Min(row->max_messages, max_pop_partitions)};
+	core::hotlist::Micros until;
+	ConsumerState state;
+	MessageSink rows;
+
+	consumer_find(&consumer, &state);
+	if (state.find != ConsumerFind::there || !consumer_may_take(&state))
+		return false;
+
+	const ClaimRequest request = {&state.queue, &state.group, deliveries->lessee->lease_time, false, &state.admission};
+	const PopSink sink = {&rows, nullptr, deliveries};
+
+	group_touch(&state.group);
+	message_sink_open(&rows, deliveries->rows, false);
+
+	const bool served = serve(&request, &limits, &sink, &until);
+
+	message_sink_close(&rows);
+	admission_close(&state.admission);
+	return served;
+}
+
+bool
+share_lease(const BatchItem &a, const BatchItem &b)
+{
+	return memcmp(&a.lease, &b.lease, UUID_LEN) == 0;
+}
+
+void
+add_item(Batch *batch, TupleTableSlot *slot)
+{
+	BatchItem item = {.row = ExecFetchSlotHeapTupleDatum(slot), .ends_lease = true};
+	bool has_bytes;
+
+	item.message = GetAttributeByNum(DatumGetHeapTupleHeader(item.row),
+									 batch->is_of_log ? log_message_attribute : job_message_attribute, &has_bytes);
+	item.lease = *DatumGetUUIDP(slot_datum(slot, (batch->is_of_log ? log_lease_attribute : job_receipt_attribute) - 1));
+	if (batch->is_of_log)
+		item.offset = slot_int8(slot, log_offset_attribute - 1);
+	else
+		item.job_id = *DatumGetUUIDP(slot_datum(slot, job_id_attribute - 1));
+	if (batch->items.count > 0 && share_lease(batch->items.end()[-1], item))
+		batch->items.end()[-1].ends_lease = false;
+	batch->items.append(item);
+}
+
+/* Call visit(items) for the items of each lease. */
+template <typename Visit>
+void
+each_lease(BatchItems items, Visit visit)
+{
+	for (Size first = 0, i = 0; i < items.size(); i++)
+		if (items[i].ends_lease || i + 1 == items.size())
+		{
+			visit(items.subspan(first, i + 1 - first));
+			first = i + 1;
+		}
+}
+
+void
+end_jobs(const Batch *batch, BatchItems items, DeliveryEnd end, Datum detail)
+{
+	LocalArray<JobVerdict> verdicts = {};
+
+	for (const BatchItem &item : items)
+		verdicts.append({&item.job_id, &item.lease, end, detail});
+	deliveries_end({verdicts.items, items.size()}, &batch->lessee);
+}
+
+/* After an error, a call gets only a part of a lease. Its own queen.ack() must not complete the rest. */
+void
+check_not_overtaken(const BatchItem &last)
+{
+	HeldLease held = {};
+
+	(void) lease_try(&held, &last.lease, DT_NOBEGIN);
+	if (held.cursor.committed > last.offset)
+		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+						errmsg("the handler has acknowledged messages that it was not given"),
+						errhint("A handler need not call queen.ack(): returning completes its messages.")));
+	lease_close(&held);
+}
+
+} // namespace
+
+void
+batch_take(Batch *batch, const HandlerRow *row, const QueueRow *queue)
+{
+	ReturnSetInfo *result = makeNode(ReturnSetInfo);
+	FunctionCallInfo call = (FunctionCallInfo) palloc0(SizeForFunctionCallInfo(0));
+	WorkerDeliveries deliveries = {.lessee = &batch->lessee, .rows = call};
+
+	result->econtext = CreateStandaloneExprContext();
+	result->expectedDesc = lookup_rowtype_tupdesc_copy(
+		handler_input_type(batch->is_of_log ? HandlerInput::message : HandlerInput::delivery), -1);
+	result->allowedModes = SFRM_Materialize;
+	call->resultinfo = (Node *) result;
+	batch->has_more = batch->is_of_log ? take_partitions(&deliveries, row) : take_jobs(&deliveries, row, queue);
+	if (result->setResult == nullptr)
+		return;
+
+	TupleTableSlot *slot = MakeSingleTupleTableSlot(result->setDesc, &TTSOpsMinimalTuple);
+
+	while (tuplestore_gettupleslot(result->setResult, true, false, slot))
+		add_item(batch, slot);
+	ExecDropSingleTupleTableSlot(slot);
+	tuplestore_end(result->setResult);
+}
+
+BatchItems
+batch_lock(const Batch *batch, BatchItems items)
+{
+	LocalArray<BatchItem> held = {};
+
+	if (batch->is_of_log)
+		each_lease(items, [&](BatchItems of_lease) {
+			HeldLease lease;
+
+			if (lease_try(&lease, &of_lease[0].lease, DT_NOEND) == LeaseState::held)
+				for (const BatchItem &item : of_lease)
+					if (item.offset > lease.cursor.committed)
+						held.append(item);
+			lease_close(&lease);
+		});
+	else
+	{
+		ReceiptReader reader;
+
+		receipt_reader_open(&reader);
+		for (const BatchItem &item : items)
+			if (receipt_lock(&reader, &item.job_id, &item.lease) && !delivery_end_if_cancelled(&reader))
+				held.append(item);
+		receipt_reader_close(&reader);
+	}
+	return {held.items, (Size) held.count};
+}
+
+void
+batch_complete(const Batch *batch, BatchItems items, Datum result)
+{
+	if (!batch->is_of_log)
+		return end_jobs(batch, items, DeliveryEnd::complete, result);
+	each_lease(items, [&](BatchItems of_lease) {
+		const BatchItem &last = of_lease.back();
+		LeaseReport report = {&last.lease, DeliveryEnd::complete, -1, nullptr, delay_of_queue, DeliveryPhase::running};
+
+		if (!last.ends_lease)
+		{
+			check_not_overtaken(last);
+			report.end = DeliveryEnd::extend;
+			report.offset = last.offset + 1;
+		}
+		(void) lease_report(&report, &batch->lessee);
+	});
+}
+
+void
+batch_report(const Batch *batch, BatchItems items, DeliveryEnd end, const char *error)
+{
+	text *detail = error != nullptr ? cstring_to_text(error) : nullptr;
+
+	if (!batch->is_of_log)
+		return end_jobs(batch, items, end, PointerGetDatum(detail));
+	each_lease(items, [&](BatchItems of_lease) {
+		const LeaseReport report = {&of_lease[0].lease,	   end, of_lease[0].offset, detail, delay_of_queue,
+									DeliveryPhase::running};
+
+		(void) lease_report(&report, &batch->lessee);
+	});
+}
+
+} // namespace queen

@@ -1,0 +1,45 @@
+/*
+ * batch.h: the messages that a handler has taken, and the verdicts on them, for both kinds of queue. All functions raise.
+ */
+#ifndef QUEEN_HANDLERS_BATCH_H
+#define QUEEN_HANDLERS_BATCH_H
+
+#include "handlers/target.h"
+#include "message/worker_deliveries.h"
+
+namespace queen
+{
+
+struct BatchItem
+{
+	Datum row;		 /* a queen.delivery or a queen.message */
+	Datum message;	 /* its JSON; 0 if it has bytes */
+	pg_uuid_t lease; /* or receipt */
+	pg_uuid_t job_id;
+	int64 offset;
+	bool ends_lease; /* no later item has this lease */
+};
+
+using BatchItems = std::span<const BatchItem>;
+
+struct Batch
+{
+	bool is_of_log;
+	Lessee lessee;
+	LocalArray<BatchItem> items; /* those of a lease follow each other */
+	bool has_more;				 /* even if there are no items */
+};
+
+/* The items are allocated in the current memory context, and outlast the transaction. */
+void batch_take(Batch *batch, const HandlerRow *row, const QueueRow *queue);
+
+/* Lock the items' rows, waiting if necessary, and return those that are still held. Ends jobs that were cancelled. */
+BatchItems batch_lock(const Batch *batch, BatchItems items);
+
+/* These two act on locked items, and skip those on which the handler has given a verdict of its own. */
+void batch_complete(const Batch *batch, BatchItems items, Datum result);
+void batch_report(const Batch *batch, BatchItems items, DeliveryEnd end, const char *error);
+
+} // namespace queen
+
+#endif

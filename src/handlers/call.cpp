@@ -1,0 +1,127 @@
+/*
+ * call.cpp: calling a handler's function. See call.h.
+ *
+ * Raises, and locks, what the function does. Runs in handlers' processes and backends.
+ */
+#include "handlers/call.h"
+
+#include "server/calls/clipping.h"
+#include "workqueue/end/history.h"
+
+namespace queen
+{
+
+namespace
+{
+
+Datum
+input_of(const BatchItem &item, HandlerInput input)
+{
+	if (input != HandlerInput::json)
+		return item.row;
+	if (item.message == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_DATATYPE_MISMATCH), errmsg("the message has bytes, and the handler takes JSON"),
+				 errhint("Let the function take queen.delivery or queen.message, and read its column payload.")));
+	return item.message;
+}
+
+List *
+arguments_of(const HandlerSignature *signature, BatchItems items)
+{
+	if (signature->input == HandlerInput::none)
+		return NIL;
+
+	Oid type = handler_input_type(signature->input);
+	Datum value = input_of(items[0], signature->input);
+
+	if (signature->is_array)
+	{
+		LocalArray<Datum> elements = {};
+
+		for (const BatchItem &item : items)
+			elements.append(input_of(item, signature->input));
+		value = PointerGetDatum(construct_array(elements.items, elements.count, type, -1, false,
+												type == JSONBOID ? TYPALIGN_INT : TYPALIGN_DOUBLE));
+		type = get_array_type(type);
+	}
+	return lappend(NIL, makeConst(type, -1, InvalidOid, -1, value, false, false));
+}
+
+/* By its OID, since a name could come to mean another function. The executor checks EXECUTE, and counts the call. */
+Datum
+evaluate(const HandlerRow *row, const HandlerTarget *target, BatchItems items)
+{
+	const Oid type = get_func_rettype(target->function);
+	const bool keeps_result =
+		type != VOIDOID && !row->is_of_log() && !target->signature->is_array && keeps_history(&target->queue);
+	FuncExpr *call = makeFuncExpr(target->function, type, arguments_of(target->signature, items), InvalidOid,
+								  InvalidOid, COERCE_EXPLICIT_CALL);
+	ExprContext *context = CreateStandaloneExprContext();
+	bool is_null;
+
+	if (keeps_result)
+		call = makeFuncExpr(F_TO_JSONB, JSONBOID, lappend(NIL, call), InvalidOid, InvalidOid, COERCE_EXPLICIT_CALL);
+
+	const Datum result = ExecEvalExpr(ExecInitExpr((Expr *) call, nullptr), context, &is_null);
+
+	FreeExprContext(context, true);
+	return keeps_result && !is_null ? result : 0;
+}
+
+} // namespace
+
+Datum
+handler_call(const HandlerRow *row, const HandlerTarget *target, BatchItems items, bool is_last)
+{
+	const int level = NewGUCNestLevel();
+	Oid role;
+	int security;
+
+	GetUserIdAndSecContext(&role, &security);
+	Assert(role == target->role && (target->signature->is_array || items.size() == 1));
+	/* the caller of queen.run_handlers() has become the role, which the function must not undo */
+	if (role != GetAuthenticatedUserId())
+		SetUserIdAndSecContext(role, security | SECURITY_LOCAL_USERID_CHANGE);
+	(void) set_config_option("search_path", row->search_path, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0,
+							 false);
+
+	const Datum result = evaluate(row, target, items);
+
+	CommandCounterIncrement();
+	if (is_last)
+		AfterTriggerSetState(makeNode(ConstraintsSetStmt));
+	AtEOXact_GUC(false, level);
+	SetUserIdAndSecContext(role, security);
+	return result;
+}
+
+void
+handler_reset_session()
+{
+	PortalHashTableDeleteAll();
+	DropAllPreparedStatements();
+	LockReleaseSession(USER_LOCKMETHOD);
+	ResetTempTableNamespace();
+}
+
+const char *
+handler_error_text(const ErrorData *error)
+{
+	constexpr int max_part = 4000;
+	StringInfoData text;
+	const auto add = [&](const char *label, const char *part) {
+		if (part != nullptr)
+			appendStringInfo(&text, "%s%.*s", label, clipped_length(part, (int) strlen(part), max_part), part);
+	};
+
+	initStringInfo(&text);
+	add("", error->message);
+	add("\nSQLSTATE: ", unpack_sql_state(error->sqlerrcode));
+	add("\nDETAIL: ", error->detail);
+	add("\nHINT: ", error->hint);
+	add("\nCONTEXT: ", error->context);
+	return text.data;
+}
+
+} // namespace queen

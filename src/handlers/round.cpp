@@ -1,0 +1,263 @@
+/*
+ * round.cpp: one batch of a handler. See round.h and README.md.
+ *
+ * Raises. Locks: those of batch.cpp and of the function. Commits. Runs in handlers' processes and backends.
+ */
+#include "handlers/round.h"
+
+#include "handlers/call.h"
+#include "handlers/watchdog.h"
+#include "server/clock.h"
+#include "server/processes/handler_slots.h"
+#include "server/processes/loading.h"
+#include "server/rights/guards.h"
+#include "server/settings.h"
+#include "server/transactions/subtransaction.h"
+
+namespace queen
+{
+
+namespace
+{
+
+constexpr int64 default_timeout = 5 * USECS_PER_MINUTE;
+
+/* A lease outlasts each call by at least this much, so that limits hold until the call's end has been recorded. */
+constexpr int64 lease_margin = 30 * USECS_PER_SEC;
+
+struct Round
+{
+	HandlerRun *run;
+	HandlerTarget target;
+	Batch batch;
+	int64 timeout;
+	core::Micros leased_at;
+	bool is_broken_off;
+	ErrorData *cancel; /* by the client */
+};
+
+int64
+timeout_of(const HandlerRow *row, const QueueRow *queue)
+{
+	const int64 of_role =
+		my_handler_slot != nullptr && StatementTimeout > 0 ? (int64) StatementTimeout * 1000 : default_timeout;
+	const int64 wanted = row->timeout != 0						   ? row->timeout
+						 : queue->options.time_limit != option_off ? queue->options.time_limit
+																   : of_role;
+
+	return Min(wanted, setting_max_handler_timeout * USECS_PER_SEC);
+}
+
+template <typename Fn>
+void
+with_tables(Fn fn)
+{
+	guard_take("a handler");
+	PushActiveSnapshot(GetTransactionSnapshot());
+	fn();
+	PopActiveSnapshot();
+	CommandCounterIncrement();
+}
+
+/* A commit that fails has been rolled back, and a new transaction has begun. */
+ErrorData *
+try_to_commit(HandlerRun *run)
+{
+	MemoryContext context = CurrentMemoryContext;
+	ErrorData *volatile error = nullptr;
+
+	PG_TRY();
+	{
+		run->flush.commit();
+	}
+	PG_CATCH();
+	{
+		MemoryContextSwitchTo(context);
+		error = CopyErrorData();
+		FlushErrorState();
+	}
+	PG_END_TRY();
+	return error;
+}
+
+/* Returns false if the handler may not run. */
+bool
+take(Round *round)
+{
+	HandlerRun *run = round->run;
+	const HandlerRow *row = &run->row;
+	const bool checks_tenant = monotonic_now() - run->tenant_checked_at >= USECS_PER_SEC / 10;
+	HandlerRow current;
+
+	if (!handler_find(&row->tenant, name_from_cstring(row->queue), name_from_cstring(row->group), &current) ||
+		current.declared_at != row->declared_at ||
+		handler_resolve(row, &round->target, checks_tenant).message != nullptr || round->target.role != GetUserId() ||
+		(my_handler_slot != nullptr && !loading_hold_off()))
+		return false;
+	round->leased_at = monotonic_now();
+	if (checks_tenant)
+		run->tenant_checked_at = round->leased_at;
+	if (!round->target.has_queue || round->target.queue.paused)
+		return true;
+	round->timeout = timeout_of(row, &round->target.queue);
+	round->batch = {row->is_of_log(),
+					{.key = my_handler_slot != nullptr ? my_handler_slot->key : 0,
+					 .lease_time = round->timeout + 2 * lease_margin}};
+	batch_take(&round->batch, row, &round->target.queue);
+	return true;
+}
+
+void
+report(Round *round, BatchItems items, DeliveryEnd end, const char *error = nullptr)
+{
+	with_tables([&] { batch_report(&round->batch, batch_lock(&round->batch, items), end, error); });
+	if (round->run->commits)
+		round->run->flush.commit();
+}
+
+/* Those that have no verdict yet. */
+BatchItems
+items_from(const Round *round, BatchItems items)
+{
+	return {items.data(), round->batch.items.end()};
+}
+
+/* Call the function and complete its messages, in one transaction. Returns null if that has committed. */
+ErrorData *
+attempt(Round *round, BatchItems items)
+{
+	HandlerRun *run = round->run;
+	ErrorData *error = try_in_subtransaction([&] {
+		with_tables([&] {
+			items = batch_lock(&round->batch, items);
+			if (items.empty())
+				return;
+
+			const Datum result = handler_call(&run->row, &round->target, items, run->commits);
+
+			/* the function has caught the cancel */
+			if (watchdog_interruption() != Interruption::none)
+				ereport(ERROR, (errcode(ERRCODE_QUERY_CANCELED), errmsg("the handler was cancelled")));
+			batch_complete(&round->batch, items, result);
+		});
+	});
+
+	if (error == nullptr && run->commits)
+		error = try_to_commit(run);
+	if (error == nullptr)
+		run->handled += std::ssize(items);
+	return error;
+}
+
+/* Is the failure none of the messages'? */
+bool
+must_break_off(Round *round, ErrorData *error, Interruption interruption)
+{
+	HandlerTarget now;
+	bool has_obstacle = false;
+
+	if (my_handler_slot == nullptr && interruption == Interruption::none && error->sqlerrcode == ERRCODE_QUERY_CANCELED)
+		round->cancel = error;
+	AcceptInvalidationMessages();
+	with_tables([&] {
+		has_obstacle =
+			handler_resolve(&round->run->row, &now).message != nullptr || now.function != round->target.function;
+	});
+	return interruption == Interruption::exit || round->cancel != nullptr || has_obstacle;
+}
+
+void
+fail(Round *round, BatchItems item, ErrorData *error, Interruption interruption)
+{
+	const HandlerRow *row = &round->run->row;
+
+	if (interruption == Interruption::timeout)
+	{
+		error->message = psprintf("the handler has exceeded its time limit of %s", interval_text(round->timeout));
+		error->hint = pstrdup("Declare it with a longer timeout, up to queen.max_handler_timeout.");
+	}
+	report(round, item, DeliveryEnd::retry, handler_error_text(error));
+	round->run->failed++;
+	ereport(WARNING, (errcode(error->sqlerrcode), errmsg("handler %s of queue \"%s\" failed: %s",
+														 handler_function_text(row), row->queue, error->message)));
+}
+
+/* Halving finds the messages that fail in few calls, and keeps the order. */
+void
+handle(Round *round, BatchItems items)
+{
+	MemoryContext memory = AllocSetContextCreate(CurrentMemoryContext, "queen handler call", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(memory);
+	Interruption interruption;
+	ErrorData *error;
+
+	do
+	{
+		if (monotonic_now() - round->leased_at > lease_margin)
+		{
+			round->leased_at = monotonic_now();
+			report(round, items_from(round, items), DeliveryEnd::extend);
+		}
+		if (my_handler_slot != nullptr)
+			SetCurrentStatementStartTimestamp();
+		watchdog_begin_call(round->timeout);
+		error = attempt(round, items);
+		interruption = watchdog_end_call();
+		if (my_handler_slot != nullptr)
+			with_tables(handler_reset_session);
+	} while (error != nullptr && interruption == Interruption::cancelled_job);
+	round->is_broken_off = error != nullptr && must_break_off(round, error, interruption);
+	if (round->is_broken_off)
+		report(round, items_from(round, items), DeliveryEnd::requeue);
+	else if (error != nullptr && items.size() == 1)
+		fail(round, items, error, interruption);
+	MemoryContextSwitchTo(caller);
+	if (round->cancel != nullptr)
+		ReThrowError(round->cancel);
+	MemoryContextDelete(memory);
+	if (error == nullptr || items.size() == 1)
+		return;
+
+	/* each half with a message that hangs would take the whole time again */
+	const Size part = interruption == Interruption::timeout ? 1 : (items.size() + 1) / 2;
+
+	for (Size first = 0; first < items.size() && !round->is_broken_off; first += part)
+		handle(round, items.subspan(first, Min(part, items.size() - first)));
+}
+
+} // namespace
+
+RoundEnd
+handler_round(HandlerRun *run)
+{
+	MemoryContext memory = AllocSetContextCreate(CurrentMemoryContext, "queen handler round", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(memory);
+	Round round = {run};
+	bool may_run = false;
+
+	with_tables([&] { may_run = take(&round); });
+
+	const BatchItems items(round.batch.items.begin(), round.batch.items.end());
+
+	if (my_handler_slot != nullptr && !items.empty())
+		my_handler_slot->running_since = GetCurrentTimestamp();
+	if (run->commits)
+	{
+		SPI_commit();
+		/* whatever synchronous_commit says: a call that crashes the server must have used its attempt */
+		if (!items.empty())
+			XLogFlush(XactLastCommitEnd);
+	}
+	if (!items.empty())
+		handle(&round, items);
+	if (my_handler_slot != nullptr)
+		my_handler_slot->running_since = 0;
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(memory);
+	if (!may_run)
+		return RoundEnd::barred;
+	/* after a burial, a transaction takes no more */
+	return !items.empty() || (round.batch.has_more && run->commits) ? RoundEnd::more : RoundEnd::idle;
+}
+
+} // namespace queen

@@ -1,0 +1,40 @@
+/*
+ * round.h: one batch of a handler, from the take to the last verdict. README.md gives the transactions.
+ */
+#ifndef QUEEN_HANDLERS_ROUND_H
+#define QUEEN_HANDLERS_ROUND_H
+
+#include "core/task_schedule.h"
+#include "handlers/target.h"
+#include "server/transactions/shared_flush.h"
+
+namespace queen
+{
+
+/* What lasts from one round to the next. */
+struct HandlerRun
+{
+	HandlerRow row;
+	bool commits;	   /* otherwise all happens in the caller's transaction */
+	SharedFlush flush; /* the caller settles it after the last round */
+	core::Micros tenant_checked_at;
+	int64 handled; /* messages for which a call has returned */
+	int64 failed;
+};
+
+enum class RoundEnd
+{
+	more,
+	idle,
+	barred, /* the handler was changed or dropped, or has an obstacle */
+};
+
+/*
+ * Needs a connection to SPI that is not atomic, if it is to commit. Raises for a take that fails, and in a client's
+ * session for a cancel, but not for the function's errors.
+ */
+RoundEnd handler_round(HandlerRun *run);
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,136 @@
+/*
+ * run_by_hand.cpp: CALL queen.run_handlers().
+ *
+ * Raises. Locks: those of round.cpp. Commits, unless it is called in a transaction block. Runs in backends.
+ */
+#include "handlers/round.h"
+#include "server/calls/call_site.h"
+#include "server/calls/json_fields.h"
+#include "server/calls/result_rows.h"
+#include "server/clock.h"
+#include "server/processes/handler_slots.h"
+#include "server/rights/guards.h"
+#include "server/settings.h"
+
+namespace queen
+{
+
+namespace
+{
+
+constinit bool is_running = false;
+
+/* Another role's function could leave a trap in this session, such as a temporary view. */
+Obstacle
+obstacle_here(const HandlerRow *row)
+{
+	HandlerTarget target;
+
+	if (get_role_oid(row->role, true) != GetUserId())
+		return {ERRCODE_INSUFFICIENT_PRIVILEGE, "it belongs to another role",
+				"Call queen.run_handlers() as the role that pg_stat_queen_handlers shows."};
+	return handler_resolve(row, &target);
+}
+
+LocalArray<HandlerRun>
+select_handlers(FunctionCallInfo fcinfo, bool commits)
+{
+	const bool has_queue = has_filter(fcinfo, 0, "queue");
+	const Name queue = has_queue ? name_argument(fcinfo, 0, "queue") : Name{};
+	const char *group =
+		has_filter(fcinfo, 1, "consumer_group") ? name_to_cstring(name_argument(fcinfo, 1, "consumer_group")) : nullptr;
+	LocalArray<HandlerRun> runs = {};
+
+	for (const HandlerRow &row : handlers_read(setting_tenant(), has_queue ? &queue : nullptr))
+	{
+		if ((group != nullptr && strcmp(group, row.group) != 0) ||
+			(!has_queue && !superuser() && get_role_oid(row.role, true) != GetUserId()))
+			continue;
+		if (const Obstacle obstacle = obstacle_here(&row); obstacle.message == nullptr)
+			runs.append({row, commits});
+		else
+			ereport(WARNING, (errcode(obstacle.sqlstate),
+							  errmsg("skipping a handler of queue \"%s\": %s", row.queue, obstacle.message),
+							  errhint("%s", obstacle.hint)));
+	}
+	if (has_queue && runs.count == 0)
+		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT),
+						errmsg("queue \"%s\" has no handler that can run here", name_to_cstring(queue)),
+						errhint("pg_stat_queen_handlers lists the handlers and their roles.")));
+	return runs;
+}
+
+/* Handlers may send each other messages, so all must be idle in one pass. */
+pg_noinline void
+run_until_idle(const LocalArray<HandlerRun> &runs, core::Micros deadline)
+{
+	for (bool more = true; more; more = more && monotonic_now() < deadline)
+	{
+		more = false;
+		for (HandlerRun &run : runs)
+		{
+			CHECK_FOR_INTERRUPTS();
+			more |= handler_round(&run) == RoundEnd::more;
+		}
+	}
+}
+
+void
+run_exclusively(const LocalArray<HandlerRun> &runs, core::Micros deadline)
+{
+	is_running = true;
+	PG_TRY();
+	{
+		run_until_idle(runs, deadline);
+	}
+	PG_FINALLY();
+	{
+		is_running = false;
+	}
+	PG_END_TRY();
+}
+
+} // namespace
+
+QUEEN_FUNCTION(queen_run_handlers)
+
+/* CALL queen.run_handlers(queue, consumer_group, options, INOUT handled, INOUT failed) */
+Datum
+queen_run_handlers(PG_FUNCTION_ARGS)
+{
+	constexpr JsonField option_fields[] = {{"max_time", INTERVALOID}};
+	const auto *call = (const CallContext *) fcinfo->context;
+	const bool commits = call != nullptr && IsA(call, CallContext) && !call->atomic && !IsSubTransaction() &&
+						 (MyXactFlags & XACT_FLAGS_PIPELINING) == 0;
+	TupleDesc type = result_row_type(fcinfo);
+	NullableDatum max_time;
+
+	guard_take("queen.run_handlers()");
+	if (is_running || my_handler_slot != nullptr)
+		ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED), errmsg("a handler cannot call queen.run_handlers()")));
+	json_object_read(json_field_jsonb(fcinfo->args[2]), "options", option_fields, &max_time, "option");
+
+	const core::Micros deadline =
+		max_time.isnull
+			? core::never
+			: monotonic_now() + interval_in_range(DatumGetIntervalP(max_time.value), "max_time", 0, USECS_PER_DAY);
+	const LocalArray<HandlerRun> runs = select_handlers(fcinfo, commits);
+
+	if (SPI_connect_ext(commits ? SPI_OPT_NONATOMIC : 0) != SPI_OK_CONNECT)
+		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not connect to SPI")));
+	run_exclusively(runs, deadline);
+	SPI_finish();
+
+	int64 handled = 0;
+	int64 failed = 0;
+
+	for (const HandlerRun &run : runs)
+	{
+		run.flush.settle();
+		handled += run.handled;
+		failed += run.failed;
+	}
+	return make_row(type, {handled, failed});
+}
+
+} // namespace queen
