@@ -57,7 +57,7 @@ reap_children(const LocalArray<HandlerSlot> &slots, LocalArray<core::HandlerProc
 	{
 		if (GetBackgroundWorkerPid(child.handle, &pid) == BGWH_STOPPED)
 		{
-			handler_slot_abandon(child.key);
+			handler_slot_abandon(child.key, "the server could not start its process");
 			pfree(child.handle);
 			continue;
 		}

@@ -93,7 +93,6 @@ HandlerState
 state_at_rest(const Survey *survey, const HandlerRow *row, bool has_process)
 {
 	HandlerTarget target;
-	GroupRow group = {};
 
 	if (const Obstacle obstacle = handler_resolve(row, &target); obstacle.message != nullptr)
 		return {"blocked", obstacle, "handler_blocked"};
@@ -103,13 +102,12 @@ state_at_rest(const Survey *survey, const HandlerRow *row, bool has_process)
 		return {"blocked",
 				{0, trouble, "It is tried again every few seconds. The server's log says more."},
 				"handler_blocked"};
-	if (!target.has_queue ||
-		(row->is_of_log() && !group_find(target.queue.queue_id, name_from_cstring(row->group), &group)))
+	if (!target.has_queue)
 		return {"idle"};
-	if (target.queue.paused || group.paused)
+	if (target.is_paused)
 		return {"paused", {0, target.queue.paused ? "the queue is paused" : "the consumer group is paused"}};
 	if (has_process || !OidIsValid(survey->request.role) ||
-		(survey->request.handler != row->id && !may_have_messages(&target.queue, &group)))
+		(survey->request.handler != row->id && !may_have_messages(&target.queue, &target.group)))
 		return {"idle"};
 	return {"waiting",
 			{0, "no process is free", budget_hint},

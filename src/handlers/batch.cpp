@@ -27,20 +27,20 @@ constexpr AttrNumber log_message_attribute = 5;
 constexpr AttrNumber log_lease_attribute = 11;
 
 bool
-take_jobs(WorkerDeliveries *deliveries, const HandlerRow *row, const QueueRow *queue)
+take_jobs(WorkerDeliveries *deliveries, const QueueRow *queue, int32 max_messages)
 {
 	InitMaterializedSRF(deliveries->rows, MAT_SRF_USE_EXPECTED_DESC);
 
-	const TakeResult taken = take_for_worker(deliveries, queue, row->max_messages);
+	const TakeResult taken = take_for_worker(deliveries, queue, max_messages);
 
 	return taken.count > 0 || taken.must_commit || taken.passed;
 }
 
 bool
-take_partitions(WorkerDeliveries *deliveries, const HandlerRow *row)
+take_partitions(WorkerDeliveries *deliveries, const HandlerRow *row, int32 max_messages)
 {
 	const Consumer consumer = {name_from_cstring(row->queue), name_from_cstring(row->group)};
-	const ServeLimits limits = {row->max_messages, Min(row->max_messages, max_pop_partitions)};
+	const ServeLimits limits = {max_messages, Min(max_messages, max_pop_partitions)};
 	core::hotlist::Micros until;
 	ConsumerState state;
 	MessageSink rows;
@@ -109,24 +109,10 @@ end_jobs(const Batch *batch, BatchItems items, DeliveryEnd end, Datum detail)
 	deliveries_end({verdicts.items, items.size()}, &batch->lessee);
 }
 
-/* After an error, a call gets only a part of a lease. Its own queen.ack() must not complete the rest. */
-void
-check_not_overtaken(const BatchItem &last)
-{
-	HeldLease held = {};
-
-	(void) lease_try(&held, &last.lease, DT_NOBEGIN);
-	if (held.cursor.committed > last.offset)
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-						errmsg("the handler has acknowledged messages that it was not given"),
-						errhint("A handler need not call queen.ack(): returning completes its messages.")));
-	lease_close(&held);
-}
-
 } // namespace
 
 void
-batch_take(Batch *batch, const HandlerRow *row, const QueueRow *queue)
+batch_take(Batch *batch, const HandlerRow *row, const QueueRow *queue, int32 max_messages)
 {
 	ReturnSetInfo *result = makeNode(ReturnSetInfo);
 	FunctionCallInfo call = (FunctionCallInfo) palloc0(SizeForFunctionCallInfo(0));
@@ -137,7 +123,8 @@ batch_take(Batch *batch, const HandlerRow *row, const QueueRow *queue)
 		handler_input_type(batch->is_of_log ? HandlerInput::message : HandlerInput::delivery), -1);
 	result->allowedModes = SFRM_Materialize;
 	call->resultinfo = (Node *) result;
-	batch->has_more = batch->is_of_log ? take_partitions(&deliveries, row) : take_jobs(&deliveries, row, queue);
+	batch->has_more = batch->is_of_log ? take_partitions(&deliveries, row, max_messages)
+									   : take_jobs(&deliveries, queue, max_messages);
 	if (result->setResult == nullptr)
 		return;
 
@@ -177,6 +164,19 @@ batch_lock(const Batch *batch, BatchItems items)
 	return {held.items, (Size) held.count};
 }
 
+bool
+batch_is_overtaken(BatchItems items)
+{
+	const BatchItem &last = items.back();
+	HeldLease held = {};
+
+	if (last.ends_lease)
+		return false;
+	(void) lease_try(&held, &last.lease, DT_NOBEGIN);
+	lease_close(&held);
+	return held.cursor.committed > last.offset;
+}
+
 void
 batch_complete(const Batch *batch, BatchItems items, Datum result)
 {
@@ -188,7 +188,6 @@ batch_complete(const Batch *batch, BatchItems items, Datum result)
 
 		if (!last.ends_lease)
 		{
-			check_not_overtaken(last);
 			report.end = DeliveryEnd::extend;
 			report.offset = last.offset + 1;
 		}

@@ -31,10 +31,13 @@ struct Batch
 };
 
 /* The items are allocated in the current memory context, and outlast the transaction. */
-void batch_take(Batch *batch, const HandlerRow *row, const QueueRow *queue);
+void batch_take(Batch *batch, const HandlerRow *row, const QueueRow *queue, int32 max_messages);
 
 /* Lock the items' rows, waiting if necessary, and return those that are still held. Ends jobs that were cancelled. */
 BatchItems batch_lock(const Batch *batch, BatchItems items);
+
+/* After an error, a call gets only a part of a lease. Has its own queen.ack() completed more than that? */
+bool batch_is_overtaken(BatchItems items);
 
 /* These two act on locked items, and skip those on which the handler has given a verdict of its own. */
 void batch_complete(const Batch *batch, BatchItems items, Datum result);

@@ -75,14 +75,8 @@ Datum
 handler_call(const HandlerRow *row, const HandlerTarget *target, BatchItems items, bool is_last)
 {
 	const int level = NewGUCNestLevel();
-	Oid role;
-	int security;
 
-	GetUserIdAndSecContext(&role, &security);
-	Assert(role == target->role && (target->signature->is_array || items.size() == 1));
-	/* the caller of queen.run_handlers() has become the role, which the function must not undo */
-	if (role != GetAuthenticatedUserId())
-		SetUserIdAndSecContext(role, security | SECURITY_LOCAL_USERID_CHANGE);
+	Assert(GetAuthenticatedUserId() == target->role && (target->signature->is_array || items.size() == 1));
 	(void) set_config_option("search_path", row->search_path, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0,
 							 false);
 
@@ -92,7 +86,6 @@ handler_call(const HandlerRow *row, const HandlerTarget *target, BatchItems item
 	if (is_last)
 		AfterTriggerSetState(makeNode(ConstraintsSetStmt));
 	AtEOXact_GUC(false, level);
-	SetUserIdAndSecContext(role, security);
 	return result;
 }
 

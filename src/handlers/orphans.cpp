@@ -10,6 +10,7 @@
 #include "consumer/worker_leases.h"
 #include "handlers/target.h"
 #include "server/processes/handler_slots.h"
+#include "server/transactions/timed_wait.h"
 
 namespace queen
 {
@@ -53,13 +54,18 @@ handlers_sweep_orphans(core::Micros now)
 	{
 		/* in this order, since a process has its slot for as long as it has leases */
 		const LocalArray<WorkerLease> leases =
-			worker_leases_read(std::ranges::any_of(handlers, &HandlerRow::is_of_log));
+			worker_leases_read(has_died || std::ranges::any_of(handlers, &HandlerRow::is_of_log));
 		const LocalArray<HandlerSlot> living = handler_slots_read(MyDatabaseId);
 
 		for (const WorkerLease &lease : leases)
 			if (is_handler_key(lease.tag.worker) &&
 				std::ranges::count(living, lease.tag.worker, &HandlerSlot::key) == 0)
-				is_done &= cut(&lease);
+			{
+				/* a user's trigger may refuse a row, whose lease then lasts its time */
+				const ErrorData *error = try_without_waiting([&] { is_done &= cut(&lease); });
+
+				is_done &= error == nullptr || !error_is_passing(error);
+			}
 	}
 	PopActiveSnapshot();
 	agenda->handlers_were_swept = is_done;

@@ -58,6 +58,7 @@ connect_as_role()
 	/* as in the role's own sessions, where they may audit or restrict it */
 	StartTransactionCommand();
 	process_session_preload_libraries();
+	SetConfigOption("role", "none", PGC_USERSET, PGC_S_OVERRIDE);
 	CommitTransactionCommand();
 	SetConfigOption("application_name", MyBgworkerEntry->bgw_type, PGC_USERSET, PGC_S_OVERRIDE);
 	SetConfigOption("default_transaction_isolation", "read committed", PGC_USERSET, PGC_S_OVERRIDE);
@@ -99,6 +100,13 @@ bool
 must_leave()
 {
 	return my_handler_slot->order != HandlerOrder::none || !setting_handlers;
+}
+
+/* The next process would not know that it must take singly. */
+bool
+owes_progress(const HandlerRun *run)
+{
+	return run->single_rounds > 0 && run->handled + run->failed == 0 && my_handler_slot->order == HandlerOrder::leave;
 }
 
 RoundEnd
@@ -150,7 +158,7 @@ serve_handler()
 	if (!find_handler(&process))
 		return;
 	/* however short its turn is, it gets one round */
-	for (bool is_first = true; is_first || !must_leave(); is_first = false)
+	for (bool is_first = true; is_first || !must_leave() || owes_progress(&process.run); is_first = false)
 	{
 		const RoundEnd end = run_round(&process);
 

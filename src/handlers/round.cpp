@@ -32,6 +32,7 @@ struct Round
 	Batch batch;
 	int64 timeout;
 	core::Micros leased_at;
+	bool has_failed;
 	bool is_broken_off;
 	ErrorData *cancel; /* by the client */
 };
@@ -80,6 +81,21 @@ try_to_commit(HandlerRun *run)
 	return error;
 }
 
+HandlerOrder
+order()
+{
+	return my_handler_slot != nullptr ? my_handler_slot->order : HandlerOrder::none;
+}
+
+bool
+is_current(const HandlerRow *row)
+{
+	HandlerRow current;
+
+	return handler_find(&row->tenant, name_from_cstring(row->queue), name_from_cstring(row->group), &current) &&
+		   current.declared_at == row->declared_at;
+}
+
 /* Returns false if the handler may not run. */
 bool
 take(Round *round)
@@ -87,23 +103,21 @@ take(Round *round)
 	HandlerRun *run = round->run;
 	const HandlerRow *row = &run->row;
 	const bool checks_tenant = monotonic_now() - run->tenant_checked_at >= USECS_PER_SEC / 10;
-	HandlerRow current;
 
-	if (!handler_find(&row->tenant, name_from_cstring(row->queue), name_from_cstring(row->group), &current) ||
-		current.declared_at != row->declared_at ||
-		handler_resolve(row, &round->target, checks_tenant).message != nullptr || round->target.role != GetUserId() ||
-		(my_handler_slot != nullptr && !loading_hold_off()))
+	if (!is_current(row) || handler_resolve(row, &round->target, checks_tenant).message != nullptr ||
+		round->target.role != GetUserId() || (my_handler_slot != nullptr && !loading_hold_off()))
 		return false;
 	round->leased_at = monotonic_now();
 	if (checks_tenant)
 		run->tenant_checked_at = round->leased_at;
-	if (!round->target.has_queue || round->target.queue.paused)
+	if (!round->target.has_queue || round->target.is_paused)
 		return true;
 	round->timeout = timeout_of(row, &round->target.queue);
 	round->batch = {row->is_of_log(),
 					{.key = my_handler_slot != nullptr ? my_handler_slot->key : 0,
 					 .lease_time = round->timeout + 2 * lease_margin}};
-	batch_take(&round->batch, row, &round->target.queue);
+	batch_take(&round->batch, row, &round->target.queue, run->single_rounds > 0 ? 1 : row->max_messages);
+	run->single_rounds -= run->single_rounds > 0;
 	return true;
 }
 
@@ -138,6 +152,13 @@ attempt(Round *round, BatchItems items)
 			/* the function has caught the cancel */
 			if (watchdog_interruption() != Interruption::none)
 				ereport(ERROR, (errcode(ERRCODE_QUERY_CANCELED), errmsg("the handler was cancelled")));
+			if (batch_is_overtaken(items))
+			{
+				run->single_rounds = round->batch.items.count;
+				round->is_broken_off = true;
+				ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+								errmsg("the handler has acknowledged messages that it was not given")));
+			}
 			batch_complete(&round->batch, items, result);
 		});
 	});
@@ -163,7 +184,8 @@ must_break_off(Round *round, ErrorData *error, Interruption interruption)
 		has_obstacle =
 			handler_resolve(&round->run->row, &now).message != nullptr || now.function != round->target.function;
 	});
-	return interruption == Interruption::exit || round->cancel != nullptr || has_obstacle;
+	/* a shutdown may have failed the call through its parallel workers, before the watchdog saw it */
+	return round->is_broken_off || order() == HandlerOrder::break_off || round->cancel != nullptr || has_obstacle;
 }
 
 void
@@ -178,8 +200,22 @@ fail(Round *round, BatchItems item, ErrorData *error, Interruption interruption)
 	}
 	report(round, item, DeliveryEnd::retry, handler_error_text(error));
 	round->run->failed++;
+	round->has_failed = true;
 	ereport(WARNING, (errcode(error->sqlerrcode), errmsg("handler %s of queue \"%s\" failed: %s",
 														 handler_function_text(row), row->queue, error->message)));
+}
+
+/* The calls for a failing batch may take long. A turn ends only after a failed attempt, or the next would begin anew. */
+bool
+may_go_on(const Round *round)
+{
+	const HandlerRow *row = &round->run->row;
+	HandlerTarget now;
+	bool may = order() == HandlerOrder::none || (order() == HandlerOrder::leave && !round->has_failed);
+
+	with_tables(
+		[&] { may = may && is_current(row) && handler_resolve(row, &now).message == nullptr && !now.is_paused; });
+	return may;
 }
 
 /* Halving finds the messages that fail in few calls, and keeps the order. */
@@ -222,7 +258,15 @@ handle(Round *round, BatchItems items)
 	const Size part = interruption == Interruption::timeout ? 1 : (items.size() + 1) / 2;
 
 	for (Size first = 0; first < items.size() && !round->is_broken_off; first += part)
-		handle(round, items.subspan(first, Min(part, items.size() - first)));
+	{
+		const BatchItems next = items.subspan(first, Min(part, items.size() - first));
+
+		round->is_broken_off = !may_go_on(round);
+		if (round->is_broken_off)
+			report(round, items_from(round, next), DeliveryEnd::requeue);
+		else
+			handle(round, next);
+	}
 }
 
 } // namespace

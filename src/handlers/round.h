@@ -18,7 +18,8 @@ struct HandlerRun
 	bool commits;	   /* otherwise all happens in the caller's transaction */
 	SharedFlush flush; /* the caller settles it after the last round */
 	core::Micros tenant_checked_at;
-	int64 handled; /* messages for which a call has returned */
+	int64 single_rounds; /* the next so many take one message each */
+	int64 handled;		 /* messages for which a call has returned */
 	int64 failed;
 };
 

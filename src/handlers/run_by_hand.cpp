@@ -20,15 +20,16 @@ namespace
 
 constinit bool is_running = false;
 
-/* Another role's function could leave a trap in this session, such as a temporary view. */
+/* SET ROLE is not enough: the function could undo it, or leave a trap in this session, such as a temporary view. */
 Obstacle
 obstacle_here(const HandlerRow *row)
 {
+	const Oid role = get_role_oid(row->role, true);
 	HandlerTarget target;
 
-	if (get_role_oid(row->role, true) != GetUserId())
-		return {ERRCODE_INSUFFICIENT_PRIVILEGE, "it belongs to another role",
-				"Call queen.run_handlers() as the role that pg_stat_queen_handlers shows."};
+	if (role != GetUserId() || role != GetAuthenticatedUserId())
+		return {ERRCODE_INSUFFICIENT_PRIVILEGE, "it belongs to another role than this session",
+				"Log in as the role that pg_stat_queen_handlers shows."};
 	return handler_resolve(row, &target);
 }
 

@@ -217,8 +217,8 @@ Obstacle
 handler_resolve(const HandlerRow *row, HandlerTarget *target, bool checks_tenant)
 {
 	const Obstacle obstacle = handler_check_rights(row, target, checks_tenant);
-	GroupRow group;
 
+	target->is_paused = false;
 	target->has_queue = queue_find(&row->tenant, name_from_cstring(row->queue), &target->queue);
 	if (obstacle.message != nullptr || !target->has_queue)
 		return obstacle;
@@ -226,9 +226,10 @@ handler_resolve(const HandlerRow *row, HandlerTarget *target, bool checks_tenant
 		return {ERRCODE_WRONG_OBJECT_TYPE,
 				psprintf("queue \"%s\" is a %s queue", row->queue, row->is_of_log() ? "work" : "log"),
 				"The handler of a log has a consumer group, and that of a work queue has none."};
-	if (row->is_of_log() && !group_find(target->queue.queue_id, name_from_cstring(row->group), &group))
+	if (row->is_of_log() && !group_find(target->queue.queue_id, name_from_cstring(row->group), &target->group))
 		return {ERRCODE_UNDEFINED_OBJECT, psprintf("queue \"%s\" has no consumer group \"%s\"", row->queue, row->group),
 				declare_hint};
+	target->is_paused = target->queue.paused || (row->is_of_log() && target->group.paused);
 	return {};
 }
 

@@ -40,7 +40,9 @@ struct HandlerTarget
 	Oid function;
 	const HandlerSignature *signature;
 	bool has_queue;
+	bool is_paused;
 	QueueRow queue;
+	GroupRow group;
 };
 
 /* The type of the argument, or of its elements. */

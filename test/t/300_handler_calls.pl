@@ -48,7 +48,7 @@ sql(q{
 declare('own', function => 'give_up(queen.delivery)');
 send_to('own', 1);
 is(dead('own') . ' ' . effects('own'), '1|1|mine 1', 'a verdict of its own stands, with its effect');
-declare('log_acks', function => 'acks(queen.message[])');
+declare('log_acks', function => 'acks(queen.message[])', queue => '"max_deliveries": 1');
 send_to('log_acks', 1, 2, 3, "4, $bad", 5);
 await(q{count(*) = 1 FROM effects WHERE queue = 'log_acks' AND n = '5'});
 is(effects('log_acks'), '1 2 3 5', 'its own ack skips no message of a batch that is split');

@@ -49,6 +49,8 @@ new_role('kim');
 declare('other');
 declare('held', role => 'kim', function => 'theirs(jsonb)', queue => '"max_delivery_attempts": 1');
 
+sql('CREATE ROLE team ROLE kim; ALTER ROLE kim SET role = team; ALTER ROLE kim SET default_transaction_isolation = serializable');
+
 my $sent = 0;
 
 foreach my $case (
@@ -75,10 +77,10 @@ foreach my $case (
 
 sql('ALTER SYSTEM SET queen.handlers = off');
 $node->restart;
-send_to('other', '100, "do": "RESET ROLE; TABLE pg_authid"');
-like(error_as('boss', q{CALL queen.run_handlers('other')}), qr/belongs to another role/, "run_handlers runs no other role's function");
-error_as('boss', q{SET ROLE app; CALL queen.run_handlers('other')});
-like(dead('other'), qr/cannot set parameter "role"/, 'and does not let one undo SET ROLE');
+send_to('other', 100, '101, "do": "RESET ROLE; TABLE pg_authid"');
+like(error_as('boss', "$_; CALL queen.run_handlers('other')"), qr/belongs to another role/, "run_handlers runs no other role's function after $_")
+  foreach 'RESET ROLE', 'SET ROLE app', 'SET SESSION AUTHORIZATION app';
+is(sql_as('app', q{CALL queen.run_handlers('other')}), '1|2', 'it runs those of its own');
 check_log($node);
 
 done_testing();

@@ -240,11 +240,13 @@ handler_slot_reserve(Agenda *agenda)
 }
 
 void
-handler_slot_abandon(uint64 key)
+handler_slot_abandon(uint64 key, const char *trouble)
 {
-	with_slot(key, [](HandlerSlot *slot) {
-		if (slot->pid == 0)
-			release(slot);
+	with_slot(key, [&](HandlerSlot *slot) {
+		if (slot->pid != 0)
+			return;
+		set_trouble(slot, trouble);
+		release(slot);
 	});
 }
 

@@ -67,7 +67,7 @@ void handler_tell_attendant(Agenda *agenda);
 uint64 handler_slot_reserve(Agenda *agenda);
 
 /* Free the slot unless its process has started. */
-void handler_slot_abandon(uint64 key);
+void handler_slot_abandon(uint64 key, const char *trouble = nullptr);
 
 void handler_slot_end_turn(uint64 key);
 
