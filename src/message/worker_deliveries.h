@@ -83,13 +83,15 @@ struct WorkerDeliveries
 	int64 log_messages;
 	bool has_redelivery;   /* of a log's message */
 	FunctionCallInfo rows; /* without out, jobs go there, as from queen.dequeue */
+	Size row_bytes;		   /* the content of those, or of the rows of a log */
 };
 
-/* The document is one value, of which the server and the driver each hold several copies. */
+/* The document, or a handler's array, is one value, of which the server and the driver each hold several copies. */
 inline bool
 worker_deliveries_are_full(const WorkerDeliveries *deliveries)
 {
-	return deliveries != nullptr && deliveries->out != nullptr && deliveries->out->text.len > 64 << 20;
+	return deliveries != nullptr &&
+		   (deliveries->out != nullptr ? (Size) deliveries->out->text.len : deliveries->row_bytes) > 64 << 20;
 }
 
 /* The tag for a new delivery. deliveries is null for queen.dequeue and queen.pop. */

@@ -23,6 +23,17 @@ send_to('jobs_array', 101 .. 200);
 await_effects('jobs_array', 189);
 is(sql(q{SELECT count(DISTINCT xmin::text) FROM effects WHERE n::int > 100}), 1, 'a batch is one transaction');
 
+sql(q{CREATE FUNCTION weigh(ms jsonb[]) RETURNS void LANGUAGE sql AS $$ INSERT INTO effects (queue, n) VALUES (ms[1] ->> 0, cardinality(ms)) $$});
+foreach my $case ([qw(large enqueue)], [qw(log_large push)])
+{
+	my ($queue, $call) = @$case;
+
+	declare($queue, function => 'weigh(jsonb[])');
+	sql("SELECT queen.$call('$queue', jsonb_build_array('$queue', repeat('x', 7000000))) FROM generate_series(1, 11)");
+	await("sum(n::int) = 11 FROM effects WHERE queue = '$queue'");
+	is(effects($queue), '10 1', "$queue: a batch ends after 64 MB");
+}
+
 declare('kept', queue => '"keep_finished": "1 h"');
 
 my $id = send_to('kept', '1, "see": "6 * 7"');
@@ -83,6 +94,12 @@ at_gate();
 handler_is('cancel', q{state = 'running' AND cardinality(pids) = 1});
 sql("SELECT queen.cancel_job('cancel', '$id')");
 is(await_effects('cancel', 1) . sql(q{SELECT count(*) FROM queen.list_dead('cancel')}), '20', 'cancel_job ends a call, at no cost to the rest of its batch');
+
+declare('stuck', function => 'act(jsonb[])', queue => '"max_delivery_attempts": 1');
+send_to('stuck', map { qq{$_, "gate": 1} } 1 .. 4);
+sql(sprintf(q{SELECT queen.pause('stuck'); SELECT pg_cancel_backend(%d)}, at_gate()));
+handler_is('stuck', q{state = 'paused'});
+is(sql(q{SELECT count(*) FROM queen.list_jobs('stuck') WHERE state = 'ready'}), 4, 'a pause ends the search for the message that fails');
 
 declare('limited', handler => '"workers": 2', queue => '"visibility_timeout": 1, "max_in_flight_per_key": 1');
 sql(q{SELECT queen.enqueue('limited', jsonb_build_object('queue', 'limited', 'n', n, 'gate', 1), key => k) FROM (VALUES (1, 'a'), (2, 'a'), (3, 'b')) v (n, k)});

@@ -48,10 +48,8 @@ switch_handlers('off');
 handler_is('full', q{state = 'off' AND pids = '{}'});
 is(sql(q{SELECT count(*) FROM queen.list_problems() WHERE code = 'handlers_off'}), 1, 'the switch ends their calls, and shows');
 switch_handlers('on');
-at_gate(2);
-$node->restart;
 open_gate();
-is(join(' ', sort split ' ', await_effects('full', 8)), join(' ', 1 .. 8), 'neither the switch nor a restart uses an attempt');
+is(join(' ', sort split ' ', await_effects('full', 8)), join(' ', 1 .. 8), 'it uses no attempt');
 
 foreach my $queue (qw(suicide log_suicide))
 {
@@ -66,12 +64,17 @@ $node->psql('postgres', q{SELECT queen.enqueue('crash', '{"queue": "crash", "n":
 like(dead('crash'), qr/^1\|2\|/, 'so is one that crashes the server');
 is(scalar(() = PostgreSQL::Test::Utils::slurp_file($node->logfile) =~ /terminated by signal 9/g), 2, 'each crash has used an attempt, even with asynchronous commits');
 
-declare('copied', queue => $once);
-sql('CREATE SEQUENCE first MINVALUE 0; GRANT ALL ON first TO app');
-send_to('copied', q{1, "do": "SELECT pg_sleep(180) WHERE nextval('first') = 0"});
-await('is_called FROM first');
-$node->safe_psql('template1', 'CREATE DATABASE copy TEMPLATE postgres');
-is(await_effects('copied', 1), 1, 'a call makes way for a copy of its database');
+foreach my $case ([ restart => sub { $node->restart } ], [ copy => sub { $node->safe_psql('template1', 'CREATE DATABASE copy TEMPLATE postgres') } ])
+{
+	my ($name, $disturb) = @$case;
+
+	declare($name, queue => $once);
+	sql("CREATE SEQUENCE $name MINVALUE 0; GRANT ALL ON $name TO app");
+	send_to($name, qq{1, "do": "SELECT pg_sleep(180) WHERE nextval('$name') = 0"});
+	await("is_called FROM $name");
+	$disturb->();
+	is(await_effects($name, 1), 1, "a call makes way for a $name of its database, and uses no attempt");
+}
 
 close_gate();
 declare('failover');

@@ -459,6 +459,10 @@ deliver(Claim *claim, int64 limit, const MessageOrigin *origin, const PopSink *s
 			}
 			last = offset;
 			candidate->messages++;
+			if (sink->handler != nullptr)
+				sink->handler->row_bytes += frame.payload.size() + frame.headers.size();
+			if (worker_deliveries_are_full(sink->handler))
+				limit = candidate->messages;
 		}
 		/* deliver whatever is readable; only a call that finds nothing else reports the damage */
 		if (candidate->messages == 0)

@@ -36,9 +36,9 @@ struct ClaimRequest
 /* Where its messages go. One of the first two is set. */
 struct PopSink
 {
-	MessageSink *rows;				 /* queen.pop */
-	LeaseArrays *arrays;			 /* queen.pop_many, which may end a lease early */
-	const WorkerDeliveries *handler; /* with rows: for the tags of a handler's leases */
+	MessageSink *rows;		   /* queen.pop */
+	LeaseArrays *arrays;	   /* queen.pop_many, which may end a lease early */
+	WorkerDeliveries *handler; /* with rows: if they are for a handler */
 };
 
 /* A partition that may have work, and the result of its claim. */

@@ -119,7 +119,8 @@ try_candidate(Serving *serving, Candidate *candidate)
 		serving->done = candidate->alone || serving->budget == 0 || serving->partitions == serving->limits->partitions;
 	}
 	Assert(serving->budget >= 0 && serving->partitions <= serving->limits->partitions);
-	serving->done |= candidate->refused || (arrays != nullptr && worker_deliveries_are_full(arrays->worker));
+	serving->done |=
+		candidate->refused || worker_deliveries_are_full(arrays != nullptr ? arrays->worker : serving->sink->handler);
 	serving->passed |= candidate->verdict == Verdict::took && candidate->messages == 0;
 	report(candidate);
 	CHECK_FOR_INTERRUPTS();

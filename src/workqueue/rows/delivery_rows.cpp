@@ -41,6 +41,17 @@ put_headers(WorkerDeliveries *worker, const core::Uuid &id, Datum stored)
 		out->uuid("idempotency_key", &key);
 }
 
+void
+put_handler_delivery(WorkerDeliveries *handler, const QueueRow *queue, const MessageRow *row)
+{
+	for (MessageColumn column :
+		 {message_col_message, message_col_message_text, message_col_payload, message_col_headers})
+		if (!row->nulls[column])
+			handler->row_bytes += toast_raw_datum_size(row->values[column]);
+	handler->count++;
+	put_delivery(handler->rows, queue, row);
+}
+
 } // namespace
 
 void
@@ -66,6 +77,9 @@ put_delivery(FunctionCallInfo fcinfo, const QueueRow *queue, const MessageRow *r
 void
 put_worker_delivery(WorkerDeliveries *worker, const QueueRow *queue, const MessageRow *row, int32 max_attempts)
 {
+	if (worker->out == nullptr)
+		return put_handler_delivery(worker, queue, row);
+
 	const core::Uuid id = uuid_from_datum(row->values[message_col_id]);
 	const Datum json = message_json(row);
 	JsonWriter *out = worker->out;

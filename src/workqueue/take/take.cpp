@@ -177,8 +177,7 @@ take_messages(FunctionCallInfo fcinfo, const QueueRow *queue, int64 max_messages
 TakeResult
 take_for_worker(WorkerDeliveries *worker, const QueueRow *queue, int64 max_messages)
 {
-	Take take = {worker->rows,	 queue, max_messages, lessee_lease_time(worker->lessee, queue),
-				 TakeMode::bulk, false, worker};
+	Take take = {nullptr, queue, max_messages, lessee_lease_time(worker->lessee, queue), TakeMode::bulk, false, worker};
 
 	return deliver(&take);
 }

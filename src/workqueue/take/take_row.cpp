@@ -233,7 +233,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	if (deliveries > 0)
 		event_note_work(take->messages.install_id, take->queue->queue_id, row.priority, Event::redelivered, 1);
 	type_note_start(take->queue, &before, row.attempts, take->now);
-	if (take->fcinfo == nullptr)
+	if (take->worker != nullptr)
 		put_worker_delivery(take->worker, take->queue, &row, limit);
 	else
 		put_delivery(take->fcinfo, take->queue, &row);
