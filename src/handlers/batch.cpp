@@ -86,17 +86,20 @@ add_item(Batch *batch, TupleTableSlot *slot)
 	batch->items.append(item);
 }
 
-/* Call visit(items) for the items of each lease. */
+/* Call visit(lease, items) for the items of each lease. The calls share the open table. */
 template <typename Visit>
 void
 each_lease(BatchItems items, Visit visit)
 {
+	HeldLease lease;
+
 	for (Size first = 0, i = 0; i < items.size(); i++)
 		if (items[i].ends_lease || i + 1 == items.size())
 		{
-			visit(items.subspan(first, i + 1 - first));
+			visit(&lease, items.subspan(first, i + 1 - first));
 			first = i + 1;
 		}
+	lease_close(&lease);
 }
 
 void
@@ -142,14 +145,11 @@ batch_lock(const Batch *batch, BatchItems items)
 	LocalArray<BatchItem> held = {};
 
 	if (batch->is_of_log)
-		each_lease(items, [&](BatchItems of_lease) {
-			HeldLease lease;
-
-			if (lease_try(&lease, &of_lease[0].lease, DT_NOEND) == LeaseState::held)
+		each_lease(items, [&](HeldLease *lease, BatchItems of_lease) {
+			if (lease_try(lease, &of_lease[0].lease, DT_NOEND) == LeaseState::held)
 				for (const BatchItem &item : of_lease)
-					if (item.offset > lease.cursor.committed)
+					if (item.offset > lease->cursor.committed)
 						held.append(item);
-			lease_close(&lease);
 		});
 	else
 	{
@@ -182,7 +182,7 @@ batch_complete(const Batch *batch, BatchItems items, Datum result)
 {
 	if (!batch->is_of_log)
 		return end_jobs(batch, items, DeliveryEnd::complete, result);
-	each_lease(items, [&](BatchItems of_lease) {
+	each_lease(items, [&](HeldLease *lease, BatchItems of_lease) {
 		const BatchItem &last = of_lease.back();
 		LeaseReport report = {&last.lease, DeliveryEnd::complete, -1, nullptr, delay_of_queue, DeliveryPhase::running};
 
@@ -191,7 +191,7 @@ batch_complete(const Batch *batch, BatchItems items, Datum result)
 			report.end = DeliveryEnd::extend;
 			report.offset = last.offset + 1;
 		}
-		(void) lease_report(&report, &batch->lessee);
+		(void) lease_report(lease, &report, &batch->lessee);
 	});
 }
 
@@ -202,11 +202,11 @@ batch_report(const Batch *batch, BatchItems items, DeliveryEnd end, const char *
 
 	if (!batch->is_of_log)
 		return end_jobs(batch, items, end, PointerGetDatum(detail));
-	each_lease(items, [&](BatchItems of_lease) {
+	each_lease(items, [&](HeldLease *lease, BatchItems of_lease) {
 		const LeaseReport report = {&of_lease[0].lease,	   end, of_lease[0].offset, detail, delay_of_queue,
 									DeliveryPhase::running};
 
-		(void) lease_report(&report, &batch->lessee);
+		(void) lease_report(lease, &report, &batch->lessee);
 	});
 }
 
