@@ -80,13 +80,24 @@ group_argument(FunctionCallInfo fcinfo, int argno, Name queue, bool suggests_log
 	return (queue_find(setting_tenant(), queue, &row) ? row.kind == QueueKind::log : suggests_log) ? "default" : "";
 }
 
+bool
+is_own(const HandlerRow &row)
+{
+	const Oid role = get_role_oid(row.role, true);
+
+	return OidIsValid(role) && member_can_set_role(GetUserId(), role);
+}
+
+bool
+is_admin_of(Name queue)
+{
+	return role_may_call(GetUserId(), "drop_queue", Right::admin, queue);
+}
+
 void
 check_may_change(const HandlerRow *row)
 {
-	const Oid role = get_role_oid(row->role, true);
-
-	if (!(OidIsValid(role) && member_can_set_role(GetUserId(), role)) &&
-		!role_may_call(GetUserId(), "drop_queue", Right::admin, name_from_cstring(row->queue)))
+	if (!is_own(*row) && !is_admin_of(name_from_cstring(row->queue)))
 		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 						errmsg("the handler of queue \"%s\" belongs to another role", row->queue),
 						errhint("Only that role, or an admin of the queue, may replace or drop it.")));
@@ -180,13 +191,19 @@ queen_drop_handler(PG_FUNCTION_ARGS)
 	check_no_options(fcinfo);
 
 	const Name queue = name_argument(fcinfo, 0, "queue");
+	const Name group = name_from_cstring(group_argument(fcinfo, 1, queue, true));
 	HandlerRow row;
-	const auto find = [&](const char *group) {
-		return handler_find(setting_tenant(), queue, name_from_cstring(group), &row, true);
+	const auto find = [&](const char *of) {
+		return handler_find(setting_tenant(), queue, name_from_cstring(of), &row, true);
 	};
 
+	/* a role that has lost the queue can still drop its handler */
+	if (!is_admin_of(queue) && !role_may_call(GetUserId(), "worker_take", Right::consumer, queue, &group) &&
+		std::ranges::none_of(handlers_read(setting_tenant(), &queue), is_own))
+		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+						errmsg("permission denied for queue \"%s\"", name_to_cstring(queue))));
 	/* a handler of jobs may have been waiting for a queue that became a log */
-	if (!(PG_ARGISNULL(1) && find("")) && !find(group_argument(fcinfo, 1, queue, true)))
+	if (!(PG_ARGISNULL(1) && find("")) && !find(group.data))
 		PG_RETURN_BOOL(false);
 	check_may_change(&row);
 	handler_delete(&row);

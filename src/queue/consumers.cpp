@@ -11,6 +11,7 @@
 
 #include "server/memory/kept_array.h"
 #include "server/memory/shared_memory.h"
+#include "server/processes/handler_slots.h"
 #include "server/processes/growing_array.h"
 #include "server/settings.h"
 #include "server/sizes.h"
@@ -251,7 +252,8 @@ leave()
 bool
 enter()
 {
-	if (memory == nullptr)
+	/* the pulse looks at the queues of handlers */
+	if (memory == nullptr || is_own_background_worker())
 		return false;
 
 	const Oid install_id = own_install_id();
