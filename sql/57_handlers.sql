@@ -52,7 +52,7 @@ COMMENT ON FUNCTION queen.stat_handlers(jsonb) IS
 
 CREATE VIEW queen.pg_stat_queen_handlers AS SELECT * FROM queen.stat_handlers();
 COMMENT ON VIEW queen.pg_stat_queen_handlers IS
-'One row for each handler. Its messages are counted with those of its queue or group. An admin sees the handlers of its own tenant and queues.';
+'One row for each handler. Its messages are counted with those of its queue or group. A role sees its own handlers, and those of the queues that queen.pg_stat_queen_queues shows it.';
 COMMENT ON COLUMN queen.pg_stat_queen_handlers.tenant IS 'The tenant of its queue.';
 COMMENT ON COLUMN queen.pg_stat_queen_handlers.queue IS 'The queue that it consumes.';
 COMMENT ON COLUMN queen.pg_stat_queen_handlers.consumer_group IS 'Its group; null for a work queue.';

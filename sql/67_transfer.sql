@@ -3,7 +3,7 @@
 CREATE FUNCTION queen.export_queue(queue text)
 RETURNS SETOF text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_export_queue';
 COMMENT ON FUNCTION queen.export_queue(text) IS
-'Returns all that a queue holds as lines of JSON, as the statement''s snapshot sees it. The command "queen export" calls it. It takes nothing and blocks nobody, and works on a standby.
+'Returns all that a queue holds as lines of JSON, as the statement''s snapshot sees it. The command "queen export" calls it. It takes nothing and blocks nobody, and works on a standby. Handlers are not exported.
 
 Call it in the select list, where it returns each line at once; in FROM, the server first stores all lines. An unknown queue is an error (42704). If one of its tables was rewritten after the snapshot, as by pg_repack, it takes a new snapshot; at REPEATABLE READ or SERIALIZABLE that is an error (40001).';
 

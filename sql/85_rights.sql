@@ -109,6 +109,9 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('list_crons', 'admin'),
 		('list_cron_rules', 'admin'),
 		('hotlist_reseed', 'admin'),
+		('declare_handler', 'handlers'),
+		('drop_handler', 'handlers'),
+		('run_handlers', 'handlers'),
 		('bucket', 'owner'),
 		('stat_blocked', 'owner'),
 		('stat_dedup', 'owner'),
@@ -146,6 +149,7 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('stat_consumers', 'owner'),
 		('stat_app_workers', 'owner'),
 		('stat_job_types', 'owner'),
+		('stat_handlers', 'owner'),
 		('throughput', 'owner'),
 		('list_problems', 'owner'),
 		('list_queue_stats', 'owner'),
@@ -168,13 +172,15 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('grant_producer', 'owner'),
 		('grant_consumer', 'owner'),
 		('grant_admin', 'owner'),
+		('grant_handlers', 'owner'),
 		('revoke_reader', 'owner'),
 		('revoke_producer', 'owner'),
 		('revoke_consumer', 'owner'),
-		('revoke_admin', 'owner')
+		('revoke_admin', 'owner'),
+		('revoke_handlers', 'owner')
 $$;
 COMMENT ON FUNCTION queen.list_rights() IS
-'Returns every routine of the extension with the right that it needs: producer, consumer or admin (see queen.grant_producer, queen.grant_consumer, queen.grant_admin). owner marks the routines that affect all tenants or grant rights. If another role needs one of them, grant it EXECUTE by hand. public marks those that need only USAGE on the schema. queen.list_reader_rights names the routines that readers may call, too.';
+'Returns every routine of the extension with the right that it needs: producer, consumer, admin or handlers (see queen.grant_producer, queen.grant_consumer, queen.grant_admin, queen.grant_handlers). owner marks the routines that affect all tenants or grant rights. If another role needs one of them, grant it EXECUTE by hand. public marks those that need only USAGE on the schema. queen.list_reader_rights names the routines that readers may call, too. Admins may also call queen.drop_handler.';
 
 CREATE FUNCTION queen.list_reader_rights(options jsonb DEFAULT NULL)
 RETURNS SETOF text LANGUAGE C STABLE PARALLEL SAFE ROWS 40 AS 'MODULE_PATHNAME', 'queen_list_reader_rights';
@@ -184,7 +190,7 @@ COMMENT ON FUNCTION queen.list_reader_rights(jsonb) IS
 CREATE FUNCTION queen.has_right(right_of text, queue text DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_has_right';
 COMMENT ON FUNCTION queen.has_right(text, text, jsonb) IS
-'Returns whether the current role may call a function for a queue, or for some queue if that is null. right_of is the name of the function, such as run_job, or reader, producer, consumer or admin for all functions of that right; anything else is an error (22023). The queue need not exist. A grant for one consumer group counts as one for its queue.';
+'Returns whether the current role may call a function for a queue, or for some queue if that is null. right_of is the name of the function, such as run_job, or reader, producer, consumer, admin or handlers for all functions of that right; anything else is an error (22023). The queue need not exist. A grant for one consumer group counts as one for its queue. The right to handlers holds for the queues that the role may consume.';
 
 -- Rights for single queues (src/server/rights/rights.cpp). The server ties a privilege to its role through dumps, renames and DROP OWNED, so each
 -- limited role has a function of its own here, whose body lists its grants and whose ACL alone says whose they are. The role holds it WITH
@@ -251,7 +257,7 @@ LANGUAGE sql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $
 				delete_dead, run_job, cancel_jobs, skip, configure_key, list_key_limits, export_queue, import_queue, list_cron_rules}') THEN 2
 			ELSE 3 END AS release
 		-- these are not about single queues, and a limited admin lacks them
-		FROM queen.list_rights() l WHERE l.right_of NOT IN ('owner', 'public') AND l.routine NOT IN ('status', 'maintain', 'list_rights')),
+		FROM queen.list_rights() l WHERE l.right_of NOT IN ('owner', 'public', 'handlers') AND l.routine NOT IN ('status', 'maintain', 'list_rights')),
 	dated AS (
 		SELECT r.*, CASE r.right_of WHEN 'admin' THEN max(r.release) FILTER (WHERE r.is_held) OVER ()
 			ELSE max(r.release) FILTER (WHERE r.is_held) OVER (PARTITION BY r.right_of) END AS granted_in
@@ -261,6 +267,7 @@ LANGUAGE sql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $
 	SELECT CASE WHEN bool_and(is_whole) THEN '{admin}' ELSE
 			array_agg(DISTINCT CASE WHEN is_whole AND right_of <> 'admin' THEN right_of ELSE routine END) FILTER (WHERE is_whole OR is_held) END,
 		array_agg(routine) FILTER (WHERE is_whole AND NOT is_held)
+			|| CASE WHEN bool_or(is_whole AND right_of = 'admin') AND 'drop_handler' <> ALL (routines) THEN '{drop_handler}'::text[] END
 	FROM judged
 $$;
 COMMENT ON FUNCTION queen.name_rights(text[]) IS
@@ -298,13 +305,17 @@ CREATE FUNCTION queen.held_grants(role_id oid) RETURNS SETOF queen.queue_grant L
 	usable AS (
 		SELECT s.grantee, s.given, array_agg(c.routine) AS routines
 		FROM (SELECT DISTINCT grantee, given FROM scope) s JOIN callable c USING (grantee), reading r
-		WHERE s.given && ARRAY['admin', c.right_of, c.routine] OR 'reader' = ANY (s.given) AND c.routine = ANY (r.routines)
+		WHERE c.right_of <> 'handlers' AND s.given && ARRAY['admin', c.right_of, c.routine] OR 'reader' = ANY (s.given) AND c.routine = ANY (r.routines)
 		GROUP BY s.grantee, s.given),
 	named AS MATERIALIZED (
 		SELECT u.grantee, u.given, CASE WHEN 'reader' = ANY (u.given) AND u.routines @> r.routines AND n.rights <> '{admin}'
 			THEN ARRAY(SELECT unnest(n.rights) EXCEPT SELECT unnest(r.routines)) || '{reader}' ELSE n.rights END AS rights
 		FROM usable u, queen.name_rights(u.routines) n, reading r)
 	SELECT DISTINCT pg_get_userbyid(s.grantee)::text, unnest(n.rights), s.queue, s.queue_prefix, s.consumer_group FROM scope s JOIN named n USING (grantee, given)
+	UNION ALL
+	-- this right has no queues of its own, and admins have drop_handler without it
+	SELECT pg_get_userbyid(grantee)::text, unnest(CASE count(*) WHEN 3 THEN '{handlers}' ELSE array_remove(array_agg(routine), 'drop_handler') END), NULL, NULL, NULL
+	FROM callable WHERE right_of = 'handlers' GROUP BY grantee
 $$;
 COMMENT ON FUNCTION queen.held_grants(oid) IS
 'Returns the rows of queen.list_grants() for one role, or for all if it is null.';
@@ -375,11 +386,11 @@ CREATE FUNCTION queen.change_statistics_right(role_id oid, give boolean)
 RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
 	-- each of these shows an admin or reader only its own tenant and queues
-	routines CONSTANT regprocedure[] := '{queen.stat_queues(), queen.stat_groups(), queen.stat_blocked(), queen.stat_limits(),
+	routines regprocedure[] := '{queen.stat_queues(), queen.stat_groups(), queen.stat_blocked(), queen.stat_limits(),
 		queen.stat_queue_states(), queen.stat_group_states(text), queen.stat_consumers(text), "queen.throughput(text, text, interval, interval, timestamptz, uuid)",
 		"queen.list_problems(text, integer, uuid)", "queen.list_queue_stats(text, text, text, boolean, text, integer)", queen.sum_queue_stats(),
 		"queen.list_blocked(text, integer)", "queen.list_limit_stats(text, integer)", queen.stat_app_workers(), "queen.stat_job_types(text, jsonb)"}';
-	views CONSTANT text := 'queen.pg_stat_queen_queues, queen.pg_stat_queen_groups, queen.pg_stat_queen_blocked, queen.pg_stat_queen_limits,
+	views text := 'queen.pg_stat_queen_queues, queen.pg_stat_queen_groups, queen.pg_stat_queen_blocked, queen.pg_stat_queen_limits,
 		queen.pg_stat_queen_consumers, queen.pg_stat_queen_app_workers, queen.pg_stat_queen_job_types';
 	is_marked boolean := EXISTS (
 		SELECT FROM pg_type t, aclexplode(t.typacl || '{}'::aclitem[]) a WHERE t.oid = 'queen.own_statistics'::regtype AND a.grantee = role_id);
@@ -387,6 +398,13 @@ BEGIN
 	-- what a role was granted by hand shows all tenants, and stays as it is
 	IF NOT is_marked AND (NOT give OR EXISTS (SELECT FROM pg_proc p, aclexplode(p.proacl || '{}'::aclitem[]) a WHERE p.oid = ANY (routines) AND a.grantee = role_id)) THEN
 		RETURN;
+	END IF;
+	-- the right to handlers includes this view, too
+	IF give OR NOT EXISTS (SELECT FROM pg_proc p, aclexplode(p.proacl || '{}'::aclitem[]) a
+		WHERE p.oid = 'queen.declare_handler(text, regprocedure, text, jsonb)'::regprocedure AND a.grantee = role_id)
+	THEN
+		routines := routines || 'queen.stat_handlers(jsonb)'::regprocedure;
+		views := views || ', queen.pg_stat_queen_handlers';
 	END IF;
 	EXECUTE format('%1$s USAGE ON TYPE queen.own_statistics %2$s %3$s; %1$s EXECUTE ON FUNCTION %4$s %2$s %3$s; %1$s SELECT ON %5$s %2$s %3$s',
 		CASE WHEN give THEN 'GRANT' ELSE 'REVOKE' END, CASE WHEN give THEN 'TO' ELSE 'FROM' END, role_id::regrole, array_to_string(routines, ', '), views);
@@ -405,6 +423,7 @@ DECLARE
 	right_by_routine jsonb;
 	reading text[];
 	kept_rights text[];
+	callable name[];
 	is_limited boolean;
 	held queen.queue_grant[];
 	kept queen.queue_grant[];
@@ -415,9 +434,12 @@ BEGIN
 	IF role IS NULL OR right_of IS NULL OR give IS NULL THEN
 		RAISE EXCEPTION '% must not be null', CASE WHEN role IS NULL THEN 'role' WHEN right_of IS NULL THEN 'right_of' ELSE 'give' END
 			USING ERRCODE = 'null_value_not_allowed';
-	ELSIF right_of NOT IN ('reader', 'producer', 'consumer', 'admin') THEN
+	ELSIF right_of NOT IN ('reader', 'producer', 'consumer', 'admin', 'handlers') THEN
 		RAISE EXCEPTION 'there is no right of "%"', right_of USING ERRCODE = 'invalid_parameter_value',
-			HINT = 'Rights are those of reader, producer, consumer, and admin.';
+			HINT = 'Rights are those of reader, producer, consumer, admin, and handlers.';
+	ELSIF right_of = 'handlers' AND of_some THEN
+		RAISE EXCEPTION 'the right to handlers cannot be limited' USING ERRCODE = 'invalid_parameter_value',
+			HINT = 'It holds for the queues that the role may consume.';
 	ELSIF queue IS NOT NULL AND queue_prefix IS NOT NULL THEN
 		RAISE EXCEPTION 'queue cannot be combined with queue_prefix' USING ERRCODE = 'invalid_parameter_value';
 	ELSIF '' IN (queue, queue_prefix, consumer_group) THEN
@@ -444,7 +466,7 @@ BEGIN
 	SELECT '{"reader": "reader", "producer": "producer", "consumer": "consumer", "admin": "admin"}' || jsonb_object_agg(l.routine, l.right_of)
 	INTO right_by_routine FROM queen.list_rights() l;
 	reading := ARRAY(SELECT r FROM queen.list_reader_rights() r WHERE right_by_routine ->> r <> 'owner');
-	held := ARRAY(SELECT g FROM queen.held_grants(grantee_id) g);
+	held := ARRAY(SELECT g FROM queen.held_grants(grantee_id) g WHERE coalesce(right_by_routine ->> g.right_of, g.right_of) <> 'handlers');
 	is_limited := EXISTS (SELECT FROM unnest(held) g WHERE num_nonnulls(g.queue, g.queue_prefix, g.consumer_group) > 0) OR EXISTS (
 		SELECT FROM pg_type t, aclexplode(t.typacl || '{}'::aclitem[]) a WHERE t.oid = 'queen.queue_grant'::regtype AND a.grantee = grantee_id AND a.grantee <> t.typowner);
 
@@ -465,7 +487,7 @@ BEGIN
 	WHERE of_some AND num_nonnulls(g.queue, g.queue_prefix, g.consumer_group) = 0
 		AND (right_by_routine ->> g.right_of IN (asked.right_of, 'admin') OR asked.right_of = 'admin' AND kept = held AND g.right_of <> 'reader')
 	ORDER BY g.right_of LIMIT 1;
-	IF NOT FOUND AND NOT give AND (is_limited OR right_of = 'reader') THEN
+	IF NOT FOUND AND NOT give AND (is_limited AND right_of <> 'handlers' OR right_of = 'reader') THEN
 		-- a grant that stays, although it concerns what is revoked
 		SELECT g.*, right_by_routine ->> g.right_of AS part_of, w.is_wider INTO other FROM unnest(kept) g, LATERAL (SELECT
 			coalesce(g.queue = asked.queue, starts_with(coalesce(asked.queue, asked.queue_prefix, ''), coalesce(g.queue_prefix, '')) AND g.queue IS NULL) AS is_wider,
@@ -495,13 +517,13 @@ BEGIN
 		RETURN;
 	END IF;
 
-	IF of_some OR is_limited THEN
+	IF of_some OR is_limited AND right_of <> 'handlers' THEN
 		PERFORM queen.store_grants(grantee_id, CASE WHEN give THEN kept || asked ELSE kept END);
 	END IF;
 	SELECT string_agg(p.oid::regprocedure::text, ', ') INTO changed
 	FROM pg_proc p JOIN queen.list_rights() l ON l.routine = p.proname
 	WHERE p.oid = ANY (members) AND CASE asked.right_of
-			WHEN 'admin' THEN l.right_of NOT IN ('owner', 'public') WHEN 'reader' THEN l.routine = ANY (reading) ELSE l.right_of = asked.right_of END
+			WHEN 'admin' THEN l.right_of NOT IN ('owner', 'public', 'handlers') WHEN 'reader' THEN l.routine = ANY (reading) ELSE l.right_of = asked.right_of END
 		-- these are not about single queues
 		AND NOT (of_some AND give AND l.routine IN ('status', 'maintain'))
 		AND (give OR NOT ('reader' = ANY (kept_rights) AND l.routine = ANY (reading)
@@ -512,8 +534,10 @@ BEGIN
 	IF give THEN
 		EXECUTE format('GRANT USAGE ON SCHEMA queen TO %I', role);
 		EXECUTE format('GRANT EXECUTE ON ROUTINE %s TO %I', changed, role);
-		EXECUTE format('GRANT USAGE ON TYPE queen.job TO %I', role);
-		IF right_of <> 'producer' THEN
+		IF right_of <> 'handlers' THEN
+			EXECUTE format('GRANT USAGE ON TYPE queen.job TO %I', role);
+		END IF;
+		IF right_of NOT IN ('producer', 'handlers') THEN
 			EXECUTE format('GRANT USAGE ON TYPE queen.message, queen.message_batch, queen.delivery TO %I', role);
 		END IF;
 	ELSIF changed IS NOT NULL THEN
@@ -521,7 +545,7 @@ BEGIN
 		IF NOT EXISTS (SELECT FROM pg_proc p, aclexplode(p.proacl) a WHERE p.oid = ANY (members) AND p.prorettype = 'queen.job'::regtype AND a.grantee = grantee_id) THEN
 			EXECUTE format('REVOKE USAGE ON TYPE queen.job FROM %I', role);
 		END IF;
-		IF right_of <> 'producer' AND 'reader' <> ALL (kept_rights)
+		IF right_of NOT IN ('producer', 'handlers') AND 'reader' <> ALL (kept_rights)
 			AND NOT ((of_some OR right_of = 'reader') AND EXISTS (SELECT FROM unnest(kept) g WHERE right_by_routine ->> g.right_of <> 'producer'))
 		THEN
 			EXECUTE format('REVOKE USAGE ON TYPE queen.message, queen.message_batch, queen.delivery FROM %I', role);
@@ -529,6 +553,18 @@ BEGIN
 	END IF;
 	IF right_of IN ('admin', 'reader') AND (give OR NOT EXISTS (SELECT FROM unnest(kept) g WHERE right_by_routine ->> g.right_of IN ('admin', 'reader'))) THEN
 		PERFORM queen.change_statistics_right(grantee_id, give);
+	END IF;
+
+	-- what the right to handlers shares with others stays as long as one of them does
+	IF right_of IN ('admin', 'handlers') THEN
+		callable := ARRAY(SELECT p.proname FROM pg_proc p, aclexplode(p.proacl || '{}'::aclitem[]) a
+			WHERE p.oid = ANY (members) AND p.proname IN ('declare_handler', 'drop_queue', 'stat_queues') AND a.grantee = grantee_id);
+		EXECUTE format(CASE WHEN callable && '{declare_handler, drop_queue}' THEN 'GRANT %s TO %I' ELSE 'REVOKE %s FROM %I' END,
+			'EXECUTE ON FUNCTION queen.drop_handler(text, text, jsonb)', role);
+		IF right_of = 'handlers' AND (give OR 'stat_queues' <> ALL (callable)) THEN
+			EXECUTE format('%1$s EXECUTE ON FUNCTION queen.stat_handlers(jsonb) %2$s %3$I; %1$s SELECT ON queen.pg_stat_queen_handlers %2$s %3$I',
+				CASE WHEN give THEN 'GRANT' ELSE 'REVOKE' END, CASE WHEN give THEN 'TO' ELSE 'FROM' END, role);
+		END IF;
 	END IF;
 
 	-- a role is limited as long as it may call anything
@@ -558,12 +594,17 @@ COMMENT ON FUNCTION queen.grant_consumer(text, text, text, text) IS
 CREATE FUNCTION queen.grant_admin(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.grant_admin(text, text, text) IS
-'Lets a role do everything within its tenant, read the statistics of its queues, and call queen.maintain(). With queue or queue_prefix, the right covers only the matching queues.';
+'Lets a role do everything within its tenant except declare handlers, read the statistics of its queues, and call queen.maintain(). With queue or queue_prefix, the right covers only the matching queues.';
 
 CREATE FUNCTION queen.grant_reader(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.grant_reader(text, text, text) IS
 'Lets a role list, search and export messages, jobs, dead letters and timers, and read the options, statistics and problems of their queues. It can change and take nothing. queue and queue_prefix limit the right as in queen.grant_producer.';
+
+CREATE FUNCTION queen.grant_handlers(role text, options jsonb DEFAULT NULL)
+RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
+COMMENT ON FUNCTION queen.grant_handlers(text, jsonb) IS
+'Lets a role declare, run and drop handlers for the queues that it may consume, and see its own in queen.pg_stat_queen_handlers. They run in background processes of the server, so no other right includes this one.';
 
 CREATE FUNCTION queen.revoke_producer(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
@@ -584,6 +625,11 @@ CREATE FUNCTION queen.revoke_reader(role text, queue text DEFAULT NULL, queue_pr
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.revoke_reader(text, text, text) IS
 'Like queen.revoke_producer, but revokes the reader right. The role keeps what it may read as a producer or consumer. The right cannot be taken from an admin of the same queues (55000).';
+
+CREATE FUNCTION queen.revoke_handlers(role text, options jsonb DEFAULT NULL)
+RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
+COMMENT ON FUNCTION queen.revoke_handlers(text, jsonb) IS
+'Revokes what queen.grant_handlers grants. The role''s handlers stay declared, but are blocked, and their messages wait.';
 
 CREATE FUNCTION queen.list_grants() RETURNS SETOF queen.queue_grant LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 10
 	SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$

@@ -56,7 +56,7 @@ EXCEPTION
 END
 $$;
 CREATE VIEW named AS SELECT p.oid, p.proname::text AS routine, r.right_of FROM queen.list_rights() r JOIN pg_proc p ON p.proname = r.routine AND p.pronamespace = 'queen'::regnamespace
-WHERE r.right_of <> 'owner' AND p.pronargs > 0 AND p.proargnames[1] = 'queue' AND p.prokind = 'f';
+WHERE r.right_of <> 'owner' AND p.pronargs > 0 AND p.proargnames[1] = 'queue' AND p.prokind = 'f' AND r.routine <> 'declare_handler';
 GRANT SELECT ON named TO PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.list_rights() TO PUBLIC;
 SELECT queen.create_queue('orders.new'), queen.create_queue('other');

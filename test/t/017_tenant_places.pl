@@ -34,7 +34,7 @@ sub reached
 
 # Procedures cannot run in any of the places, and the results of the others are the same for all tenants.
 # A new routine fails here until argument() gives it values with which it reads or changes something.
-my @all = split ' ', $sql->(q{SELECT DISTINCT routine FROM calls WHERE routine NOT IN ('erase', 'maintain', 'wait', 'wait_any', 'worker_wait', 'list_rights', 'hotlist_reseed', 'idempotency_key',
+my @all = split ' ', $sql->(q{SELECT DISTINCT routine FROM calls WHERE routine NOT IN ('erase', 'maintain', 'wait', 'wait_any', 'worker_wait', 'run_handlers', 'list_rights', 'hotlist_reseed', 'idempotency_key',
 	'job_type', 'job_arguments', 'error_cause', 'has_right')});
 my @readers = grep { /^(count_|list_|get_job|search_dead|describe_queues|export_queue|follow|peek|find|lag|next_timer|notify_channel|status|hotlist_candidates)/ } @all;
 
@@ -180,7 +180,7 @@ ALTER ROLE tb SET queen.tenant = 'bbbbbbbb-bbbb-4bbb-bbbb-bbbbbbbbbbbb';
 GRANT SET ON PARAMETER queen.tenant TO api;
 -- for REFRESH, REINDEX and SET ROLE
 GRANT ta TO tb, tnil, api;
-SELECT queen.grant_admin('ta');
+SELECT queen.grant_admin('ta'), queen.grant_handlers('ta');
 GRANT ALL ON SCHEMA public TO PUBLIC;
 
 -- Messages and some names say whose they are ("of A"). Counts and times differ, too.
@@ -197,6 +197,7 @@ BEGIN
 		PERFORM queen.push('shared', to_jsonb(t.mark)), queen.enqueue('jobs', to_jsonb(t.mark)) FROM generate_series(1, 5 + t.n);
 		PERFORM queen.schedule('shared', 'key' || i, to_jsonb(t.mark), now() - t.n * interval '1 h') FROM generate_series(1, t.n) i;
 		PERFORM queen.schedule_cron('shared', 'key1', '@hourly', to_jsonb(t.mark));
+		PERFORM queen.declare_handler('paused', 'jsonb_typeof(jsonb)');
 		PERFORM queen.configure_key('jobs', t.mark, '{"max_in_flight_per_key": 1}');
 		COMMIT;
 		PERFORM queen.fail(d.message_id, d.receipt, t.mark) FROM queen.dequeue('jobs', visibility => '1 h') d;
@@ -216,7 +217,7 @@ $$;
 CREATE FUNCTION argument(name text, routine text, t tenants) RETURNS text RETURN
 	CASE name
 		WHEN 'queue' THEN CASE WHEN routine ~ '^(enqueue|dequeue|count_messages)|_(jobs?|key|key_limits|causes)$|(search|retry|delete)_dead' THEN 'jobs' WHEN routine ~ '^push' THEN 'pushed'
-			WHEN routine = 'resume' THEN 'paused' WHEN routine IN ('create_queue', 'declare_queue', 'import_queue') THEN 'new' ELSE 'shared' END
+			WHEN routine ~ 'resume|_handler$' THEN 'paused' WHEN routine IN ('create_queue', 'declare_queue', 'import_queue') THEN 'new' ELSE 'shared' END
 		WHEN 'consumer_group' THEN CASE routine WHEN 'subscribe' THEN 'new' WHEN 'skip' THEN 'default' ELSE 'g' END
 		WHEN 'partition' THEN 'Default'
 		WHEN 'message' THEN '1'
@@ -228,6 +229,7 @@ CREATE FUNCTION argument(name text, routine text, t tenants) RETURNS text RETURN
 			{"type": "end", "counts": {}}'
 		WHEN 'declaration' THEN '{"sources": [{"queue": "new"}]}'
 		WHEN 'reports' THEN format('[{"id": "%s", "lease": "%s", "outcome": "complete"}]', t.message_id, t.receipt)
+		WHEN 'handler' THEN 'jsonb_pretty(jsonb)'
 		WHEN 'key' THEN 'k'
 		WHEN 'delay' THEN '1 h'
 		WHEN 'kind' THEN 'log'
@@ -286,6 +288,7 @@ BEGIN
 		UNION ALL SELECT q.tenant, c.ctid FROM queen.log_cursors c JOIN queen.log_groups USING (group_id) JOIN queen.queues q USING (queue_id)
 		UNION ALL SELECT q.tenant, m.ctid FROM queen.messages m JOIN queen.queues q USING (log_id)
 		UNION ALL SELECT q.tenant, k.ctid FROM queen.key_limits k JOIN queen.queues q USING (queue_id)
+		UNION ALL SELECT tenant, ctid FROM queen.handlers
 		UNION ALL SELECT tenant, ctid FROM queen.dead_letters
 		UNION ALL SELECT tenant, ctid FROM queen.log_timers
 		UNION ALL SELECT tenant, ctid FROM queen.log_timer_rules) r GROUP BY tenant) s);

@@ -101,6 +101,8 @@ is($node->safe_psql('app', q{
 		SELECT string_agg(role || ':' || routine, ' ') FROM (VALUES ('old_consumer', '{consumer}'::text[]), ('old_admin', '{producer, consumer, admin}')) r (role, rights)
 		JOIN queen.list_rights() ON right_of = ANY (rights) WHERE NOT has_function_privilege(role, ('queen.' || routine)::regproc, 'EXECUTE')}),
 	'', 'roles of 1.0 have all functions of their rights');
+is($node->safe_psql('app', q{SET ROLE old_admin; SELECT queen.has_right('declare_handler'), queen.drop_handler('a'), count(*) FROM queen.pg_stat_queen_handlers}),
+	'f|f|0', 'an admin may see and drop handlers, but not declare them');
 is($node->safe_psql('app', q{SELECT has_function_privilege('partial', 'queen.erase'::regproc, 'EXECUTE')}), 'f', 'what was revoked by hand stays revoked');
 is($node->safe_psql($_, 'SET ROLE exporter; SELECT count(scheduled) >= 0 FROM queen.pg_stat_queen_queues'), 't', "$_: a grant by hand for a view of 1.1 works")
   foreach qw(app restored fresh);

@@ -36,6 +36,7 @@ my %writes = (
 	finished_jobs => $enqueue . $keep . q{SELECT queen.complete(message_id, receipt) FROM queen.dequeue('work #', 1, '1 h');},
 	job_attempts => $enqueue . $keep . q{SELECT queen.retry(message_id, receipt) FROM queen.dequeue('work #', 1, '1 h');},
 	key_limits => $enqueue . q{SELECT queen.configure_key('work #', 'k', '{"max_in_flight_per_key": 1}');},
+	handlers => q{SELECT queen.declare_handler('work #', 'jsonb_typeof(jsonb)');},
 	log_starts => $push . q{SELECT queen.configure('log #', '{"retention": "1 ms"}'), pg_sleep(0.002); CALL queen.maintain();},
 	log_dropped => $push . q{SELECT queen.drop_queue('log #');},
 	log_retired_groups => $push . $pop . q{SELECT queen.unsubscribe('log #', 'default');},

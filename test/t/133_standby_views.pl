@@ -23,7 +23,7 @@ my $sql = sub { return $standby->safe_psql('postgres', $_[0]) };
 
 my @views = split /\n/, $sql->(q{SELECT substr(viewname, 15) FROM pg_views WHERE viewname LIKE 'pg\_stat\_queen\_%' ORDER BY 1});
 is( join(' ', grep { $sql->("SELECT count(*) = 0 FROM queen.pg_stat_queen_$_") eq 't' } @views),
-	'app_workers consumers groups hotlist job_types queues tenants timers', 'the views of what is in memory are empty');
+	'app_workers consumers groups handlers hotlist job_types queues tenants timers', 'the views of what is in memory are empty');
 is($sql->(q{SELECT state FROM queen.status() WHERE item = 'state'}), 'standby', 'status says why');
 $sql->('SELECT queen.collect()');
 is( $sql->(q{SELECT sum(ready + blocked + in_flight), sum(added), (SELECT count(*) FROM queen.pg_stat_queen_groups) FROM queen.pg_stat_queen_queues}),

@@ -20,7 +20,7 @@ sub new_role
 {
 	my ($role) = @_;
 
-	sql("CREATE ROLE $role LOGIN; SELECT queen.grant_admin('$role'); GRANT EXECUTE ON ROUTINE queen.declare_handler, queen.drop_handler, queen.run_handlers TO $role");
+	sql("CREATE ROLE $role LOGIN; SELECT queen.grant_admin('$role'), queen.grant_handlers('$role')");
 }
 
 sub handlers_node

@@ -14,6 +14,8 @@ CREATE TYPE queen.reader AS ();
 -- as installed: change_rights
 -- as installed: grant_reader
 -- as installed: revoke_reader
+-- as installed: grant_handlers
+-- as installed: revoke_handlers
 -- as installed: update_grants
 
 -- All that this script has created belongs to the owner of the extension, not to the superuser that updates it, and is neither for PUBLIC

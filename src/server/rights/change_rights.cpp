@@ -5,6 +5,7 @@
  */
 #include "server/calls/call_site.h"
 #include "server/calls/errors.h"
+#include "server/calls/json_fields.h"
 
 namespace queen
 {
@@ -40,13 +41,17 @@ change_right(FunctionCallInfo fcinfo, const char *target)
 {
 	const char *name = get_func_name(fcinfo->flinfo->fn_oid);
 	const char *right = strchr(name, '_');
+	const bool has_queue = PG_NARGS() > 2;
 	const bool has_group = PG_NARGS() == 4;
 	const int prefix_arg = PG_NARGS() - 1;
+	constexpr NullableDatum all = {0, true};
 	const auto is_passed = [&](int argno) { return !PG_ARGISNULL(argno) || is_null_from_query(fcinfo, argno); };
 
-	Assert(right != nullptr && (has_group || PG_NARGS() == 3));
+	Assert(right != nullptr && PG_NARGS() <= 4);
+	if (!has_queue)
+		check_no_options(fcinfo);
 	/* the two exclude each other, so a caller that passes both passes a whole grant, as queen.list_grants() shows it */
-	if (!is_passed(1) || !is_passed(prefix_arg))
+	if (has_queue && (!is_passed(1) || !is_passed(prefix_arg)))
 	{
 		(void) has_filter(fcinfo, 1, "queue");
 		(void) has_filter(fcinfo, prefix_arg, "queue_prefix");
@@ -56,9 +61,9 @@ change_right(FunctionCallInfo fcinfo, const char *target)
 	run_statement(psprintf("SELECT %s($1, $2, %s, $3, $4, $5)", target, name[0] == 'g' ? "true" : "false"),
 				  {fcinfo->args[0],
 				   {CStringGetTextDatum(right + 1), false},
-				   fcinfo->args[1],
-				   fcinfo->args[prefix_arg],
-				   has_group ? fcinfo->args[2] : NullableDatum{0, true}});
+				   has_queue ? fcinfo->args[1] : all,
+				   has_queue ? fcinfo->args[prefix_arg] : all,
+				   has_group ? fcinfo->args[2] : all});
 	/* as a function in SQL does, which these were in version 1.1 */
 	PG_RETURN_NULL();
 }

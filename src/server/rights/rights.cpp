@@ -49,6 +49,9 @@ constexpr const char *functions_of_readers[] = {
 /* They are not about single queues, and an admin of some queues lacks them. */
 constexpr const char *functions_of_no_queue[] = {"list_rights", "maintain", "status"};
 
+/* queen.grant_handlers() gives these. They open no queue and no statistics: the role's other rights decide. */
+constexpr const char *functions_of_handlers[] = {"declare_handler", "drop_handler", "run_handlers", "stat_handlers"};
+
 /* A row of queen.list_rights(). */
 struct Routine
 {
@@ -75,6 +78,7 @@ struct Call
 	bool is_granted;
 	const char *lacks; /* of a successor: the released function, if the role may not call that */
 	LocalArray<StoredGrant> grants;
+	bool shows_own_rows; /* by their column role_name, whatever their queue */
 };
 
 /* The parsed grants of a limited role. */
@@ -156,6 +160,8 @@ void
 add_grantee(Call *call, Oid grantee, const char *function, Right right)
 {
 	call->is_granted = true;
+	if (is_among(functions_of_handlers, function))
+		return;
 	call->all_statistics |= !stored.own_statistics.has(grantee);
 	if (!stored.limited.has(grantee))
 	{
@@ -184,17 +190,19 @@ read_call(CallKey key, Right right)
 	const Form_pg_proc routine = (Form_pg_proc) GETSTRUCT(row);
 	bool is_null;
 	const Datum value = SysCacheGetAttr(PROCOID, row, Anum_pg_proc_proacl, &is_null);
+	const auto call_of = [&](const char *name) {
+		const Oid function =
+			GetSysCacheOid3(PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum(name),
+							PointerGetDatum(buildoidvector(nullptr, 0)), ObjectIdGetDatum(routine->pronamespace));
+
+		return OidIsValid(function) ? read_call({key.role, function}, right) : Call{};
+	};
 
 	for (const auto &[successor, released] : successors)
 		if (strcmp(successor, NameStr(routine->proname)) == 0)
 		{
-			const Oid function =
-				GetSysCacheOid3(PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum(released),
-								PointerGetDatum(buildoidvector(nullptr, 0)), ObjectIdGetDatum(routine->pronamespace));
-
+			call = call_of(released);
 			ReleaseSysCache(row);
-			if (OidIsValid(function))
-				call = read_call({key.role, function}, right);
 			call.key = key;
 			call.lacks = call.is_granted ? nullptr : released;
 			return call;
@@ -211,9 +219,18 @@ read_call(CallKey key, Right right)
 				(item.ai_grantee == ACL_ID_PUBLIC || has_privs_of_role(key.role, item.ai_grantee)))
 				add_grantee(&call, item.ai_grantee, NameStr(routine->proname), right);
 	}
-	ReleaseSysCache(row);
 	/* the server has checked EXECUTE, perhaps for another role that opened a cursor */
 	call.all_queues |= !knows_limits;
+	if (strcmp(NameStr(routine->proname), "stat_handlers") == 0)
+	{
+		const Call of_queues = call_of("stat_queues");
+
+		call.all_queues = of_queues.is_granted && of_queues.all_queues;
+		call.all_statistics = of_queues.all_statistics;
+		call.grants = of_queues.grants;
+		call.shows_own_rows = true;
+	}
+	ReleaseSysCache(row);
 	return call;
 }
 
@@ -337,7 +354,7 @@ belongs_to(const Routine &routine, const char *asked)
 {
 	const auto is = [&](const char *name) { return strcmp(asked, name) == 0; };
 
-	return is(routine.name) ||
+	return is(routine.name) || (is("handlers") && is(routine.right_of)) ||
 		   (routine.is_of_admins && (is(routine.right_of) || is("admin") || (routine.is_of_readers && is("reader"))));
 }
 
@@ -351,9 +368,19 @@ may_call(const Routine &routine, Name queue)
 																			  : Right::admin);
 	const auto applies = [&](const StoredGrant &grant) { return queue.data == nullptr || covers_queue(grant, queue); };
 	const bool checks_queue = routine.is_of_readers || routine.is_of_admins;
+	const bool covers_it = call->all_queues || std::any_of(call->grants.begin(), call->grants.end(), applies);
+	const auto may = [&](std::string_view name) {
+		return std::any_of(routines.begin(), routines.end(),
+						   [&](const Routine &other) { return name == other.name && may_call(other, queue); });
+	};
 
-	return call->is_granted &&
-		   (call->all_queues || !checks_queue || std::any_of(call->grants.begin(), call->grants.end(), applies));
+	if (!call->is_granted)
+		return false;
+	if (right_of != "handlers")
+		return covers_it || !checks_queue || (call->shows_own_rows && may("declare_handler"));
+	if (strcmp(routine.name, "drop_handler") == 0)
+		return may("drop_queue") || may("declare_handler");
+	return queue.data == nullptr || may("worker_take");
 }
 
 constexpr const char *group_detail = "A grant for a consumer group does not cover work queues.";
@@ -538,6 +565,14 @@ keep_visible_statistics(FunctionCallInfo fcinfo)
 
 	const pg_uuid_t *tenant = setting_tenant();
 	TupleTableSlot *slot = MakeSingleTupleTableSlot(result->setDesc, &TTSOpsMinimalTuple);
+	const int role_column =
+		current_call(fcinfo, Right::admin)->shows_own_rows ? SPI_fnumber(result->setDesc, "role_name") : 0;
+	const auto is_own = [&] {
+		bool is_null;
+		const Oid role = get_role_oid(TextDatumGetCString(slot_getattr(slot, role_column, &is_null)), true);
+
+		return OidIsValid(role) && member_can_set_role(GetUserId(), role);
+	};
 
 	Assert(TupleDescAttr(result->setDesc, 0)->atttypid == UUIDOID);
 	Assert(TupleDescAttr(result->setDesc, 1)->atttypid == TEXTOID);
@@ -549,7 +584,8 @@ keep_visible_statistics(FunctionCallInfo fcinfo)
 		if (slot->tts_isnull[0] || slot->tts_isnull[1] ||
 			memcmp(DatumGetUUIDP(slot->tts_values[0]), tenant, UUID_LEN) != 0)
 			continue;
-		if (may_use_queue(fcinfo, Right::admin, name_from_cstring(TextDatumGetCString(slot->tts_values[1]))))
+		if (may_use_queue(fcinfo, Right::admin, name_from_cstring(TextDatumGetCString(slot->tts_values[1]))) ||
+			(role_column > 0 && is_own()))
 			tuplestore_puttupleslot(result->setResult, slot);
 	}
 	ExecDropSingleTupleTableSlot(slot);
@@ -581,9 +617,10 @@ queen_has_right(PG_FUNCTION_ARGS)
 		is_known = true;
 	}
 	if (!is_known)
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("there is no right of \"%s\"", asked),
-				 errhint("Pass reader, producer, consumer, admin, or the name of a function, such as run_job.")));
+		ereport(
+			ERROR,
+			(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("there is no right of \"%s\"", asked),
+			 errhint("Pass reader, producer, consumer, admin, handlers, or the name of a function, such as run_job.")));
 	PG_RETURN_BOOL(true);
 }
 
