@@ -211,6 +211,7 @@ BEGIN
 	SELECT d.timers || ARRAY(
 		SELECT queen_node.pack(r) FROM queen.queues r
 		UNION ALL SELECT queen_node.pack(r) FROM queen.key_limits r
+		UNION ALL SELECT queen_node.pack(r) FROM queen.handlers r
 		UNION ALL SELECT queen_node.pack(r) FROM queen.log_groups r
 		UNION ALL SELECT queen_node.pack(r) FROM queen_node.confirmed_groups r
 		UNION ALL SELECT queen_node.pack(r) FROM queen_node.latest_groups r

@@ -178,6 +178,11 @@ BEGIN
 	SELECT * INTO queue_ids, log_ids FROM queen_node.receive_queues(parcel);
 	PERFORM queen_node.subscribe_latest(parcel, queue_ids);
 	group_ids := queen_node.receive_groups(parcel, queue_ids);
+	-- a node that has buckets has been part of every declaration since it got them
+	IF NOT EXISTS (SELECT FROM queen_node.buckets) THEN
+		DELETE FROM queen.handlers;
+		PERFORM queen_node.insert_row(r) FROM queen_node.unpack(parcel, NULL::queen.handlers) r;
+	END IF;
 	-- those of queues that were purged or dropped meanwhile are left to settle_arrival
 	WITH kept AS (
 		DELETE FROM queen_node.arriving_partitions a USING unnest(partitions) p

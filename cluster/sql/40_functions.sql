@@ -51,7 +51,7 @@ DECLARE
 		SELECT result FROM (SELECT result FROM %2$s ORDER BY array_position('{too_late, cancelled}', result) LIMIT 1) v
 		WHERE CASE result WHEN 'absent' THEN NOT queen_proxy.check_none_left_out() ELSE true END$$;
 	-- Without a node, these could only return a wrong number, or leave the nodes with different queues or positions.
-	need_all CONSTANT text[] := '{create_queue, configure, configure_key, drop_queue, purge_queue, unsubscribe, seek, seek_to_time, seek_to_end,
+	need_all CONSTANT text[] := '{create_queue, configure, configure_key, drop_queue, purge_queue, drop_handler, unsubscribe, seek, seek_to_time, seek_to_end,
 		cancel_prefix, cancel_jobs, purge_dead, delete_dead, count_timers, count_jobs, count_messages, next_timer, verify}';
 	spread_queue CONSTANT text := 'SELECT queen_proxy.spread_queue($1); ';
 	f record;
@@ -103,7 +103,7 @@ BEGIN
 				SELECT FROM queen_proxy.all_confirm_group($1, $2)$$),
 			('{configure, configure_key}', 'change', spread_queue || 'SELECT result FROM %2$s LIMIT 1'),
 			('{pause}', 'change', spread_queue || any_true),
-			('{resume, unsubscribe, drop_queue, purge_queue, hotlist_reseed}', 'change', any_true),
+			('{resume, unsubscribe, drop_queue, purge_queue, drop_handler, hotlist_reseed}', 'change', any_true),
 			('{cancel_prefix, cancel_jobs, purge_dead, redrive}', 'change', total),
 			('{delete_dead}', 'change', oldest_dead || $$queen_proxy.recall('epoch', s.node))) r$$),
 			('{retry_dead}', 'change', oldest_dead || $$to_group_only, delay, queen_proxy.recall('epoch', s.node))) r$$),
@@ -195,9 +195,10 @@ BEGIN
 			('{import_queue}', 'refuse', 'Import into the first node before it joins the cluster.'),
 			('{worker_take, worker_wait, worker_report}', 'refuse', 'A worker connects to each node, so that the node notices when it dies.'),
 			('{maintain}', 'refuse', 'Call queen.maintain() on each node.'),
+			('{run_handlers}', 'refuse', 'Call queen.run_handlers() on each node.'),
 			('{notify_channel}', 'refuse', 'Use queen_cluster.wait(), or call queen.notify_channel() and LISTEN on each node.'),
-			-- the waits and worker_declare are in 35_consume.sql, push_many is in 36_push.sql, and erase is in 75_erase.sql
-			('{wait, wait_any, worker_declare, push_many, erase, list_rights}', 'none', NULL)
+			-- the waits and worker_declare are in 35_consume.sql, push_many is in 36_push.sql, declare_handler in 45_handlers.sql, and erase in 75_erase.sql
+			('{wait, wait_any, worker_declare, push_many, declare_handler, erase, list_rights}', 'none', NULL)
 		) r (names, route, how) ON l.routine = ANY (r.names)
 		-- what the node calls, where that is not the function with the same arguments
 		LEFT JOIN (VALUES

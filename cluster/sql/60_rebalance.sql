@@ -170,7 +170,7 @@ BEGIN
 		SELECT n, m.buckets, cardinality(m.buckets) - CASE WHEN n = leaving THEN 0
 			ELSE (1024 + staying - row_number() OVER (ORDER BY n IS NOT DISTINCT FROM leaving, cardinality(m.buckets) DESC, n)) / staying END AS surplus
 		FROM unnest(nodes) n, queen_proxy.read_map(n) m)
-	SELECT s.n AS source, t.n AS target, s.buckets[:least(step, s.surplus, -t.surplus)] AS buckets INTO plan
+	SELECT s.n AS source, t.n AS target, s.buckets[:least(step, s.surplus, -t.surplus)] AS buckets, t.buckets = '{}' AS is_first INTO plan
 	FROM shares s, shares t WHERE s.surplus > 0 AND t.surplus < 0 AND s.n = coalesce(leaving, s.n) ORDER BY s.surplus DESC, t.surplus, s.n, t.n LIMIT 1;
 	IF NOT FOUND THEN
 		RETURN false;
@@ -178,6 +178,7 @@ BEGIN
 	PERFORM FROM unnest(nodes) n, queen_proxy.change_peers(n, nodes, '{}');
 	PERFORM queen_proxy.move_buckets(plan.source, plan.target, plan.buckets, patience);
 	RAISE NOTICE 'moved % buckets from node % to node %', cardinality(plan.buckets), plan.source, plan.target;
+	PERFORM queen_proxy.warn_of_handlers(plan.target) WHERE plan.is_first;
 	RETURN true;
 END
 $$;

@@ -29,11 +29,11 @@ BEGIN
 	IF (SELECT buckets <> '{}' FROM queen_proxy.read_map(target)) THEN
 		RETURN;
 	END IF;
-	FOR g IN SELECT * FROM queen_proxy.list_grants(source) WHERE right_of IN ('reader', 'producer', 'consumer', 'admin') ORDER BY coalesce(queue, queue_prefix, consumer_group) IS NULL LOOP
+	FOR g IN SELECT * FROM queen_proxy.list_grants(source) WHERE right_of IN ('reader', 'producer', 'consumer', 'admin', 'handlers') ORDER BY coalesce(queue, queue_prefix, consumer_group) IS NULL LOOP
 		CONTINUE WHEN EXISTS (SELECT FROM queen_proxy.list_grants(target) t WHERE to_jsonb(t) - 'node' = to_jsonb(g) - 'node');
 		PERFORM queen_proxy.change_rights(target, g.role, g.right_of, true, g.queue, g.queue_prefix, g.consumer_group);
 	END LOOP;
-	FOR g IN SELECT DISTINCT role FROM queen_proxy.list_grants(source) WHERE right_of NOT IN ('reader', 'producer', 'consumer', 'admin') ORDER BY role LOOP
+	FOR g IN SELECT DISTINCT role FROM queen_proxy.list_grants(source) WHERE right_of NOT IN ('reader', 'producer', 'consumer', 'admin', 'handlers') ORDER BY role LOOP
 		RAISE WARNING 'the rights of role "%" on single functions were not copied to node %', g.role, target USING ERRCODE = '01007',
 			HINT = format('queen.list_grants() shows them on node %s.', source);
 	END LOOP;
@@ -89,7 +89,7 @@ BEGIN
 				WHEN 'queen_node' THEN p.proname ~ '^call_' OR p.proname = ANY (
 					'{enter, has_work, read_map, read_group, subscribe, note_latest, confirm_group, confirmed_group, take_tokens, push_once, summary, own_dead_ids,
 					which_have_work, set_application, read_position, own_position, follower_position, serve, settle_kind, check_identity, read_standing,
-					serve_value, claim_tokens, accept_outbox, erase, delete_copies, watch, count_hints}')
+					serve_value, claim_tokens, accept_outbox, erase, delete_copies, watch, count_hints, declare_handler, try_handler}')
 				ELSE p.proname !~ '^(grant|revoke)_' AND p.proname <> ALL (
 					'{add_node, remove_node, repair_node, give_up_nodes, rebalance, forward_outbox, forward_batch, send_batch,
 					listener_connections, change_rights_everywhere, settle_rights, flush_wal, options_of, audit_outbox}') END
@@ -116,7 +116,7 @@ BEGIN
 	-- for admins and readers: the nodes check the right
 	GRANT SELECT ON queen_cluster.pg_stat_queen_queues, queen_cluster.pg_stat_queen_groups, queen_cluster.pg_stat_queen_blocked,
 		queen_cluster.pg_stat_queen_limits, queen_cluster.pg_stat_queen_consumers, queen_cluster.pg_stat_queen_app_workers,
-		queen_cluster.pg_stat_queen_job_types TO PUBLIC;
+		queen_cluster.pg_stat_queen_job_types, queen_cluster.pg_stat_queen_handlers TO PUBLIC;
 END
 $$;
 
@@ -124,7 +124,7 @@ DO $install$
 DECLARE
 	r record;
 BEGIN
-	FOR r IN SELECT oid, proname FROM pg_proc WHERE pronamespace = 'queen'::regnamespace AND proname ~ '^(grant|revoke)_(reader|producer|consumer|admin)$' LOOP
+	FOR r IN SELECT oid, proname FROM pg_proc WHERE pronamespace = 'queen'::regnamespace AND proname ~ '^(grant|revoke)_(reader|producer|consumer|admin|handlers)$' LOOP
 		EXECUTE format($create$
 			CREATE OR REPLACE FUNCTION queen_cluster.%1$s(%2$s) RETURNS void LANGUAGE C AS '$libdir/queen', 'queen_change_right_everywhere';
 			COMMENT ON FUNCTION queen_cluster.%1$s IS 'Calls queen.%1$s on each node, and changes the rights on this proxy to match.' $create$,

@@ -22,7 +22,8 @@ def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
     check("buckets never change", p.rows("SELECT queen.bucket('q', 'a'), queen.bucket('abc')"), [(0x16f, 0x2b0)])
     check("the functions are queen's", p.column("""
         WITH f AS (SELECT pronamespace::regnamespace::text s, proname::text n,
-            pg_get_function_arguments(oid) a, pg_get_function_result(oid) r FROM pg_proc)
+            replace(pg_get_function_arguments(oid), 'handler regprocedure', 'handler text') a,
+            pg_get_function_result(oid) r FROM pg_proc)
         SELECT n, a, r FROM f JOIN queen.list_rights() ON routine = n WHERE s = 'queen' AND right_of <> 'owner'
         EXCEPT SELECT n, a, r FROM f WHERE s = 'queen_cluster' ORDER BY 1"""), ["list_rights"])
     for call in ("push('q', '1',", "push_batch('q', '[1]',", "push_many('q', '{1}',",
@@ -261,8 +262,17 @@ def rights(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) -> 
     check("and dead letters", watcher.column("SELECT dead FROM list_nodes()"), [0, 0, 1])
 
 
+def handlers(p: Session, nodes: list[Session]) -> None:
+    on_nodes, on_proxy = blocks("pgsql")[3:]
+    for node in nodes:
+        node.rows(on_nodes)
+    check("the page's handler is on each node", p.column(on_proxy), [0, 1, 2])
+    until("the handler", lambda: any(node.rows("TABLE invoices") for node in nodes))
+    p.rows("SELECT drop_queue('invoices')")
+
+
 def transactions(proxy: Server, p: Session, nodes: list[Session], keys: list[str]) -> None:
-    outbox, on_nodes, on_proxy = blocks("pgsql")
+    outbox, on_nodes, on_proxy = blocks("pgsql")[:3]
     p.rows(outbox)
     p.rows("BEGIN; SELECT push_outbox('mail', '0'); ROLLBACK")
     until("the outbox", lambda: not p.rows("SELECT FROM outbox"))
@@ -361,6 +371,7 @@ def test(site: Site) -> None:
     jobs(p, servers[0].proxy(), servers[0].proxy("own"), nodes, keys)
     steering(servers[0], p, servers[0].proxy("own"), servers[0].proxy("watcher"), nodes, keys)
     workers(p, servers[0].proxy("own"), nodes, keys)
+    handlers(p, nodes)
     updated_cluster(servers)
     node_away(servers, p, keys)
 
