@@ -2,7 +2,7 @@
 
 from typing import Any, Optional, TYPE_CHECKING
 
-from common import QUEUE
+from common import GROUPS, QUEUE
 from plan import Plan
 
 if TYPE_CHECKING:
@@ -76,7 +76,7 @@ class Checks:
     def run(self, finished: bool, killed: "Optional[Killed]") -> bool:
         """Whether all is well."""
         plan = self.plan
-        self.say(finished, "both groups finished", "the run was abandoned")
+        self.say(finished, "all groups finished", "the run was abandoned")
 
         rows, odd = self.row(SENT)
         in_log, = self.row(EVENTS_IN_LOG)
@@ -88,13 +88,16 @@ class Checks:
         self.once("counter", "SELECT number, content FROM demo.counter UNION ALL "
                   f"SELECT number, content FROM {DEAD} d WHERE consumer_group = 'counter'",
                   "each event exactly once, processed or in the dead letters")
+        self.once("archive", "SELECT number, content FROM demo.archive", "each event exactly once")
+        retried, = self.row("SELECT array_agg(number) FROM demo.archive WHERE attempt > 1")
+        self.say(retried == [1], "archive: only the event that failed needed a second attempt", f"events {retried} did")
 
-        for group in ("audit", "counter"):
+        for group in GROUPS:
             swapped, moved = self.row(ORDER.format(group=group))
             self.say(swapped == 0 and moved == 0, f"{group}: the events of each key in input order",
                      f"{swapped:,} came too early, {moved:,} were not in the partition of their key")
 
-        for group in ("audit", "counter"):
+        for group in GROUPS:
             popped, = self.row("SELECT count(*) FROM queen.pop(%(queue)s, %(group)s, max_messages => 10)", group=group)
             left, = self.row(LEFT, group=group)
             self.say(popped == 0 and left == 0, f"{group}: nothing left to consume, no lease open",

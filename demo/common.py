@@ -7,8 +7,9 @@ from typing import Any
 import psycopg2
 
 QUEUE = "events"
+GROUPS = ("audit", "counter", "archive")
 PRODUCERS = 3
-CONSUMERS = 4  # of each group
+CONSUMERS = 4  # of each group but "archive", which runs in the server
 LEASE_LOST = "QN001"
 
 

@@ -1,4 +1,4 @@
-"""Consumers of the two groups.
+"""Consumers of the two groups that have clients.
 
 "audit" writes what it saw and acknowledges in one transaction: both or neither, so each message has its effect exactly
 once. Some of these transactions are rolled back on purpose and retried under the same lease.

@@ -85,6 +85,8 @@ def prepare(source: Source) -> Plan:
     cursor = connection.cursor()
     cursor.execute((Path(__file__).parent / "schema.sql").read_text())
     cursor.execute("SELECT queen.create_queue(%s, options => %s)", (QUEUE, '{"retry_delay": 0.3, "max_deliveries": 5}'))
+    cursor.execute("SELECT queen.declare_handler(%s, 'demo.archive_events(queen.message[])', 'archive', %s)",
+                   (QUEUE, '{"max_messages": 500}'))
     connection.commit()
 
     total, total_bytes, no_key = load_expected(connection, source)

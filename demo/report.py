@@ -5,7 +5,7 @@ import sys
 import time
 from typing import TYPE_CHECKING, Any
 
-from common import CONSUMERS, PRODUCERS, QUEUE
+from common import CONSUMERS, GROUPS, PRODUCERS, QUEUE
 from events import Source
 from plan import Plan
 
@@ -90,6 +90,8 @@ def introduce(source: Source, plan: Plan) -> None:
         "some transactions are rolled back and retried; each event still counts exactly once")
     row("counter", f"{CONSUMERS} consumers; pop, work and ack are separate transactions, under a lease",
         f"some messages fail once and are redelivered, {len(plan.poison)} fail every time; one consumer is killed")
+    row("archive", "no client: the server calls a SQL function with batches of events (queen.declare_handler)",
+        "one event fails after its row is written, and is retried; each still counts exactly once")
     print(flush=True)
 
 
@@ -108,10 +110,11 @@ class Progress:
         self.next = time.monotonic() + self.interval
         run = self.run
         width = len(f"{run.plan.total:,}")
-        pushed, audit, counter = (run.sum(who, "events") for who in run.counters)
+        pushed, audit, counter, archive = (run.sum(who, "events") for who in run.counters)
         line = (f"  {run.seconds():5.1f} s  pushed {pushed:{width},}"
                 f"  audit {audit:{width},} (lag {max(0, pushed - audit):{width},})"
                 f"  counter {counter:{width},} (lag {max(0, pushed - counter):{width},})"
+                f"  archive {archive:{width},}"
                 f"  redelivered {run.sum('counter', 'redelivered'):,}")
         if CLEAR:
             line = line[:os.get_terminal_size().columns - 1]  # a wrapped line could not be rewritten
@@ -157,7 +160,7 @@ def summary(cursor: Any, run: "Run", wal_bytes: int) -> None:
     segments, stored, table, index = cursor.fetchone()
     print("\nSummary")
     row("events", f"{plan.total:,} in {count(plan.partitions, 'partition')}; left unconsumed: "
-        f"audit {plan.total - total('audit', 'events'):,}, counter {plan.total - total('counter', 'events'):,}")
+        + ", ".join(f"{group} {plan.total - total(group, 'events'):,}" for group in GROUPS))
     row("push", f"{rate('producer')} (including the producers' own rows)", transactions("producer"))
     row("audit", f"{rate('audit')} (pop, its own rows, ack)", transactions("audit"),
         f"from commit to consumption: {latency('audit')}")
@@ -166,6 +169,7 @@ def summary(cursor: Any, run: "Run", wal_bytes: int) -> None:
         f"redelivered {count(total('counter', 'redelivered'), 'time')}"
         + (f", {len(run.killed.numbers):,} of them because of the kill" if run.killed else ""),
         f"from commit to consumption, with retries: {latency('counter')}")
+    row("archive", f"{rate('archive')} (in the server)", f"from commit to consumption: {latency('archive')}")
     waits, woken = (total("audit", what) + total("counter", what) for what in ("waits", "woken"))
     row("waiting", f"{count(waits, 'call')} to queen.wait: {woken:,} woken by work, {waits - woken:,} slept for their "
         "whole second")
@@ -177,4 +181,4 @@ def summary(cursor: Any, run: "Run", wal_bytes: int) -> None:
     row("sizes", f"messages {bytes_text(plan.bytes)}; log {bytes_text(stored)} in {count(segments, 'segment')} "
         f"({stored / plan.bytes:.2f} times the messages{badly})",
         f"on disk: table {bytes_text(table)}, index {bytes_text(index)}")
-    row("WAL", f"{wal_bytes / plan.total:,.0f} bytes per event: the push, both groups, and the demo's own tables")
+    row("WAL", f"{wal_bytes / plan.total:,.0f} bytes per event: the push, all groups, and the demo's own tables")

@@ -12,13 +12,14 @@ import signal
 import sys
 import time
 from multiprocessing.connection import Connection
+from multiprocessing.synchronize import Event
 from typing import Any, Callable, Dict, List, NamedTuple, Optional, Tuple
 
 import psycopg2
 
 import report
 from checks import Checks
-from common import CONSUMERS, PRODUCERS, Counters, connect
+from common import CONSUMERS, GROUPS, PRODUCERS, QUEUE, Counters, connect
 from consumer import LEASE_TIME, Audit, Counter
 from dpkg import DpkgLog
 from events import InputError, Source, file_source
@@ -52,6 +53,17 @@ def work(target: Callable[..., None], *args: Any) -> None:
     target(*args)
 
 
+def watch_archive(counters: Counters, stop: Event) -> None:
+    """Process: only reads how far the server has come with group "archive"."""
+    connection = connect("progress")
+    connection.autocommit = True
+    cursor = connection.cursor()
+    while not stop.wait(0.2):
+        cursor.execute("SELECT coalesce(sum(committed + 1), 0)::bigint FROM queen.lag(%s, 'archive')", (QUEUE,))
+        counters.events = cursor.fetchone()[0]
+    connection.close()
+
+
 class Run:
     """The processes of a run and what is known of them."""
 
@@ -65,7 +77,8 @@ class Run:
         self.counters: Dict[str, Any] = {
             "producer": multiprocessing.RawArray(Counters, PRODUCERS),
             "audit": multiprocessing.RawArray(Counters, CONSUMERS),
-            "counter": multiprocessing.RawArray(Counters, CONSUMERS)}
+            "counter": multiprocessing.RawArray(Counters, CONSUMERS),
+            "archive": multiprocessing.RawArray(Counters, 1)}
         pipes = [multiprocessing.Pipe(duplex=False) for _ in range(PRODUCERS)]
         self.producers = [self.process(read_input, source, plan, [send for _, send in pipes])]
         self.producers += [self.process(produce, n, pipes[n][0], self.counters["producer"][n])
@@ -75,6 +88,7 @@ class Run:
         self.counter = [self.process(Counter(self.victim if n == 0 else None, n, plan, self.counters["counter"][n],
                                              self.stop).run) for n in range(CONSUMERS)]
         self.all = self.audit + self.counter + self.producers
+        self.all.append(self.process(watch_archive, self.counters["archive"][0], self.stop))
         for process in self.all:
             process.start()
 
@@ -121,10 +135,10 @@ class Run:
             progress.show()
             if "producer" not in self.ended and all(p.exitcode == 0 for p in self.producers):
                 self.ended["producer"] = self.seconds()
-            for group in ("audit", "counter"):
+            for group in GROUPS:
                 if group not in self.ended and self.sum(group, "events") >= self.plan.total:
                     self.ended[group] = self.seconds()
-            if len(self.ended) == 3:
+            if len(self.ended) == len(self.counters):
                 progress.show(last=True)
                 return True
             if self.failed_process():
@@ -165,7 +179,7 @@ def main() -> int:
     connection.autocommit = True
     cursor = connection.cursor()
     wal_bytes = report.wal_bytes_since(cursor, wal_start)
-    cursor.execute("ANALYZE demo.sent, demo.audit, demo.counter")
+    cursor.execute("ANALYZE demo.sent, demo.audit, demo.counter, demo.archive")
     report.sample(cursor)
     print("\nChecks")
     good = Checks(cursor, plan).run(finished, run.killed)

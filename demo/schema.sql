@@ -42,3 +42,24 @@ CREATE TABLE demo.counter (
 	deliveries      integer     NOT NULL DEFAULT 1,
 	PRIMARY KEY (partition, msg_offset)
 );
+
+-- Group "archive" has no client: the server calls this function, and commits its rows with the acknowledgement. No unique key here either.
+CREATE TABLE demo.archive (
+	seen            bigint      NOT NULL GENERATED ALWAYS AS IDENTITY,
+	number          bigint      NOT NULL,
+	partition       text        NOT NULL,
+	content         uuid        NOT NULL,
+	attempt         integer     NOT NULL,
+	enqueued_at     timestamptz NOT NULL,
+	consumed_at     timestamptz NOT NULL DEFAULT clock_timestamp()
+);
+
+CREATE FUNCTION demo.archive_events(events queen.message[]) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+	INSERT INTO demo.archive (number, partition, content, attempt, enqueued_at)
+	SELECT (headers ->> 'number')::bigint, partition, coalesce(md5(payload), md5(message::text))::uuid, attempt, enqueued_at
+	FROM unnest(events);
+	IF EXISTS (SELECT FROM unnest(events) WHERE headers ->> 'number' = '1' AND attempt = 1) THEN
+		RAISE 'event 1 failed on purpose, after its row was written';
+	END IF;
+END $$;
