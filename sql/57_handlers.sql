@@ -28,6 +28,7 @@ COMMENT ON FUNCTION queen.declare_handler(text, regprocedure, text, jsonb) IS
 'Has the server call a function for the messages of a queue, as the current role. What it writes commits with their completion, and an error is a failed attempt. Replaces the handler that the queue or group had, creates a missing queue or group, and returns whether the handler has changed. A function that cannot be a handler is an error (42P13).
 
 Arguments:
+  queue: a work queue or a log
   handler: a function that takes jsonb, queen.delivery, queen.message, an array of one of these, or nothing
   consumer_group: the group of a log, by default "default". Null for a work queue
   options: "workers", the most calls at a time (1); max_messages, of an array (100); "timeout" of a call (the queue''s time_limit, or else the role''s statement_timeout, or else 5 minutes); "role", another one to which you can SET ROLE; "start" of a new group, as in queen.subscribe ("earliest")';

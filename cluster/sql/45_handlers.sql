@@ -20,7 +20,8 @@ RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET client_m
 BEGIN
 	PERFORM queen_node.declare_handler(queue, handler, consumer_group, options, path);
 	consumer_group := coalesce(consumer_group, (
-		SELECT h.consumer_group FROM queen.stat_handlers() h WHERE (h.tenant, h.queue, h.consumer_group) = (queen_node.session_tenant(), $1, 'default')));
+		SELECT h.consumer_group FROM queen.stat_handlers() h
+		WHERE h.tenant = coalesce(nullif(current_setting('queen.tenant'), ''), repeat('0', 32))::uuid AND h.queue = $1 AND h.consumer_group = 'default'));
 	RAISE EXCEPTION 'undo';
 EXCEPTION WHEN raise_exception THEN
 	RETURN consumer_group;

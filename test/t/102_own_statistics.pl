@@ -41,7 +41,7 @@ sees('boss', 'a:only_a a:same', 'an admin sees its tenant');
 is($sql->(q{SELECT count(DISTINCT tenant) FROM (SELECT (queen.stat_groups()).*) s}, 'boss'), '1', '... also through the functions');
 is($sql->(q{SELECT count(DISTINCT tenant) FROM queen.stat_queue_states()}, 'boss'), '1', '... including those that PUBLIC may call');
 is($sql->(q{SELECT string_agg(relname, ' ' ORDER BY relname) FROM pg_class WHERE relnamespace = 'queen'::regnamespace AND has_any_column_privilege('boss', oid, 'SELECT')}),
-	join(' ', map { "pg_stat_queen_$_" } qw(app_workers blocked consumers groups job_types limits queues)), '... and may read nothing else');
+	join(' ', map { "pg_stat_queen_$_" } qw(app_workers blocked consumers groups handlers job_types limits queues)), '... and may read nothing else');
 
 $sql->(q{SELECT queen.revoke_admin('boss'), queen.grant_admin('boss', queue_prefix => 'only'), queen.grant_consumer('boss')});
 sees('boss', 'a:only_a', 'a limited admin sees the queues that it manages');

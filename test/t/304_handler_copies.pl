@@ -29,7 +29,7 @@ sub serve
 sub let_a_handler_run
 {
 	in_copy('witness', q{SELECT queen.drop_queue('w'); SELECT queen.declare_handler('w', 'jsonb_typeof(jsonb)'); SELECT queen.enqueue('w', '1')});
-	$node->poll_query_until('witness', 'SELECT count(*) = 0 FROM queen.messages') or die 'the witness does not run';
+	$node->poll_query_until('witness', q{SELECT count(*) = 0 FROM queen.list_jobs('w')}) or die 'the witness does not run';
 }
 
 sub restore
@@ -71,7 +71,7 @@ foreach my $jobs (1, 3)
 
 	my $restore = restore($database, "-j$jobs");
 
-	await("count(*) FILTER (WHERE state = 'active') = 1 AND bool_or(wait_event = 'PgSleep') FROM pg_stat_activity WHERE application_name = 'pg_restore'");
+	await("count(*) FILTER (WHERE state = 'active') = 1 AND bool_or(wait_event = 'PgSleep') FROM pg_stat_activity WHERE datname = '$database' AND backend_type = 'client backend'");
 	becomes($database, 'SELECT count(*) FROM queen.handlers, queen.messages', 4, 'handlers and jobs have arrived');
 	come($node, $database, $database);
 	let_a_handler_run() foreach 1 .. 3;
