@@ -22,6 +22,7 @@ exec tools/with_server.sh \
 	-c "shared_preload_libraries=${PRELOAD:-queen_test, queen}" \
 	-c "fsync=${FSYNC:-off}" \
 	-c max_prepared_transactions=50 \
+	-c max_worker_processes=30 \
 	-c track_commit_timestamp=on \
 	-c autovacuum_naptime=1s \
 	-c deadlock_timeout=200ms \

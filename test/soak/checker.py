@@ -12,6 +12,7 @@ import psycopg2
 
 from client import PATIENCE
 from followed import Followed
+from handlers import EFFECTS, EFFECTS_AT_REST
 from jobs import Call, History, Place
 from model import Cursor, Event, Message, Partition, Pauses, Violation
 from queues import FOLLOWED, MESSAGE_SEQ, MESSAGE_TX, QUEUES, WORK_QUEUES
@@ -51,7 +52,7 @@ STRUCTURE["no walk finds what the hot-list has lost"] = """
 STRUCTURE["a dead letter is redriven or purged once"] = """
     SELECT (SELECT coalesce(sum(answer), 0) FROM soak.redrives) - (SELECT count(DISTINCT dead_id) FROM soak.letters l
         WHERE NOT EXISTS (SELECT FROM queen.dead_letters d WHERE d.dead_id = l.dead_id))"""
-STRUCTURE |= COUNTED
+STRUCTURE |= COUNTED | EFFECTS
 # What holds when the log is drained.
 REST = {
     "nothing is under a lease": "SELECT count(*) FROM queen.log_cursors WHERE lease IS NOT NULL",
@@ -72,7 +73,7 @@ REST = {
     "a rule's messages are a chain": CHAINED,
     "no partition lock is left": "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'",
 }
-REST |= SHOWN
+REST |= SHOWN | EFFECTS_AT_REST
 
 
 def seconds(column: str) -> str:
@@ -241,6 +242,7 @@ class Checker:
             FROM soak.jobs j JOIN soak.transactions t USING (tx) ORDER BY j.id""")]
         places = [Place(*row) for row in self.rows(f"""
             SELECT message_id, 'messages', NULL::float8, NULL::int FROM queen.messages
+                WHERE log_id NOT IN (SELECT log_id FROM queen.queues JOIN queen.handlers ON name = queue)
             UNION ALL SELECT message_id, 'timers', {seconds('deliver_at')}, NULL FROM queen.log_timers
                 WHERE queue = ANY (%s)
             UNION ALL SELECT message_id, 'dead', {seconds('dead_at')}, attempts FROM queen.dead_letters

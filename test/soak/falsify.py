@@ -55,6 +55,15 @@ FALSIFIED = {
         """generate_series(1, 2) AS msg_offset, '{"queen_cron": {"at": 1, "next": 2}}'::jsonb AS headers"""),
     "no partition lock is left": "SELECT pg_advisory_xact_lock(1)",
     "the collected state is what there is": shown("queen.log_timers", "1"),
+    "a handler gets only what was sent": delete_one("handled.sent", "true"),
+    "no effect of a handler is lost": delete_one("handled.effects", "true"),
+    "no effect of a handler is doubled": "INSERT INTO handled.effects TABLE handled.effects LIMIT 1",
+    "a handler's effects keep the order of their key or partition": """
+        WITH pair AS (SELECT id FROM handled.effects WHERE grp = 'single'
+            ORDER BY count(*) OVER (PARTITION BY key) DESC, key, id LIMIT 2)
+        UPDATE handled.effects SET id = (SELECT sum(id) FROM pair) - id WHERE id IN (TABLE pair)""",
+    "a handler's dead letter has used its attempts, and has no other message's error":
+        update_one("queen.dead_letters", "error = 'planned failure of k1/0.'", "queue LIKE 'handled %'"),
 }
 
 KEPT = "queue = 'hot'"

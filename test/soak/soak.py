@@ -23,6 +23,7 @@ from consumers import (DELIVERED, AckConsumer, AutoConsumer, Latecomer, LossyCon
                        Seeker, Steady)
 from disturbers import Ballast, Interrupter, Keeper, Maintenance, Snapshot, Walker
 from falsify import check_the_checks
+from handlers import NEEDED_OF_HANDLERS, Feeder, HandlerInterrupter
 from jobs import JOB_INVARIANTS
 from model import INVARIANTS, Cursor, Violation
 from pushers import KeyedPusher, Preparer, Pusher
@@ -38,7 +39,8 @@ ACTORS = multiprocessing.get_context("fork")
 BAD_LOG = re.compile(
     r"PANIC|terminated by signal (?:6|11)\b|TRAP:|ERROR: .*(?:unexpected|could not read|duplicate key|"
     r"attempted to (?:update|delete|lock) invisible|tuple concurrently|invalid memory|deadlock detected|corrupt)|"
-    r"the hot-list had lost|WARNING: .*(?:leak|snapshot|still active|you don't own)")
+    r"the hot-list had lost|WARNING: .*(?:leak|snapshot|still active|you don't own)|"
+    r"handler .* failed: (?!planned failure|canceling statement due to user)")
 
 
 # Every actor of the soak and how many of it there are. ONLY_JOBS leaves out the first part.
@@ -79,6 +81,8 @@ JOB_CAST = (
     (Maintenance, 1),
     (Snapshot, 1),
     (Interrupter, 1),
+    (Feeder, 2 if PRELOADED else 0),
+    (HandlerInterrupter, 1 if PRELOADED else 0),
 )
 
 
@@ -163,8 +167,9 @@ def sql(query: str, *args) -> list:
 
 def set_up():
     Cursor.exact = not PRELOADED
-    with open(os.path.join(HERE, "schema.sql"), encoding="utf-8") as file:
-        sql(file.read())
+    for script in ("schema.sql", "handlers.sql") if PRELOADED else ("schema.sql",):
+        with open(os.path.join(HERE, script), encoding="utf-8") as file:
+            sql(file.read())
     # a commit that waits for ever is reported as stuck
     sql(f"ALTER DATABASE {os.environ['PGDATABASE']} SET queen.flush_timeout = 0")
     for name, queue in QUEUES.items():
@@ -317,6 +322,8 @@ def drain(settings: Settings):
         raise Violation("stuck", "a transaction of a client that is gone does not end")
     while sql("SELECT FROM pg_prepared_xacts"):
         commit_prepared()
+    if PRELOADED and not until(lambda: sql("SELECT handled.pending()") == [(0,)]):
+        raise Violation("drained", "handlers leave messages in their queues")
     finisher = Finisher(settings)
     finisher.cancel_distant()
     fire_all()
@@ -425,6 +432,8 @@ def counted() -> dict[str, int]:
     for names, query in ((("timers fired", "ticks"), FIRED), (LOOK_NAMES, LOOKS), (COLLECTED_NAMES, COLLECTED),
                          (("runs of keys", "memory of keys full"), KEY_MEMORY)):
         figures |= dict(zip(names, sql(query)[0]))
+    if PRELOADED:
+        figures |= dict(zip(NEEDED_OF_HANDLERS, sql("TABLE handled.figures")[0]))
     return figures
 
 
@@ -439,6 +448,7 @@ class Demand:
         if PRELOADED:
             self.lacking |= dict.fromkeys(("in-flight limits reached", "rates reached", "limits of keys used"), 1)
             self.lacking["collections since the last crash"] = 0.1 * settings.seconds
+            self.lacking |= {what: rate * settings.seconds for what, rate in NEEDED_OF_HANDLERS.items()}
         if PRELOADED and not settings.only_jobs and "DEDUP_SIZE" not in os.environ:
             self.lacking |= dict.fromkeys(("runs of keys", "memory of keys full"), 1)
         if settings.small_pool:
