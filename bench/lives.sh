@@ -5,6 +5,7 @@
 #   SCALE=1                multiplies the numbers of messages and partitions. The bars are for 1
 #   ONLY=regex, ROWS=regex only the sides, or the workloads, whose name matches
 #   AGE=5, SECONDS_EACH=5  retention: for how many seconds events are kept, and a round lasts
+#   PARTS=regex            handlers: only these of cost, latency, idle and memory
 #   PGMQ=dir               pgmq's sources. Without them, pgmq is left out
 #   RELEASE=COMMIT         the queen to compare with; by default 1.2, which the bars refer to. See use_release in common.sh
 #   PEERS=dir              a directory whose node_modules take precedence over tools/pinned/npm-bench
@@ -67,6 +68,7 @@ case ${1:-} in
 	single_jobs) compile_old_package ;;
 	celery) versions+=", Celery $("$python" -Ic 'import celery; print(celery.__version__)'), $(redis_version)" ;;
 	libraries) versions+=", $("$python" --version), Rails $("$RUBY" -r rails/version -e 'puts Rails.version')" ;;
+	handlers) versions+=", $("$python" --version), psycopg $("$python" -Ic 'import psycopg as p; print(p.__version__, f"({p.pq.__impl__})")')" ;;
 	payloads) use_packages ;;&
 	payloads | events | held_snapshot)
 		install_peers

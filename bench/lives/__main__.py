@@ -2,7 +2,7 @@
 import signal
 import sys
 
-from . import events, held_snapshot, keeper, libraries, payloads
+from . import events, handlers, held_snapshot, keeper, libraries, payloads
 from .servers import Failure
 
 BENCHMARKS = {
@@ -14,6 +14,7 @@ BENCHMARKS = {
     "events": events.run,
     "retention": keeper.run,
     "held_snapshot": held_snapshot.run,
+    "handlers": handlers.run,
 }
 
 if len(sys.argv) != 2 or sys.argv[1] not in BENCHMARKS:
