@@ -50,7 +50,7 @@ wait_reason says why a job waits, wait_detail says so in a sentence whose wordin
 
 - A scheduled job: "scheduled" or "postponed" before its time; then "due", no_timer_worker, timer_failed or open_transaction.
 - A retrying job: retry_delay.
-- A ready job, whichever applies first: open_transaction, "paused", rolled_back, the name of the option whose limit is reached, no_consumer, "next", higher_priority, or in_line.
+- A ready job, whichever applies first: open_transaction, "paused", rolled_back, the name of the option whose limit is reached, no_consumer, handler_blocked, handlers_off, handler_waiting, "next", higher_priority, or in_line.
 - A running job has none, except for "cancelling" and "replacing" if it will not be delivered again, and session_ended if the session that took it is gone.';
 
 CREATE FUNCTION queen.get_job(queue text, message_id uuid)

@@ -49,7 +49,7 @@ CREATE FUNCTION queen.stat_handlers(options jsonb DEFAULT NULL, OUT tenant uuid,
 	OUT max_messages integer, OUT timeout interval, OUT search_path text, OUT declared_at timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 20 AS 'MODULE_PATHNAME', 'queen_stat_handlers';
 COMMENT ON FUNCTION queen.stat_handlers(jsonb) IS
-'The function behind queen.pg_stat_queen_handlers.';
+'The function behind queen.pg_stat_queen_handlers. With the option skip_locked, it leaves out handlers instead of waiting for a locked table.';
 
 CREATE VIEW queen.pg_stat_queen_handlers AS SELECT * FROM queen.stat_handlers();
 COMMENT ON VIEW queen.pg_stat_queen_handlers IS

@@ -116,7 +116,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_queues.cancelled IS 'Jobs that were cancel
 COMMENT ON COLUMN queen.pg_stat_queen_queues.cancelled_early IS 'Those of them that were still delayed. A delayed job counts as added only when it is due.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.replaced IS 'Jobs that were added, and then gave way to a newer one with the same dedup_key.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.discarded IS 'Those of the expirations that left no dead letter.';
-COMMENT ON COLUMN queen.pg_stat_queen_queues.consumers IS 'Sessions that wait for messages, work on some, or have asked in the last five minutes: up to date, and the same in the row of each priority. The sessions of one worker that calls queen.worker_take count as one. For a log queue, the sum of its groups. Null if that is unknown: if queen is not preloaded, on a standby, or if queen.state_consumers is too small.';
+COMMENT ON COLUMN queen.pg_stat_queen_queues.consumers IS 'Sessions that wait for messages, work on some, or have asked in the last five minutes: up to date, and the same in the row of each priority. The sessions of one worker that calls queen.worker_take count as one. At least 1 with a handler, even while that has no process. For a log queue, the sum of its groups. Null if that is unknown: if queen is not preloaded, on a standby, or if queen.state_consumers is too small.';
 
 CREATE VIEW queen.pg_stat_queen_groups AS SELECT s.* FROM queen.stat_group_states() s;
 COMMENT ON VIEW queen.pg_stat_queen_groups IS

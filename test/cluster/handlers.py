@@ -49,7 +49,8 @@ def declarations(p: Session, ann: Session, nodes: list[Session]) -> None:
     p.rows("SELECT push('log', to_jsonb(k), k) FROM unnest(%s) k", p.keys())
     check("each node handles its messages", effects(nodes), [[key] for key in p.keys()])
     for call, state in (("SELECT declare_handler('jobs', '1')", "22023"), ("CALL run_handlers()", "0A000"),
-                        ("SELECT declare_handler('jobs', NULL)", "22004"), ("SELECT drop_handler('other', 'g')", "42501"),
+                        ("SELECT declare_handler('jobs', NULL)", "22004"),
+                        ("SELECT drop_handler('other', 'g')", "42501"),
                         ("SELECT declare_handler('jobs', 'act(jsonb)', 'g')", "42809"),
                         ("SELECT queen_proxy.settle_kind(0, 'new', 'work', 'declare_handler')", "42501")):
         check(call, ann.sqlstate(call), state)
@@ -111,7 +112,9 @@ def test(site: Site) -> None:
     new_node(p, servers[2], nodes)
     moves(proxy, nodes)
 
-    nodes[2].rows("SELECT queen.enqueue('jobs', '1'); UPDATE queen_node.membership SET least_epoch = epoch + 1")
+    for step in ("SELECT queen.pause('jobs')", "SELECT queen.enqueue('jobs', '1')",
+                 "UPDATE queen_node.membership SET least_epoch = epoch + 1", "SELECT queen.resume('jobs')"):
+        nodes[2].rows(step)
     until("the refusal", lambda: nodes[2].rows("SELECT FROM queen.stat_handlers() WHERE state = 'blocked'"))
     check("a node that is out of date handles nothing", nodes[2].rows("TABLE shop.effects"), [])
     servers[2].stop()

@@ -98,6 +98,7 @@ sub fill_queues
 		SELECT queen.reject(message_id, receipt, 'é') FROM deliveries WHERE message IN ('"rejected"', '"over"');
 		SELECT queen.enqueue('work', '"low"', 'low', headers => '{"é": 1}'), queen.enqueue('work', '"first"'), queen.enqueue('work', '"second"');
 		SELECT queen.enqueue('work', '"later"', 'low', '3 h', deliver_at => '2200-01-01')});
+	$sql->(q{SELECT queen.declare_handler('handled', 'jsonb_typeof(jsonb)')});
 	# a history, and a key that is held
 	$sql->(q{SELECT queen.create_queue('kept', 'work', '{"keep_finished": "20 days", "message_ttl": "20 days"}');
 		SELECT queen.configure_key('kept', 'é', '{"max_in_flight_per_key": 0}');
