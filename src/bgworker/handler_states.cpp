@@ -5,6 +5,8 @@
  */
 #include "bgworker/handler_states.h"
 
+#include <algorithm>
+
 #include "bgworker/registry.h"
 #include "core/handler_turns.h"
 #include "handlers/target.h"
@@ -15,6 +17,7 @@
 #include "server/processes/handler_slots.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
+#include "server/transactions/timed_wait.h"
 #include "workqueue/take/take_scan.h"
 
 namespace queen
@@ -30,6 +33,8 @@ constexpr core::Micros long_wait = USECS_PER_MINUTE;
 
 constexpr const char *budget_hint =
 	"Raise max_worker_processes, or queen.max_workers and queen.max_handler_workers if they are set.";
+
+constexpr JsonField handler_view_options[] = {{"skip_locked", BOOLOID}};
 
 struct Survey
 {
@@ -71,6 +76,9 @@ take_survey()
 	Survey survey = {.of_all = obstacle_of_all()};
 
 	survey.slots = handler_slots_read(MyDatabaseId, &survey.request);
+	/* a handler that needed its first process would have replaced the request for a further one */
+	if (std::ranges::count(survey.slots, survey.request.handler, &HandlerSlot::handler) > 0)
+		survey.request = {};
 	return survey;
 }
 
@@ -144,6 +152,24 @@ interval_cell(int64 microseconds)
 	return datum_cell(IntervalPGetDatum(interval), microseconds == 0);
 }
 
+void
+put_handlers(FunctionCallInfo fcinfo)
+{
+	const Survey survey = take_survey();
+
+	for (const HandlerRow &row : handlers_read(sees_all_statistics(fcinfo) ? nullptr : setting_tenant()))
+	{
+		const HandlerState state = state_of(&survey, &row);
+		ArrayType *pids =
+			construct_array(state.pids.items, state.pids.count, INT4OID, sizeof(int32), true, TYPALIGN_INT);
+
+		put_row(fcinfo, {&row.tenant, row.queue, null_if(!row.is_of_log(), row.group), handler_function_text(&row),
+						 row.role, state.name, state.reason.message, datum_cell(PointerGetDatum(pids)),
+						 null_if(state.running_since == DT_NOEND, state.running_since), row.workers, row.max_messages,
+						 interval_cell(row.timeout), row.search_path, row.declared_at});
+	}
+}
+
 } // namespace
 
 void
@@ -161,7 +187,8 @@ handler_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, const Qu
 		sees_any = true;
 		if (const HandlerState state = state_of(&survey, &row); state.problem != nullptr)
 			problems->append({Severity::warning, state.problem,
-							  psprintf("The handler of queue \"%s\" does not run", row.queue),
+							  psprintf("The handler of %squeue \"%s\" does not run",
+									   row.is_of_log() ? psprintf("group \"%s\" of ", row.group) : "", row.queue),
 							  psprintf("Its messages wait, because %s.", state.reason.message), state.reason.hint, 0,
 							  &row.tenant, row.queue, row.is_of_log() ? row.group : nullptr});
 	}
@@ -176,21 +203,15 @@ QUEEN_FUNCTION(queen_stat_handlers)
 Datum
 queen_stat_handlers(PG_FUNCTION_ARGS)
 {
-	const Survey survey = take_survey();
+	NullableDatum skips_locked;
 
-	check_no_options(fcinfo);
+	json_object_read(json_field_jsonb(fcinfo->args[0]), "options", handler_view_options, &skips_locked, "option");
 	InitMaterializedSRF(fcinfo, 0);
-	for (const HandlerRow &row : handlers_read(sees_all_statistics(fcinfo) ? nullptr : setting_tenant()))
-	{
-		const HandlerState state = state_of(&survey, &row);
-		ArrayType *pids =
-			construct_array(state.pids.items, state.pids.count, INT4OID, sizeof(int32), true, TYPALIGN_INT);
-
-		put_row(fcinfo, {&row.tenant, row.queue, null_if(!row.is_of_log(), row.group), handler_function_text(&row),
-						 row.role, state.name, state.reason.message, datum_cell(PointerGetDatum(pids)),
-						 null_if(state.running_since == DT_NOEND, state.running_since), row.workers, row.max_messages,
-						 interval_cell(row.timeout), row.search_path, row.declared_at});
-	}
+	if (skips_locked.isnull || !DatumGetBool(skips_locked.value))
+		put_handlers(fcinfo);
+	else if (ErrorData *error = try_without_waiting([&] { put_handlers(fcinfo); });
+			 error != nullptr && error->sqlerrcode != ERRCODE_LOCK_NOT_AVAILABLE)
+		ReThrowError(error);
 	return keep_visible_statistics(fcinfo);
 }
 

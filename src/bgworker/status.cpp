@@ -19,6 +19,7 @@
 #include "server/calls/result_rows.h"
 #include "server/catalog_version.h"
 #include "server/processes/agenda.h"
+#include "server/processes/handler_slots.h"
 #include "server/processes/loading.h"
 #include "server/settings.h"
 #include "server/tables/relations.h"
@@ -82,7 +83,8 @@ put_slots(StatusItems *items, bool has_launcher)
 	const int taken = worker_slots_taken();
 	RegistryEntry entry;
 	int waiting = !has_launcher;
-	int own = has_launcher;
+	const int handlers = handler_slots_read(InvalidOid).count;
+	int own = has_launcher + handlers;
 
 	for (int index = 0; index < std::ssize(agendas()); index++)
 		if (registry_entry(index, &entry))
@@ -97,8 +99,9 @@ put_slots(StatusItems *items, bool has_launcher)
 	items->append(
 		{"worker_slots", enough ? "enough" : "exhausted",
 		 psprintf(
-			 "%d of %d are taken, and %d workers wait for one, in all databases. queen has %d, and takes at most %d.",
-			 taken, max_worker_processes, waiting, own, registry_budget()),
+			 "%d of %d are taken, and %d workers wait for one, in all databases. queen has %d, and takes at most %d.%s",
+			 taken, max_worker_processes, waiting, own, registry_budget(),
+			 handlers > 0 ? psprintf(" Handlers use %d of those.", handlers) : ""),
 		 enough		   ? nullptr
 		 : waiting > 0 ? slots_hint()
 					   : "Increase max_worker_processes: the first pop of a consumer group needs one for a moment."});

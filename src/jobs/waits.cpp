@@ -5,9 +5,11 @@
  */
 #include "jobs/waits.h"
 
+#include "handlers/target.h"
 #include "jobs/walk.h"
 #include "queue/consumers.h"
 #include "server/processes/agenda.h"
+#include "server/processes/handler_slots.h"
 #include "server/settings.h"
 #include "workqueue/rows/job_notes.h"
 #include "workqueue/rows/leases.h"
@@ -75,6 +77,26 @@ wait_for_limit(const LimitHold *hold)
 			hold->until};
 }
 
+JobWait
+wait_for_consumer(const QueueRow *queue)
+{
+	HandlerTarget target;
+	HandlerRow handler;
+
+	if (!handler_find(&queue->tenant, name_from_cstring(queue->name), name_from_cstring(""), &handler))
+		return {"no_consumer", "No consumer is taking jobs from the queue."};
+
+	const char *obstacle = handler_resolve(&handler, &target).message;
+
+	if (obstacle == nullptr && (!setting_handlers || setting_max_handler_workers == 0 || !agenda_is_served()))
+		return {"handlers_off", "The queue has a handler, but handlers do not run here. See queen.list_problems()."};
+	if (obstacle == nullptr)
+		obstacle = handler_trouble(handler.id, 3 * handler_retry_interval);
+	if (obstacle != nullptr)
+		return {"handler_blocked", psprintf("The queue's handler does not run, because %s.", obstacle)};
+	return {"handler_waiting", "The queue's handler waits for a process."};
+}
+
 void
 look_at_queue(WaitLook *look)
 {
@@ -86,7 +108,7 @@ look_at_queue(WaitLook *look)
 	Job job;
 
 	limit_look_open(&look->limits, &reader->queue, read_work_leases);
-	look->has_no_consumer = consumers_absent(reader->queue.queue_id);
+	look->for_consumer = consumers_absent(reader->queue.queue_id) ? wait_for_consumer(&reader->queue) : JobWait{};
 	job_walk_open(&walk, reader, &choice, &page);
 	while (!look->has_first && job_walk_next(&walk, &job))
 	{
@@ -117,8 +139,8 @@ wait_of_ready(WaitLook *look, const Job *job, const Session *holder)
 
 	if (hold.option != nullptr)
 		return wait_for_limit(&hold);
-	if (look->has_no_consumer)
-		return {"no_consumer", "No consumer is taking jobs from the queue."};
+	if (look->for_consumer.reason != nullptr)
+		return look->for_consumer;
 	if (look->has_first && look->first_id == job->id)
 		return {"next", "It is next in line."};
 	if (look->has_first && look->first_priority > job->priority)

@@ -24,8 +24,8 @@ struct WaitLook
 	MemoryContext context;
 	bool is_known;
 	LimitLook limits;
-	bool has_no_consumer;
-	bool has_first; /* the job that a dequeue would take */
+	JobWait for_consumer; /* if no session consumes */
+	bool has_first;		  /* the job that a dequeue would take */
 	core::Uuid first_id;
 	int16 first_priority;
 };

@@ -23,12 +23,14 @@ filter_index(int64 queue_id)
 }
 
 int64
-count_at(const Attendance *attendance, const AttendanceKey &key, bool busy)
+count_at(const Attendance *attendance, const AttendanceKey &key, bool busy, bool has_handler = false)
 {
 	const AttendedPlace *place =
 		attendance->may_have_place[filter_index(key.queue_id)] ? attendance->places.find(key) : nullptr;
 
-	return place != nullptr && place->consumers[busy] > 0 ? place->consumers[busy] : attendance->none;
+	if (place != nullptr && place->consumers[busy] > 0)
+		return place->consumers[busy];
+	return has_handler && attendance->consumers.known ? 1 : attendance->none;
 }
 
 /* group_at(index) returns the queue's groups, up to before `end`. */
@@ -36,10 +38,11 @@ template <typename GroupAt>
 int64
 count_queue(const Attendance *attendance, const QueueState &queue, int end, GroupAt group_at)
 {
-	if (!attendance->may_have_place[filter_index(queue.queue_id)])
+	if (!attendance->may_have_place[filter_index(queue.queue_id)] && !queue.has_handler)
 		return attendance->none;
 
-	int64 count = Max(count_at(attendance, {queue.queue_id, 0}, queue.total.running() > 0), 0);
+	const bool has_handler = queue.has_handler && queue.kind == QueueKind::work;
+	int64 count = Max(count_at(attendance, {queue.queue_id, 0}, queue.total.running() > 0, has_handler), 0);
 
 	for (int i = queue.first_group; i < end; i++)
 		count += Max(attendance->of_group(queue, group_at(i)), 0);
@@ -58,7 +61,20 @@ Attendance::of_queue(const PublishedRows &rows, const QueueState &queue) const
 int64
 Attendance::of_group(const QueueState &queue, const GroupState &group) const
 {
-	return count_at(this, {queue.queue_id, group.group_id}, group.gauges.in_flight > 0);
+	return count_at(this, {queue.queue_id, group.group_id}, group.gauges.in_flight > 0, group.has_handler);
+}
+
+int64
+Attendance::lone_handlers(const PublishedRows &rows, const QueueState &queue) const
+{
+	const auto lacks_session = [&](int64 group_id) {
+		return count_at(this, {queue.queue_id, group_id}, queue.total.running() > 0) == 0;
+	};
+	int64 count = queue.has_handler && queue.kind == QueueKind::work && lacks_session(0);
+
+	for (int i = queue.first_group; queue.has_handler && i < rows.end_of_groups(queue); i++)
+		count += rows.group(i).has_handler && lacks_session(rows.group(i).group_id);
+	return count;
 }
 
 int64

@@ -34,6 +34,9 @@ struct Attendance
 	int64 of_queue(const PublishedRows &rows, const QueueState &queue) const;
 	int64 of_group(const QueueState &queue, const GroupState &group) const;
 
+	/* Those count a handler as one consumer where there is no session. This is how many such the queue has. */
+	int64 lone_handlers(const PublishedRows &rows, const QueueState &queue) const;
+
 	/* Of a queue that no collection has seen. */
 	int64 of_new_queue(int64 queue_id) const;
 };

@@ -118,8 +118,9 @@ struct QueueState
 	QueueKind kind;
 	int16 max_attempts;
 	bool paused;
-	bool limited;
-	int32 first_group; /* its index in Collection.groups */
+	bool limited : 1;
+	bool has_handler : 1; /* or one of its groups has */
+	int32 first_group;	  /* its index in Collection.groups */
 	int32 group_count;
 	int64 partitions;
 	int64 delay;	   /* for which its options hold back each message */
@@ -143,6 +144,7 @@ struct GroupState
 	int32 queue; /* its index in Collection.queues */
 	bool paused; /* the group itself; its queue may be paused, too */
 	bool unused; /* it has completed nothing in any existing partition */
+	bool has_handler;
 	Gauges gauges;
 	Trend trend;
 	Blocks blocks;

@@ -8,6 +8,7 @@
 
 #include <algorithm>
 
+#include "handlers/handler_rows.h"
 #include "limits/admission.h"
 #include "monitor/limit_view.h"
 #include "monitor/log_states.h"
@@ -57,6 +58,27 @@ add_queue(const QueueRow *row, void *collection)
 	if (row->kind == QueueKind::log)
 		queue->delay = row->options.delayed_processing + row->options.window_buffer;
 	strlcpy(queue->name, row->name, sizeof(queue->name));
+}
+
+/* An idle handler has no session to show for it, and the views must not read its table. */
+void
+mark_handlers(Collection *collection)
+{
+	for (const HandlerRow &handler : handlers_read())
+	{
+		QueueRow row;
+
+		if (!queue_find(&handler.tenant, name_from_cstring(handler.queue), &row))
+			continue;
+
+		QueueState *queue = std::ranges::lower_bound(collection->queues, row.queue_id, {}, &QueueState::queue_id);
+
+		if (queue == collection->queues.end() || queue->queue_id != row.queue_id)
+			continue;
+		queue->has_handler = true;
+		for (GroupState &group : std::span(collection->groups.items + queue->first_group, (Size) queue->group_count))
+			group.has_handler |= strcmp(group.name, handler.group) == 0;
+	}
 }
 
 void
@@ -127,6 +149,7 @@ run(bool in_session, const CollectionStart &start)
 	work_states_collect(&collection, snapshot, in_session);
 	log_states_collect(&collection, snapshot);
 	side_counts_collect(&collection, snapshot, in_session);
+	mark_handlers(&collection);
 	UnregisterSnapshot(snapshot);
 	for (QueueState &queue : collection.queues)
 		add_up_priorities(&queue);

@@ -131,7 +131,7 @@ examine_backlog(ProblemSearch *search, const PublishedRows &rows, const QueueSta
 	const bool is_abandoned = consumers == 0 && trend.last[trend_delivered] <= rows.now - consumer_patience;
 	const bool is_old = has_lasted(trend.waiting_since, old_after);
 
-	if (group != nullptr && group->unused && (is_abandoned || is_old))
+	if (group != nullptr && group->unused && !group->has_handler && (is_abandoned || is_old))
 		add(Severity::warning, Rule::unused_group, gauges.oldest_ready, gauges.ready);
 	else if (is_abandoned)
 		add(Severity::critical, Rule::no_consumer, gauges.oldest_ready, gauges.ready);
@@ -264,12 +264,25 @@ progress_remark(const Case &it, const Trend &trend)
 					trend.rates[trend_failed] * 60.0, it.queue.trend.rates[trend_added] * 60.0);
 }
 
+/* The usual hints would send the reader to workers and leases, which a handler's owner does not have. */
+const char *
+hint_for_handler(Rule rule, const Trend &trend, const char *otherwise)
+{
+	if (rule != Rule::stalled && rule != Rule::old_backlog && rule != Rule::lapsed_messages)
+		return otherwise;
+	if (trend.rates[trend_failed] > trend.rates[trend_completed])
+		return "Most attempts of its handler fail. Look at their errors.";
+	return "pg_stat_queen_handlers shows whether its handler runs, and since when. If it is too slow, let the function "
+		   "take an array, or raise the option \"workers\".";
+}
+
 Problem
 put_into_words(const ProblemSearch *search, const Case &it)
 {
 	const Symptom &symptom = it.symptom;
 	const bool is_group = symptom.group_id != 0;
 	const Trend &trend = is_group ? it.group.trend : it.queue.trend;
+	const bool has_handler = is_group ? it.group.has_handler : it.queue.has_handler;
 	const char *noun = it.queue.kind == QueueKind::work ? "job" : "message";
 	const char *subject = is_group ? psprintf("Group \"%s\" of queue \"%s\"", it.group.name, it.queue.name)
 								   : psprintf("Queue \"%s\"", it.queue.name);
@@ -284,7 +297,7 @@ put_into_words(const ProblemSearch *search, const Case &it)
 					   codes[(int) symptom.rule],
 					   psprintf("%s %s", subject, predicate),
 					   detail,
-					   hint,
+					   has_handler ? hint_for_handler(symptom.rule, trend, hint) : hint,
 					   symptom.since == DT_NOEND ? 0 : symptom.since,
 					   &it.queue.tenant,
 					   it.queue.name,

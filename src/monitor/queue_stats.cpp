@@ -331,7 +331,7 @@ queen_sum_queue_stats(PG_FUNCTION_ARGS)
 	const QueueListing listing = begin_listing(fcinfo);
 	PublishedRows rows = published_open(own_install_id());
 	const TimestampTz now = rows.now;
-	const int64 sessions = count_consumers(&listing, rows);
+	int64 consumers = count_consumers(&listing, rows);
 	const auto known = [&](Cell cell) { return null_if(now == 0, cell); };
 	Figures figures = {};
 	const QueueGauges &gauges = figures.gauges;
@@ -346,13 +346,14 @@ queen_sum_queue_stats(PG_FUNCTION_ARGS)
 			figures.add(queue);
 			queues++;
 			paused += queue.paused;
+			consumers += listing.attendance.lone_handlers(rows, queue);
 			unattended += is_unattended(&listing, rows, queue);
 		}
 	});
 	published_close(&rows);
 	return make_row(
 		fcinfo, {known(queues), known(paused), null_if(listing.attendance.none == consumers_unknown, known(unattended)),
-				 null_if(sessions == consumers_unknown, known(sessions)), known(gauges.ready), known(gauges.blocked),
+				 null_if(consumers == consumers_unknown, known(consumers)), known(gauges.ready), known(gauges.blocked),
 				 known(gauges.in_flight), known(gauges.timers + gauges.postponed), known(figures.running),
 				 known(gauges.retrying), known(gauges.dead), known(gauges.messages), known(figures.partitions),
 				 known(figures.groups), known(figures.age(now)), figures.rate(trend_added),
