@@ -318,6 +318,25 @@ def lacking(_):
 
 
 @test
+def handlers(_):
+    """a handler is listed for each node, first where it is blocked"""
+    proxy.sql("SELECT queen_cluster.create_queue('handled', 'work')")
+    for node in map(Member, nodes):
+        node.sql("CREATE FUNCTION public.book() RETURNS int RETURN 1")
+        node.sql("SELECT queen.declare_handler('handled', 'public.book()')")
+    Member(nodes[1]).sql("DROP FUNCTION public.book")
+    try:
+        boss = Member(server, "boss")
+        equal([(row["node"], row["state"]) for row in boss.rows("workers", "--handlers")],
+              [(1, "blocked"), (0, "idle")])
+        with Site(boss) as site:
+            contains(site.visitor().get("/queue?name=handled").text, "node 0 · as postgres", "node 1 · as postgres",
+                     "does not run (node 1)")
+    finally:
+        proxy.sql("SELECT queen_cluster.drop_queue('handled')")
+
+
+@test
 def type_metrics(_):
     """each node exports the figures of its own job types, and the proxy does not repeat them"""
     fill("exported")

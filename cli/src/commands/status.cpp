@@ -80,11 +80,16 @@ command_for(const Row &problem)
 
 	if (code.starts_with("outbox_"))
 		return "queen status --outbox";
+	/* the cause lies with all handlers, or with those that have the processes */
+	if (code == "handlers_off" || (code == "handler_waiting" && !problem["_is_foreign"].boolean()))
+		return "queen workers --handlers";
 	/* in this session, the name would mean another queue */
 	if (problem["queue"].is_null() || problem["_is_foreign"].boolean())
 		return "";
 	if (code == "new_dead_letters" || code == "many_dead_letters")
 		return shell_command("dead", queue);
+	if (code == "handler_blocked")
+		return shell_command("workers", queue, {"--handlers"});
 	if (code == "retrying_jobs")
 		return shell_command("ls", queue, {"--state", "retrying"});
 	if (code == "late_timers" || code == "failing_timers")

@@ -1,5 +1,5 @@
 /*
- * workers.cpp: queen workers, the sessions or processes that consume.
+ * workers.cpp: queen workers, the sessions, processes and handlers that consume.
  */
 #include "output/rows.h"
 #include "output/terminal.h"
@@ -46,13 +46,51 @@ list_processes(Connection &db, RowFormat format, const OptionalText &queue)
 			"No processes are known. Only a primary server that preloads queen tracks them, from version 1.3 of a library on.");
 }
 
+void
+print_handlers(RowFormat format, const Result &rows)
+{
+	print_rows(format, rows,
+			   {{"queue"},
+				{"consumer_group", Show::by_type, Keep::if_used, "group"},
+				{"node", Show::whole},
+				{"handler"},
+				{"role_name", Show::by_type, Keep::always, "role"},
+				{"state", Show::state},
+				{"_processes", Show::whole, Keep::if_room, "processes"},
+				{"running_since", Show::age, Keep::if_room, "since"},
+				{"wait_reason", Show::by_type, Keep::if_used, "reason"}});
+}
+
+void
+list_handlers(Connection &db, RowFormat format, const OptionalText &queue)
+{
+	db.require_1_3("option --handlers");
+
+	const Result rows = queries::handlers(db, queue);
+
+	if (rows.empty() && queue && queries::queue_stats(db, {queue}).empty())
+		throw queries::no_such_queue(*queue);
+	print_handlers(format, rows);
+	if (rows.empty() && format == RowFormat::table)
+		note("No handlers are declared.");
+}
+
 ExitStatus
 workers(const Arguments &arguments)
 {
 	const RowFormat format = row_format(arguments);
 	const OptionalText queue = arguments.operand(0);
+
+	if (arguments.has("handlers") && arguments.has("processes"))
+		throw UsageError("options --handlers and --processes cannot be used together");
+
 	const auto db = arguments.connect();
 
+	if (arguments.has("handlers"))
+	{
+		queries::needing_right("admin", [&] { list_handlers(*db, format, queue); });
+		return ExitStatus::ok;
+	}
 	if (arguments.has("processes"))
 	{
 		list_processes(*db, format, queue);
@@ -77,7 +115,17 @@ workers(const Arguments &arguments)
 				{"state_since", Show::age, Keep::if_room, "since"},
 				{"taken", Show::by_type, Keep::if_room},
 				{"role", Show::by_type, Keep::if_room}});
-	if (rows.empty() && format == RowFormat::table)
+	/* programs expect rows of one kind */
+	if (format != RowFormat::table)
+		return ExitStatus::ok;
+	if (const std::optional<Result> handlers = queries::visible_handlers(*db, queue); !handlers)
+		note("This role may not see handlers.");
+	else if (!handlers->empty())
+	{
+		write_output(rows.empty() ? "" : "\n");
+		print_handlers(format, *handlers);
+	}
+	else if (rows.empty())
 		note(!db->spans_cluster() && db->run("SELECT pg_is_in_recovery()").value().boolean()
 				 ? "This server is a standby; the workers are on the primary."
 				 : "No workers are known. They are tracked only if queen is in shared_preload_libraries.");
@@ -93,10 +141,12 @@ const CommandEntry workers_entry({
 	"list the workers, and what they are doing",
 	"Lists the sessions that have asked a queue or a consumer group for messages. A worker is waiting for messages, "
 	"working on those that it holds, or idle. A row in the state disconnected counts the messages whose session has "
-	"ended. A queue without a row has no worker.\n"
+	"ended. A second table has the handlers, which need no session while they are idle; in the other formats, ask for "
+	"them with --handlers. A queue in neither has no worker.\n"
 	"Behind a pooler, one row stands for all clients that have used the connection, and stays after they have died; go "
 	"by last_take there. Needs the admin right or pg_monitor.",
 	{{"processes", 0, nullptr, "list the processes of libraries and of queen work, with their hosts and versions"},
+	 {"handlers", 0, nullptr, "list only the SQL functions that the server runs as consumers"},
 	 format_option},
 	{{"Which workers are there?", "queen workers"}, {"The jobs that they are working on", "queen ls --state running"}},
 	workers,

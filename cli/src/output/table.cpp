@@ -27,12 +27,13 @@ Colour
 colour_of(std::string_view state)
 {
 	static const std::map<std::string_view, Colour> colours = {
-		{"dead", Colour::red},		   {"error", Colour::red},		 {"critical", Colour::red},
-		{"disconnected", Colour::red}, {"retrying", Colour::yellow}, {"warning", Colour::yellow},
-		{"paused", Colour::yellow},	   {"running", Colour::blue},	 {"working", Colour::blue},
-		{"completed", Colour::green},  {"ok", Colour::green},		 {"cancelled", Colour::faint},
-		{"idle", Colour::faint},	   {"up", Colour::green},		 {"away", Colour::red},
-		{"failing", Colour::red},	   {"postponed", Colour::yellow}};
+		{"dead", Colour::red},		   {"error", Colour::red},		  {"critical", Colour::red},
+		{"disconnected", Colour::red}, {"retrying", Colour::yellow},  {"warning", Colour::yellow},
+		{"paused", Colour::yellow},	   {"running", Colour::blue},	  {"working", Colour::blue},
+		{"completed", Colour::green},  {"ok", Colour::green},		  {"cancelled", Colour::faint},
+		{"idle", Colour::faint},	   {"up", Colour::green},		  {"away", Colour::red},
+		{"failing", Colour::red},	   {"postponed", Colour::yellow}, {"blocked", Colour::yellow},
+		{"off", Colour::yellow}};
 	const auto found = colours.find(state);
 
 	return found != colours.end() ? found->second : Colour::none;

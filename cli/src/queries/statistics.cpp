@@ -90,6 +90,35 @@ workers_of(Connection &connection, const std::string &queue, std::int64_t max_ro
 }
 
 Result
+handlers(Connection &connection, const OptionalText &queue)
+{
+	Statement query("SELECT *, cardinality(pids) || ' of ' || workers AS _processes, ");
+
+	query.sql(connection.spans_cluster() ? Sql("node AS _node FROM queen_cluster") : Sql("NULL AS _node FROM queen"));
+	query.sql(".pg_stat_queen_handlers WHERE tenant = ").sql(own_tenant);
+	if (queue)
+		query.sql(" AND queue = ").value(*queue);
+	return connection.run(
+		query.sql(" ORDER BY array_position('{blocked,off,running,waiting}', state), queue, consumer_group, _node"));
+}
+
+std::optional<Result>
+visible_handlers(Connection &connection, const OptionalText &queue)
+{
+	try
+	{
+		return connection.is_before_1_3() ? Result() : handlers(connection, queue);
+	}
+	catch (const Error &error)
+	{
+		/* also from a node that awaits its update */
+		if (!error.sqlstate.starts_with("42"))
+			throw;
+		return error.sqlstate == "42501" ? std::nullopt : std::optional(Result());
+	}
+}
+
+Result
 blocked_of(Connection &connection, const std::string &queue, std::int64_t max_rows)
 {
 	return connection.run(

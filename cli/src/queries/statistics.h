@@ -47,6 +47,12 @@ Statement select_workers(Connection &connection, const OptionalText &queue);
 /* The first of those. */
 Result workers_of(Connection &connection, const std::string &queue, std::int64_t max_rows = 100);
 
+/* As pg_stat_queen_handlers, those in trouble first; of a cluster, a row for each node. Needs version 1.3. */
+Result handlers(Connection &connection, const OptionalText &queue);
+
+/* The same beside other workers: no rows before version 1.3, and nothing if the role may not see handlers. */
+std::optional<Result> visible_handlers(Connection &connection, const OptionalText &queue);
+
 /* queen.list_blocked */
 Result blocked_of(Connection &connection, const std::string &queue, std::int64_t max_rows = 100);
 

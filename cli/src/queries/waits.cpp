@@ -22,7 +22,7 @@ advice_for_waits()
 {
 	constexpr const char *raise = "Raise that limit, or wait.";
 	constexpr const char *raise_for_key = "Raise the limit for this key, or wait.";
-	constexpr const char *more_workers = "If the line moves too slowly, start more workers.";
+	constexpr const char *more_workers = "If the line moves too slowly, add workers.";
 	static const std::map<std::string_view, Explanation> advice = {
 		{"scheduled", {"", "Wait, or run it now.", Remedy::run}},
 		{"postponed", {"", "Wait, or run it now.", Remedy::run}},
@@ -36,6 +36,9 @@ advice_for_waits()
 		{"max_in_flight_per_key", {"", raise_for_key, Remedy::raise_key_limit}},
 		{"rate_limit_per_key", {"", raise_for_key, Remedy::raise_key_limit}},
 		{"no_consumer", {"", "Start a worker for the queue.", Remedy::see_workers, true}},
+		{"handler_blocked", {"", "Repair that. The job uses no attempt meanwhile.", Remedy::see_status, true}},
+		{"handlers_off", {"", "Let handlers run again.", Remedy::see_status, true}},
+		{"handler_waiting", {"", "Handlers take turns. If this lasts, give them more processes.", Remedy::see_status}},
 		{"higher_priority", {"", more_workers, Remedy::see_workers}},
 		{"in_line", {"", more_workers, Remedy::see_workers}},
 		{"session_ended", {"", "If its worker has died, it is delivered again after that.", Remedy::see_workers}}};

@@ -39,6 +39,7 @@ struct Remedy
 constexpr Remedy remedies[] = {
 	{"no_consumer", "Workers", "/queue", "#workers"},
 	{"stalled", "Workers", "/queue", "#workers", "Its workers are stuck, or every attempt fails. See what they hold."},
+	{"handler_blocked", "Handler", "/queue", "#workers"},
 	{"lapsed_messages", "Workers", "/queue", "#workers"},
 	{"old_backlog", "Backlog", "/queue", "#charts"},
 	{"unused_group", "Groups", "/queue", "#groups"},
@@ -158,7 +159,8 @@ add_remedy(Data &finding, Request &request, Row problem)
 	const Remedy remedy = known != std::end(remedies) ? *known : Remedy{"", "Queue", "/queue", ""};
 	const Url url(remedy.page, {{remedy.page == std::string_view("/queue") ? "name" : "queue", queue}});
 
-	if (remedy.advice != nullptr)
+	/* the advice for workers does not suit a handler */
+	if (remedy.advice != nullptr && problem["hint"].view().find(" its handler ") == std::string_view::npos)
 		finding["advice"] = remedy.advice;
 
 	/* A group may be stopped by its own pause, by its queue's, or by both. The queue's page shows which. */
@@ -358,6 +360,8 @@ add_findings(Data &part, Request &request, const OptionalText &queue)
 		if (std::ranges::count(cluster_codes, problem["code"].view()) > 0)
 			finding["remedy"] =
 				request.url.path == "/cluster" ? Data() : Data{{"label", "Cluster"}, {"url", Url("/cluster")}};
+		else if (problem["code"].view() == "handlers_off" || problem["code"].view() == "handler_waiting")
+			finding["remedy"] = {{"label", "Handlers"}, {"url", "/workers#handlers"}};
 		else if (!problem["queue"].is_null())
 			add_remedy(finding, request, problem);
 	}

@@ -102,6 +102,21 @@ process_row(Row row)
 	return data;
 }
 
+Data
+handler_row(Row row)
+{
+	Data data = {{"url", Url("/queue", {{"name", row["queue"].text()}})},
+				 {"node", row["_node"]},
+				 {"process_count", row["_processes"]},
+				 {"running_since", time_of(row["running_since"])}};
+
+	for (const char *column : {"handler", "queue", "consumer_group", "role_name", "state", "wait_reason"})
+		data[column] = row[column];
+	for (const OptionalText &pid : elements_of(row["pids"]))
+		data["pids"].add({{"pid", pid}});
+	return data;
+}
+
 } // namespace
 
 void
@@ -110,8 +125,19 @@ add_worker_tables(Data &part, Request &request, const OptionalText &queue, int m
 	Connection &db = request.db();
 	const int limit = request.text("all") == "workers" ? most_workers : max_rows;
 	const Result processes = db.is_before_1_3() ? Result() : find_processes(db, queue);
+	const std::optional<Result> handlers = queries::visible_handlers(db, queue);
+	const int handler_count = handlers ? handlers->size() : 0;
 	std::vector<OptionalText> known;
 
+	for (int at = 0; at < handler_count; at++)
+	{
+		const Row row = (*handlers)[at];
+
+		for (const OptionalText &pid : elements_of(row["pids"]))
+			known.emplace_back(row["_node"].text() + ":" + pid.value_or(""));
+		if (at < limit)
+			part["handlers"]["rows"].add(handler_row(row));
+	}
 	for (int at = 0; at < processes.size(); at++)
 	{
 		std::ranges::copy(elements_of(processes[at]["sessions"]), std::back_inserter(known));
@@ -129,8 +155,9 @@ add_worker_tables(Data &part, Request &request, const OptionalText &queue, int m
 		row["taken"] = count_of(sessions[at]["taken"]);
 		row["last_take"] = time_of(sessions[at]["last_take"]);
 	}
-	part["is_empty"] = processes.empty() && sessions.empty();
-	if (std::max(processes.size(), sessions.size()) > limit)
+	part["is_empty"] = processes.empty() && sessions.empty() && handler_count == 0;
+	part["hides_handlers"] = !handlers;
+	if (std::max({processes.size(), handler_count, sessions.size()}) > limit)
 		part["cut"] = {
 			{"shown", human_count(limit)},
 			{"all_url", limit == most_workers ? "" : request.url.with("all", "workers").text() + "#workers"}};

@@ -10,8 +10,8 @@ namespace queen::cli::ui
 {
 
 /*
- * For partials/workers.html: the processes that have declared themselves, and the sessions that belong to none of them.
- * Each list has max_rows, or more if the address has all=workers.
+ * For partials/workers.html: the processes that have declared themselves, the handlers, and the sessions that belong to
+ * none of them. Each list has max_rows, or more if the address has all=workers.
  */
 void add_worker_tables(Data &part, Request &request, const OptionalText &queue, int max_rows);
 
