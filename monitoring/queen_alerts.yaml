@@ -94,6 +94,30 @@ groups:
           summary: "Queue {{ $labels.queue }} has messages{{ with $labels.consumer_group }} for group {{ . }}{{ end }}, and no consumer"
           description: "Its workers are not running, or ask for another name. pg_stat_queen_consumers shows those that are connected."
 
+      - alert: QueenHandlerIsBlocked
+        expr: queen_handler_blocked == 1 unless on (instance, datname) queen_collector_standby == 1
+        for: 2m
+        annotations:
+          summary: "The handler of queue {{ $labels.queue }}{{ with $labels.consumer_group }} for group {{ . }}{{ end }} cannot run"
+          description: "Its messages wait, and use no attempts. queen status says what to repair."
+
+      # deliveries show a handler that gets its turns between the scrapes
+      - alert: QueenHandlerGetsNoProcess
+        expr: |
+          queen_handler_waiting == 1
+          unless max without (priority) (rate(queen_queue_deliveries_total[5m])) > 0 unless rate(queen_group_deliveries_total[5m]) > 0
+        for: 5m
+        annotations:
+          summary: "The handler of queue {{ $labels.queue }}{{ with $labels.consumer_group }} for group {{ . }}{{ end }} gets no process"
+          description: "Look for long calls in pg_stat_queen_handlers. Raise max_worker_processes, or queen.max_workers and queen.max_handler_workers if they are set."
+
+      - alert: QueenHandlersAreOff
+        expr: sum without (tenant, queue, consumer_group) (queen_handler_switched_off) > 0 unless queen_collector_standby == 1
+        for: 5m
+        annotations:
+          summary: "Handlers do not run in database {{ $labels.datname }}"
+          description: "queen.handlers is off, or the settings leave them no process. queen status says which."
+
       - alert: QueenConsumersLoseMessages
         expr: queen_queue_lapsed_messages > 100
         for: 10m

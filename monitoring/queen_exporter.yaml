@@ -172,7 +172,25 @@ queen_consumer:
     - tenant: { usage: "LABEL", description: "Tenant, if it is not the one of sessions that have none" }
     - queue: { usage: "LABEL", description: "Queue" }
     - consumer_group: { usage: "LABEL", description: "Consumer group; none of a work queue" }
-    - sessions: { usage: "GAUGE", description: "Sessions that wait for messages, work on some, or have asked in the last five minutes; those of one worker count as one; absent if unknown" }
+    - sessions: { usage: "GAUGE", description: "Sessions that wait for messages, work on some, or have asked in the last five minutes; those of one worker count as one; at least 1 with a handler; absent if unknown" }
+
+# Needs version 1.3.
+queen_handler:
+  query: |
+    SELECT pg_catalog.current_database() AS datname, CASE WHEN h.tenant <> '00000000-0000-0000-0000-000000000000' THEN h.tenant::text END AS tenant,
+      CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(h.queue, 'SQL_ASCII'), 'escape') ELSE h.queue END AS queue,
+      CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(h.consumer_group, 'SQL_ASCII'), 'escape') ELSE h.consumer_group END AS consumer_group,
+      pg_catalog.cardinality(h.pids) AS processes, (h.state = 'blocked')::int AS blocked, (h.state = 'waiting')::int AS waiting, (h.state = 'off')::int AS switched_off
+    FROM queen.stat_handlers('{"skip_locked": true}') h
+  metrics:
+    - datname: { usage: "LABEL", description: "Database" }
+    - tenant: { usage: "LABEL", description: "Tenant, if it is not the one of sessions that have none" }
+    - queue: { usage: "LABEL", description: "Queue" }
+    - consumer_group: { usage: "LABEL", description: "Consumer group; none of a work queue" }
+    - processes: { usage: "GAUGE", description: "Background processes of the handler; an idle one needs none" }
+    - blocked: { usage: "GAUGE", description: "1 if its function, its role or a right is missing, or its process fails" }
+    - waiting: { usage: "GAUGE", description: "1 if it has messages, and waits for a process" }
+    - switched_off: { usage: "GAUGE", description: "1 if no handlers run in this database, as with queen.handlers = off or on a standby" }
 
 queen_group:
   query: |

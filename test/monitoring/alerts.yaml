@@ -166,6 +166,31 @@ tests:
           - {labels: '{alertname="QueenStateIsOld"}', value: 1}
           - {labels: '{alertname="QueenWorkerIsAbsent"}', value: 1}
 
+  - name: handlers do not run; others take turns, or are on a standby
+    interval: 1m
+    input_series:
+      - {series: 'queen_handler_blocked{datname="app", queue="broken"}', values: '1x9 0x9'}
+      - {series: 'queen_handler_switched_off{datname="quiet", queue="a"}', values: '1x9 0x9'}
+      - {series: 'queen_handler_switched_off{datname="quiet", queue="b"}', values: '1x9 0x9'}
+      - {series: 'queen_handler_waiting{datname="app", queue="log", consumer_group="starved"}', values: '1x9 0x9'}
+      - {series: 'queen_handler_waiting{datname="app", queue="log", consumer_group="served"}', values: '1x19'}
+      - {series: 'queen_group_deliveries_total{datname="app", queue="log", consumer_group="served"}', values: '0+1x19'}
+      - {series: 'queen_queue_deliveries_total{datname="app", queue="log"}', values: '0+1x19'}
+      - {series: 'queen_handler_waiting{datname="app", queue="jobs"}', values: '1x19'}
+      - {series: 'queen_queue_deliveries_total{datname="app", queue="jobs", priority="low"}', values: '0+1x19'}
+      - {series: 'queen_collector_standby{instance="standby", datname="app"}', values: '1x19'}
+      - {series: 'queen_handler_blocked{instance="standby", datname="app", queue="broken"}', values: '1x19'}
+      - {series: 'queen_handler_switched_off{instance="standby", datname="app", queue="jobs"}', values: '1x19'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: []}
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="QueenHandlerIsBlocked"}', value: 1}
+          - {labels: '{alertname="QueenHandlerGetsNoProcess"}', value: 1}
+          - {labels: '{alertname="QueenHandlersAreOff"}', value: 1}
+      - {expr: *firing, eval_time: 10m, exp_samples: []}
+
   - name: keys do not fit into memory
     interval: 1m
     input_series:

@@ -47,6 +47,9 @@ SELECT queen.schedule('clicks', 'later', '9', delay => '1 h');
 SELECT queen.schedule('orders', 'now', '10', delay => '0', priority => 'medium');
 SELECT queen.fire_timers();
 SELECT queen.pause('clicks', 'idle "group"');
+CREATE FUNCTION gone() RETURNS int RETURN 1;
+SELECT queen.declare_handler('clicks', 'gone()', 'idle "group"');
+DROP FUNCTION gone;
 SQL
 $sql->("SET queen.tenant = '$tenant'; SELECT queen.push('clicks', '1')");
 # the pulse may have taken the timer first
@@ -162,6 +165,7 @@ my %want = (
 	'group consumer_group=busy queue=clicks' => { deliveries_total => 7, redeliveries_total => 1, messages_completed_total => 3, rejections_total => 2, messages_dead_lettered_total => 1,
 		in_flight_messages => 2, ready_messages => 2, blocked_messages => 0, paused => 0 },
 	'group consumer_group=idle \"group\" queue=clicks' => { paused => 1, deliveries_total => 0, ready_messages => 8, in_flight_messages => 0, oldest_in_flight_age_seconds => 0 },
+	'handler consumer_group=idle \"group\" queue=clicks' => { blocked => 1, waiting => 0, switched_off => 0, processes => 0 },
 	'job_type queue=orders' => { completed_total => 2, failed_total => 1, postponed_total => 0 },
 	'job queue=orders' => { wait_seconds => 4, run_seconds => 3 },
 	'collector' => { failures_total => 0, queues => 3, left_out_queues => 0, left_out_groups => 0 },
