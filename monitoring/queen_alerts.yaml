@@ -288,6 +288,13 @@ groups:
           summary: "{{ $value }} queues are not the same on all nodes of proxy {{ $labels.datname }}"
           description: "One was paused or resumed while a node was away, or has two kinds. queen status names them."
 
+      - alert: QueenHandlersDiffer
+        expr: queen_cluster_problems{code="handler_differs"} > 0
+        for: 5m
+        annotations:
+          summary: "{{ $value }} handlers are not the same on all nodes of proxy {{ $labels.datname }}"
+          description: "queen status names them. Repeat queen_cluster.declare_handler() or drop_handler()."
+
       - alert: QueenClusterIsNotExamined
         expr: queen_cluster_outbox_messages unless ignoring (code) queen_cluster_problems
         for: 5m

@@ -387,11 +387,11 @@ queen_cluster:
   query: |
     SELECT pg_catalog.current_database() AS datname, p.code, p.problems
     FROM XMLTABLE('/table/row' PASSING pg_catalog.query_to_xml($$
-        SELECT code, count(severity) AS problems FROM unnest('{map_incomplete, move_stuck, queue_differs, no_listener, no_forwarder, listener_refused}'::text[]) code
+        SELECT code, count(severity) AS problems FROM unnest('{map_incomplete, move_stuck, queue_differs, handler_differs, no_listener, no_forwarder, listener_refused}'::text[]) code
         LEFT JOIN queen_cluster.list_problems(max_rows => 2147483647) USING (code) GROUP BY code$$, false, false, '')
       COLUMNS code text, problems bigint) p
     WHERE EXISTS (SELECT FROM pg_catalog.pg_extension, pg_catalog.pg_foreign_server WHERE extname = 'queen_cluster' AND extversion <> '1.1' AND srvname = extname)
   metrics:
     - datname: { usage: "LABEL", description: "Database of the proxy" }
-    - code: { usage: "LABEL", description: "map_incomplete, move_stuck, queue_differs, no_listener, no_forwarder or listener_refused" }
+    - code: { usage: "LABEL", description: "map_incomplete, move_stuck, queue_differs, handler_differs, no_listener, no_forwarder or listener_refused" }
     - problems: { usage: "GAUGE", description: "Rows of queen_cluster.list_problems() with this code" }

@@ -332,6 +332,8 @@ def handlers(_):
         with Site(boss) as site:
             contains(site.visitor().get("/queue?name=handled").text, "node 0 · as postgres", "node 1 · as postgres",
                      "does not run (node 1)")
+        Member(nodes[1]).sql("SELECT queen.drop_handler('handled')")
+        equal(metrics()["problems", "handler_differs"], 1)
     finally:
         proxy.sql("SELECT queen_cluster.drop_queue('handled')")
 

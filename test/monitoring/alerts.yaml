@@ -303,6 +303,7 @@ tests:
       - {series: 'queen_cluster_problems{datname="app", code="map_incomplete"}', values: '0x9 1x50'}
       - {series: 'queen_cluster_problems{datname="app", code="move_stuck"}', values: '0x9 1x50'}
       - {series: 'queen_cluster_problems{datname="app", code="queue_differs"}', values: '0x9 1x50'}
+      - {series: 'queen_cluster_problems{datname="app", code="handler_differs"}', values: '0x9 1x50'}
       - {series: 'queen_cluster_problems{datname="app", code="no_listener"}', values: '0x9 1x50'}
       - {series: 'queen_cluster_problems{datname="app", code="no_forwarder"}', values: '0x9 1x50'}
       - {series: 'queen_cluster_problems{datname="app", code="listener_refused"}', values: '0x9 1x50'}
@@ -334,6 +335,7 @@ tests:
           - {labels: '{alertname="QueenProxyWorkerIsAbsent"}', value: 2}
           - {labels: '{alertname="QueenListenerIsRefused"}', value: 1}
           - {labels: '{alertname="QueenQueuesDiffer"}', value: 1}
+          - {labels: '{alertname="QueenHandlersDiffer"}', value: 1}
           - {labels: '{alertname="QueenClusterIsNotExamined"}', value: 1}
 
   - name: a type fails with changing causes, which is one alert, and none for its queue

@@ -88,7 +88,7 @@ command_for(const Row &problem)
 		return "";
 	if (code == "new_dead_letters" || code == "many_dead_letters")
 		return shell_command("dead", queue);
-	if (code == "handler_blocked")
+	if (code == "handler_blocked" || code == "handler_differs")
 		return shell_command("workers", queue, {"--handlers"});
 	if (code == "retrying_jobs")
 		return shell_command("ls", queue, {"--state", "retrying"});

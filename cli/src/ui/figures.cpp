@@ -40,6 +40,7 @@ constexpr Remedy remedies[] = {
 	{"no_consumer", "Workers", "/queue", "#workers"},
 	{"stalled", "Workers", "/queue", "#workers", "Its workers are stuck, or every attempt fails. See what they hold."},
 	{"handler_blocked", "Handler", "/queue", "#workers"},
+	{"handler_differs", "Handler", "/queue", "#workers"},
 	{"lapsed_messages", "Workers", "/queue", "#workers"},
 	{"old_backlog", "Backlog", "/queue", "#charts"},
 	{"unused_group", "Groups", "/queue", "#groups"},
