@@ -11,6 +11,7 @@
 #include "core/handler_turns.h"
 #include "handlers/target.h"
 #include "hotlist/pool.h"
+#include "monitor/published.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
 #include "server/clock.h"
@@ -82,7 +83,20 @@ take_survey()
 	return survey;
 }
 
-/* By shared memory, which the pulse's looks keep current. */
+bool
+has_collected_backlog(const QueueRow *queue, const GroupRow *group)
+{
+	PublishedRows rows = published_open(own_install_id());
+	const QueueState *state = rows.find(queue->queue_id);
+	const GroupState *of_group = state != nullptr && group != nullptr ? rows.find(*state, group->group_id) : nullptr;
+	const bool has = group != nullptr ? of_group != nullptr && of_group->gauges.ready > 0
+									  : state != nullptr && state->total.ready > 0;
+
+	published_close(&rows);
+	return has;
+}
+
+/* By shared memory. Marks expire, and not every group has a ring; the last collection then decides. */
 bool
 may_have_messages(const QueueRow *queue, const GroupRow *group)
 {
@@ -90,10 +104,11 @@ may_have_messages(const QueueRow *queue, const GroupRow *group)
 	TimestampTz until;
 
 	if (queue->kind == QueueKind::work)
-		return !take_marks_show_none(own_install_id(), queue->log_id, &until);
-	return hotlist_exists() &&
-		   hot::ring_find(hotlist(), hotlist_ring_key(own_install_id(), queue->queue_id, group->group_id), &ring) &&
-		   hot::ready_count(hotlist(), ring) > 0;
+		return !take_marks_show_none(own_install_id(), queue->log_id, &until) && has_collected_backlog(queue, nullptr);
+	if (hotlist_exists() &&
+		hot::ring_find(hotlist(), hotlist_ring_key(own_install_id(), queue->queue_id, group->group_id), &ring))
+		return hot::ready_count(hotlist(), ring) > 0;
+	return has_collected_backlog(queue, group);
 }
 
 /* Of a handler that is not running. */

@@ -41,9 +41,12 @@ ok(await(q{detail LIKE format('%% queen has %s, %% Handlers use 1 of those.', (S
 	FROM queen.status() WHERE item = 'worker_slots'}), "queen's slots include those of handlers");
 
 send_to($_, 1) foreach qw(jobs log broken);
+sql('SELECT queen.collect()');
 handler_is($_, q{state = 'waiting'}) foreach qw(jobs log);
 like(why('jobs'), qr/^handler_waiting\|/, 'a job says that its handler waits for a turn');
 like(why('broken'), qr/^handler_blocked\|.*public\.gone\(\) does not exist/, 'or why it is blocked');
+is( sql(q{BEGIN; SELECT FROM queen.declare_handler('empty', 'act(jsonb)'); SELECT state FROM queen.pg_stat_queen_handlers WHERE queue = 'empty'; ROLLBACK}),
+	'idle', 'the handler of an empty queue does not wait, even if nobody has looked at that');
 sql('SELECT queen.collect()');
 advance_clock(6 * 60);
 is(problems(), 'broken handler_blocked, jobs handler_waiting, log handler_waiting', 'these are problems of handlers, and not of missing workers');
