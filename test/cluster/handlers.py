@@ -22,9 +22,8 @@ DECLARE = "SELECT declare_handler(%s, 'act(jsonb)')"
 
 def effects(nodes: list[Session]) -> list[list[Any]]:
     """Waits until all messages are handled, and takes each node's effects."""
-    until("the handlers", lambda: not any(n.value("""
-        SELECT (SELECT count(*) FROM queen.messages) + (SELECT coalesce(sum(lag), 0) FROM queen.list_groups('log'))""")
-        for n in nodes))
+    left = "SELECT (SELECT count(*) FROM queen.messages) + coalesce(sum(lag), 0) FROM queen.list_groups('log')"
+    until("the handlers", lambda: not any(n.value(left) for n in nodes))
     return [n.column("WITH e AS (DELETE FROM shop.effects RETURNING *) SELECT message FROM e ORDER BY id")
             for n in nodes]
 
@@ -41,9 +40,8 @@ def declarations(p: Session, ann: Session, nodes: list[Session]) -> None:
     p.rows("SELECT push('log', '0', k) FROM unnest(%s) k", p.keys())
     ann.rows("""SELECT declare_handler('log', 'act(jsonb[])', options => '{"start": "latest", "workers": 2}')""")
     p.rows("SELECT declare_handler('other', 'jsonb_typeof(jsonb)', 'g')")
-    check("queues and groups are on all nodes", [n.rows("""
-        SELECT array_agg(kind ORDER BY name), (SELECT count(*) FROM queen_node.confirmed_groups) FROM queen.queues""")
-        for n in nodes], [[(["work", "log", "log"], 2)]] * 2)
+    made = "SELECT array_agg(kind ORDER BY name), (SELECT count(*) FROM queen_node.confirmed_groups) FROM queen.queues"
+    check("queues and groups are on all nodes", [n.rows(made) for n in nodes], [[(["work", "log", "log"], 2)]] * 2)
     check("a role sees its own on each node", ann.rows("SELECT node, queue FROM pg_stat_queen_handlers"),
           [(n, queue) for n in (0, 1) for queue in ("jobs", "log")])
     p.rows("SELECT push('log', to_jsonb(k), k) FROM unnest(%s) k", p.keys())
@@ -51,8 +49,7 @@ def declarations(p: Session, ann: Session, nodes: list[Session]) -> None:
     for call, state in (("SELECT declare_handler('jobs', '1')", "22023"), ("CALL run_handlers()", "0A000"),
                         ("SELECT declare_handler('jobs', NULL)", "22004"),
                         ("SELECT drop_handler('other', 'g')", "42501"),
-                        ("SELECT declare_handler('jobs', 'act(jsonb)', 'g')", "42809"),
-                        ("SELECT queen_proxy.settle_kind(0, 'new', 'work', 'declare_handler')", "42501")):
+                        ("SELECT declare_handler('jobs', 'act(jsonb)', 'g')", "42809")):
         check(call, ann.sqlstate(call), state)
     nodes[1].rows("SELECT queen.drop_handler('other', 'g')")
     check("a handler that one node lacks", p.rows(PROBLEMS), [("handler_differs", "other")])
@@ -102,13 +99,16 @@ def moves(proxy: Server, nodes: list[Session]) -> None:
 def test(site: Site) -> None:
     servers, proxy = site.nodes(3), site.server(PROXY)
     for server in site.servers:
-        server.session().rows("CREATE ROLE ann LOGIN; ALTER ROLE ann SET search_path = nowhere")
+        server.session().rows("CREATE ROLE ann LOGIN; CREATE ROLE bob LOGIN; ALTER ROLE ann SET search_path = nowhere")
     nodes, p, ann = [server.session() for server in servers], proxy.proxy(), proxy.session("ann")
     join(p, servers[:2])
     p.rows("CALL rebalance(1024)")
     p.rows("SELECT grant_consumer('ann', 'jobs'), grant_producer('ann', 'jobs'), grant_consumer('ann', 'log')")
     ann.rows("SET search_path = shop, queen_cluster")
     declarations(p, ann, nodes[:2])
+    p.rows("SELECT grant_handlers('bob')")
+    check("the right alone creates no queue",
+          proxy.session("bob").sqlstate("SELECT queen_proxy.settle_kind(0, 'new', 'work', 'declare_handler')"), "42501")
     new_node(p, servers[2], nodes)
     moves(proxy, nodes)
 
