@@ -11,7 +11,7 @@
 
 #include "server/memory/kept_array.h"
 #include "server/memory/shared_memory.h"
-#include "server/processes/handler_slots.h"
+#include "server/own_worker.h"
 #include "server/processes/growing_array.h"
 #include "server/settings.h"
 #include "server/sizes.h"

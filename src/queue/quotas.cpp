@@ -7,7 +7,7 @@
 
 #include "server/calls/uuids.h"
 #include "server/memory/shared_cache.h"
-#include "server/processes/handler_slots.h"
+#include "server/own_worker.h"
 #include "server/settings.h"
 
 namespace queen

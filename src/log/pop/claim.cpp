@@ -413,22 +413,6 @@ new_lease(const Claim *claim)
 	return lease;
 }
 
-/* Remember the first corrupt segment for the end of the call. */
-void
-note_damage(ClaimTables *tables, const SegmentFrames *frames)
-{
-	MemoryContext caller;
-
-	if (tables->damage.trouble != nullptr || frames->trouble == nullptr)
-		return;
-	caller = MemoryContextSwitchTo(tables->context);
-	tables->damage = *frames;
-	tables->damage.queue = pstrdup(frames->queue);
-	tables->damage.partition = pstrdup(frames->partition);
-	tables->damage.trouble = pstrdup(frames->trouble);
-	MemoryContextSwitchTo(caller);
-}
-
 /* Deliver up to limit messages from the head on; returns the last offset. */
 int64
 deliver(Claim *claim, int64 limit, const MessageOrigin *origin, const PopSink *sink)
@@ -466,7 +450,7 @@ deliver(Claim *claim, int64 limit, const MessageOrigin *origin, const PopSink *s
 		}
 		/* deliver whatever is readable; only a call that finds nothing else reports the damage */
 		if (candidate->messages == 0)
-			note_damage(claim->tables, &frames);
+			claim_tables_note_damage(claim->tables, &frames);
 		corrupt = frames.trouble != nullptr;
 		segment_frames_close(&frames);
 		whole = last == claim->reader.end;
@@ -644,31 +628,6 @@ with_cursor(Claim *claim, Proceed proceed)
 }
 
 } // namespace
-
-void
-claim_tables_open(ClaimTables *tables)
-{
-	tables->context = CurrentMemoryContext;
-	tables->damage = {};
-	tables->reader_open = false;
-	tables->positions_open = false;
-	tables->partitions_open = false;
-	segment_table_open(&tables->segments);
-	era_open(&tables->cursors, &cursor_table);
-}
-
-void
-claim_tables_close(ClaimTables *tables)
-{
-	if (tables->reader_open)
-		log_reader_close(&tables->reader);
-	if (tables->positions_open)
-		log_positions_close(&tables->positions);
-	if (tables->partitions_open)
-		partition_table_close(&tables->partitions);
-	era_close(&tables->cursors);
-	segment_table_close(&tables->segments);
-}
 
 void
 claim_partition(ClaimTables *tables, const ClaimRequest *request, int64 budget, bool first_of_call,

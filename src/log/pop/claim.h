@@ -76,6 +76,9 @@ struct ClaimTables
 void claim_tables_open(ClaimTables *tables);
 void claim_tables_close(ClaimTables *tables);
 
+/* Remember the first corrupt segment for the end of the call. */
+void claim_tables_note_damage(ClaimTables *tables, const SegmentFrames *frames);
+
 /*
  * Try to claim a candidate: put up to budget messages into sink, and set its verdict. A head is redelivered only if the
  * call has delivered nothing yet (first_of_call). A corrupt head is noted in tables->damage, with the verdict none.

@@ -148,13 +148,6 @@ tell_cancellations(bool committed)
 
 } // namespace
 
-bool
-is_own_background_worker()
-{
-	return MyBgworkerEntry != nullptr && strcmp(MyBgworkerEntry->bgw_library_name, "queen") == 0 &&
-		   my_handler_slot == nullptr;
-}
-
 void
 handler_slots_init()
 {

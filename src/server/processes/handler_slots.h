@@ -39,9 +39,6 @@ struct HandlerSlot
 /* Null unless this process runs a handler in the background. */
 inline constinit HandlerSlot *my_handler_slot = nullptr;
 
-/* Is this one of queen's background processes, and one that runs no code of users? */
-bool is_own_background_worker();
-
 /* Called once by _PG_init. */
 void handler_slots_init();
 

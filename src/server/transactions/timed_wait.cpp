@@ -6,7 +6,7 @@
  */
 #include "server/transactions/timed_wait.h"
 
-#include "server/processes/handler_slots.h"
+#include "server/own_worker.h"
 
 namespace queen
 {
