@@ -7,7 +7,7 @@
 #   test         build + cli + Google Test, TAP, Python with psycopg 2 and 3, node-postgres, pgbouncer, Prometheus' exporter, and PL/Proxy, pg_repack and pg_cron where Debian has them
 #   sanitizers   build + Google Test, clang with its sanitizers and fuzzer
 #   lint         build + cli + clang, clang-format, clang-tidy, perl, binutils, git, shellcheck, flake8, mypy, promtool
-#   all          test, sanitizers, and lint
+#   all          test, sanitizers, lint, network, and PL/Perl
 #   demo, bench, soak   build + Python with psycopg 2; demo and bench also cli, bench also PL/Proxy, PgQ, Redis and what the libraries need
 #   docs         test without Google Test, TAP and the exporter
 #   examples     drivers of the languages of examples/ beyond those of docs, and the frameworks of docs/frameworks.md
@@ -47,7 +47,7 @@ for set in "$@"; do
 		test) parts+=("${build[@]}" "${test[@]}") ;;
 		sanitizers) parts+=("${build[@]}" "${sanitizers[@]}") ;;
 		lint) parts+=("${build[@]}" "${lint[@]}") ;;
-		all) parts+=("${build[@]}" "${test[@]}" "${sanitizers[@]}" "${lint[@]}" network) ;;
+		all) parts+=("${build[@]}" "${test[@]}" "${sanitizers[@]}" "${lint[@]}" network plperl) ;;
 		bench) parts+=("${build[@]}" "${cli[@]}" psycopg2 plproxy network pgq3 npm psycopg3 celery redis railties) ;;
 		demo) parts+=("${build[@]}" "${cli[@]}" psycopg2) ;;
 		soak) parts+=("${build[@]}" psycopg2) ;;
@@ -124,6 +124,7 @@ works() {
 		# Debian has it for its own servers of these versions; elsewhere the cluster's tests are skipped
 		repack | cron) [[ $PG_CONFIG != /usr/lib/postgresql/* ]] || [ -e "$(pg --sharedir)/extension/pg_$1.control" ] ;;
 		plproxy) [[ ! $PG_CONFIG =~ ^/usr/lib/postgresql/(15|17|18)/ ]] || [ -e "$(pg --sharedir)/extension/plproxy.control" ] ;;
+		plperl) [[ $PG_CONFIG != /usr/lib/postgresql/* ]] || [ -e "$(pg --sharedir)/extension/plperl.control" ] ;;
 		pgq3) [[ $PG_CONFIG != /usr/lib/postgresql/* ]] || [ -e "$(pg --sharedir)/extension/pgq.control" ] ;;
 		libpq-pc) provides libpq libpq-fe.h ;;
 		curl) provides 'libcurl >= 7.84' curl/curl.h ;;
@@ -230,11 +231,14 @@ for part in "${missing[@]}"; do
 		libpq | libpq-pc) packages+=(libpq-dev) ;;
 		cpp-httplib) packages+=(libcpp-httplib-dev libbrotli-dev zlib1g-dev) ;;
 		curl) installed libcurl4-gnutls-dev || installed libcurl4-nss-dev || packages+=(libcurl4-openssl-dev) ;; # they exclude each other
-		plproxy | pgq3 | repack | cron)
-			if [ -n "$can_install" ] && apt-get --simulate install "postgresql-$PG_MAJOR-$part" >/dev/null 2>&1; then
-				packages+=("postgresql-$PG_MAJOR-$part")
+		plproxy | pgq3 | repack | cron | plperl)
+			package=postgresql-$PG_MAJOR-$part
+			# another version would update the server, and restart its clusters
+			[ "$part" != plperl ] || package=postgresql-plperl-$PG_MAJOR=$(dpkg-query -W -f '${Version}' "postgresql-$PG_MAJOR" 2>/dev/null || true)
+			if [ -n "$can_install" ] && apt-get --simulate install "${package%=}" >/dev/null 2>&1; then
+				packages+=("${package%=}")
 			else
-				say "need.sh: postgresql-$PG_MAJOR-$part cannot be installed; the tests that need it are skipped"
+				say "need.sh: ${package%=} cannot be installed; the tests that need it are skipped"
 			fi
 			;;
 		network) packages+=(iproute2 nftables openssl) ;;
@@ -343,6 +347,6 @@ if [ ${#downloads[@]} -gt 0 ]; then
 fi
 
 for part in "${missing[@]}"; do
-	[[ $part =~ ^(plproxy|pgq3|repack|cron|go)$ ]] || works "$part" || { cat "$log" >&2; die "failed: $part still doesn't work, see above"; }
+	[[ $part =~ ^(plproxy|pgq3|repack|cron|plperl|go)$ ]] || works "$part" || { cat "$log" >&2; die "failed: $part still doesn't work, see above"; }
 done
 say "need.sh: done in $((SECONDS - start)) s"

@@ -148,6 +148,14 @@ state_of(const Survey *survey, const HandlerRow *row)
 			state.pids.append(Int32GetDatum(slot.pid));
 			if (slot.running_since != 0)
 				state.running_since = Min(state.running_since, slot.running_since);
+			if (slot.is_stuck)
+			{
+				state.name = "blocked";
+				state.problem = "handler_blocked";
+				state.reason = {
+					0, psprintf("process %d does not react to its termination", slot.pid),
+					"Its function is in code that PostgreSQL cannot interrupt, such as a loop in PL/Perl. Unless that ends, only an immediate shutdown frees the process."};
+			}
 		}
 	if (state.running_since != DT_NOEND)
 		return state;

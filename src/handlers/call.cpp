@@ -6,6 +6,7 @@
 #include "handlers/call.h"
 
 #include "server/calls/clipping.h"
+#include "server/calls/sql_call.h"
 #include "workqueue/end/history.h"
 
 namespace queen
@@ -69,6 +70,30 @@ evaluate(const HandlerRow *row, const HandlerTarget *target, BatchItems items)
 	return keeps_result && !is_null ? result : 0;
 }
 
+/* Aggregates the commands that would remove the session's objects, except for those in an array. */
+const char *
+removals(const char *aggregate, const char *except)
+{
+	constexpr const char *commands =
+		"SELECT 1, format('CLOSE %I', name) FROM pg_cursor() WHERE name <> ''"
+		" UNION ALL SELECT 2, format('DEALLOCATE %I', name) FROM pg_prepared_statement() WHERE from_sql"
+		" UNION ALL SELECT 3, format('DROP %s IF EXISTS %s CASCADE', type, identity)"
+		" FROM pg_depend, pg_identify_object(classid, objid, 0)"
+		" WHERE refclassid = 'pg_namespace'::regclass AND refobjid = pg_my_temp_schema()"
+		" AND type IN ('table', 'view', 'sequence', 'function', 'type')";
+	const int level = NewGUCNestLevel();
+
+	(void) set_config_option("search_path", "pg_catalog, pg_temp", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0,
+							 false);
+
+	const char *result = sql_call(
+		psprintf("SELECT %s FROM (%s) c (step, command) WHERE command <> ALL ($1::text[])", aggregate, commands),
+		{{TEXTOID, CStringGetTextDatum(except)}});
+
+	AtEOXact_GUC(true, level);
+	return result;
+}
+
 } // namespace
 
 Datum
@@ -96,6 +121,20 @@ handler_reset_session()
 	DropAllPreparedStatements();
 	LockReleaseSession(USER_LOCKMETHOD);
 	ResetTempTableNamespace();
+}
+
+const char *
+handler_session_objects()
+{
+	return removals("coalesce(array_agg(command), '{}')", "{}");
+}
+
+void
+handler_drop_new_objects(const char *earlier)
+{
+	/* a sequence can be dropped only with its table, which comes first in this order */
+	if (const char *commands = removals("string_agg(command, ';' ORDER BY step, command DESC)", earlier))
+		(void) sql_call(commands, {});
 }
 
 const char *

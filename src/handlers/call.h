@@ -18,6 +18,10 @@ Datum handler_call(const HandlerRow *row, const HandlerTarget *target, BatchItem
 /* In a handler's process, between calls: as DISCARD ALL, but plans and the cached values of sequences are kept. Needs a transaction and a snapshot. */
 void handler_reset_session();
 
+/* The same in a client's session, which keeps the cursors, prepared statements and temporary objects that it had. */
+const char *handler_session_objects();
+void handler_drop_new_objects(const char *earlier);
+
 /* The text of a failed attempt. */
 const char *handler_error_text(const ErrorData *error);
 

@@ -204,7 +204,12 @@ queen_drop_handler(PG_FUNCTION_ARGS)
 						errmsg("permission denied for queue \"%s\"", name_to_cstring(queue))));
 	/* a handler of jobs may have been waiting for a queue that became a log */
 	if (!(PG_ARGISNULL(1) && find("")) && !find(group.data))
+	{
+		if (std::ranges::any_of(handlers_read(setting_tenant(), &queue), is_own))
+			ereport(NOTICE, (errmsg("queue \"%s\" has no handler for group \"%s\"", name_to_cstring(queue), group.data),
+							 errhint("Pass the consumer_group that pg_stat_queen_handlers shows.")));
 		PG_RETURN_BOOL(false);
+	}
 	check_may_change(&row);
 	handler_delete(&row);
 	PG_RETURN_BOOL(true);

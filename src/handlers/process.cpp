@@ -36,7 +36,10 @@ on_termination(int, siginfo_t *info, void *)
 	const int saved_errno = errno;
 
 	if (!proc_exit_inprogress && (info->si_pid == PostmasterPid || my_handler_slot->is_resting))
+	{
 		my_handler_slot->order = HandlerOrder::break_off;
+		watchdog_alert();
+	}
 	else if (!proc_exit_inprogress)
 	{
 		ProcDiePending = true;

@@ -7,6 +7,7 @@
 
 #include "handlers/call.h"
 #include "handlers/watchdog.h"
+#include "queue/event_counts.h"
 #include "server/clock.h"
 #include "server/processes/handler_slots.h"
 #include "server/processes/loading.h"
@@ -141,6 +142,7 @@ ErrorData *
 attempt(Round *round, BatchItems items)
 {
 	HandlerRun *run = round->run;
+	const int64 rejected_before = events_rejected_here();
 	ErrorData *error = try_in_subtransaction([&] {
 		with_tables([&] {
 			items = batch_lock(&round->batch, items);
@@ -166,7 +168,12 @@ attempt(Round *round, BatchItems items)
 	if (error == nullptr && run->commits)
 		error = try_to_commit(run);
 	if (error == nullptr)
-		run->handled += std::ssize(items);
+	{
+		const int64 rejected = Min(events_rejected_here() - rejected_before, std::ssize(items));
+
+		run->handled += std::ssize(items) - rejected;
+		run->failed += rejected;
+	}
 	return error;
 }
 
@@ -241,6 +248,8 @@ handle(Round *round, BatchItems items)
 		interruption = watchdog_end_call();
 		if (my_handler_slot != nullptr)
 			with_tables(handler_reset_session);
+		else
+			with_tables([&] { handler_drop_new_objects(round->run->client_objects); });
 	} while (error != nullptr && interruption == Interruption::cancelled_job);
 	round->is_broken_off = error != nullptr && must_break_off(round, error, interruption);
 	if (round->is_broken_off)
@@ -284,7 +293,10 @@ handler_round(HandlerRun *run)
 	const BatchItems items(round.batch.items.begin(), round.batch.items.end());
 
 	if (my_handler_slot != nullptr && !items.empty())
+	{
 		my_handler_slot->running_since = GetCurrentTimestamp();
+		my_handler_slot->batches = my_handler_slot->batches + 1;
+	}
 	if (run->commits)
 	{
 		SPI_commit();

@@ -15,11 +15,12 @@ namespace queen
 struct HandlerRun
 {
 	HandlerRow row;
-	bool commits;	   /* otherwise all happens in the caller's transaction */
-	SharedFlush flush; /* the caller settles it after the last round */
+	bool commits;				/* otherwise all happens in the caller's transaction */
+	const char *client_objects; /* in a client's session: see handler_session_objects */
+	SharedFlush flush;			/* the caller settles it after the last round */
 	core::Micros tenant_checked_at;
 	int64 single_rounds; /* the next so many take one message each */
-	int64 handled;		 /* messages for which a call has returned */
+	int64 handled;		 /* messages for which a call has returned without rejecting them */
 	int64 failed;
 };
 

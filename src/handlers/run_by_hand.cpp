@@ -3,7 +3,11 @@
  *
  * Raises. Locks: those of round.cpp. Commits, unless it is called in a transaction block. Runs in backends.
  */
+#include <algorithm>
+
+#include "handlers/call.h"
 #include "handlers/round.h"
+#include "log/push/push_buffer.h"
 #include "server/calls/call_site.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
@@ -40,6 +44,7 @@ select_handlers(FunctionCallInfo fcinfo, bool commits)
 	const Name queue = has_queue ? name_argument(fcinfo, 0, "queue") : Name{};
 	const char *group =
 		has_filter(fcinfo, 1, "consumer_group") ? name_to_cstring(name_argument(fcinfo, 1, "consumer_group")) : nullptr;
+	const char *objects = handler_session_objects();
 	LocalArray<HandlerRun> runs = {};
 
 	for (const HandlerRow &row : handlers_read(setting_tenant(), has_queue ? &queue : nullptr))
@@ -48,7 +53,7 @@ select_handlers(FunctionCallInfo fcinfo, bool commits)
 			(!has_queue && !superuser() && get_role_oid(row.role, true) != GetUserId()))
 			continue;
 		if (const Obstacle obstacle = obstacle_here(&row); obstacle.message == nullptr)
-			runs.append({row, commits});
+			runs.append({row, commits, objects});
 		else
 			ereport(WARNING, (errcode(obstacle.sqlstate),
 							  errmsg("skipping a handler of queue \"%s\": %s", row.queue, obstacle.message),
@@ -56,9 +61,34 @@ select_handlers(FunctionCallInfo fcinfo, bool commits)
 	}
 	if (has_queue && runs.count == 0)
 		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT),
-						errmsg("queue \"%s\" has no handler that can run here", name_to_cstring(queue)),
+						errmsg("%squeue \"%s\" has no handler that can run here",
+							   group != nullptr ? psprintf("group \"%s\" of ", group) : "", name_to_cstring(queue)),
 						errhint("pg_stat_queen_handlers lists the handlers and their roles.")));
 	return runs;
+}
+
+struct BackgroundWork
+{
+	bool is_busy;
+	uint64 batches;
+};
+
+/* In a transaction block there is none to wait for, since it may itself be waiting for that transaction's locks. */
+BackgroundWork
+background_work(const LocalArray<HandlerRun> &runs)
+{
+	const LocalArray<HandlerSlot> slots = handler_slots_read(MyDatabaseId);
+	BackgroundWork work = {};
+
+	for (const HandlerSlot &slot : slots)
+		if (std::ranges::any_of(runs, [&](const HandlerRun &run) { return run.commits && run.row.id == slot.handler; }))
+		{
+			work.is_busy |= !slot.is_resting;
+			work.batches += slot.batches;
+		}
+	if (slots.items != nullptr)
+		pfree(slots.items);
+	return work;
 }
 
 /* Handlers may send each other messages, so all must be idle in one pass. */
@@ -67,13 +97,39 @@ run_until_idle(const LocalArray<HandlerRun> &runs, core::Micros deadline)
 {
 	for (bool more = true; more; more = more && monotonic_now() < deadline)
 	{
+		const BackgroundWork before = background_work(runs);
+
 		more = false;
 		for (HandlerRun &run : runs)
 		{
 			CHECK_FOR_INTERRUPTS();
 			more |= handler_round(&run) == RoundEnd::more;
 		}
+		if (const BackgroundWork after = background_work(runs);
+			!more && (before.is_busy || after.is_busy || after.batches != before.batches))
+		{
+			more = true;
+			(void) WaitLatch(MyLatch, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, 10, PG_WAIT_EXTENSION);
+		}
 	}
+}
+
+void
+warn_of_pending_pushes(const LocalArray<HandlerRun> &runs)
+{
+	int count = 0;
+	BufferedPartition **partitions = push_buffer_count() > 0 ? push_buffer_sorted(&count) : nullptr;
+
+	for (const HandlerRun &run : runs)
+		if (std::any_of(partitions, partitions + count, [&](const BufferedPartition *partition) {
+				return strcmp(name_to_cstring(partition->queue->name), run.row.queue) == 0;
+			}))
+			ereport(
+				WARNING,
+				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
+				 errmsg("what this transaction has pushed to queue \"%s\" was not handled", run.row.queue),
+				 errhint(
+					 "A push reaches its log at the commit. Commit first, or call the handler's function yourself.")));
 }
 
 void
@@ -121,6 +177,7 @@ queen_run_handlers(PG_FUNCTION_ARGS)
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not connect to SPI")));
 	run_exclusively(runs, deadline);
 	SPI_finish();
+	warn_of_pending_pushes(runs);
 
 	int64 handled = 0;
 	int64 failed = 0;

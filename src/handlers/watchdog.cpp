@@ -5,6 +5,9 @@
  */
 #include "handlers/watchdog.h"
 
+#include <csignal>
+#include <sys/time.h>
+
 #include "server/clock.h"
 #include "server/processes/handler_slots.h"
 
@@ -15,12 +18,13 @@ namespace
 {
 
 constexpr int tick_ms = 50;
-constexpr int ticks_until_termination = 3000 / tick_ms;
+constexpr core::Micros termination_delay = 3 * USECS_PER_SEC;
 
 constinit TimeoutId timer = MAX_TIMEOUTS;
 constinit volatile core::Micros deadline = 0; /* 0: there is no call */
 constinit volatile Interruption interruption = Interruption::none;
-constinit volatile int overdue_ticks = 0;
+constinit volatile core::Micros terminates_at = 0;
+constinit struct sigaction server_alarm = {};
 
 Interruption
 reason_to_interrupt()
@@ -49,10 +53,35 @@ tick()
 		interruption = reason;
 		QueryCancelPending = true;
 	}
-	overdue_ticks = overdue_ticks + 1;
-	if (overdue_ticks > ticks_until_termination)
+	if (terminates_at == 0)
+		terminates_at = monotonic_now() + termination_delay;
+	if (monotonic_now() >= terminates_at)
 		ProcDiePending = true;
+	if (my_handler_slot != nullptr && monotonic_now() >= terminates_at + USECS_PER_SEC)
+		my_handler_slot->is_stuck = true;
 	InterruptPending = true;
+}
+
+/*
+ * Ticks begin only when there is a reason, since each signal cuts a function's sleep short. A signal handler must not
+ * enable a timeout, so this sets the server's timer itself; the server takes an early alarm for a spurious one.
+ */
+void
+on_alarm(int signal, siginfo_t *info, void *context)
+{
+	constexpr struct itimerval next_tick = {.it_value = {0, tick_ms * 1000L}};
+	const int saved_errno = errno;
+
+	if ((server_alarm.sa_flags & SA_SIGINFO) != 0)
+		server_alarm.sa_sigaction(signal, info, context);
+	else
+		server_alarm.sa_handler(signal);
+	if (!proc_exit_inprogress && reason_to_interrupt() != Interruption::none)
+	{
+		tick();
+		(void) setitimer(ITIMER_REAL, &next_tick, nullptr);
+	}
+	errno = saved_errno;
 }
 
 } // namespace
@@ -60,10 +89,20 @@ tick()
 void
 watchdog_start()
 {
-	if (timer == MAX_TIMEOUTS)
-		timer = RegisterTimeout(USER_TIMEOUT, tick);
-	if (!get_timeout_active(timer))
-		enable_timeout_every(timer, TimestampTzPlusMilliseconds(GetCurrentTimestamp(), tick_ms), tick_ms);
+	struct sigaction action = {};
+
+	/* in two steps, since a signal may come before the old action has been stored */
+	(void) sigaction(SIGALRM, nullptr, &server_alarm);
+	action.sa_sigaction = on_alarm;
+	action.sa_flags = SA_SIGINFO | SA_RESTART;
+	(void) sigaction(SIGALRM, &action, nullptr);
+	watchdog_alert();
+}
+
+void
+watchdog_alert()
+{
+	(void) kill(MyProcPid, SIGALRM);
 }
 
 void
@@ -74,7 +113,12 @@ watchdog_begin_call(int64 timeout)
 		my_handler_slot->has_cancelled_job = false;
 	interruption = Interruption::none;
 	deadline = monotonic_now() + timeout;
-	watchdog_start();
+	if (timer == MAX_TIMEOUTS)
+		timer = RegisterTimeout(USER_TIMEOUT, tick);
+	enable_timeout_every(timer, GetCurrentTimestamp() + timeout, tick_ms);
+	/* that may have put off the next tick */
+	if (reason_to_interrupt() != Interruption::none)
+		watchdog_alert();
 }
 
 Interruption
@@ -87,9 +131,8 @@ Interruption
 watchdog_end_call()
 {
 	deadline = 0;
-	overdue_ticks = 0;
-	if (my_handler_slot == nullptr)
-		disable_timeout(timer, false);
+	terminates_at = 0;
+	disable_timeout(timer, false);
 	if (interruption != Interruption::none)
 		QueryCancelPending = false;
 	return interruption;

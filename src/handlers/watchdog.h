@@ -22,6 +22,9 @@ enum class Interruption : int
 /* In a handler's process, it also watches between calls, so that no lock can keep the process from exiting. */
 void watchdog_start();
 
+/* Have it look at the slot now. Safe in a signal handler. */
+void watchdog_alert();
+
 void watchdog_begin_call(int64 timeout);
 
 /* Why the call was cancelled, if the watchdog did that. */

@@ -34,6 +34,7 @@ struct EventCountsHeader
 constexpr Size head_size = CACHELINEALIGN(sizeof(EventCountsHeader));
 
 constinit EventCountsHeader *head = nullptr;
+constinit uint64 rejections = 0;
 
 /* What a transaction has done to an object. */
 struct EventNote
@@ -276,6 +277,7 @@ event_note_log(Oid install_id, int64 queue_id, Event event, uint64 amount)
 void
 event_note_group(Oid install_id, int64 queue_id, int64 group_id, Event event, uint64 amount)
 {
+	rejections += event == Event::rejected ? amount : 0;
 	event_note_log(install_id, queue_id, event, amount);
 	note({MyDatabaseId, install_id, EventScope::group, queue_id, group_id}, event, amount);
 }
@@ -283,7 +285,14 @@ event_note_group(Oid install_id, int64 queue_id, int64 group_id, Event event, ui
 void
 event_note_work(Oid install_id, int64 queue_id, int16 priority, Event event, uint64 amount)
 {
+	rejections += event == Event::rejected ? amount : 0;
 	note({MyDatabaseId, install_id, EventScope::work, queue_id, priority}, event, amount);
+}
+
+int64
+events_rejected_here()
+{
+	return (int64) rejections;
 }
 
 void

@@ -28,6 +28,9 @@ void event_note_log(Oid install_id, int64 queue_id, Event event, uint64 amount);
 void event_note_group(Oid install_id, int64 queue_id, int64 group_id, Event event, uint64 amount);
 void event_note_work(Oid install_id, int64 queue_id, int16 priority, Event event, uint64 amount);
 
+/* How many rejections this process has noted, committed or not, also without preloading. */
+int64 events_rejected_here();
+
 /* Remove the counts of a queue (not of its groups), or of a group, when this transaction commits. */
 void event_note_queue_gone(Oid install_id, int64 queue_id);
 void event_note_group_gone(Oid install_id, int64 queue_id, int64 group_id);

@@ -53,5 +53,24 @@ CALL queen.run_handlers();
 TABLE handled.booked;
 SELECT message, state, split_part(last_error, E'\n', 1) AS error FROM queen.list_jobs('handled');
 
+-- a call's objects end with it, and the session keeps its own; the function's own rejection is a failure
+CREATE FUNCTION handled.untidy(job queen.delivery) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+	EXECUTE 'CREATE TEMP TABLE scratch (n integer GENERATED ALWAYS AS IDENTITY); DECLARE its CURSOR FOR TABLE scratch; PREPARE its AS SELECT';
+	INSERT INTO fixture VALUES (job.message);
+	PERFORM queen.fail(job.message_id, job.receipt, 'mine') WHERE job.message = '3';
+END $$;
+CREATE TEMP TABLE fixture (n jsonb);
+SELECT FROM queen.declare_handler('handled first', 'handled.untidy(queen.delivery)') d, queen.enqueue_batch('handled first', '[1, 2, 3]') e LIMIT 1;
+CALL queen.run_handlers('handled first');
+SELECT count(*), to_regclass('scratch') FROM fixture;
+
+-- calls that do less than they seem to say so
+SET LOCAL client_min_messages = notice;
+SELECT FROM queen.push('handled log', '1');
+CALL queen.run_handlers('handled log');
+CALL queen.run_handlers('handled log', 'other');
+SELECT queen.drop_handler('handled log', 'other');
+
 SELECT queen.drop_handler('handled'), queen.drop_handler('handled') AS again, queen.drop_handler('handled log') AS of_log;
 ROLLBACK;

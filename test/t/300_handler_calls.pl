@@ -81,7 +81,7 @@ close_gate();
 declare('slow', function => 'act(jsonb[])', handler => '"timeout": 0.1');
 send_to('slow', '1, "gate": 1');
 like(dead('slow'), qr/^1\|2\|the handler has exceeded its time limit/, 'a call has a time limit');
-foreach my $case ([ 'caught', 1, qr/time limit/ ], [ 'caught_always', 1000000, qr/^1000000\|1\|/ ])
+foreach my $case ([ 'caught', 1, qr/time limit/ ], [ 'caught_always', 1000000, qr/^1000000\|1\|.*the handler's process ended/ ])
 {
 	declare($case->[0], function => 'stubborn(jsonb)', queue => '"max_delivery_attempts": 1, "time_limit": 0.1');
 	send_to($case->[0], $case->[1]);
@@ -95,6 +95,12 @@ handler_is('cancel', q{state = 'running' AND cardinality(pids) = 1});
 sql("SELECT queen.cancel_job('cancel', '$id')");
 is(await_effects('cancel', 1) . sql(q{SELECT count(*) FROM queen.list_dead('cancel')}), '20', 'cancel_job ends a call, at no cost to the rest of its batch');
 
+declare('deaf', function => 'stubborn(jsonb)');
+$id = send_to('deaf', 3);
+at_gate();
+sql("SELECT queen.cancel_job('deaf', '$id')");
+ok(handler_is('deaf', q{state = 'idle'}), 'the cancel is repeated for a function that catches it');
+
 declare('stuck', function => 'act(jsonb[])', queue => '"max_delivery_attempts": 1');
 send_to('stuck', map { qq{$_, "gate": 1} } 1 .. 4);
 sql(sprintf(q{SELECT queen.pause('stuck'); SELECT pg_cancel_backend(%d)}, at_gate()));
@@ -106,6 +112,8 @@ sql(q{SELECT queen.enqueue('limited', jsonb_build_object('queue', 'limited', 'n'
 at_gate(2);
 is(sql(q{SELECT string_agg(message ->> 'n', ' ' ORDER BY message ->> 'n') FROM queen.messages WHERE receipt IS NOT NULL AND visible_at - delivered_at > '5 min'}),
 	'1 3', 'workers run side by side, within the limits, and their leases outlast the time limit');
+like(error_as('app', q{SET statement_timeout = 300; CALL queen.run_handlers('limited')}), qr/statement timeout/, 'run_handlers waits for them');
+is(sql_as('app', q{BEGIN; CALL queen.run_handlers('limited')}), '0|0', 'but not in a transaction, whose locks they may need');
 open_gate();
 like(await_effects('limited', 3), qr/1.*2/, 'the jobs of a key keep their order');
 

@@ -6,6 +6,7 @@
 #include "server/processes/handler_slots.h"
 
 #include <algorithm>
+#include <csignal>
 
 #include "server/calls/clipping.h"
 #include "server/clock.h"
@@ -80,6 +81,14 @@ with_slot(uint64 key, Fn fn)
 	});
 }
 
+/* See handlers/watchdog.cpp. */
+void
+alert_watchdog(const volatile HandlerSlot *slot)
+{
+	if (const int pid = slot->pid; pid != 0)
+		(void) kill(pid, SIGALRM);
+}
+
 void
 give_order(HandlerSlot *slot, HandlerOrder order)
 {
@@ -89,6 +98,8 @@ give_order(HandlerSlot *slot, HandlerOrder order)
 	slot->since = monotonic_now();
 	if (slot->pid != 0)
 		SetLatch(&ProcGlobal->allProcs[slot->procno].procLatch);
+	if (order == HandlerOrder::break_off)
+		alert_watchdog(slot);
 }
 
 void
@@ -142,7 +153,10 @@ tell_cancellations(bool committed)
 {
 	for (int i = 0; committed && cancellations != 0 && i < max_worker_processes; i++)
 		if ((cancellations >> i % 64 & 1) != 0)
+		{
 			shared->items[i].has_cancelled_job = true;
+			alert_watchdog(&shared->items[i]);
+		}
 	cancellations = 0;
 }
 

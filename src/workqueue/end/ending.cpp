@@ -9,6 +9,7 @@
 #include "message/failed_deliveries.h"
 #include "message/job_type.h"
 #include "queue/event_counts.h"
+#include "server/processes/handler_slots.h"
 #include "server/calls/json.h"
 #include "server/calls/uuids.h"
 #include "workqueue/end/history.h"
@@ -193,9 +194,10 @@ job_may_vanish(const QueueRow *queue, const MessageRow *row)
 Datum
 job_timeout_error(const MessageRow *row)
 {
-	const char *error = row->tag.phase == DeliveryPhase::once
-							? psprintf("%s; it had started, and must not run twice", timeout_error)
-							: timeout_error;
+	const char *error =
+		row->tag.phase == DeliveryPhase::once ? psprintf("%s; it had started, and must not run twice", timeout_error)
+		: is_handler_key(row->tag.worker) ? psprintf("%s; the handler's process ended during the call", timeout_error)
+										  : timeout_error;
 
 	if (row->nulls[message_col_last_error])
 		return CStringGetTextDatum(error);
