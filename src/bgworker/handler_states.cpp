@@ -8,7 +8,6 @@
 #include <algorithm>
 
 #include "bgworker/registry.h"
-#include "core/handler_turns.h"
 #include "handlers/target.h"
 #include "hotlist/pool.h"
 #include "monitor/published.h"
@@ -16,6 +15,7 @@
 #include "server/calls/result_rows.h"
 #include "server/clock.h"
 #include "server/processes/handler_slots.h"
+#include "server/processes/worker_budget.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
 #include "server/transactions/timed_wait.h"
@@ -66,7 +66,7 @@ obstacle_of_all()
 		return {0, "queen.handlers is off", "Set it to on, and reload the configuration."};
 	if (!registry_entry_of(MyDatabaseId, &entry) || entry.dismissed)
 		return {0, "the database gets no background workers", "queen.status() says why."};
-	if (core::handler_turns_limit(registry_budget() - 1, setting_max_handler_workers) == 0)
+	if (!worker_budget_allows_handlers())
 		return {0, "the settings leave no process for handlers", budget_hint};
 	return {};
 }

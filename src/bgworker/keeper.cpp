@@ -242,6 +242,7 @@ constexpr Task tasks[] = {
 	{"space", TaskNeeds::tables, false, compactor_has_news, compactor_plan},
 	{"clock", TaskNeeds::tables, false, nullptr, [](core::Micros) { return after(deadlines_follow_clock()); }},
 };
+static_assert(std::size(tasks) <= max_tasks);
 
 } // namespace
 

@@ -15,6 +15,7 @@
 #include "bgworker/timer_file.h"
 #include "server/memory/containers.h"
 #include "server/processes/clock_history.h"
+#include "server/processes/worker_budget.h"
 
 namespace queen
 {
@@ -186,7 +187,7 @@ take_turns(core::Micros now)
 	core::Micros next = registry_survey(databases, now);
 	/* after the survey, so that a worker that exits in between is counted twice, rather than not at all */
 	const int exiting = reap_children();
-	int room = registry_budget() - 1;
+	int room = worker_budget() - 1;
 	int taken = exiting;
 
 	for (int index = 0; index < std::ssize(databases); index++)

@@ -94,9 +94,6 @@ const char *process_state(const RegistryEntry *entry, const ProcessRecord *proce
 
 bool registry_exists();
 
-/* The most processes that queen may have, the launcher included. */
-int registry_budget();
-
 /* Copy a record. Return false if there is no such entry. */
 bool registry_entry(int index, RegistryEntry *entry);
 bool registry_entry_of(Oid database, RegistryEntry *entry);

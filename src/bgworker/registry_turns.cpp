@@ -120,12 +120,6 @@ survey(int index, core::TurnDatabase *database, TimestampTz wall, core::Micros n
 
 } // namespace
 
-int
-registry_budget()
-{
-	return Max(setting_max_workers < 0 ? max_worker_processes / 2 : Min(setting_max_workers, max_worker_processes), 2);
-}
-
 const char *
 process_state(const RegistryEntry *entry, const ProcessRecord *process)
 {

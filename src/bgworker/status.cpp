@@ -21,6 +21,7 @@
 #include "server/processes/agenda.h"
 #include "server/processes/handler_slots.h"
 #include "server/processes/loading.h"
+#include "server/processes/worker_budget.h"
 #include "server/settings.h"
 #include "server/tables/relations.h"
 #include "upkeep/retention_watch.h"
@@ -100,7 +101,7 @@ put_slots(StatusItems *items, bool has_launcher)
 		{"worker_slots", enough ? "enough" : "exhausted",
 		 psprintf(
 			 "%d of %d are taken, and %d workers wait for one, in all databases. queen has %d, and takes at most %d.%s",
-			 taken, max_worker_processes, waiting, own, registry_budget(),
+			 taken, max_worker_processes, waiting, own, worker_budget(),
 			 handlers > 0 ? psprintf(" Handlers use %d of those.", handlers) : ""),
 		 enough		   ? nullptr
 		 : waiting > 0 ? slots_hint()

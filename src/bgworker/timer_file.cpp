@@ -9,6 +9,7 @@
 
 #include "bgworker/registry.h"
 #include "server/memory/containers.h"
+#include "server/processes/worker_budget.h"
 
 namespace queen
 {
@@ -48,7 +49,7 @@ timer_file_save()
 	LocalArray<NextTimer> timers = {};
 
 	/* so few databases all get a process at once */
-	if (std::ssize(agendas()) < registry_budget())
+	if (std::ssize(agendas()) < worker_budget())
 		return;
 	timers.reserve((int) agendas().size());
 	for (const Agenda &agenda : agendas())

@@ -10,6 +10,7 @@
 #include "queue/consumers.h"
 #include "server/processes/agenda.h"
 #include "server/processes/handler_slots.h"
+#include "server/processes/worker_budget.h"
 #include "server/settings.h"
 #include "workqueue/rows/job_notes.h"
 #include "workqueue/rows/leases.h"
@@ -88,7 +89,7 @@ wait_for_consumer(const QueueRow *queue)
 
 	const char *obstacle = handler_resolve(&handler, &target).message;
 
-	if (obstacle == nullptr && (!setting_handlers || setting_max_handler_workers == 0 || !agenda_is_served()))
+	if (obstacle == nullptr && (!setting_handlers || !worker_budget_allows_handlers() || !agenda_is_served()))
 		return {"handlers_off", "The queue has a handler, but handlers do not run here. See queen.list_problems()."};
 	if (obstacle == nullptr)
 		obstacle = handler_trouble(handler.id, 3 * handler_retry_interval);

@@ -9,9 +9,9 @@
 #include "message/failed_deliveries.h"
 #include "message/job_type.h"
 #include "queue/event_counts.h"
-#include "server/processes/handler_slots.h"
 #include "server/calls/json.h"
 #include "server/calls/uuids.h"
+#include "server/processes/handler_slots.h"
 #include "workqueue/end/history.h"
 #include "workqueue/rows/message_content.h"
 
