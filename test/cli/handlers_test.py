@@ -39,6 +39,8 @@ def as_worker(db):
         assert "public.book()as postgres" in page.text and "No worker" not in page.text, page.text
     with locked(db, "SELECT pg_advisory_lock(1)"):
         db.sql("SELECT queen.enqueue('mail', '1')")
+        # it counts as running before its take has committed
+        assert until(lambda: db.sql("SELECT FROM pg_locks WHERE objsubid = 1 AND NOT granted"))
         becomes(db, "mail", "running")
         [session] = db.rows("workers")
         for page in pages(db, "mail"):

@@ -82,7 +82,7 @@ def moves(proxy: Server, nodes: list[Session]) -> None:
 
     nodes[0].rows("SELECT pg_advisory_lock(1)")
     p.rows("SELECT push('log', '1', %s)", p.keys()[0])
-    until("the call", lambda: nodes[0].rows("SELECT FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"))
+    until("the call", lambda: nodes[0].rows("SELECT FROM pg_locks WHERE objsubid = 1 AND NOT granted"))
     check("a partition does not move during its call", p.sqlstate(MOVE, 0, 1, 1024, 0), "55P03")
     nodes[0].rows("SELECT pg_advisory_unlock(1)")
     check("which takes effect once", effects(nodes), [[1], [], []])
@@ -112,8 +112,11 @@ def test(site: Site) -> None:
     new_node(p, servers[2], nodes)
     moves(proxy, nodes)
 
-    for step in ("SELECT queen.pause('jobs')", "SELECT queen.enqueue('jobs', '1')",
-                 "UPDATE queen_node.membership SET least_epoch = epoch + 1", "SELECT queen.resume('jobs')"):
+    nodes[2].rows("SELECT queen.pause('jobs')")
+    # a process that has seen the queue before the pause could still take the job
+    until("the pause", lambda: not nodes[2].rows("SELECT FROM queen.stat_handlers() WHERE pids <> '{}'"))
+    for step in ("SELECT queen.enqueue('jobs', '1')", "UPDATE queen_node.membership SET least_epoch = epoch + 1",
+                 "SELECT queen.resume('jobs')"):
         nodes[2].rows(step)
     until("the refusal", lambda: nodes[2].rows("SELECT FROM queen.stat_handlers() WHERE state = 'blocked'"))
     check("a node that is out of date handles nothing", nodes[2].rows("TABLE shop.effects"), [])

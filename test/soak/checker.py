@@ -71,7 +71,10 @@ REST = {
     "no timer is left": "SELECT count(*) FROM queen.log_timers",
     "a timer's message comes once, unless it was cancelled or replaced": ONCE,
     "a rule's messages are a chain": CHAINED,
-    "no partition lock is left": "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'",
+    # background workers and handlers take LockClass::load whenever they look for work
+    "no partition lock is left": """
+        SELECT count(*) FROM pg_locks
+        WHERE locktype = 'advisory' AND (objsubid, mode) <> (x'5160'::int, 'RowExclusiveLock')""",
 }
 REST |= SHOWN | EFFECTS_AT_REST
 

@@ -43,6 +43,7 @@ is(sql_as('ann', sprintf $rights, $_->[0]), $_->[1], "has_right for $_->[0]")
   foreach [ "'b'", 'stat_handlers' ], [ "'c'", '' ], map { [ $_, 'handlers drop_handler stat_handlers' ] } "'a'", 'NULL';
 like(error_as('ann', q{SELECT queen.declare_handler('new', 'act(jsonb)')}), qr/42501: .*may not consume/, 'the right opens no queue');
 change(ann => '-handlers');
+handler_is('a', q{state = 'blocked'});
 like(sql(q{SELECT wait_reason FROM queen.pg_stat_queen_handlers WHERE queue = 'a'}), qr/may not have handlers/, 'revoking it blocks the handlers');
 
 change(bob => '+admin:a');

@@ -21,6 +21,7 @@ sub sql { return $node->safe_psql('postgres', $_[0], timeout => $PostgreSQL::Tes
 sub await { return wait_for_sql($node, "SELECT $_[0]", $_[0]); }
 sub await_progress { await('effects >= 10 + ' . sql('SELECT effects FROM handled.figures') . ' FROM handled.figures'); }
 sub busy_process { return wait_until(sub { sql("SELECT pid $processes AND state = 'active' ORDER BY random() LIMIT 1") }, 'a call'); }
+sub cancel_call { return sql('SELECT pg_cancel_backend(' . busy_process() . ')'); }
 
 sub start_load
 {
@@ -53,7 +54,7 @@ sub new_standby
 }
 
 my %faults = (
-	'cancelled calls' => sub { sql('SELECT pg_cancel_backend(' . busy_process() . ')') foreach 1 .. 10 },
+	'cancelled calls' => sub { cancel_call() foreach 1 .. 10 },
 	'terminated processes' => sub { sql('SELECT pg_terminate_backend(' . busy_process() . ')') foreach 1 .. 10 },
 	'kill -9 of a handler' => sub { during_calls(sub { kill_and_revive($node, $_[0]) }) },
 	'kill -9 of the postmaster' => sub { kill_and_revive($node, 0) },
@@ -98,6 +99,8 @@ foreach my $fault (shuffle((sort keys %faults) x ($ENV{ROUNDS} || 1)))
 my $load = start_load();
 
 await_progress();
+# the load brings about the other figures by itself
+wait_until(sub { cancel_call(); sql('SELECT interrupted FROM handled.figures') >= 5 }, 'interrupted calls');
 load_until(sub { sql('SELECT least(retried, batched, interrupted, dead) >= 5 FROM handled.figures') eq 't' }, $load);
 finish_load($load, 'there were retries, arrays, interrupted calls and dead letters');
 await('handled.pending() = 0');
