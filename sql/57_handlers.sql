@@ -25,7 +25,7 @@ ALTER TABLE queen.handlers ENABLE ALWAYS TRIGGER loaded, ENABLE ALWAYS TRIGGER l
 CREATE FUNCTION queen.declare_handler(queue text, handler regprocedure, consumer_group text DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_declare_handler';
 COMMENT ON FUNCTION queen.declare_handler(text, regprocedure, text, jsonb) IS
-'Has the server call a function for the messages of a queue, as the current role. What it writes commits with their completion, and an error is a failed attempt. Replaces the handler that the queue or group had, creates a missing queue or group, and returns whether the handler has changed. A function that cannot be a handler is an error (42P13).
+'Makes the server call a function for the messages of a queue, as the current role. What it writes commits with their completion, and an error is a failed attempt. Replaces the handler that the queue or group had, creates a missing queue or group, and returns whether the handler has changed. A function that cannot be a handler is an error (42P13).
 
 Arguments:
   queue: a work queue or a log
@@ -42,7 +42,7 @@ CREATE PROCEDURE queen.run_handlers(queue text DEFAULT NULL, consumer_group text
 	INOUT handled bigint DEFAULT NULL, INOUT failed bigint DEFAULT NULL)
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_run_handlers';
 COMMENT ON PROCEDURE queen.run_handlers(text, text, jsonb, bigint, bigint) IS
-'Runs the handlers of the role that has logged in, or those of one queue or group, in this session, until none has a message that is ready, or the option max_time has passed. Returns the numbers of handled messages and of failed attempts. On its own, it commits after each call, and also waits for these handlers'' background processes, whose messages it does not count. In a transaction block, all becomes a part of that transaction. A queue without a handler that can run is an error (42704).';
+'Runs the handlers of the role that has logged in, or those of one queue or group, in this session, until none has a message that is ready, or the option max_time has passed. Returns the numbers of handled messages and of failed attempts. On its own, it commits after each call, and also waits for these handlers'' background processes, whose messages it does not count. In a transaction block, the calls are part of that transaction. A queue without a handler that can run is an error (42704).';
 
 CREATE FUNCTION queen.stat_handlers(options jsonb DEFAULT NULL, OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT handler text,
 	OUT role_name text, OUT state text, OUT wait_reason text, OUT pids integer[], OUT running_since timestamptz, OUT workers integer,
@@ -59,12 +59,12 @@ COMMENT ON COLUMN queen.pg_stat_queen_handlers.queue IS 'The queue that it consu
 COMMENT ON COLUMN queen.pg_stat_queen_handlers.consumer_group IS 'Its group; null for a work queue.';
 COMMENT ON COLUMN queen.pg_stat_queen_handlers.handler IS 'The function.';
 COMMENT ON COLUMN queen.pg_stat_queen_handlers.role_name IS 'The role as which it runs.';
-COMMENT ON COLUMN queen.pg_stat_queen_handlers.state IS '"idle", "running", "waiting" for a process, "paused", "blocked" by something that must be repaired, or "off" like all handlers here.';
+COMMENT ON COLUMN queen.pg_stat_queen_handlers.state IS '"idle", "running", "waiting" for a process, "paused", "blocked" by something that must be repaired, or "off" if no handlers run in this database.';
 COMMENT ON COLUMN queen.pg_stat_queen_handlers.wait_reason IS 'Why it is waiting, paused, blocked or off.';
 COMMENT ON COLUMN queen.pg_stat_queen_handlers.pids IS 'Its processes, as in pg_stat_activity. An idle one stays for five seconds.';
-COMMENT ON COLUMN queen.pg_stat_queen_handlers.running_since IS 'When the oldest of them took its present messages.';
+COMMENT ON COLUMN queen.pg_stat_queen_handlers.running_since IS 'When the oldest of them took its current batch.';
 COMMENT ON COLUMN queen.pg_stat_queen_handlers.workers IS 'The most processes that it may have.';
 COMMENT ON COLUMN queen.pg_stat_queen_handlers.max_messages IS 'The most messages of one call.';
 COMMENT ON COLUMN queen.pg_stat_queen_handlers.timeout IS 'The time limit of a call, if it was declared with one.';
-COMMENT ON COLUMN queen.pg_stat_queen_handlers.search_path IS 'That of its declaration, with which the function is called.';
+COMMENT ON COLUMN queen.pg_stat_queen_handlers.search_path IS 'The search_path of its calls, taken from the session that declared it.';
 COMMENT ON COLUMN queen.pg_stat_queen_handlers.declared_at IS 'When it was declared, or last changed.';

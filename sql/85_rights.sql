@@ -594,7 +594,7 @@ COMMENT ON FUNCTION queen.grant_consumer(text, text, text, text) IS
 CREATE FUNCTION queen.grant_admin(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.grant_admin(text, text, text) IS
-'Lets a role do everything within its tenant except declare handlers, read the statistics of its queues, and call queen.maintain(). With queue or queue_prefix, the right covers only the matching queues.';
+'Lets a role do everything within its tenant, read the statistics of its queues, and call queen.maintain(). Declaring handlers needs queen.grant_handlers, too. With queue or queue_prefix, the right covers only the matching queues.';
 
 CREATE FUNCTION queen.grant_reader(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
