@@ -35,6 +35,7 @@ struct Round
 	core::Micros leased_at;
 	bool has_failed;
 	bool is_broken_off;
+	const char *first_error;
 	ErrorData *cancel; /* by the client */
 };
 
@@ -184,27 +185,29 @@ must_break_off(Round *round, ErrorData *error, Interruption interruption)
 	HandlerTarget now;
 	bool has_obstacle = false;
 
-	if (my_handler_slot == nullptr && interruption == Interruption::none && error->sqlerrcode == ERRCODE_QUERY_CANCELED)
+	if (interruption == Interruption::client)
 		round->cancel = error;
 	AcceptInvalidationMessages();
 	with_tables([&] {
-		has_obstacle =
-			handler_resolve(&round->run->row, &now).message != nullptr || now.function != round->target.function;
+		has_obstacle = handler_resolve(&round->run->row, &now).message != nullptr ||
+					   now.function != round->target.function || now.function_xmin != round->target.function_xmin;
 	});
 	/* a shutdown may have failed the call through its parallel workers, before the watchdog saw it */
 	return round->is_broken_off || order() == HandlerOrder::break_off || round->cancel != nullptr || has_obstacle;
 }
 
 void
-fail(Round *round, BatchItems item, ErrorData *error, Interruption interruption)
+explain_timeout(const Round *round, ErrorData *error)
+{
+	error->message = psprintf("the handler has exceeded its time limit of %s", interval_text(round->timeout));
+	error->hint = pstrdup("Declare it with a longer timeout, up to queen.max_handler_timeout.");
+}
+
+void
+fail(Round *round, BatchItems item, const ErrorData *error)
 {
 	const HandlerRow *row = &round->run->row;
 
-	if (interruption == Interruption::timeout)
-	{
-		error->message = psprintf("the handler has exceeded its time limit of %s", interval_text(round->timeout));
-		error->hint = pstrdup("Declare it with a longer timeout, up to queen.max_handler_timeout.");
-	}
 	report(round, item, DeliveryEnd::retry, handler_error_text(error));
 	round->run->failed++;
 	round->has_failed = true;
@@ -251,12 +254,16 @@ handle(Round *round, BatchItems items)
 		else
 			with_tables([&] { handler_drop_new_objects(round->run->client_objects); });
 	} while (error != nullptr && interruption == Interruption::cancelled_job);
+	if (error != nullptr && interruption == Interruption::timeout)
+		explain_timeout(round, error);
 	round->is_broken_off = error != nullptr && must_break_off(round, error, interruption);
 	if (round->is_broken_off)
 		report(round, items_from(round, items), DeliveryEnd::requeue);
 	else if (error != nullptr && items.size() == 1)
-		fail(round, items, error, interruption);
+		fail(round, items, error);
 	MemoryContextSwitchTo(caller);
+	if (error != nullptr && round->first_error == nullptr)
+		round->first_error = pstrdup(error->message);
 	if (round->cancel != nullptr)
 		ReThrowError(round->cancel);
 	MemoryContextDelete(memory);
@@ -308,6 +315,13 @@ handler_round(HandlerRun *run)
 		handle(&round, items);
 	if (my_handler_slot != nullptr)
 		my_handler_slot->running_since = 0;
+	/* no failed attempt tells of it, and deadlocks or timeouts may be taking most of the handler's time */
+	if (round.first_error != nullptr && !round.has_failed && !round.is_broken_off)
+		ereport(WARNING,
+				(errcode(ERRCODE_WARNING),
+				 errmsg("handler %s of queue \"%s\" failed for %d messages at once: %s",
+						handler_function_text(&run->row), run->row.queue, round.batch.items.count, round.first_error),
+				 errdetail("Calls with fewer messages have succeeded.")));
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(memory);
 	if (!may_run)

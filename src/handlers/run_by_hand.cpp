@@ -7,6 +7,7 @@
 
 #include "handlers/call.h"
 #include "handlers/round.h"
+#include "handlers/watchdog.h"
 #include "log/push/push_buffer.h"
 #include "server/calls/call_site.h"
 #include "server/calls/json_fields.h"
@@ -136,6 +137,7 @@ void
 run_exclusively(const LocalArray<HandlerRun> &runs, core::Micros deadline)
 {
 	is_running = true;
+	watchdog_watch_client();
 	PG_TRY();
 	{
 		run_until_idle(runs, deadline);
@@ -143,6 +145,7 @@ run_exclusively(const LocalArray<HandlerRun> &runs, core::Micros deadline)
 	PG_FINALLY();
 	{
 		is_running = false;
+		watchdog_unwatch_client();
 	}
 	PG_END_TRY();
 }

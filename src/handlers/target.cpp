@@ -144,6 +144,7 @@ check_function(const HandlerRow *row, HandlerTarget *target)
 	const char *flaw = flaw_of(routine);
 
 	target->function = routine->oid;
+	target->function_xmin = HeapTupleHeaderGetRawXmin(tuple->t_data);
 	if (target->signature->input == (row->is_of_log() ? HandlerInput::delivery : HandlerInput::message))
 		flaw = row->is_of_log() ? "it takes jobs, and the queue is a log"
 								: "it takes the messages of a log, and the queue has jobs";

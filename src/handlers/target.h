@@ -38,6 +38,7 @@ struct HandlerTarget
 {
 	Oid role;
 	Oid function;
+	TransactionId function_xmin; /* changes when it is replaced */
 	const HandlerSignature *signature;
 	bool has_queue;
 	bool is_paused;

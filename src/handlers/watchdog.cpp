@@ -1,7 +1,7 @@
 /*
  * watchdog.cpp: the timer that ends a handler's call. See watchdog.h.
  *
- * Never raises. No locks. Runs in handlers' processes and backends, partly in the handler of SIGALRM.
+ * Never raises. No locks. Runs in handlers' processes and backends, partly in the handlers of SIGALRM and SIGINT.
  */
 #include "handlers/watchdog.h"
 
@@ -18,12 +18,19 @@ namespace
 {
 
 constexpr int tick_ms = 50;
-constexpr core::Micros termination_delay = 3 * USECS_PER_SEC;
+
+/* Delays are counted in ticks, so that a stall of the machine does not use them up. */
+constexpr int standby_ticks = 1000 / tick_ms;
+constexpr int termination_ticks = 3000 / tick_ms;
+constexpr int stuck_ticks = 4000 / tick_ms;
 
 constinit TimeoutId timer = MAX_TIMEOUTS;
 constinit volatile core::Micros deadline = 0; /* 0: there is no call */
 constinit volatile Interruption interruption = Interruption::none;
-constinit volatile core::Micros terminates_at = 0;
+constinit volatile int ticks = 0;
+constinit volatile int defied_ticks = 0; /* since the process could have reacted */
+constinit volatile bool client_has_cancelled = false;
+constinit struct sigaction server_cancel = {};
 constinit struct sigaction server_alarm = {};
 
 Interruption
@@ -48,18 +55,58 @@ tick()
 
 	if (reason == Interruption::none || proc_exit_inprogress)
 		return;
+	/* a call that has not seen its cancel yet would see a termination no sooner */
+	if (deadline == 0 || defied_ticks > 0 || (ticks > 0 && !QueryCancelPending))
+		defied_ticks = defied_ticks + 1;
+	ticks = ticks + 1;
 	if (deadline != 0)
-	{
 		interruption = reason;
+	/* a standby that is missing must not keep the process from giving its batch back */
+	if (MyProc->waitLSN != InvalidXLogRecPtr ? ticks >= standby_ticks : deadline != 0)
 		QueryCancelPending = true;
-	}
-	if (terminates_at == 0)
-		terminates_at = monotonic_now() + termination_delay;
-	if (monotonic_now() >= terminates_at)
+	if (defied_ticks >= termination_ticks)
 		ProcDiePending = true;
-	if (my_handler_slot != nullptr && monotonic_now() >= terminates_at + USECS_PER_SEC)
+	if (my_handler_slot != nullptr && ticks >= stuck_ticks)
 		my_handler_slot->is_stuck = true;
 	InterruptPending = true;
+}
+
+/* In a handler's process, on_alarm ticks. */
+void
+on_timeout()
+{
+	if (my_handler_slot == nullptr)
+		tick();
+}
+
+void
+intercept(int signal, void (*handler)(int, siginfo_t *, void *), struct sigaction *of_server)
+{
+	struct sigaction action = {};
+
+	/* in two steps, since a signal may come before the old action has been stored */
+	(void) sigaction(signal, nullptr, of_server);
+	action.sa_sigaction = handler;
+	action.sa_flags = SA_SIGINFO | SA_RESTART;
+	(void) sigaction(signal, &action, nullptr);
+}
+
+void
+pass_on(const struct sigaction *action, int signal, siginfo_t *info, void *context)
+{
+	if ((action->sa_flags & SA_SIGINFO) != 0)
+		action->sa_sigaction(signal, info, context);
+	else
+		action->sa_handler(signal);
+}
+
+void
+on_cancel(int signal, siginfo_t *info, void *context)
+{
+	/* lock_timeout sends the same signal */
+	if (!get_timeout_indicator(LOCK_TIMEOUT, false))
+		client_has_cancelled = true;
+	pass_on(&server_cancel, signal, info, context);
 }
 
 /*
@@ -72,10 +119,7 @@ on_alarm(int signal, siginfo_t *info, void *context)
 	constexpr struct itimerval next_tick = {.it_value = {0, tick_ms * 1000L}};
 	const int saved_errno = errno;
 
-	if ((server_alarm.sa_flags & SA_SIGINFO) != 0)
-		server_alarm.sa_sigaction(signal, info, context);
-	else
-		server_alarm.sa_handler(signal);
+	pass_on(&server_alarm, signal, info, context);
 	if (!proc_exit_inprogress && reason_to_interrupt() != Interruption::none)
 	{
 		tick();
@@ -89,14 +133,21 @@ on_alarm(int signal, siginfo_t *info, void *context)
 void
 watchdog_start()
 {
-	struct sigaction action = {};
-
-	/* in two steps, since a signal may come before the old action has been stored */
-	(void) sigaction(SIGALRM, nullptr, &server_alarm);
-	action.sa_sigaction = on_alarm;
-	action.sa_flags = SA_SIGINFO | SA_RESTART;
-	(void) sigaction(SIGALRM, &action, nullptr);
+	intercept(SIGALRM, on_alarm, &server_alarm);
 	watchdog_alert();
+}
+
+void
+watchdog_watch_client()
+{
+	client_has_cancelled = false;
+	intercept(SIGINT, on_cancel, &server_cancel);
+}
+
+void
+watchdog_unwatch_client()
+{
+	(void) sigaction(SIGINT, &server_cancel, nullptr);
 }
 
 void
@@ -114,7 +165,7 @@ watchdog_begin_call(int64 timeout)
 	interruption = Interruption::none;
 	deadline = monotonic_now() + timeout;
 	if (timer == MAX_TIMEOUTS)
-		timer = RegisterTimeout(USER_TIMEOUT, tick);
+		timer = RegisterTimeout(USER_TIMEOUT, on_timeout);
 	enable_timeout_every(timer, GetCurrentTimestamp() + timeout, tick_ms);
 	/* that may have put off the next tick */
 	if (reason_to_interrupt() != Interruption::none)
@@ -124,18 +175,21 @@ watchdog_begin_call(int64 timeout)
 Interruption
 watchdog_interruption()
 {
-	return interruption;
+	return client_has_cancelled ? Interruption::client : interruption;
 }
 
 Interruption
 watchdog_end_call()
 {
 	deadline = 0;
-	terminates_at = 0;
+	ticks = 0;
+	defied_ticks = 0;
+	if (my_handler_slot != nullptr)
+		my_handler_slot->is_stuck = false;
 	disable_timeout(timer, false);
 	if (interruption != Interruption::none)
 		QueryCancelPending = false;
-	return interruption;
+	return watchdog_interruption();
 }
 
 } // namespace queen

@@ -17,17 +17,22 @@ enum class Interruption : int
 	timeout,
 	cancelled_job,
 	exit,
+	client, /* has cancelled run_handlers, or its statement_timeout has */
 };
 
 /* In a handler's process, it also watches between calls, so that no lock can keep the process from exiting. */
 void watchdog_start();
+
+/* In a client's session, it notes cancels in between. An error's code would not tell, since a function can change that. */
+void watchdog_watch_client();
+void watchdog_unwatch_client();
 
 /* Have it look at the slot now. Safe in a signal handler. */
 void watchdog_alert();
 
 void watchdog_begin_call(int64 timeout);
 
-/* Why the call was cancelled, if the watchdog did that. */
+/* Why the call was cancelled, if the watchdog or the client did that. */
 Interruption watchdog_interruption();
 Interruption watchdog_end_call();
 

@@ -33,7 +33,7 @@ struct HandlerSlot
 	volatile HandlerOrder order;
 	volatile bool is_resting;
 	volatile bool has_cancelled_job;
-	volatile bool is_stuck;				/* it has been terminated, and goes on */
+	volatile bool is_stuck;				/* it has been cancelled, and goes on */
 	volatile uint32 batches;			/* that it has taken */
 	volatile TimestampTz running_since; /* of its batch; 0: it has none */
 };
