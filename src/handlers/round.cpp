@@ -145,6 +145,7 @@ attempt(Round *round, BatchItems items)
 	HandlerRun *run = round->run;
 	const int64 rejected_before = events_rejected_here();
 	ErrorData *error = try_in_subtransaction([&] {
+		watchdog_defer_cancels(false);
 		with_tables([&] {
 			items = batch_lock(&round->batch, items);
 			if (items.empty())
@@ -168,6 +169,7 @@ attempt(Round *round, BatchItems items)
 
 	if (error == nullptr && run->commits)
 		error = try_to_commit(run);
+	watchdog_defer_cancels(true);
 	if (error == nullptr)
 	{
 		const int64 rejected = Min(events_rejected_here() - rejected_before, std::ssize(items));
@@ -265,7 +267,10 @@ handle(Round *round, BatchItems items)
 	if (error != nullptr && round->first_error == nullptr)
 		round->first_error = pstrdup(error->message);
 	if (round->cancel != nullptr)
+	{
+		watchdog_defer_cancels(false);
 		ReThrowError(round->cancel);
+	}
 	MemoryContextDelete(memory);
 	if (error == nullptr || items.size() == 1)
 		return;
@@ -299,6 +304,7 @@ handler_round(HandlerRun *run)
 
 	const BatchItems items(round.batch.items.begin(), round.batch.items.end());
 
+	watchdog_defer_cancels(true);
 	if (my_handler_slot != nullptr && !items.empty())
 	{
 		my_handler_slot->running_since = GetCurrentTimestamp();
@@ -315,6 +321,7 @@ handler_round(HandlerRun *run)
 		handle(&round, items);
 	if (my_handler_slot != nullptr)
 		my_handler_slot->running_since = 0;
+	watchdog_defer_cancels(false);
 	/* no failed attempt tells of it, and deadlocks or timeouts may be taking most of the handler's time */
 	if (round.first_error != nullptr && !round.has_failed && !round.is_broken_off)
 		ereport(WARNING,

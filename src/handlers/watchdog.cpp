@@ -106,6 +106,9 @@ on_cancel(int signal, siginfo_t *info, void *context)
 	/* lock_timeout sends the same signal */
 	if (!get_timeout_indicator(LOCK_TIMEOUT, false))
 		client_has_cancelled = true;
+	/* a client must be able to end a wait for a lock */
+	if (MyProc->waitLock != nullptr)
+		watchdog_defer_cancels(false);
 	pass_on(&server_cancel, signal, info, context);
 }
 
@@ -154,6 +157,13 @@ void
 watchdog_alert()
 {
 	(void) kill(MyProcPid, SIGALRM);
+}
+
+/* Not counted up and down, since an error that is caught resets the count. */
+void
+watchdog_defer_cancels(bool defers)
+{
+	QueryCancelHoldoffCount = defers ? 1 : 0;
 }
 
 void

@@ -88,6 +88,14 @@ declare('hidden', function => 'hide_cancel()', queue => $once);
 send_to('hidden', 1);
 like(error_as('app', q{CALL queen.run_handlers('hidden')}) . states('hidden'), qr/ERROR.*ready$/s, "nor a cancel for a function's error");
 
+# run_handlers drops a call's temporary tables before the next call
+sql(q{
+	CREATE FUNCTION cancel() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_cancel_backend(pg_backend_pid()), pg_sleep(0); END $$;
+	CREATE EVENT TRIGGER cancel ON sql_drop EXECUTE FUNCTION cancel()});
+declare('between', function => 'act(jsonb[])', queue => $once);
+send_to('between', map { qq{$_, "do": "CREATE TEMP TABLE t ()"} } 1, 2);
+like(error_as('app', q{CALL queen.run_handlers('between')}) . states('between'), qr/ERROR:  57014.*ready$/s, 'a cancel between two calls gives the rest of the batch back');
+
 close_gate();
 declare('locked', queue => $once);
 send_to('locked', '1, "do": "SET lock_timeout = 1; SELECT pg_advisory_lock(1)"');
