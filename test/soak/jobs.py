@@ -348,7 +348,9 @@ class History:
 
     def change_visibility(self, job: Job, call: Call):
         if delivery := self.use_receipt(job, call):
-            delivery.until = delivery.held_until = call.until
+            if call.began <= delivery.held_until + MICROSECOND:  # or else another job may have had its place
+                delivery.held_until = call.until
+            delivery.until = call.until
             delivery.shortest = min(delivery.shortest, call.until)
         elif job.cancellings and job.deliveries[-1].take.receipt == call.receipt:
             self.revoke(job, call)
@@ -438,7 +440,8 @@ class History:
             if is_open and call.at < delivery.until - MICROSECOND and not (ends_it or self.may_be_replaced(job)):
                 raise Violation("receipt", f"{job}: {call.kind} refused a valid receipt (call {call.id})")
             return None
-        if not is_open or delivery is not job.deliveries[-1] or call.began > delivery.until + MICROSECOND:
+        if (not is_open or delivery is not job.deliveries[-1]
+                or call.began > delivery.until + MICROSECOND and call.xid != delivery.take.xid):
             raise Violation("receipt", f"{job}: {call.kind} took a receipt that had ended (call {call.id})")
         if call.kind == "change_visibility" and job.was_cancelled_for(call):
             raise Violation("cancelled", f"{job} was extended (call {call.id})")
@@ -447,7 +450,7 @@ class History:
     def end_delivery(self, job: Job, call: Call) -> Delivery | None:
         if delivery := self.use_receipt(job, call):
             delivery.end = call
-            delivery.held_until = call.began  # its own transaction can use the place at once
+            delivery.held_until = min(delivery.held_until, call.began)  # its own transaction can use the place at once
         return delivery
 
     # ---- each job, when all of its calls are known ----

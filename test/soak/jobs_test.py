@@ -89,6 +89,10 @@ case("attempts", "dead too soon", put(), take(), places=dead(1))
 case("receipt", "a valid receipt is refused", put(), take(), ack(done=False))
 case(None, "an expired receipt is refused", put(), take(until=1.5), ack(done=False))
 case("receipt", "an expired receipt works", put(), take(until=1.5), ack())
+case(None, "a receipt lasts in the transaction that took the job", put(), take(until=1.5), ack(xid=1))
+for late in ack(xid=2), hide(xid=2):
+    case(None, f"but its place is free before {late[0]}", put(), put("b"), take(until=2.5), take("b", until=3.5), late,
+         max_in_flight=1)
 case("receipt", "a receipt works twice", put(), take(), reject(), ack())
 case("receipt", "an old receipt works", put(), take(until=2), take(attempt=2, receipt="s"), ack(began=1.9))
 case("job time", "a delayed job comes early", put(delay=5), take())
