@@ -180,6 +180,17 @@ SELECT message_id, receipt FROM queen.dequeue('chain', 1, '1 h') \gset
 SELECT add('chain', '5', delay => '1 h');
 SELECT queen.acknowledge(:'message_id', :'receipt'), add('chain', 'duplicate', delay => '2 h');
 SELECT terms('chain');
+-- also after its timeout, in the transaction that took it; in another, the job runs again instead
+SELECT add('slow chain', '1');
+BEGIN;
+SELECT message_id, receipt FROM queen.dequeue('slow chain', 1, '1 h') \gset
+SELECT grow_old('slow chain', '2 h'), add('slow chain', '2'), queen.acknowledge(:'message_id', :'receipt');
+COMMIT;
+SELECT drain('slow chain'), add('slow chain', '3');
+SELECT message_id, receipt FROM queen.dequeue('slow chain', 1, '1 h') \gset
+SELECT grow_old('slow chain', '2 h');
+SELECT add('slow chain', '4', 'high'), queen.acknowledge(:'message_id', :'receipt');
+SELECT drain('slow chain');
 -- also if the next run is late; a delay of 0 is none
 SELECT add('x4', '1');
 SELECT count(*) FROM queen.dequeue('x4', 1, '1 h');

@@ -14,6 +14,7 @@
 #include "server/transactions/locks.h"
 #include "timer_store/timer_wakeup.h"
 #include "workqueue/end/ending.h"
+#include "workqueue/rows/receipts.h"
 
 namespace queen
 {
@@ -91,7 +92,7 @@ lock_message(KeyLock *lock)
 																	 row_is_own(slot), &holder->not_before);
 
 	holder->fate = Fate::running;
-	if (message_is_leased(row, now))
+	if (receipt_is_alive(row, slot, now))
 		return true;
 	if (job_due_end(queue, row, JobClaim::none, deliveries, now) != JobEnd::none)
 		holder->fate = Fate::lost;

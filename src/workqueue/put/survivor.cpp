@@ -77,6 +77,10 @@ survivor_merge_waiting(PutTarget *target, const MessageRow *survivor, const Work
 	const Expiry wanted = expiry_of_duplicate(target, duplicate);
 	MessageRow row = *survivor;
 
+	/* a write would revive an expired receipt for this transaction, which could then complete the duplicate unseen */
+	if (!row.nulls[message_col_receipt] &&
+		(row.tag.phase == DeliveryPhase::taken || row.tag.phase == DeliveryPhase::running))
+		row.tag.phase = DeliveryPhase::given_back;
 	/* two default expiries are not worth a write for each duplicate */
 	if (before.chosen || wanted.chosen || wanted.at - before.at > USECS_PER_DAY)
 		message_set_expiry(&row, merge_expiries(before, wanted));

@@ -85,6 +85,16 @@ fetch_by_place(ReceiptReader *reader, const pg_uuid_t *message_id, const pg_uuid
 		   memcmp(DatumGetUUIDP(slot_datum(slot, message_col_id)), message_id, UUID_LEN) == 0;
 }
 
+bool
+receipt_is_alive(const MessageRow *row, TupleTableSlot *slot, TimestampTz now, bool for_worker)
+{
+	if (message_is_leased(row, now))
+		return true;
+	/* nobody else can have had a row that this transaction has written; older tables cannot say that it was given back */
+	return !row->nulls[message_col_receipt] && row->tag.phase != DeliveryPhase::given_back &&
+		   (for_worker || (row_is_own(slot) && !tables_are_before_1_3()));
+}
+
 static bool
 is_valid(const ReceiptReader *reader, const pg_uuid_t *receipt)
 {
@@ -93,11 +103,7 @@ is_valid(const ReceiptReader *reader, const pg_uuid_t *receipt)
 	if (row->nulls[message_col_receipt] ||
 		memcmp(DatumGetUUIDP(row->values[message_col_receipt]), receipt, UUID_LEN) != 0)
 		return false;
-	if (message_is_leased(row, GetCurrentTimestamp()))
-		return true;
-	/* nobody else can have had a row that this transaction has written; older tables cannot say that it was given back */
-	return row->tag.phase != DeliveryPhase::given_back &&
-		   (reader->for_worker || (row_is_own(reader->scan.slot) && !tables_are_before_1_3()));
+	return receipt_is_alive(row, reader->scan.slot, GetCurrentTimestamp(), reader->for_worker);
 }
 
 /* Find the message's queue. Returns false if it is gone or belongs to another tenant. */

@@ -37,6 +37,9 @@ struct ReceiptReader
 	MessageRow row; /* valid until the next lookup */
 };
 
+/* Could this transaction still end the row's delivery with its receipt? */
+bool receipt_is_alive(const MessageRow *row, TupleTableSlot *slot, TimestampTz now, bool for_worker = false);
+
 /* All of these raise. They read the latest row version at any isolation level. */
 void receipt_reader_open(ReceiptReader *reader, bool for_worker = false, const pg_uuid_t *tenant = setting_tenant());
 void receipt_reader_close(ReceiptReader *reader);
