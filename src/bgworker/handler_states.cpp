@@ -153,7 +153,7 @@ state_of(const Survey *survey, const HandlerRow *row)
 				state.name = "blocked";
 				state.problem = "handler_blocked";
 				state.reason = {
-					0, psprintf("process %d does not react to its termination", slot.pid),
+					0, psprintf("process %d does not react to a cancel", slot.pid),
 					"Its function is in code that PostgreSQL cannot interrupt, such as a loop in PL/Perl. Unless that ends, only an immediate shutdown frees the process."};
 			}
 		}

@@ -132,6 +132,21 @@ is_same(const HandlerRow &a, const HandlerRow &b)
 		   a.workers == b.workers && a.max_messages == b.max_messages && a.timeout == b.timeout;
 }
 
+/* A declaration that was meant to replace another may have left out its group. */
+void
+warn_of_second_group(const HandlerRow &row, Name queue)
+{
+	for (const HandlerRow &other : handlers_read(&row.tenant, &queue))
+		if (is_own(other) && strcmp(handler_function_text(&other), handler_function_text(&row)) == 0)
+		{
+			ereport(WARNING, (errcode(ERRCODE_DUPLICATE_OBJECT),
+							  errmsg("function %s also handles group \"%s\" of queue \"%s\"",
+									 handler_function_text(&row), other.group, row.queue),
+							  errdetail("It gets each message once for each group.")));
+			return;
+		}
+}
+
 } // namespace
 
 QUEEN_FUNCTION(queen_declare_handler)
@@ -159,6 +174,9 @@ queen_declare_handler(PG_FUNCTION_ARGS)
 	const HandlerSignature *signature = handler_set_function(&row, PG_GETARG_OID(1));
 
 	row.group = group_argument(fcinfo, 2, queue, signature->input == HandlerInput::message);
+	if (PG_ARGISNULL(3) && row.group[0] == '{' && (row.group[1] == '}' || strchr(row.group, '"') != nullptr))
+		raise_bad_option(psprintf("consumer group %s looks like options", row.group),
+						 "Write options => '{...}'. If the group does have this name, pass '{}' as the options.");
 	set_options(&row, signature, options);
 	raise_if_obstacle(handler_check_rights(&row, &target));
 
@@ -167,7 +185,10 @@ queen_declare_handler(PG_FUNCTION_ARGS)
 	create_source(&row, options[option_start]);
 	raise_if_obstacle(handler_resolve(&row, &target));
 	if (!exists)
+	{
+		warn_of_second_group(row, queue);
 		random_bytes(&row.id, sizeof(row.id));
+	}
 	else if (is_same(row, before))
 		PG_RETURN_BOOL(false);
 	else

@@ -13,6 +13,7 @@
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
 #include "server/clock.h"
+#include "server/memory/row_context.h"
 #include "server/processes/handler_slots.h"
 #include "server/rights/guards.h"
 #include "server/settings.h"
@@ -34,7 +35,7 @@ obstacle_here(const HandlerRow *row)
 
 	if (role != GetUserId() || role != GetAuthenticatedUserId())
 		return {ERRCODE_INSUFFICIENT_PRIVILEGE, "it belongs to another role than this session",
-				"Log in as the role that pg_stat_queen_handlers shows."};
+				"Log in as the role that pg_stat_queen_handlers shows. SET ROLE is not enough."};
 	return handler_resolve(row, &target);
 }
 
@@ -72,23 +73,45 @@ struct BackgroundWork
 {
 	bool is_busy;
 	uint64 batches;
+	int blocked_pid;
 };
 
-/* In a transaction block there is none to wait for, since it may itself be waiting for that transaction's locks. */
-BackgroundWork
-background_work(const LocalArray<HandlerRun> &runs)
+/* The server cannot see a deadlock with this session's polling. */
+bool
+waits_for_this_session(int pid)
 {
-	const LocalArray<HandlerSlot> slots = handler_slots_read(MyDatabaseId);
+	List *pids = lappend_int(NIL, pid);
+
+	for (int i = 0; i < list_length(pids); i++)
+	{
+		ArrayType *blockers =
+			DatumGetArrayTypeP(DirectFunctionCall1(pg_blocking_pids, Int32GetDatum(list_nth_int(pids, i))));
+
+		for (int j = 0; j < ArrayGetNItems(ARR_NDIM(blockers), ARR_DIMS(blockers)); j++)
+			pids = list_append_unique_int(pids, ((const int32 *) ARR_DATA_PTR(blockers))[j]);
+	}
+	return list_member_int(pids, MyProcPid);
+}
+
+BackgroundWork
+background_work(const LocalArray<HandlerRun> &runs, MemoryContext scratch)
+{
 	BackgroundWork work = {};
 
-	for (const HandlerSlot &slot : slots)
-		if (std::ranges::any_of(runs, [&](const HandlerRun &run) { return run.commits && run.row.id == slot.handler; }))
-		{
-			work.is_busy |= !slot.is_resting;
-			work.batches += slot.batches;
-		}
-	if (slots.items != nullptr)
-		pfree(slots.items);
+	with_row_context(scratch, [&] {
+		for (const HandlerSlot &slot : handler_slots_read(MyDatabaseId))
+			if (std::ranges::any_of(runs, [&](const HandlerRun &run) { return run.row.id == slot.handler; }))
+			{
+				work.batches += slot.batches;
+				if (slot.is_resting)
+					continue;
+				if (slot.pid != 0 && ProcGlobal->allProcs[slot.procno].waitLock != nullptr &&
+					waits_for_this_session(slot.pid))
+					work.blocked_pid = slot.pid;
+				else
+					work.is_busy = true;
+			}
+	});
 	return work;
 }
 
@@ -96,9 +119,12 @@ background_work(const LocalArray<HandlerRun> &runs)
 pg_noinline void
 run_until_idle(const LocalArray<HandlerRun> &runs, core::Micros deadline)
 {
+	MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "queen run_handlers", ALLOCSET_SMALL_SIZES);
+	BackgroundWork after = {};
+
 	for (bool more = true; more; more = more && monotonic_now() < deadline)
 	{
-		const BackgroundWork before = background_work(runs);
+		const BackgroundWork before = background_work(runs, scratch);
 
 		more = false;
 		for (HandlerRun &run : runs)
@@ -106,13 +132,17 @@ run_until_idle(const LocalArray<HandlerRun> &runs, core::Micros deadline)
 			CHECK_FOR_INTERRUPTS();
 			more |= handler_round(&run) == RoundEnd::more;
 		}
-		if (const BackgroundWork after = background_work(runs);
-			!more && (before.is_busy || after.is_busy || after.batches != before.batches))
+		after = background_work(runs, scratch);
+		if (!more && (before.is_busy || after.is_busy || after.batches != before.batches))
 		{
 			more = true;
 			(void) WaitLatch(MyLatch, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, 10, PG_WAIT_EXTENSION);
 		}
 	}
+	if (after.blocked_pid != 0)
+		ereport(WARNING, (errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+						  errmsg("handler process %d is waiting for a lock of this session", after.blocked_pid),
+						  errhint("It goes on when you commit or roll back.")));
 }
 
 void

@@ -6,7 +6,6 @@
 #include "handlers/watchdog.h"
 
 #include <csignal>
-#include <sys/time.h>
 
 #include "server/clock.h"
 #include "server/processes/handler_slots.h"

@@ -22,6 +22,7 @@ extern "C"
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <sys/time.h>
 #include <unistd.h>
 
 #include "access/detoast.h"

@@ -65,12 +65,15 @@ SELECT FROM queen.declare_handler('handled first', 'handled.untidy(queen.deliver
 CALL queen.run_handlers('handled first');
 SELECT count(*), to_regclass('scratch') FROM fixture;
 
--- calls that do less than they seem to say so
+-- calls that probably do not do what was meant
 SET LOCAL client_min_messages = notice;
 SELECT FROM queen.push('handled log', '1');
 CALL queen.run_handlers('handled log');
 CALL queen.run_handlers('handled log', 'other');
 SELECT queen.drop_handler('handled log', 'other');
+SET LOCAL client_min_messages = warning;
+SELECT queen.declare_handler('handled log', 'handled.of_log(queen.message)', 'other');
+SELECT queen.declare_handler('handled later', 'handled.book(jsonb)', '{"workers": 2}');
 
 SELECT queen.drop_handler('handled'), queen.drop_handler('handled') AS again, queen.drop_handler('handled log') AS of_log;
 ROLLBACK;

@@ -112,10 +112,16 @@ sql(q{SELECT queen.enqueue('limited', jsonb_build_object('queue', 'limited', 'n'
 at_gate(2);
 is(sql(q{SELECT string_agg(message ->> 'n', ' ' ORDER BY message ->> 'n') FROM queen.messages WHERE receipt IS NOT NULL AND visible_at - delivered_at > '5 min'}),
 	'1 3', 'workers run side by side, within the limits, and their leases outlast the time limit');
-like(error_as('app', q{SET statement_timeout = 300; CALL queen.run_handlers('limited')}), qr/statement timeout/, 'run_handlers waits for them');
-is(sql_as('app', q{BEGIN; CALL queen.run_handlers('limited')}), '0|0', 'but not in a transaction, whose locks they may need');
+like(error_as('app', q{BEGIN; SET statement_timeout = 300; CALL queen.run_handlers('limited')}), qr/statement timeout/, 'run_handlers waits for them');
 open_gate();
 like(await_effects('limited', 3), qr/1.*2/, 'the jobs of a key keep their order');
+
+declare('behind');
+like(
+	error_as('app', q{SELECT pg_advisory_lock(1), queen.enqueue('behind', '{"gate": 1}');
+		DO $$ BEGIN WHILE NOT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND objsubid = 1 AND NOT granted) LOOP PERFORM pg_sleep(0.01); END LOOP; END $$;
+		SET statement_timeout = '3 min'; CALL queen.run_handlers('behind')}),
+	qr/WARNING: .* is waiting for a lock of this session/, 'run_handlers does not wait for a process that waits for it');
 
 sql(q{SELECT queen.pause('kept')});
 send_to('kept', 2);
