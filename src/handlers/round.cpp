@@ -267,10 +267,7 @@ handle(Round *round, BatchItems items)
 	if (error != nullptr && round->first_error == nullptr)
 		round->first_error = pstrdup(error->message);
 	if (round->cancel != nullptr)
-	{
-		watchdog_defer_cancels(false);
 		ReThrowError(round->cancel);
-	}
 	MemoryContextDelete(memory);
 	if (error == nullptr || items.size() == 1)
 		return;

@@ -29,6 +29,8 @@ constinit volatile Interruption interruption = Interruption::none;
 constinit volatile int ticks = 0;
 constinit volatile int defied_ticks = 0; /* since the process could have reacted */
 constinit volatile bool client_has_cancelled = false;
+constinit volatile bool defers_cancels = false;
+constinit volatile bool has_deferred_cancel = false;
 constinit struct sigaction server_cancel = {};
 constinit struct sigaction server_alarm = {};
 
@@ -103,12 +105,15 @@ void
 on_cancel(int signal, siginfo_t *info, void *context)
 {
 	/* lock_timeout sends the same signal */
-	if (!get_timeout_indicator(LOCK_TIMEOUT, false))
+	const bool is_cancel = !get_timeout_indicator(LOCK_TIMEOUT, false);
+
+	if (is_cancel && my_handler_slot == nullptr)
 		client_has_cancelled = true;
-	/* a client must be able to end a wait for a lock */
-	if (MyProc->waitLock != nullptr)
-		watchdog_defer_cancels(false);
-	pass_on(&server_cancel, signal, info, context);
+	/* a client must be able to end a wait for a lock or a standby */
+	if (is_cancel && defers_cancels && MyProc->waitLock == nullptr && MyProc->waitLSN == InvalidXLogRecPtr)
+		has_deferred_cancel = true;
+	else
+		pass_on(&server_cancel, signal, info, context);
 }
 
 /*
@@ -136,6 +141,7 @@ void
 watchdog_start()
 {
 	intercept(SIGALRM, on_alarm, &server_alarm);
+	intercept(SIGINT, on_cancel, &server_cancel);
 	watchdog_alert();
 }
 
@@ -143,6 +149,8 @@ void
 watchdog_watch_client()
 {
 	client_has_cancelled = false;
+	defers_cancels = false;
+	has_deferred_cancel = false;
 	intercept(SIGINT, on_cancel, &server_cancel);
 }
 
@@ -158,11 +166,22 @@ watchdog_alert()
 	(void) kill(MyProcPid, SIGALRM);
 }
 
-/* Not counted up and down, since an error that is caught resets the count. */
+/* HOLD_CANCEL_INTERRUPTS would also hold back the timeouts of lock waits. */
 void
 watchdog_defer_cancels(bool defers)
 {
-	QueryCancelHoldoffCount = defers ? 1 : 0;
+	defers_cancels = defers;
+	if (defers && QueryCancelPending)
+	{
+		QueryCancelPending = false;
+		has_deferred_cancel = true;
+	}
+	else if (!defers && has_deferred_cancel)
+	{
+		has_deferred_cancel = false;
+		QueryCancelPending = true;
+		InterruptPending = true;
+	}
 }
 
 void
@@ -197,7 +216,10 @@ watchdog_end_call()
 		my_handler_slot->is_stuck = false;
 	disable_timeout(timer, false);
 	if (interruption != Interruption::none)
+	{
 		QueryCancelPending = false;
+		has_deferred_cancel = client_has_cancelled;
+	}
 	return watchdog_interruption();
 }
 

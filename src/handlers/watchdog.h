@@ -30,7 +30,7 @@ void watchdog_unwatch_client();
 /* Have it look at the slot now. Safe in a signal handler. */
 void watchdog_alert();
 
-/* Between the calls for a batch, a cancel would strand its messages, so it has to wait. Any error ends that. */
+/* Between the calls for a batch, a cancel would strand its messages, so it has to wait. */
 void watchdog_defer_cancels(bool defers);
 
 void watchdog_begin_call(int64 timeout);
