@@ -139,7 +139,7 @@ warn_of_second_group(const HandlerRow &row, Name queue)
 	for (const HandlerRow &other : handlers_read(&row.tenant, &queue))
 		if (is_own(other) && strcmp(handler_function_text(&other), handler_function_text(&row)) == 0)
 		{
-			ereport(WARNING, (errcode(ERRCODE_DUPLICATE_OBJECT),
+			ereport(WARNING, (errcode(ERRCODE_WARNING),
 							  errmsg("function %s also handles group \"%s\" of queue \"%s\"",
 									 handler_function_text(&row), other.group, row.queue),
 							  errdetail("It gets each message once for each group.")));

@@ -53,7 +53,7 @@ sql(q{
 	CREATE FUNCTION stubborn(jsonb) RETURNS void LANGUAGE plpgsql AS $$
 	BEGIN
 		FOR i IN 1 .. ($1 ->> 'n')::int LOOP
-			BEGIN PERFORM pg_advisory_xact_lock_shared(1); EXCEPTION WHEN query_canceled THEN END;
+			BEGIN PERFORM CASE i WHEN 1 THEN pg_advisory_xact_lock_shared(1) ELSE pg_sleep(3600) END; EXCEPTION WHEN query_canceled THEN END;
 		END LOOP;
 	END $$});
 declare('own', function => 'give_up(queen.delivery)');
@@ -81,7 +81,7 @@ close_gate();
 declare('slow', function => 'act(jsonb[])', handler => '"timeout": 0.1');
 send_to('slow', '1, "gate": 1');
 like(dead('slow'), qr/^1\|2\|the handler has exceeded its time limit/, 'a call has a time limit');
-foreach my $case ([ 'caught', 1, qr/time limit/ ], [ 'caught_always', 1000000, qr/^1000000\|1\|.*the handler's process ended/ ])
+foreach my $case ([ 'caught', 1, qr/time limit/ ], [ 'caught_always', 1000000, qr/^1000000\|1\|/ ])
 {
 	declare($case->[0], function => 'stubborn(jsonb)', queue => '"max_delivery_attempts": 1, "time_limit": 0.1');
 	send_to($case->[0], $case->[1]);
@@ -96,7 +96,7 @@ sql("SELECT queen.cancel_job('cancel', '$id')");
 is(await_effects('cancel', 1) . sql(q{SELECT count(*) FROM queen.list_dead('cancel')}), '20', 'cancel_job ends a call, at no cost to the rest of its batch');
 
 declare('deaf', function => 'stubborn(jsonb)');
-$id = send_to('deaf', 3);
+$id = send_to('deaf', 5);
 at_gate();
 sql("SELECT queen.cancel_job('deaf', '$id')");
 ok(handler_is('deaf', q{state = 'idle'}), 'the cancel is repeated for a function that catches it');

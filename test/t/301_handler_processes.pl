@@ -57,6 +57,7 @@ foreach my $queue (qw(suicide log_suicide))
 	send_to($queue, 1, '2, "do": "SELECT pg_terminate_backend(pg_backend_pid()), pg_sleep(180)"', 3);
 }
 like(await_effects($_, 2) . ' ' . dead($_), qr/^(1 3|3 1) 2\|2\|/, "$_: a message that ends its process is dead after its attempts, and its batch is not") foreach qw(suicide log_suicide);
+like(dead('suicide'), qr/the handler's process ended/, 'the dead letter says so');
 
 sql(q{ALTER ROLE app SET synchronous_commit = off; ALTER SYSTEM SET wal_writer_delay = '10s'; SELECT pg_reload_conf(); GRANT pg_execute_server_program TO app});
 declare('crash');
