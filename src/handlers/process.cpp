@@ -173,6 +173,8 @@ serve_handler()
 			break;
 		MemoryContextSwitchTo(TopMemoryContext);
 		MemoryContextReset(PortalContext);
+		/* with endless work, it would otherwise outlive the postmaster, and keep the next one from starting */
+		(void) WaitLatch(nullptr, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, 0, PG_WAIT_EXTENSION);
 		if (ConfigReloadPending)
 		{
 			ConfigReloadPending = false;
@@ -195,7 +197,7 @@ queen_handler_main(Datum)
 	uint64 key;
 
 	memcpy(&key, MyBgworkerEntry->bgw_extra, sizeof(key));
-	if (!handler_slot_claim(key) || my_handler_slot->order == HandlerOrder::break_off)
+	if (!handler_slot_claim(key) || my_handler_slot->order == HandlerOrder::break_off || !setting_handlers)
 		proc_exit(0);
 	connect_as_role();
 	PG_TRY();
@@ -207,12 +209,13 @@ queen_handler_main(Datum)
 		HOLD_INTERRUPTS();
 		MemoryContextSwitchTo(TopMemoryContext);
 
-		const char *message = CopyErrorData()->message;
+		const ErrorData *error = CopyErrorData();
 
 		EmitErrorReport();
 		AbortOutOfAnyTransaction();
 		FlushErrorState();
-		handler_note_trouble(message);
+		if (error->sqlerrcode != ERRCODE_QUERY_CANCELED)
+			handler_note_trouble(error->message);
 	}
 	PG_END_TRY();
 	proc_exit(0);

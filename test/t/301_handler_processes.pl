@@ -32,7 +32,12 @@ foreach my $queue (qw(endless_1 endless_2 endless_3))
 sql_as('app', q{SELECT queen.declare_handler('many' || n, 'act(jsonb)'), queen.enqueue('many' || n, '{"queue": "many", "n": 1, "see": "pg_backend_pid()"}') FROM generate_series(1, 20) n});
 await_effects('many', 20);
 is(sql(q{SELECT count(DISTINCT seen) FROM effects WHERE queue = 'many'}), 20, 'handlers take turns with endless ones, and share no session');
-sql("SELECT queen.drop_handler('endless_$_')") foreach 1 .. 3;
+sql("SELECT queen.drop_handler('endless_$_')") foreach 2 .. 3;
+declare('endless_1', function => 'forever(queen.delivery)');
+handler_is('endless_1', q{state = 'running' AND cardinality(pids) = 1});
+$node->kill9;
+revive($node);
+is(sql(q{SELECT queen.drop_handler('endless_1')}), 't', 'a busy process does not outlive the postmaster');
 
 close_gate();
 declare('full', handler => '"workers": 8', queue => $once);

@@ -35,6 +35,11 @@ $migration->query_safe('COMMIT');
 $migration->quit;
 is(errors('migrated') . sql('TABLE ledger'), 1, 'a call that fails because a migration has replaced its function uses no attempt');
 
+handler_is('migrated', q{state = 'idle'});
+sql('SELECT pg_cancel_backend(pids[1]) FROM queen.pg_stat_queen_handlers');
+handler_is('migrated', q{pids = '{}'});
+is(sql('SELECT state FROM queen.pg_stat_queen_handlers'), 'idle', 'cancelling an idle process does not block its handler');
+
 SKIP:
 {
 	skip 'not available: PL/Perl', 2 if !sql(q{SELECT count(*) FROM pg_available_extensions WHERE name = 'plperlu'});

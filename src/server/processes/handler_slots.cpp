@@ -92,9 +92,12 @@ alert_watchdog(const volatile HandlerSlot *slot)
 void
 give_order(HandlerSlot *slot, HandlerOrder order)
 {
-	if (slot->order >= order)
+	HandlerOrder before = slot->order;
+
+	/* at a shutdown, the process orders itself to break off, without the lock */
+	if (before >= order ||
+		!__atomic_compare_exchange(&slot->order, &before, &order, false, __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST))
 		return;
-	slot->order = order;
 	slot->since = monotonic_now();
 	if (slot->pid != 0)
 		SetLatch(&ProcGlobal->allProcs[slot->procno].procLatch);
