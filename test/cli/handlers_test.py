@@ -40,7 +40,7 @@ def as_worker(db):
     with locked(db, "SELECT pg_advisory_lock(1)"):
         db.sql("SELECT queen.enqueue('mail', '1')")
         # it counts as running before its take has committed
-        assert until(lambda: db.sql("SELECT FROM pg_locks WHERE objsubid = 1 AND NOT granted"))
+        assert until(lambda: db.sql("SELECT pid FROM pg_locks WHERE objsubid = 1 AND NOT granted"))
         becomes(db, "mail", "running")
         [session] = db.rows("workers")
         for page in pages(db, "mail"):
