@@ -1,5 +1,6 @@
 # Handlers in PL/Perl, which has state, system calls and loops of its own.
-# tier: more
+# CI runs the tier "more" on a server without PL/Perl.
+# tier: long
 use strict;
 use warnings;
 
@@ -40,6 +41,22 @@ like(sql(q{SELECT detail FROM queen.list_problems('hung') WHERE code = 'handler_
 PostgreSQL::Test::Utils::append_to_file($flag, '');
 like(dead('hung'), qr/^1\|1\|/, 'when it returns, it has failed');
 is(effects('hung'), '', 'and has no effect');
+
+sql(q{
+	CREATE FUNCTION block() RETURNS void LANGUAGE plperlu AS $$
+		mkdir 'blocked';
+		sleep 1 while -e 'blocked' && -e 'postmaster.pid';
+	$$});
+declare('deaf', function => 'act(jsonb[])', queue => '"max_delivery_attempts": 1');
+
+my ($id) = split /\n/, send_to('deaf', q{1, "do": "SELECT block()"}, 2);
+
+await(q{isdir FROM pg_stat_file('blocked', true)});
+sql("SELECT queen.cancel_job('deaf', '$id')");
+handler_is('deaf', q{state = 'blocked'});
+rmdir $node->data_dir . '/blocked';
+is(await_effects('deaf', 1), 2, 'a call that notices its cancel late costs the rest of its batch nothing');
+is(sql(q{SELECT count(*) FROM queen.list_problems('deaf') WHERE code = 'handler_blocked'}), 0, 'and the problem ends with it');
 check_log($node);
 
 done_testing();

@@ -1,4 +1,4 @@
-# Handlers beside migrations, a missing standby, and cancels that a function delays, hides or imitates.
+# Handlers beside migrations, a missing standby, and cancels that a function hides or imitates.
 # tier: more
 use strict;
 use warnings;
@@ -39,27 +39,6 @@ handler_is('migrated', q{state = 'idle'});
 sql('SELECT pg_cancel_backend(pids[1]) FROM queen.pg_stat_queen_handlers');
 handler_is('migrated', q{pids = '{}'});
 is(sql('SELECT state FROM queen.pg_stat_queen_handlers'), 'idle', 'cancelling an idle process does not block its handler');
-
-SKIP:
-{
-	skip 'not available: PL/Perl', 2 if !sql(q{SELECT count(*) FROM pg_available_extensions WHERE name = 'plperlu'});
-	sql(q{
-		CREATE EXTENSION plperlu;
-		CREATE FUNCTION block(file text) RETURNS void LANGUAGE plperlu AS $$
-			mkdir 'blocked';
-			sleep 1 while !-e $_[0] && -e 'postmaster.pid';
-		$$});
-	declare('deaf', function => 'act(jsonb[])', queue => $once);
-
-	my ($id) = split /\n/, send_to('deaf', q{1, "do": "SELECT block('go_on')"}, 2);
-
-	await(q{isdir FROM pg_stat_file('blocked', true)});
-	sql("SELECT queen.cancel_job('deaf', '$id')");
-	handler_is('deaf', q{state = 'blocked'});
-	PostgreSQL::Test::Utils::append_to_file($node->data_dir . '/go_on', '');
-	is(errors('deaf') . effects('deaf'), 2, 'a call that notices its cancel late costs the rest of its batch nothing');
-	is(sql(q{SELECT count(*) FROM queen.list_problems('deaf') WHERE code = 'handler_blocked'}), 0, 'and the problem ends with it');
-}
 
 declare('alone', queue => $once);
 set(q{synchronous_standby_names = 'absent'});
