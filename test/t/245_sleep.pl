@@ -40,7 +40,8 @@ is(ask($launches), $before, 'empty polls, monitoring and other tables start no w
 
 ask(q{SELECT queen.enqueue('jobs', '1')});
 ok(eventually(q{SELECT sum(ready) = 4 FROM queen.pg_stat_queen_queues WHERE queue = 'jobs'}), 'a commit wakes the database');
-pass_time(61);
+# a single step could skip a whole minute, which the keeper would rightly leave empty
+pass_time($_) foreach 31, 30;
 like(ask($minutes), qr/^12\|1\|3\|/, 'the minutes of sleep are kept, and the first job after them counts');
 
 ask(q{SELECT queen.enqueue('later', '1', delay => '10 min')});
