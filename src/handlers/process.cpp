@@ -21,6 +21,9 @@ namespace
 /* An idle process stays for so long, unless its slot is needed. */
 constexpr int64 linger_time = 5 * USECS_PER_SEC;
 
+/* A message that comes within this time has flushed the last call's commit with its own. */
+constexpr int64 flush_delay = USECS_PER_SEC / 50;
+
 struct Process
 {
 	HandlerRun run;
@@ -130,24 +133,34 @@ run_round(Process *process)
 	return end;
 }
 
-/* Returns false if none has come. */
+/* These two return false if no message has come. */
 bool
-wait_for_messages(Process *process)
+rest(const Process *process, int64 timeout)
 {
-	ListWait wait = {process->set, "a handler", linger_time};
+	ListWait wait = {process->set, "a handler", timeout};
 
 	wait.is_called_off = must_leave;
-	list_wait_pace(&wait, process->vain_waits++);
-	process->run.flush.settle();
-	pgstat_report_activity(STATE_IDLE, nullptr);
-	my_handler_slot->is_resting = true;
+	list_wait_pace(&wait, process->vain_waits);
 	StartTransactionCommand();
 	MemoryContextSwitchTo(PortalContext);
 
 	const bool is_ready = list_wait(&wait).count > 0;
 
 	CommitTransactionCommand();
+	process->run.flush.settle();
+	return is_ready;
+}
+
+bool
+wait_for_messages(Process *process)
+{
+	pgstat_report_activity(STATE_IDLE, nullptr);
+	my_handler_slot->is_resting = true;
+
+	const bool is_ready = (process->vain_waits == 0 && rest(process, flush_delay)) || rest(process, linger_time);
+
 	my_handler_slot->is_resting = false;
+	process->vain_waits++;
 	return is_ready;
 }
 
