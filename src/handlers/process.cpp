@@ -116,7 +116,7 @@ owes_progress(const HandlerRun *run)
 }
 
 RoundEnd
-run_round(Process *process)
+run_rounds(Process *process)
 {
 	SetCurrentStatementStartTimestamp();
 	StartTransactionCommand();
@@ -125,7 +125,7 @@ run_round(Process *process)
 	if (SPI_connect_ext(SPI_OPT_NONATOMIC) != SPI_OK_CONNECT)
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not connect to SPI")));
 
-	const RoundEnd end = handler_round(&process->run);
+	const RoundEnd end = handler_rounds(&process->run);
 
 	SPI_finish();
 	CommitTransactionCommand();
@@ -176,13 +176,13 @@ serve_handler()
 	/* however short its turn is, it gets one round */
 	for (bool is_first = true; is_first || !must_leave() || owes_progress(&process.run); is_first = false)
 	{
-		const RoundEnd end = run_round(&process);
+		const RoundEnd end = run_rounds(&process);
 
 		if (is_first)
 			handler_note_trouble(nullptr);
-		if (end == RoundEnd::more)
+		if (end != RoundEnd::idle)
 			process.vain_waits = 0;
-		else if (end == RoundEnd::barred || !wait_for_messages(&process))
+		if (end == RoundEnd::barred || (end != RoundEnd::more && !wait_for_messages(&process)))
 			break;
 		MemoryContextSwitchTo(TopMemoryContext);
 		MemoryContextReset(PortalContext);

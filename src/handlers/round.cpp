@@ -1,19 +1,22 @@
 /*
- * round.cpp: one batch of a handler. See round.h and README.md.
+ * round.cpp: batches of a handler. See round.h and README.md.
  *
  * Raises. Locks: those of batch.cpp and of the function. Commits. Runs in handlers' processes and backends.
  */
 #include "handlers/round.h"
 
+#include <utility>
+
 #include "handlers/call.h"
 #include "handlers/watchdog.h"
+#include "message/failed_deliveries.h"
 #include "queue/event_counts.h"
 #include "server/clock.h"
 #include "server/processes/handler_slots.h"
 #include "server/processes/loading.h"
 #include "server/rights/guards.h"
 #include "server/settings.h"
-#include "server/transactions/subtransaction.h"
+#include "server/transactions/timed_wait.h"
 
 namespace queen
 {
@@ -26,9 +29,18 @@ constexpr int64 default_timeout = 5 * USECS_PER_MINUTE;
 /* A lease outlasts each call by at least this much, so that limits hold until the call's end has been recorded. */
 constexpr int64 lease_margin = 30 * USECS_PER_SEC;
 
+/* After a longer call, one commit less gains nothing. */
+constexpr int64 short_call = USECS_PER_SEC / 100;
+
+/* After so many, the process attends to its statistics and the postmaster. */
+constexpr int max_chained_rounds = 50;
+
 struct Round
 {
 	HandlerRun *run;
+	MemoryContext memory;
+	Round *next;   /* if the commit of this round's call may take for the next round */
+	bool is_taken; /* by the previous round */
 	HandlerTarget target;
 	Batch batch;
 	int64 timeout;
@@ -64,14 +76,17 @@ with_tables(Fn fn)
 
 /* A commit that fails has been rolled back, and a new transaction has begun. */
 ErrorData *
-try_to_commit(HandlerRun *run)
+try_to_commit(const Round *round)
 {
 	MemoryContext context = CurrentMemoryContext;
 	ErrorData *volatile error = nullptr;
 
 	PG_TRY();
 	{
-		run->flush.commit();
+		if (round->next != nullptr && round->next->batch.items.count > 0)
+			SPI_commit();
+		else
+			round->run->flush.commit();
 	}
 	PG_CATCH();
 	{
@@ -123,6 +138,25 @@ take(Round *round)
 	return true;
 }
 
+/*
+ * Take the next round's jobs in this call's transaction. Neither may suffer from that: the take gives up on any trouble,
+ * which the next round's own take then meets, and a commit that fails uses none of their attempts.
+ */
+void
+take_ahead(Round *next)
+{
+	MemoryContext caller = MemoryContextSwitchTo(next->memory);
+
+	AcceptInvalidationMessages();
+	if (try_in_subtransaction([&] {
+			failed_delivery_excuse();
+			if (!run_with_timeout(1, false, [&] { with_tables([&] { next->is_taken = take(next); }); }))
+				ereport(ERROR, (errcode(ERRCODE_LOCK_NOT_AVAILABLE), errmsg("the next jobs cannot be taken yet")));
+		}) != nullptr)
+		next->is_taken = false;
+	MemoryContextSwitchTo(caller);
+}
+
 void
 report(Round *round, BatchItems items, DeliveryEnd end, const char *error = nullptr)
 {
@@ -144,6 +178,7 @@ attempt(Round *round, BatchItems items)
 {
 	HandlerRun *run = round->run;
 	const int64 rejected_before = events_rejected_here();
+	const core::Micros began_at = monotonic_now();
 	ErrorData *error = try_in_subtransaction([&] {
 		watchdog_defer_cancels(false);
 		with_tables([&] {
@@ -167,9 +202,14 @@ attempt(Round *round, BatchItems items)
 		});
 	});
 
+	if (error == nullptr && round->next != nullptr && monotonic_now() - began_at < short_call &&
+		order() == HandlerOrder::none && !ConfigReloadPending)
+		take_ahead(round->next);
 	if (error == nullptr && run->commits)
-		error = try_to_commit(run);
+		error = try_to_commit(round);
 	watchdog_defer_cancels(true);
+	if (error != nullptr && round->next != nullptr)
+		std::exchange(round->next, nullptr)->is_taken = false;
 	if (error == nullptr)
 	{
 		const int64 rejected = Min(events_rejected_here() - rejected_before, std::ssize(items));
@@ -287,19 +327,17 @@ handle(Round *round, BatchItems items)
 	}
 }
 
-} // namespace
-
-RoundEnd
-handler_round(HandlerRun *run)
+/* Returns false if the handler may not run. */
+bool
+play(Round *round)
 {
-	MemoryContext memory = AllocSetContextCreate(CurrentMemoryContext, "queen handler round", ALLOCSET_DEFAULT_SIZES);
-	MemoryContext caller = MemoryContextSwitchTo(memory);
-	Round round = {run};
-	bool may_run = false;
+	HandlerRun *run = round->run;
+	bool may_run = round->is_taken;
 
-	with_tables([&] { may_run = take(&round); });
+	if (!round->is_taken)
+		with_tables([&] { may_run = take(round); });
 
-	const BatchItems items(round.batch.items.begin(), round.batch.items.end());
+	const BatchItems items(round->batch.items.begin(), round->batch.items.end());
 
 	watchdog_defer_cancels(true);
 	if (my_handler_slot != nullptr && !items.empty())
@@ -307,31 +345,58 @@ handler_round(HandlerRun *run)
 		my_handler_slot->running_since = GetCurrentTimestamp();
 		my_handler_slot->batches = my_handler_slot->batches + 1;
 	}
-	if (run->commits)
-	{
+	if (run->commits && !round->is_taken)
 		SPI_commit();
-		/* whatever synchronous_commit says: a call that crashes the server must have used its attempt */
-		if (!items.empty())
-			XLogFlush(XactLastCommitEnd);
-	}
+	/* whatever synchronous_commit says: a call that crashes the server must have used its attempt */
+	if (run->commits && !items.empty())
+		XLogFlush(XactLastCommitEnd);
 	if (!items.empty())
-		handle(&round, items);
+		handle(round, items);
 	if (my_handler_slot != nullptr)
 		my_handler_slot->running_since = 0;
-	watchdog_defer_cancels(false);
 	/* no failed attempt tells of it, and deadlocks or timeouts may be taking most of the handler's time */
-	if (round.first_error != nullptr && !round.has_failed && !round.is_broken_off)
+	if (round->first_error != nullptr && !round->has_failed && !round->is_broken_off)
 		ereport(WARNING,
 				(errcode(ERRCODE_WARNING),
 				 errmsg("handler %s of queue \"%s\" failed for %d messages at once: %s",
-						handler_function_text(&run->row), run->row.queue, round.batch.items.count, round.first_error),
+						handler_function_text(&run->row), run->row.queue, round->batch.items.count, round->first_error),
 				 errdetail("Calls with fewer messages have succeeded.")));
-	MemoryContextSwitchTo(caller);
-	MemoryContextDelete(memory);
-	if (!may_run)
-		return RoundEnd::barred;
-	/* after a burial, a transaction takes no more */
-	return !items.empty() || (round.batch.has_more && run->commits) ? RoundEnd::more : RoundEnd::idle;
+	return may_run;
+}
+
+} // namespace
+
+RoundEnd
+handler_rounds(HandlerRun *run)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	const auto new_round = [&] {
+		return Round{run, AllocSetContextCreate(caller, "queen handler round", ALLOCSET_DEFAULT_SIZES)};
+	};
+	/* a log's partition becomes free only with the commit */
+	const bool chains = my_handler_slot != nullptr && !run->row.is_of_log();
+	Round next = new_round();
+	RoundEnd end = RoundEnd::idle;
+
+	for (int i = 0; i == 0 || next.is_taken; i++)
+	{
+		Round round = std::exchange(next, new_round());
+
+		round.next = chains && i < max_chained_rounds ? &next : nullptr;
+		MemoryContextSwitchTo(round.memory);
+		if (!play(&round))
+			end = RoundEnd::barred;
+		/* after a burial, a transaction takes no more */
+		else if (round.batch.items.count > 0 || (round.batch.has_more && run->commits))
+			end = RoundEnd::more;
+		else if (round.is_taken)
+			end = RoundEnd::drained;
+		MemoryContextSwitchTo(caller);
+		MemoryContextDelete(round.memory);
+	}
+	MemoryContextDelete(next.memory);
+	watchdog_defer_cancels(false);
+	return end;
 }
 
 } // namespace queen

@@ -1,5 +1,5 @@
 /*
- * round.h: one batch of a handler, from the take to the last verdict. README.md gives the transactions.
+ * round.h: a round is one batch of a handler, from the take to the last verdict. README.md gives the transactions.
  */
 #ifndef QUEEN_HANDLERS_ROUND_H
 #define QUEEN_HANDLERS_ROUND_H
@@ -27,15 +27,16 @@ struct HandlerRun
 enum class RoundEnd
 {
 	more,
+	drained, /* there were messages, and none is left */
 	idle,
 	barred, /* the handler was changed or dropped, or has an obstacle */
 };
 
 /*
- * Needs a connection to SPI that is not atomic, if it is to commit. Raises for a take that fails, and in a client's
- * session for a cancel, but not for the function's errors.
+ * One round, or several if their calls are short. Needs a connection to SPI that is not atomic, if it is to commit.
+ * Raises for a take that fails, and in a client's session for a cancel, but not for the function's errors.
  */
-RoundEnd handler_round(HandlerRun *run);
+RoundEnd handler_rounds(HandlerRun *run);
 
 } // namespace queen
 

@@ -130,7 +130,7 @@ run_until_idle(const LocalArray<HandlerRun> &runs, core::Micros deadline)
 		for (HandlerRun &run : runs)
 		{
 			CHECK_FOR_INTERRUPTS();
-			more |= handler_round(&run) == RoundEnd::more;
+			more |= handler_rounds(&run) == RoundEnd::more;
 		}
 		after = background_work(runs, scratch);
 		if (!more && (before.is_busy || after.is_busy || after.batches != before.batches))

@@ -70,6 +70,12 @@ $node->psql('postgres', q{SELECT queen.enqueue('crash', '{"queue": "crash", "n":
 like(dead('crash'), qr/^1\|2\|/, 'so is one that crashes the server');
 is(scalar(() = PostgreSQL::Test::Utils::slurp_file($node->logfile) =~ /terminated by signal 9/g), 2, 'each crash has used an attempt, even with asynchronous commits');
 
+declare('crash_after', queue => $once);
+$node->psql('postgres', q{SELECT queen.enqueue('crash_after', jsonb_build_object('queue', 'crash_after', 'n', n,
+	'do', CASE n WHEN 9 THEN 'COPY (SELECT) TO PROGRAM ''kill -9 $PPID''' ELSE 'SELECT' END)) FROM generate_series(1, 10) n});
+like(dead('crash_after') . await_effects('crash_after', 9), qr/^9\|1\|.*1 2 3 4 5 6 7 8 10$/s, 'a crash amid short calls costs no other job its attempt');
+is(scalar(() = PostgreSQL::Test::Utils::slurp_file($node->logfile) =~ /terminated by signal 9/g), 3, 'and uses its own');
+
 foreach my $case ([ restart => sub { $node->restart } ], [ copy => sub { $node->safe_psql('template1', 'CREATE DATABASE copy TEMPLATE postgres') } ])
 {
 	my ($name, $disturb) = @$case;
