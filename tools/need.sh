@@ -209,6 +209,19 @@ fi
 # ---- what has to be installed for it, and what to be unpacked ----
 
 installed() { [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" = installed ]; }
+
+server=postgresql-$PG_MAJOR keeps_server=''
+! installed "$server" || keeps_server=1
+# fitting PACKAGE: prints it with the newest version that does not update the server, which would restart its clusters
+fitting() {
+	local version plan
+	for version in $(apt-cache madison "$1" | cut -d '|' -f 2); do
+		plan=$(apt-get --simulate --no-install-recommends install "$1=$version") || continue
+		[[ -n $keeps_server && $plan == *$'\n'"Inst $server "* ]] || { say "$1${keeps_server:+=$version}" && return; }
+	done 2>/dev/null
+	return 1
+}
+
 packages=() downloads=()
 for part in "${missing[@]}"; do
 	case $part in
@@ -222,9 +235,13 @@ for part in "${missing[@]}"; do
 			[ "$PG_CONFIG" = "/usr/lib/postgresql/$PG_MAJOR/bin/pg_config" ] || [ "$(pg --bindir)" = "/usr/lib/postgresql/$PG_MAJOR/bin" ] ||
 				die "the PostgreSQL of PG_CONFIG=$PG_CONFIG is no Debian package, and it lacks its $part: install them, or unset PG_CONFIG"
 			;;&
-		server) packages+=("postgresql-$PG_MAJOR") ;;
+		server) packages+=("$server") keeps_server='' ;;
 		client) packages+=("postgresql-client-$PG_MAJOR") ;;
-		headers) packages+=("postgresql-server-dev-$PG_MAJOR") ;;
+		headers)
+			# nothing works without them, so here the server may have to be updated
+			package=$(fitting "postgresql-server-dev-$PG_MAJOR") || package=postgresql-server-dev-$PG_MAJOR keeps_server=''
+			packages+=("$package")
+			;;
 		zstd | lz4 | xxhash | gtest | benchmark | ssl | archive | bz2 | lzma | expat1 | uchardet | simdjson | fmt | csv | kainjow-mustache) packages+=("lib$part-dev") ;;
 		zlib) packages+=(zlib1g-dev) ;;
 		node) packages+=(nodejs) ;;
@@ -232,13 +249,12 @@ for part in "${missing[@]}"; do
 		cpp-httplib) packages+=(libcpp-httplib-dev libbrotli-dev zlib1g-dev) ;;
 		curl) installed libcurl4-gnutls-dev || installed libcurl4-nss-dev || packages+=(libcurl4-openssl-dev) ;; # they exclude each other
 		plproxy | pgq3 | repack | cron | plperl)
-			package=postgresql-$PG_MAJOR-$part
-			# another version would update the server, and restart its clusters
-			[ "$part" != plperl ] || package=postgresql-plperl-$PG_MAJOR=$(dpkg-query -W -f '${Version}' "postgresql-$PG_MAJOR" 2>/dev/null || true)
-			if [ -n "$can_install" ] && apt-get --simulate install "${package%=}" >/dev/null 2>&1; then
-				packages+=("${package%=}")
+			name=$server-$part
+			[ "$part" != plperl ] || name=postgresql-plperl-$PG_MAJOR
+			if [ -n "$can_install" ] && package=$(fitting "$name"); then
+				packages+=("$package")
 			else
-				say "need.sh: ${package%=} cannot be installed; the tests that need it are skipped"
+				say "need.sh: $name cannot be installed; the tests that need it are skipped"
 			fi
 			;;
 		network) packages+=(iproute2 nftables openssl) ;;
@@ -321,7 +337,7 @@ no_cluster() {
 	say "create_main_cluster = false $mark" | as_root tee -a "$conf" >/dev/null
 }
 install() {
-	case " ${packages[*]} " in *" postgresql-$PG_MAJOR "*) no_cluster || return ;; esac
+	case " ${packages[*]} " in *" $server "*) no_cluster || return ;; esac
 	apt install --no-install-recommends "${packages[@]}"
 }
 if [ ${#packages[@]} -gt 0 ]; then

@@ -23,7 +23,7 @@ trap 'exit 130' INT TERM
 for state; do
 	# Most states start from a system that has everything and take something away, which saves minutes.
 	base=''
-	if [[ ! $state =~ ^(nothing|cluster|ask-password)$ ]]; then
+	if [[ ! $state =~ ^(nothing|cluster|outdated|ask-password)$ ]]; then
 		if [ -z "$ready" ]; then
 			said=$(tools/fresh.sh --worktree --keep "tools/need.sh test" 2>&1) && rc=0 || rc=$?
 			ready=$(sed -n 's/^kept: //p' <<<"$said")

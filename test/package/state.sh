@@ -17,6 +17,7 @@ describe_cluster() {
 	sql postgres "SELECT pg_postmaster_start_time(), current_setting('data_directory'), (SELECT count(*) FROM theirs),
 		ARRAY(SELECT datname FROM pg_database ORDER BY 1), ARRAY(SELECT rolname FROM pg_roles ORDER BY 1), ARRAY(SELECT extname FROM pg_extension)"
 	pg_lsclusters
+	dpkg-query -W "postgresql-$major"
 	find /etc/postgresql /etc/postgresql-common -type f -exec md5sum {} + | sort
 	find / -xdev -name 'queen*' -path '*postgresql*' ! -path '*/queen/*'
 }
@@ -40,6 +41,11 @@ case $state in
 		start_cluster
 		with="export PGHOST=/var/run/postgresql PGPORT=5432 PGUSER=postgres PGDATABASE=postgres PGDATA=/var/lib/postgresql/15/main \
 			PGOPTIONS='-c default_transaction_read_only=on' PGSSLMODE=require" ;;
+	outdated) # a cluster whose minor version apt would update
+		cp /etc/apt/sources.list /root/sources && sed -i '2,$d' /etc/apt/sources.list
+		apt_install postgresql
+		mv /root/sources /etc/apt/sources.list
+		start_cluster ;;
 	client) # postgresql-client only
 		purge postgresql-15 postgresql-server-dev-15 libxxhash-dev ;;
 	headers) # the server's headers, and no server
