@@ -66,6 +66,8 @@ obstacle_of_all()
 		return {0, "queen.handlers is off", "Set it to on, and reload the configuration."};
 	if (!registry_entry_of(MyDatabaseId, &entry) || entry.dismissed)
 		return {0, "the database gets no background workers", "queen.status() says why."};
+	if (agenda_lacks_slot())
+		return {0, "all background worker slots are taken", "Raise max_worker_processes."};
 	if (!worker_budget_allows_handlers())
 		return {0, "the settings leave no process for handlers", budget_hint};
 	return {};

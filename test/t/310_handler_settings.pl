@@ -38,7 +38,50 @@ $node->safe_psql('doomed', q{CREATE EXTENSION queen; CREATE FUNCTION hang() RETU
 await(q{bool_or(wait_event = 'PgSleep') AND bool_and(backend_type <> 'client backend') FROM pg_stat_activity WHERE datname = 'doomed'});
 is(($node->psql('postgres', 'DROP DATABASE doomed'))[2], '', 'a call makes way for DROP DATABASE');
 
-restart_with('queen.max_workers = 2');
+# Let parallel queries take so many worker slots, each those that are free. Returns a function that ends them.
+sub take_slots
+{
+	my ($count) = @_;
+	my $query = 'SELECT count(*) FROM wide WHERE pg_sleep(n + 3600) IS NULL';
+	my @sessions;
+
+	while (sql(q{SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'parallel worker'}) < $count)
+	{
+		push @sessions, background($node);
+		$sessions[-1]->query_until(qr/started/, "SET max_parallel_workers_per_gather = 8; SET parallel_setup_cost = 0; SET min_parallel_table_scan_size = 0;\n\\echo started\n$query;\n");
+		await('count(*) = ' . @sessions . q{ FROM pg_stat_activity WHERE backend_type = 'client backend' AND wait_event = 'PgSleep'});
+	}
+	return sub {
+		sql(q{SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE backend_type = 'client backend' AND wait_event = 'PgSleep'});
+		$_->{run}->kill_kill foreach @sessions;
+	};
+}
+
+sql('CREATE TABLE wide (n) WITH (parallel_workers = 8, autovacuum_enabled = off) AS SELECT generate_series(1, 100000)');
+declare('crowded', queue => '"max_delivery_attempts": 1');
+restart_with('max_worker_processes = 8');
+await(q{count(*) = 2 FROM pg_stat_activity WHERE backend_type IN ('queen pulse', 'queen keeper') AND datname = 'postgres'});
+
+my $free_slots = take_slots(4);
+
+close_gate();
+send_to('crowded', '1, "gate": 1');
+at_gate();
+sql(q{SELECT queen.create_queue('timed', 'log'), queen.schedule('timed', 'k', '1', delay => '0.1 s')});
+ok(await(q{count(*) = 1 FROM queen.peek('timed')}), 'with only two worker slots left to queen, a handler does not stop timers');
+open_gate();
+await_effects('crowded', 1);
+$free_slots->();
+
+restart_with('queen.sleep_after = 0');
+await(q{count(*) = 0 FROM pg_stat_activity WHERE backend_type IN ('queen handler', 'queen pulse', 'queen keeper')});
+$free_slots = take_slots(6);
+send_to('crowded', 2);
+ok(handler_is('crowded', q{state = 'off' AND wait_reason = 'all background worker slots are taken'}), 'with none, the view says so');
+$free_slots->();
+is(await_effects('crowded', 2), '1 2', 'and the wait uses no attempt');
+
+restart_with("queen.max_workers = 2\nqueen.sleep_after = -1");
 declare($_) foreach qw(jobs log);
 send_to($_, 1, '2, "do": "SELECT 1 / 0"', 3) foreach qw(jobs log);
 await(q{count(pid) > 0 FROM queen.pg_stat_queen_workers WHERE database = 'postgres' AND runs > 0});
@@ -50,7 +93,7 @@ is(sql($state), 'off|queen is not preloaded', 'without preloading, the view says
 is(sql_as('app', q{CALL queen.run_handlers('jobs', options => '{"max_time": 0}')}), '1|0', 'max_time ends run_handlers after a call');
 is(sql_as('app', 'CALL queen.run_handlers()'), '3|4', 'otherwise it goes on until nothing is ready');
 like(effects($_) . ' ' . dead($_), qr/^1 3 2\|2\|division by zero/, "$_: with effects, retries and dead letters") foreach qw(jobs log);
-is(sql('SELECT count(DISTINCT pg_xact_commit_timestamp(xmin)) FROM effects'), 4, 'each call has committed by itself');
+is(sql(q{SELECT count(DISTINCT pg_xact_commit_timestamp(xmin)) FROM effects WHERE queue IN ('jobs', 'log')}), 4, 'each call has committed by itself');
 check_log($node);
 
 done_testing();
