@@ -193,7 +193,9 @@ slowly() {
 	wait "$ticker" 2>/dev/null || true
 	return "$rc"
 }
-apt() { as_root apt-get -y -q -o DPkg::Lock::Timeout=600 -o Dpkg::Use-Pty=0 "$@"; }
+# without this option, a new libpq would bring a new server, since both have one source package
+alone=(-o APT::Get::Upgrade-By-Source-Package=false)
+apt() { as_root apt-get -y -q "${alone[@]}" -o DPkg::Lock::Timeout=600 -o Dpkg::Use-Pty=0 "$@"; }
 
 start=$SECONDS own=()
 if [ -n "$can_install" ]; then
@@ -211,12 +213,12 @@ fi
 installed() { [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" = installed ]; }
 
 server=postgresql-$PG_MAJOR keeps_server=''
-! installed "$server" || keeps_server=1
-# fitting PACKAGE: prints it with the newest version that does not update the server, which would restart its clusters
+! installed "$server" || keeps_server=$(dpkg-query -W -f '${Version}' "$server")
+# fitting PACKAGE: prints it with the server's version, or else the newest that does not update the server, which would restart its clusters
 fitting() {
 	local version plan
-	for version in $(apt-cache madison "$1" | cut -d '|' -f 2); do
-		plan=$(apt-get --simulate --no-install-recommends install "$1=$version") || continue
+	for version in $keeps_server $(apt-cache madison "$1" | cut -d '|' -f 2); do
+		plan=$(apt-get "${alone[@]}" --simulate --no-install-recommends install "$1=$version") || continue
 		[[ -n $keeps_server && $plan == *$'\n'"Inst $server "* ]] || { say "$1${keeps_server:+=$version}" && return; }
 	done 2>/dev/null
 	return 1
