@@ -39,7 +39,8 @@ class Tail:
         return [row["message"] for row in self.rows]
 
     def wait_for(self, condition):
-        assert until(lambda: condition() or self.process.poll() is not None) and condition(), self.notes
+        assert until(lambda: condition() or self.process.poll() is not None), self.notes
+        assert self.process.poll() is None or condition(), self.notes
 
 
 @contextlib.contextmanager

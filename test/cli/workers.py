@@ -113,7 +113,8 @@ class Worker:
 
     def wait(self, condition):
         wait(lambda: condition() or self.process.poll() is not None)
-        assert condition(), f"the worker has ended with status {self.process.returncode}"
+        # a condition may hold only for a moment, such as a wait behind a pooler
+        assert self.process.poll() is None or condition(), f"the worker has ended with status {self.process.returncode}"
 
     def log(self, least=0):
         self.wait(lambda: len(lines(self.directory / "out")) >= least)
