@@ -146,6 +146,22 @@ class BatchTest < QueenTest
     assert_equal [[], [0, 1, 3]], [dead, all_seen.flatten.sort]
   end
 
+  test "a batch stays whole if its first heartbeat becomes due while it is admitted" do
+    on_batch { |numbers| @seen << numbers.sort }
+    push(4, partitions: 4)
+    with_clock_jump_in(:admit) { work_off(["orders"]) }
+    assert_equal [[0, 1, 2, 3]], all_seen
+  end
+
+  test "a prefetched batch stays whole if its first heartbeat becomes due while it is reviewed" do
+    configure("orders", "log", max_deliveries: 5)
+    consume_with(batch_size: 4)
+    on_batch { |numbers| (@seen << numbers.size) && @gate.pop }
+    push(8, partitions: 8)
+    with_clock_jump_in(:review) { work_off(["orders"], concurrency: 1, batch_size: 2) }
+    assert_equal [4, 4], all_seen
+  end
+
   test "a stop gives back running and prefetched batches unused" do
     configure("orders", "log", max_deliveries: 5)
     consume_with(batch_size: 4)
@@ -185,6 +201,23 @@ class BatchTest < QueenTest
 
   def on_batch(&block)
     script(ScriptConsumer) { |messages| block.call(messages.map(&:body), queen) }
+  end
+
+  # In each call of that method of Capacity, the clock jumps after its first reading. The gate opens once a call has
+  # seen two batches.
+  def with_clock_jump_in(name, &)
+    gate = @gate
+    jumping = Module.new do
+      define_method(:now) { @readings ? @readings.shift || Float::MAX : 0 }
+      define_method(name) do |*arguments|
+        @readings = [0]
+        super(*arguments, &nil)
+        @readings = nil
+        gate.close if @leases.size == 8
+      end
+    end
+    create = Queen::Worker::Capacity.method(:new)
+    Queen::Worker::Capacity.stub(:new, ->(*arguments) { create.call(*arguments).extend(jumping) }, &)
   end
 
   def push(count, partitions:)

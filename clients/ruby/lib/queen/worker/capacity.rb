@@ -2,7 +2,8 @@
 
 module Queen
   class Worker
-    # How many leases the worker may take, and when each of them may start. The leases of a bundle count as one.
+    # How many leases the worker may take, and when each of them may start. The leases of a bundle count as one,
+    # so they are judged by one reading of the clock.
     class Capacity
       include Clock
 
@@ -36,14 +37,16 @@ module Queen
         @met_last_attempt = taken.any?(&:last_attempt?)
         return taken.each(&:requeue) if @met_last_attempt && bundles(taken + others.values).size > @concurrency
 
-        @slots.add(taken.select { |lease| admit_one(lease, others) })
+        time = now
+        @slots.add(taken.select { |lease| admit_one(lease, others, time) })
       end
 
       # Parks what has waited for a slot until its first heartbeat, and lets parked leases start when their turn comes.
       def review
+        time = now
         parked, active = @leases.unfinished.partition(&:parked?).map { |leases| bundles(leases) }
         active.drop(@concurrency).flatten.each do |lease|
-          lease.move(from: :queued, to: :parked) if heartbeat_near?(lease)
+          lease.move(from: :queued, to: :parked) if heartbeat_near?(lease, time)
         end
         parked.each { |leases| unpark(leases, active) if active.size < @concurrency }
       end
@@ -63,12 +66,12 @@ module Queen
       end
 
       # Returns whether the lease may start at once.
-      def admit_one(lease, others)
+      def admit_one(lease, others, time)
         earlier = others[lease.subject]
         earlier&.lost
         error = obstacle(lease, others)
         # After a slow take, too, a heartbeat must first show that the lease still holds.
-        return true unless error || lease.time_alone || lease.renew_at <= now || same_work?(lease, earlier)
+        return true unless error || lease.time_alone || lease.renew_at <= time || same_work?(lease, earlier)
 
         error ? lease.requeue(delay: REQUEUE_DELAY, error:) : lease.move(from: :parked, to: :parked)
         false
@@ -109,8 +112,8 @@ module Queen
         lease.time_alone && (lease.started_at.nil? || now < lease.started_at + lease.time_alone)
       end
 
-      def heartbeat_near?(lease)
-        lease.renew_at <= now + (lease.heartbeat_interval / 2)
+      def heartbeat_near?(lease, time)
+        lease.renew_at <= time + (lease.heartbeat_interval / 2)
       end
     end
   end
