@@ -28,7 +28,10 @@ ring_news(hot::RingRef ring)
 		(void) hot::drain(hotlist(), max_drained, now, hotlist_listener());
 	if (hot::ready_count(hotlist(), ring) > 0)
 		return RingNews::ready;
-	return hot::owes(hotlist(), ring, now, interval) == hot::Owes::nothing ? RingNews::nothing : RingNews::look;
+	if (hot::owes(hotlist(), ring, now, interval) != hot::Owes::nothing)
+		return RingNews::look;
+	/* another session's walk may have ended between those two checks */
+	return hot::ready_count(hotlist(), ring) > 0 ? RingNews::ready : RingNews::nothing;
 }
 
 } // namespace queen

@@ -104,6 +104,21 @@ $node->append_conf('postgresql.conf', 'queen.hotlist_reseed_interval = 1s');
 $node->reload;
 is($next_delivery->('lost'), 'p2:0', 'the walks of queen.hotlist_reseed_interval find it, too');
 ok($node->poll_query_until('postgres', "SELECT reseed_repairs FROM queen.pg_stat_queen_hotlist WHERE queue = 'lost'", '2'), '… and count it');
+
+# ---- a walk that ends during another session's pop ----
+
+# With periodic walks, a pop reads the partitions after it has found a new ring empty, so a lock can hold it there.
+$node->append_conf('postgresql.conf', 'queen.hotlist_reseed_interval = 1h');
+$node->reload;
+wait_for_sql($node, "SELECT current_setting('queen.hotlist_reseed_interval') = '1h'", 'the setting');
+$sql->("SELECT queen.push('cold', '1', 'a'); SELECT queen.subscribe('cold', 'default')");
+my ($walker, $popper) = map { background($node) } 1, 2;
+$walker->query_safe('BEGIN; LOCK queen.log_partitions');
+$popper->query_until(qr/popping/, "\\echo popping\n" . ($pop->('cold') =~ s/ FROM/ AS popped FROM/r) . " \\gset\n");
+wait_for_sql($node, "SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event = 'relation' AND backend_type = 'client backend'", 'the pop');
+is($walker->query_safe("SELECT queen.hotlist_reseed('cold', 'default'); COMMIT"), 't', 'one session fills a ring that a pop has just found empty');
+is($popper->query_safe('\echo :popped'), 'a:0', '… and that pop delivers what the walk has found');
+$_->quit foreach $walker, $popper;
 $node->append_conf('postgresql.conf', 'queen.hotlist_reseed_interval = 0');
 $node->reload;
 

@@ -349,6 +349,7 @@ serve_by_ring(Serving *serving, const ServedRing *served)
 {
 	const hot::Micros interval = hotlist_serving_floor();
 	const NoteNumber own_end = xact_notes_begin_call();
+	const bool was_complete = hot::owes(hotlist(), served->ring, 0, 0) == hot::Owes::nothing;
 	NoteNumber left[hotlist_max_taken];
 	uint32 left_count = 0;
 	bool served_all = true;
@@ -365,6 +366,9 @@ serve_by_ring(Serving *serving, const ServedRing *served)
 	}
 	if (left_count == 0)
 		served_all = serve_what_is_owed(serving, served, left, &left_count);
+	/* another session's walk may have ended since the ring was found empty */
+	if (served_all && !was_complete)
+		serve_ready(serving, served, left, &left_count);
 	if (!serving->done)
 		serve_own(serving, served, own_end);
 	serve_acked(serving);
