@@ -128,6 +128,7 @@ batch_take(Batch *batch, const HandlerRow *row, const QueueRow *queue, int32 max
 	call->resultinfo = (Node *) result;
 	batch->has_more = batch->is_of_log ? take_partitions(&deliveries, row, max_messages)
 									   : take_jobs(&deliveries, queue, max_messages);
+	batch->has_last_attempt = deliveries.has_last_attempt;
 	if (result->setResult == nullptr)
 		return;
 

@@ -28,6 +28,7 @@ struct Batch
 	Lessee lessee;
 	LocalArray<BatchItem> items; /* those of a lease follow each other */
 	bool has_more;				 /* even if there are no items */
+	bool has_last_attempt;
 };
 
 /* The items are allocated in the current memory context, and outlast the transaction. */

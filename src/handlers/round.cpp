@@ -9,8 +9,10 @@
 
 #include "handlers/call.h"
 #include "handlers/watchdog.h"
+#include "limits/admission.h"
 #include "message/failed_deliveries.h"
 #include "queue/event_counts.h"
+#include "server/calls/errors.h"
 #include "server/clock.h"
 #include "server/processes/handler_slots.h"
 #include "server/processes/loading.h"
@@ -45,6 +47,7 @@ struct Round
 	Batch batch;
 	int64 timeout;
 	core::Micros leased_at;
+	bool has_rate;
 	bool has_failed;
 	bool is_broken_off;
 	const char *first_error;
@@ -83,7 +86,8 @@ try_to_commit(const Round *round)
 
 	PG_TRY();
 	{
-		if (round->next != nullptr && round->next->batch.items.count > 0)
+		/* after a crash, a last attempt would be a dead letter, although others have seen its effect */
+		if (round->batch.has_last_attempt || (round->next != nullptr && round->next->batch.items.count > 0))
 			SPI_commit();
 		else
 			round->run->flush.commit();
@@ -130,6 +134,7 @@ take(Round *round)
 	if (!round->target.has_queue || round->target.is_paused)
 		return true;
 	round->timeout = timeout_of(row, &round->target.queue);
+	round->has_rate = limits_of(&round->target.queue).count_rates();
 	round->batch = {row->is_of_log(),
 					{.key = my_handler_slot != nullptr ? my_handler_slot->key : 0,
 					 .lease_time = round->timeout + 2 * lease_margin}};
@@ -149,12 +154,22 @@ take_ahead(Round *next)
 
 	AcceptInvalidationMessages();
 	if (try_in_subtransaction([&] {
-			failed_delivery_excuse();
+			failed_delivery_excuse_subtransaction();
 			if (!run_with_timeout(1, false, [&] { with_tables([&] { next->is_taken = take(next); }); }))
 				ereport(ERROR, (errcode(ERRCODE_LOCK_NOT_AVAILABLE), errmsg("the next jobs cannot be taken yet")));
 		}) != nullptr)
 		next->is_taken = false;
 	MemoryContextSwitchTo(caller);
+}
+
+/* Drop what a failed commit had taken ahead. Returns true if the counts of that take may have caused the error. */
+bool
+drop_next(Round *round, const ErrorData *error)
+{
+	Round *next = std::exchange(round->next, nullptr);
+
+	return next != nullptr && std::exchange(next->is_taken, false) &&
+		   (error->sqlerrcode == errcode_counts_drifted || error->sqlerrcode == errcode_flush_timeout);
 }
 
 void
@@ -202,14 +217,13 @@ attempt(Round *round, BatchItems items)
 		});
 	});
 
+	/* a delivery that is rolled back would still count towards a rate */
 	if (error == nullptr && round->next != nullptr && monotonic_now() - began_at < short_call &&
-		order() == HandlerOrder::none && !ConfigReloadPending)
+		order() == HandlerOrder::none && !ConfigReloadPending && !round->has_rate)
 		take_ahead(round->next);
 	if (error == nullptr && run->commits)
 		error = try_to_commit(round);
 	watchdog_defer_cancels(true);
-	if (error != nullptr && round->next != nullptr)
-		std::exchange(round->next, nullptr)->is_taken = false;
 	if (error == nullptr)
 	{
 		const int64 rejected = Min(events_rejected_here() - rejected_before, std::ssize(items));
@@ -295,7 +309,8 @@ handle(Round *round, BatchItems items)
 			with_tables(handler_reset_session);
 		else
 			with_tables([&] { handler_drop_new_objects(round->run->client_objects); });
-	} while (error != nullptr && interruption == Interruption::cancelled_job);
+	} while (error != nullptr && ((drop_next(round, error) && interruption == Interruption::none) ||
+								  interruption == Interruption::cancelled_job));
 	if (error != nullptr && interruption == Interruption::timeout)
 		explain_timeout(round, error);
 	round->is_broken_off = error != nullptr && must_break_off(round, error, interruption);
@@ -350,7 +365,10 @@ play(Round *round)
 	/* whatever synchronous_commit says: a call that crashes the server must have used its attempt */
 	if (run->commits && !items.empty())
 		XLogFlush(XactLastCommitEnd);
-	if (!items.empty())
+	/* the previous call's commit can take long, and the checks of the take came before it */
+	if (round->is_taken && !items.empty() && monotonic_now() - round->leased_at > short_call && !may_go_on(round))
+		report(round, items, DeliveryEnd::requeue);
+	else if (!items.empty())
 		handle(round, items);
 	if (my_handler_slot != nullptr)
 		my_handler_slot->running_since = 0;

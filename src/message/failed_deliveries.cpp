@@ -50,6 +50,7 @@ struct DeliveryNote
 	int32 written;		/* of these, the ones that this claim wrote into the cursor */
 	bool reserved;
 	bool spare; /* it gets no entry if it rolls back */
+	bool excused;
 };
 
 /* How many work queue messages one rollback may add, so that a large batch does not evict everything else. */
@@ -60,6 +61,7 @@ constinit KeptArray<DeliveryNote, kept_notes> notes = {};
 constinit bool excused = false;	   /* what is rolled back is no message's fault */
 constinit uint32 burials = 0;	   /* number of notes that are burials */
 constinit uint32 new_messages = 0; /* number of notes for which is_new_message holds */
+constinit SubTransactionId excused_sub = InvalidSubTransactionId;
 
 /*
  * Low counts are evicted first, or a message that keeps failing beside many others would never become a dead letter.
@@ -120,7 +122,7 @@ close_delivery(const DeliveryNote *note)
 void
 roll_back(const DeliveryNote *note)
 {
-	const bool delivered = !is_burial(note) && !excused;
+	const bool delivered = !is_burial(note) && !excused && !note->excused;
 	const int32 aborted = note->counted < PG_INT32_MAX ? note->counted + delivered : PG_INT32_MAX;
 	const TimestampTz now = GetCurrentTimestamp();
 	const auto record = [&](Failures::Entry &entry, uint64 = 0) {
@@ -174,6 +176,7 @@ ended(bool committed)
 	burials = 0;
 	new_messages = 0;
 	excused = false;
+	excused_sub = InvalidSubTransactionId;
 	kept_array_clear(&notes);
 }
 
@@ -291,6 +294,7 @@ note_delivery(const Key &key, int64 head, int64 delivered_to, int32 written, int
 		if (entry.value.head == head)
 			note.counted = Max(note.counted, entry.value.aborted);
 	});
+	note.excused = excused_sub != InvalidSubTransactionId && SubTransactionIsActive(excused_sub);
 	note.spare = is_new_message(&note) && new_messages == max_messages;
 	new_messages += is_new_message(&note);
 	burials += is_burial(&note);
@@ -359,6 +363,12 @@ void
 failed_delivery_excuse()
 {
 	excused = true;
+}
+
+void
+failed_delivery_excuse_subtransaction()
+{
+	excused_sub = GetCurrentSubTransactionId();
 }
 
 bool

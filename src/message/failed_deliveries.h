@@ -89,6 +89,9 @@ LocalArray<FailedMessage> failed_delivery_messages(Oid install_id);
 /* The error about to be raised is queen's fault: do not count the rollback against any message. */
 void failed_delivery_excuse();
 
+/* No consumer sees the deliveries of the current subtransaction before they commit, so no rollback counts against them. */
+void failed_delivery_excuse_subtransaction();
+
 /* Forget a cursor's failures after a seek. */
 void failed_delivery_forget(Oid install_id, int64 partition_id, int64 group_id);
 

@@ -81,7 +81,8 @@ struct WorkerDeliveries
 	bool normalizes;	 /* JSON is written as jsonb prints it */
 	int64 count;
 	int64 log_messages;
-	bool has_redelivery;   /* of a log's message */
+	bool has_redelivery; /* of a log's message */
+	bool has_last_attempt;
 	FunctionCallInfo rows; /* without out, jobs go there, as from queen.dequeue */
 	Size row_bytes;		   /* the content of those, or of the rows of a log */
 };
@@ -94,12 +95,13 @@ worker_deliveries_are_full(const WorkerDeliveries *deliveries)
 		   (deliveries->out != nullptr ? (Size) deliveries->out->text.len : deliveries->row_bytes) > 64 << 20;
 }
 
-/* The tag for a new delivery. deliveries is null for queen.dequeue and queen.pop. */
+/* Note a new delivery, and return its tag. deliveries is null for queen.dequeue and queen.pop. */
 inline DeliveryTag
-new_delivery_tag(const WorkerDeliveries *deliveries, int32 crashes)
+new_delivery_tag(WorkerDeliveries *deliveries, int32 crashes, bool is_last_attempt)
 {
 	if (deliveries == nullptr)
 		return {.unreported = crashes + 1};
+	deliveries->has_last_attempt |= is_last_attempt;
 	return {deliveries->lessee->key, deliveries->lessee->take, crashes + 1};
 }
 

@@ -21,10 +21,63 @@ sub send_with
 	send_to($queue, map { $runs{$_} ? qq{$_, "do": "$statement"} : $_ } 1 .. 20);
 }
 
-declare('commit', queue => $once);
-send_with('commit', 'DECLARE c CURSOR WITH HOLD FOR SELECT 1 / n FROM generate_series(0, 0) n', map { 2 * $_ } 1 .. 10);
-await(q{(SELECT count(*) FROM effects) + count(*) = 20 FROM queen.list_dead('commit')});
-is(effects('commit'), join(' ', map { 2 * $_ - 1 } 1 .. 10), "a commit that fails does not use the next job's attempt");
+# Waits until so many jobs have succeeded or died.
+sub effects_after
+{
+	my ($queue, $count) = @_;
+
+	await("(SELECT count(*) FROM effects WHERE queue = '$queue') + count(*) >= $count FROM queen.list_dead('$queue')");
+	return effects($queue);
+}
+
+my $at_commit = 'DECLARE c CURSOR WITH HOLD FOR SELECT';
+
+sql(q{CREATE FUNCTION fail_twice() RETURNS int LANGUAGE plpgsql AS $$ BEGIN RAISE 'first'; EXCEPTION WHEN others THEN RAISE 'second'; END $$});
+foreach my $case ([ attempt => $once ], [ rate => qq{$once, "rate_limit": 20, "rate_interval": "1 hour"} ])
+{
+	my ($queue, $options) = @$case;
+
+	declare($queue, queue => $options);
+	send_with($queue, "$at_commit fail_twice()", map { 2 * $_ } 1 .. 10);
+	is(effects_after($queue, 20), join(' ', map { 2 * $_ - 1 } 1 .. 10), "a commit that fails does not use the next job's $queue");
+}
+
+declare('counts', queue => $once);
+sql(q{SELECT queen.pause('counts');
+	SELECT queen.enqueue('counts', jsonb_build_object('queue', 'counts', 'n', n), CASE n WHEN 10 THEN 'low' ELSE 'high' END) FROM generate_series(1, 10) n;
+	UPDATE queen.queue_priority_state_shard SET ready_count = 0 WHERE ready_count = 1 AND log_id = (SELECT log_id FROM queen.queues WHERE name = 'counts');
+	SELECT queen.resume('counts')});
+like(effects_after('counts', 9), qr/^1 2 3 4 5 6 7 8 9/, "wrong counts that fail the next job's take do not fail the job before it");
+
+declare('slow_commit', queue => $once);
+close_gate();
+send_with('slow_commit', "$at_commit pg_sleep(0.02), pg_advisory_xact_lock_shared(1)", 10);
+at_gate();
+sql(q{SELECT queen.pause('slow_commit')});
+open_gate();
+handler_is('slow_commit', q{state = 'paused' AND pids = '{}'});
+is(effects('slow_commit'), join(' ', 1 .. 10), 'a pause during a slow commit holds for the job that this has taken');
+sql(q{SELECT queen.resume('slow_commit')});
+is(effects_after('slow_commit', 20), join(' ', 1 .. 20), 'which keeps its attempt and its place');
+
+# Otherwise a crash would make a dead letter of a message that was seen to succeed.
+foreach my $case ([ durable => enqueue => $once ], [ log_durable => push => '"max_deliveries": 1' ])
+{
+	my ($queue, $send, $options) = @$case;
+
+	declare($queue, queue => $options);
+	is(error_as('app', qq{DO \$\$ DECLARE written pg_lsn; BEGIN
+		FOR i IN 1 .. 20 LOOP
+			PERFORM queen.$send('$queue', jsonb_build_object('queue', '$queue', 'n', i, 'see', 'pg_current_wal_insert_lsn()'));
+			COMMIT;
+			LOOP
+				SELECT seen INTO written FROM effects WHERE queue = '$queue' AND n = i::text;
+				EXIT WHEN FOUND;
+				PERFORM pg_sleep(0.001);
+			END LOOP;
+			ASSERT pg_current_wal_flush_lsn() > written;
+		END LOOP; END \$\$}), '', "$queue: a last attempt is flushed before its effect can be seen");
+}
 
 declare('settings', queue => $once);
 send_with('settings', "CREATE TEMP TABLE t (); SET transaction_read_only = on", 1 .. 20);

@@ -13,7 +13,7 @@ my ($node, $gate);
 
 sub sql_as { return $node->safe_psql('postgres', $_[1], extra_params => [ '-U', $_[0] ], timeout => $PostgreSQL::Test::Utils::timeout_default); }
 sub sql { return $node->safe_psql('postgres', $_[0], timeout => $PostgreSQL::Test::Utils::timeout_default); }
-sub error_as { return ($node->psql('postgres', $_[1], extra_params => [ '-U', $_[0], '-v', 'VERBOSITY=verbose' ]))[2]; }
+sub error_as { return ($node->psql('postgres', $_[1], extra_params => [ '-U', $_[0], '-v', 'VERBOSITY=verbose' ], timeout => $PostgreSQL::Test::Utils::timeout_default))[2]; }
 sub await { return wait_for_sql($node, "SELECT $_[0]", $_[0]); }
 
 sub new_role

@@ -540,7 +540,8 @@ take(Claim *claim, int64 budget, const PopSink *sink)
 		cursor->lease_until = origin.lease_until;
 		cursor->attempt_offset = claim->head;
 		cursor->attempts = origin.attempt;
-		cursor->tag = new_delivery_tag(worker != nullptr ? worker : sink->handler, crashes);
+		cursor->tag = new_delivery_tag(worker != nullptr ? worker : sink->handler, crashes,
+									   origin.attempt >= request->queue->options.max_deliveries);
 		if (!candidate->alone)
 			cursor->delivered_to = last;
 	}

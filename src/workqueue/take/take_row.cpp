@@ -207,7 +207,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 		return RowOutcome::refused;
 
 	job_record_timeout(&row);
-	row.tag = new_delivery_tag(take->worker, row.tag.unreported);
+	row.tag = new_delivery_tag(take->worker, row.tag.unreported, deliveries + 1 >= limit);
 	receipt_mint(&receipt);
 	row.in_flight = true;
 	row.attempts = deliveries + 1;
