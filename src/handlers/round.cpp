@@ -47,7 +47,7 @@ struct Round
 	Batch batch;
 	int64 timeout;
 	core::Micros leased_at;
-	bool has_rate;
+	bool has_limits;
 	bool has_failed;
 	bool is_broken_off;
 	const char *first_error;
@@ -134,7 +134,10 @@ take(Round *round)
 	if (!round->target.has_queue || round->target.is_paused)
 		return true;
 	round->timeout = timeout_of(row, &round->target.queue);
-	round->has_rate = limits_of(&round->target.queue).count_rates();
+
+	const ledger::Limits limits = limits_of(&round->target.queue);
+
+	round->has_limits = limits.count_rates() || limits.count_permits();
 	round->batch = {row->is_of_log(),
 					{.key = my_handler_slot != nullptr ? my_handler_slot->key : 0,
 					 .lease_time = round->timeout + 2 * lease_margin}};
@@ -217,9 +220,9 @@ attempt(Round *round, BatchItems items)
 		});
 	});
 
-	/* a delivery that is rolled back would still count towards a rate */
+	/* a delivery that is rolled back would still count towards a rate, and a later job could get its permit */
 	if (error == nullptr && round->next != nullptr && monotonic_now() - began_at < short_call &&
-		order() == HandlerOrder::none && !ConfigReloadPending && !round->has_rate)
+		order() == HandlerOrder::none && !ConfigReloadPending && !round->has_limits)
 		take_ahead(round->next);
 	if (error == nullptr && run->commits)
 		error = try_to_commit(round);

@@ -60,6 +60,19 @@ is(effects('slow_commit'), join(' ', 1 .. 10), 'a pause during a slow commit hol
 sql(q{SELECT queen.resume('slow_commit')});
 is(effects_after('slow_commit', 20), join(' ', 1 .. 20), 'which keeps its attempt and its place');
 
+# If the commit failed, another worker could get the permit of the next job before that job is back, and overtake it.
+foreach my $limit (qw(max_in_flight max_in_flight_per_key))
+{
+	declare($limit, queue => qq{"$limit": 1});
+	close_gate();
+	send_with($limit, "$at_commit pg_advisory_xact_lock_shared(1)", 10);
+	at_gate();
+	is(sql("SELECT count(*) FROM (SELECT FROM queen.messages WHERE message ->> 'queue' = '$limit' FOR UPDATE SKIP LOCKED) free"),
+		10, "under $limit, a call's commit holds none of the later jobs");
+	open_gate();
+	await_effects($limit, 20);
+}
+
 # Otherwise a crash would make a dead letter of a message that was seen to succeed.
 foreach my $case ([ durable => enqueue => $once ], [ log_durable => push => '"max_deliveries": 1' ])
 {
