@@ -55,12 +55,18 @@ int gettimeofday(struct timeval *restrict tv, void *restrict tz)
 	return 0;
 }
 
-/* pg_ctl compares this with the time at which the server says it has started */
+/*
+ * pg_ctl compares this with the time at which the server says it has started. It never goes back within a process, because
+ * the timeout of PostgreSQL's checkpointer overflows after a step of 25 days. queen does not call it.
+ */
 time_t time(time_t *result)
 {
+	static time_t latest;
 	const time_t now = read_clock(CLOCK_REALTIME) / 1000000;
 
-	return result == NULL ? now : (*result = now);
+	if (now > latest)
+		latest = now;
+	return result == NULL ? latest : (*result = latest);
 }
 
 int clock_gettime(clockid_t id, struct timespec *ts)

@@ -12,8 +12,7 @@ use Queen;
 use Test::More;
 
 my $node = with_clock(sub { new_node('clock_ahead', settings => "queen.maintain_interval = 60\n" . clock_settings()) });
-# PostgreSQL's checkpointer fails an assertion if the clock goes back by over 24 days in all.
-my ($hour, $far) = (3600, 86400 * (sql('SHOW debug_assertions') eq 'on' ? 11 : 365));
+my ($hour, $far) = (3600, 365 * 86400);
 
 sub sql { return $node->safe_psql('postgres', $_[0]); }
 sub kept { return sql("CALL queen.maintain(); SELECT string_agg(message::text, ' ') FROM queen.peek('$_[0]')"); }
