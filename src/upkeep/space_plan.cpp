@@ -5,6 +5,7 @@
  */
 #include "upkeep/space_plan.h"
 
+#include "message/failed_deliveries.h"
 #include "server/clock.h"
 #include "server/memory/shared_cache.h"
 #include "server/settings.h"
@@ -131,7 +132,7 @@ space_init()
 							 &setting_reclaim_space, reclaim_on, reclaim_options, PGC_SIGHUP, 0, nullptr, nullptr,
 							 nullptr);
 	Watches::init("queen space");
-	disk_reserve_init();
+	disk_reserve_init(failed_delivery_excuse);
 }
 
 bool

@@ -61,7 +61,9 @@ sub drains
 	is(sql('SELECT (SELECT count(*) FROM queen.messages), count(*) FROM queen.dead_letters'), '0|0', $what);
 }
 
-sql(q{CREATE EXTENSION queen; CREATE TABLE orders (id int); SELECT queen.enqueue('jobs', '1')});
+# if a refused dequeue used an attempt, its jobs would become dead letters
+sql(q{CREATE EXTENSION queen; CREATE TABLE orders (id int);
+	SELECT queen.create_queue('jobs', 'work', '{"max_delivery_attempts": 1}'), queen.enqueue('jobs', '1')});
 
 like(error_of("DO \$\$ BEGIN LOOP PERFORM $enqueue; COMMIT; END LOOP; END \$\$"), qr/53100: could not accept new messages/,
 	'a producer is refused before the disk is full');

@@ -37,6 +37,7 @@ using Alarms = SharedCache<Alarm, 64, 8>;
 
 constinit int setting_disk_reserve = 64;
 constinit emit_log_hook_type next_log_hook = nullptr;
+constinit DiskRefusalHook on_refused_growth = nullptr;
 
 /* Base backups, pg_rewind and pg_checksums skip files with this prefix. */
 struct ReserveFile
@@ -232,10 +233,13 @@ disk_before_growth(Relation table)
 	if (disk_space(table->rd_rel->reltablespace).free < left_by_rows &&
 		RelationGetNumberOfBlocks(table) >= megabyte / BLCKSZ &&
 		GetPageWithFreeSpace(table, BLCKSZ / 4) == InvalidBlockNumber)
+	{
+		on_refused_growth();
 		ereport(ERROR,
 				(errcode(ERRCODE_DISK_FULL),
 				 errmsg("could not extend table \"%s\": %s", RelationGetRelationName(table), strerror(ENOSPC)),
 				 errhint("Try again after a vacuum has freed the space of completed messages, or add disk space.")));
+	}
 }
 
 bool
@@ -275,8 +279,9 @@ size_in_words(int64 bytes)
 }
 
 void
-disk_reserve_init()
+disk_reserve_init(DiskRefusalHook on_refusal)
 {
+	on_refused_growth = on_refusal;
 	DefineCustomIntVariable(
 		"queen.disk_reserve", "Sets the disk space that is reserved for consumers.",
 		"New messages are refused if less is free. At most a sixteenth of the disk is reserved. 0 disables the reserve.",

@@ -52,8 +52,10 @@ void disk_reserve_rescue();
 /* As pg_size_pretty. */
 const char *size_in_words(int64 bytes);
 
-/* Defines queen.disk_reserve. */
-void disk_reserve_init();
+using DiskRefusalHook = void (*)();
+
+/* Defines queen.disk_reserve. disk_before_growth calls on_refusal just before it raises. */
+void disk_reserve_init(DiskRefusalHook on_refusal);
 
 } // namespace queen
 
