@@ -70,7 +70,9 @@ like(error_of("DO \$\$ BEGIN LOOP PERFORM $enqueue; COMMIT; END LOOP; END \$\$")
 is(error_of('INSERT INTO orders VALUES (1)'), '', '... so the application can still write');
 is(sql(q{SELECT severity FROM queen.list_problems() WHERE code = 'disk_full'}), 'critical', '... and it is a problem');
 drains('workers drain a backlog that has filled the disk');
-await(q{SELECT pg_relation_size('queen.messages') < 12e6 AND NOT EXISTS (SELECT FROM queen.list_problems() WHERE code = 'disk_full')});
+await(q{SELECT NOT EXISTS (SELECT FROM queen.list_problems() WHERE code = 'disk_full')});
+# If it was shrunk halfway through the backlog, which ended the shortage, a rest below 16 MB does not count as bloat.
+await(q{SELECT pg_relation_size('queen.messages') < pg_size_bytes('16 MB')});
 reclaim('off');
 sql('VACUUM FULL queen.messages');
 wait_until(sub { reserve() == 0 }, 'an empty database to give up its reserve file');
