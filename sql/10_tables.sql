@@ -203,7 +203,8 @@ CREATE TABLE queen.dead_letters (
 	dead_at         timestamptz NOT NULL,
 	timer_key       text        COLLATE "C", -- of a timer that could not be pushed: queue_id is 0 where there was no queue
 	priority        smallint,               -- of a work queue, or of a timer that goes to one; see messages
-	dedup_hash      uuid
+	dedup_hash      uuid,
+	flow            smallint
 );
 COMMENT ON TABLE queen.dead_letters IS
 'The dead letters of all tenants: messages that failed too often or that queen.nack or queen.skip set aside, expired jobs, and timers that could not be delivered. attempts counts the deliveries, "error" is the last reported error, and enqueued_at is when the message was pushed. JSON is stored in "message" and bytes in "payload". For work queues, "priority" is 3 (high), 2 (medium) or 1 (low). Rows may be deleted.';
@@ -308,6 +309,8 @@ CREATE TABLE queen.messages (
 	expires_by_id   boolean,                -- true: the default ttl after the time in its id; false: never; null: see messages_expires_at_idx
 	delivery_tag    uuid,                   -- src/message/delivery_tag.h
 	dedup_hash      uuid,                   -- of its dedup_key, as in job_keys; it follows the job to log_timers and dead_letters
+	flow            smallint,               -- src/workqueue/rows/message_rows.h; it follows the job to dead_letters
+	awaited_step    text        COLLATE "C", -- of a postponed one; visible_at is the timeout
 	CONSTRAINT messages_priority_check CHECK (priority BETWEEN 1 AND 3),
 	CONSTRAINT messages_shard_check CHECK (shard BETWEEN 0 AND 31),
 	CONSTRAINT messages_content_check CHECK (num_nonnulls(message, payload, message_text) = 1 AND jsonb_typeof(headers) = 'object'),

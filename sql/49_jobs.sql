@@ -36,10 +36,10 @@ CREATE TYPE queen.job AS (
 	resume_after    text
 );
 COMMENT ON TYPE queen.job IS
-'A job of a work queue, in any state: scheduled, ready, running, retrying, dead, completed, cancelled, expired or replaced. Jobs in the last four states are kept only if the queue has keep_finished. Without it, they are seen only until their cleanup, which makes an expired job dead unless on_expiry allows deleting it. A job whose last attempt has timed out or rolled back is dead at once, but becomes a dead letter only at the next dequeue, cleanup, queen.retry_dead or queen.delete_dead. Columns that do not apply are null.
+'A job of a work queue, in any state: scheduled, ready, running, retrying, waiting, dead, completed, cancelled, expired or replaced. Jobs in the last four states are kept only if the queue has keep_finished. Without it, they are seen only until their cleanup, which makes an expired job dead unless on_expiry allows deleting it. A job whose last attempt has timed out or rolled back is dead at once, but becomes a dead letter only at the next dequeue, cleanup, queen.retry_dead or queen.delete_dead. Columns that do not apply are null.
 
 - attempts counts the deliveries, a running one and those that rolled back included.
-- created_at is when the job was first enqueued or scheduled, to the millisecond; it is the same in all states and after a redrive. enqueued_at is when the job was scheduled, and once it has entered the queue, when it did so. run_at is from when a waiting job can be delivered.
+- created_at is when the job was first enqueued or scheduled, to the millisecond; it is the same in all states and after a redrive. enqueued_at is when the job was scheduled, and once it has entered the queue, when it did so or last stopped waiting. run_at is from when the job can be delivered.
 - started_at is when its last attempt began, and visible_until when the lease of a running one ends. A job that an open transaction has dequeued is running, without visible_until. "duration" is that of the running attempt so far, or with keep_finished, of the last one.
 - last_error is the last one that a worker reported. After a delivery has timed out it begins with "timed out", until the job is delivered, run again or buried.
 - attempt_history and "result" need keep_finished. The first is an array with an object for each attempt that has ended: attempt, outcome, error, started_at, ended_at, pid, application_name and role_name. The outcome is completed, failed, timed_out, rolled_back or cancelled.
@@ -50,6 +50,7 @@ wait_reason says why a job waits, wait_detail says so in a sentence whose wordin
 
 - A scheduled job: "scheduled" or "postponed" before its time; then "due", no_timer_worker, timer_failed or open_transaction.
 - A retrying job: retry_delay.
+- A waiting job: needs_jobs, needs_dead_job, "signal" or "sleep"; then "due" or open_transaction.
 - A ready job, whichever applies first: open_transaction, "paused", rolled_back, the name of the option whose limit is reached, no_consumer, handler_blocked, handlers_off, handler_waiting, "next", higher_priority, or in_line.
 - A running job has none, except for "cancelling" and "replacing" if it will not be delivered again, and session_ended if the session that took it is gone.';
 
@@ -100,7 +101,7 @@ CREATE FUNCTION queen.count_jobs(queue text, state text DEFAULT NULL, key text D
 	OUT state text, OUT count bigint)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 9 AS 'MODULE_PATHNAME', 'queen_count_jobs';
 COMMENT ON FUNCTION queen.count_jobs(text, text, text, jsonb, jsonb, jsonpath, jsonb, text, text) IS
-'Counts the jobs that meet the criteria of queen.list_jobs, exactly and in one snapshot. Returns a row for each state that is asked for, even if it has no jobs. Without keep_finished, "count" is null instead of 0 for completed, cancelled, expired and replaced jobs, which the queue does not keep. It reads all those jobs; pg_stat_queen_queues has totals as of the last collection, at no cost.';
+'Counts the jobs that meet the criteria of queen.list_jobs, exactly and in one snapshot. Returns a row for each state that is asked for, even if it has no jobs; for "waiting", only if it has some or is named. Without keep_finished, "count" is null instead of 0 for completed, cancelled, expired and replaced jobs, which the queue does not keep. It reads all those jobs; pg_stat_queen_queues has totals as of the last collection, at no cost.';
 
 CREATE FUNCTION queen.list_job_causes(queue text, state text DEFAULT 'retrying', type text DEFAULT NULL, max_rows integer DEFAULT 100,
 	options jsonb DEFAULT NULL,

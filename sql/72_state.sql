@@ -82,7 +82,8 @@ RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_re
 COMMENT ON FUNCTION queen.reset_collector_stats() IS
 'Resets the counters of pg_stat_queen_collector of this database. The collected state stays.';
 
-CREATE VIEW queen.pg_stat_queen_queues AS SELECT s.* FROM queen.stat_queue_states() s;
+CREATE VIEW queen.pg_stat_queen_queues AS
+SELECT s.*, CASE WHEN s.priority IS NOT NULL THEN s.messages - s.ready - s.in_flight - s.exhausted - s.expired END AS waiting FROM queen.stat_queue_states() s;
 COMMENT ON VIEW queen.pg_stat_queen_queues IS
 'The state of each queue when it was last collected (queen.collect_interval): one row for a log queue, and one for each priority of a work queue. Read from shared memory, at no cost. A new queue has no row before the next collection. Queues for which queen.state_queues leaves no room are missing (see pg_stat_queen_collector). If queen is not preloaded, it shows the result of this session''s queen.collect().';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.paused IS 'Whether deliveries are stopped (queen.pause).';
@@ -112,6 +113,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_queues.lapsed IS 'Ready messages that were
 COMMENT ON COLUMN queen.pg_stat_queen_queues.scheduled IS 'Jobs that are delayed or postponed, and the next run of each cron rule: timers, plus the postponed part of in_flight. This column and the next two are as of collected_at, and null for a log queue.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.running IS 'Jobs that consumers have taken and committed. They are part of in_flight.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.retrying IS 'Jobs that have failed and wait for their next attempt. They are part of in_flight.';
+COMMENT ON COLUMN queen.pg_stat_queen_queues.waiting IS 'Jobs that wait for other jobs, a signal or the end of a sleep. They are not part of in_flight. Null for a log queue.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.cancelled IS 'Jobs that were cancelled since stats_reset. In a work queue that was empty then, and has not been purged since, added = messages + completed + dead_lettered + discarded + replaced + cancelled - cancelled_early.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.cancelled_early IS 'Those of them that were still delayed. A delayed job counts as added only when it is due.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.replaced IS 'Jobs that were added, and then gave way to a newer one with the same dedup_key.';

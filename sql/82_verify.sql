@@ -291,6 +291,7 @@ SELECT 'table', format('column %s.%s', c.relname, a.attname), 'is not the extens
 FROM (VALUES ('queues', 24), ('log_partitions', 4), ('log_starts', 3), ('log_dropped', 7), ('log_segments', 5), ('log_txns', 4), ('log_groups', 9),
 		('log_retired_groups', 4), ('log_consumers', 3), ('log_cursors', 15), ('dead_letters', 19), ('log_timers', 17), ('log_timer_rules', 14),
 		('messages', 17), ('job_keys', 4), ('recent_deliveries', 7), ('finished_jobs', 16), ('job_attempts', 11), ('key_limits', 7), ('handlers', 14),
+		('job_steps', 13), ('job_links', 9), ('job_news', 8),
 		('queue_priority_shards', 4), ('queue_priority_state_shard', 7)) k (name, columns)
 	JOIN pg_class c ON c.relname = k.name AND c.relnamespace = 'queen'::regnamespace
 	JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > k.columns AND NOT a.attisdropped
@@ -299,6 +300,7 @@ FROM (VALUES ('queues', 24), ('log_partitions', 4), ('log_starts', 3), ('log_dro
 		AND (k.name, a.attname) NOT IN (('log_cursors', 'delivery_tag'), ('log_cursors', 'completions'), ('log_groups', 'library_defaults'))
 		AND (k.name, a.attname) NOT IN (('log_txns', 'blob'), ('log_segments', 'pushed_at'), ('log_timers', 'message_text'))
 		AND NOT (k.name IN ('messages', 'log_timers', 'dead_letters') AND a.attname = 'dedup_hash')
+		AND (k.name, a.attname) NOT IN (('messages', 'flow'), ('messages', 'awaited_step'), ('dead_letters', 'flow'))
 		AND NOT (k.name = 'log_timer_rules' AND a.attname IN ('payload', 'options', 'last_message_id', 'ahead', 'skipped', 'last_skipped_at'))
 UNION ALL
 SELECT h.item, h.object, h.problem,
@@ -306,6 +308,24 @@ SELECT h.item, h.object, h.problem,
 FROM halves h
 UNION ALL
 -- rows of counts, whole before they are compared with messages
+-- waits that nothing would end; a job with a timeout writes a missing step itself
+SELECT 'flow', format('job %s of queue %s', m.message_id, q.queue_id), format('waits for step "%s", which %s', m.awaited_step, w.fault), false
+FROM queen.messages m JOIN queen.queues q USING (log_id)
+	LEFT JOIN queen.job_steps s ON (s.queue_id, s.job_id, s.step) = (q.queue_id, m.message_id, m.awaited_step),
+	LATERAL (
+		SELECT count(*) AS unended, min(l.need_id::text) FILTER (WHERE l.need_id NOT IN (SELECT n.job_id FROM queen.job_news n)
+			AND l.need_queue_id NOT IN (SELECT n.queue_id FROM queen.job_news n WHERE n.topic = 3)
+			AND NOT EXISTS (SELECT FROM queen.messages j JOIN queen.queues r USING (log_id) WHERE (j.message_id, r.queue_id) = (l.need_id, l.need_queue_id))
+			AND NOT EXISTS (SELECT FROM queen.dead_letters d WHERE (d.message_id, d.queue_id) = (l.need_id, l.need_queue_id))) AS lost
+		FROM queen.job_links l WHERE (l.queue_id, l.job_id, l.step) = (s.queue_id, s.job_id, s.step) AND l.need_end IS NULL) l,
+	LATERAL (SELECT CASE
+		WHEN s.step IS NULL THEN CASE WHEN m.visible_at > '5000-01-01' THEN 'is not there' END
+		WHEN s.outcome IS NOT NULL OR s.failure <> '' THEN
+			CASE WHEN m.message_id NOT IN (SELECT n.job_id FROM queen.job_news n) THEN 'has ended' END
+		WHEN l.unended <> s.total - s.ended THEN format('expects %s more jobs, and has %s', s.total - s.ended, l.unended)
+		WHEN l.lost IS NOT NULL THEN format('needs the missing job %s; queen.maintain() ends that wait', l.lost) END AS fault) w
+WHERE m.awaited_step IS NOT NULL AND least(m.visible_at, m.expires_at) > clock_timestamp() AND w.fault IS NOT NULL
+UNION ALL
 SELECT 'counts', format('log %s, priority %s, shard %s', log_id, priority, shard),
 	CASE
 		WHEN s.era IS NULL THEN 'have no state'

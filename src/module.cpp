@@ -46,6 +46,7 @@
 #include "workqueue/put/put.h"
 #include "workqueue/rows/scan_marks.h"
 #include "workqueue/stats/type_notes.h"
+#include "workqueue/steps/news.h"
 
 extern "C"
 {
@@ -97,6 +98,7 @@ _PG_init(void)
 	queen::transaction_join(queen::TransactionStage::waiting, &queen::waiting_participant);
 	queen::transaction_join(queen::TransactionStage::work_put, &queen::put_participant);
 	queen::transaction_join(queen::TransactionStage::work_marks, &queen::scan_marks_participant);
+	queen::transaction_join(queen::TransactionStage::job_news, &queen::job_news_participant);
 	queen::transaction_join(queen::TransactionStage::node_hints, &queen::node_participant);
 	queen::transaction_join(queen::TransactionStage::timer_wakeup, &queen::timer_wakeup_participant);
 	queen::transaction_join(queen::TransactionStage::timers_due, &queen::due_participant);

@@ -84,6 +84,7 @@ struct Letter
 	char *timer_key; /* of a timer */
 	int16 priority;	 /* of a work queue, 0: none */
 	Size spare;		 /* bytes left under the size limit for the names of more groups */
+	bool keeps_id;
 };
 
 /* Push order, which also brings the letters of one message together. */
@@ -228,7 +229,11 @@ take_letters(Redrive *redrive, const QueueRow *queue)
 
 		/* letters are locked in the order of their ids, so that two calls cannot deadlock */
 		Assert(letters.count == 0 || letters.items[letters.count - 1].dead_id <= letter.dead_id);
-		if ((!redrive->keep_ids && !check_room(scan->slot, &letter, redrive->to_group_only)) ||
+		/* steps, links and the senders of signals know a job by its id */
+		letter.keeps_id =
+			redrive->keep_ids || (queue->kind == QueueKind::work && !tables_are_before_1_3() &&
+								  (dead_flow(scan->slot) != 0 || job_has_steps({queue->queue_id, letter.message_id})));
+		if ((!letter.keeps_id && !check_room(scan->slot, &letter, redrive->to_group_only)) ||
 			!delete_row_unless_changed(scan->table, &letter.tid, scan->snapshot))
 			continue;
 		if (cancelled)
@@ -252,7 +257,8 @@ push_again(Redrive *redrive, PutTarget *work, const Letter *letters, int count)
 	const bool addressed = redrive->to_group_only && letters[0].group != nullptr;
 	TupleTableSlot *slot = scan->slot;
 	ItemPointerData tid = letters[0].tid;
-	const core::Uuid id = redrive->keep_ids ? letters[0].message_id : message_id_mint(message_id_time());
+	const bool keeps_id = letters[0].keeps_id;
+	const core::Uuid id = keeps_id ? letters[0].message_id : message_id_mint(message_id_time());
 	Jsonb *headers = nullptr;
 	Datum content;
 	Size size;
@@ -264,7 +270,7 @@ push_again(Redrive *redrive, PutTarget *work, const Letter *letters, int count)
 	slot_getallattrs(slot);
 	raw = slot->tts_isnull[dead_col_message];
 	content = PointerGetDatum(PG_DETOAST_DATUM_PACKED(slot->tts_values[raw ? dead_col_payload : dead_col_message]));
-	if (!redrive->keep_ids)
+	if (!keeps_id)
 		headers = redriven_headers(slot, id, letters, count, addressed);
 	else if (!slot->tts_isnull[dead_col_headers])
 		headers = DatumGetJsonbP(slot->tts_values[dead_col_headers]);
@@ -275,8 +281,9 @@ push_again(Redrive *redrive, PutTarget *work, const Letter *letters, int count)
 		WorkMessage message = {id, letters[0].priority, 0, raw, content, headers};
 
 		message.postponed_by = redrive->delay;
-		if (redrive->keep_ids)
+		if (keeps_id)
 		{
+			message.flow = dead_flow(slot);
 			message.dedup_hash = dead_dedup_hash(slot);
 			job_move_from_dead(work, message);
 		}

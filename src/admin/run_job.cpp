@@ -83,6 +83,7 @@ corrected(const Run *run, const Job *job)
 
 	message.id = job->id;
 	message.dedup_hash = job->dedup_hash;
+	message.flow = job->flow;
 	if (correction->priority == 0)
 		message.priority = job->priority;
 	if (correction->content == 0)
@@ -121,6 +122,19 @@ Steered
 success(const Run *run)
 {
 	return run->delay > 0 ? Steered::scheduled : Steered::ready;
+}
+
+/* A dead job whose needs are not met goes back to waiting for them. */
+Steered
+revived(Run *run, const Job *job)
+{
+	Job again;
+
+	if ((job->flow & flow_needs_unmet) == 0)
+		return success(run);
+	job_reader_refresh(&run->reader);
+	return job_find(&run->reader, job->id, &again) && again.state == JobState::waiting ? Steered::waiting
+																					   : success(run);
 }
 
 Steered
@@ -188,7 +202,7 @@ run_letter(Run *run, const Job *job)
 		return Steered::moved;
 	insert_message(run, job, 0);
 	job_delete_letter(&run->reader, job);
-	return success(run);
+	return revived(run, job);
 }
 
 void
@@ -244,6 +258,22 @@ postpone(const Run *run, MessageRow *row)
 						errhint("Pass a shorter delay.")));
 }
 
+void
+time_out(const QueueRow *queue, const Job *job, MessageRow *row)
+{
+	const char *name = TextDatumGetCString(row->values[message_col_awaited_step]);
+	JobStep step;
+
+	if (step_lock({queue->queue_id, job->id}, name, true, &step) == StepLock::locked)
+	{
+		if (step.outcome == nullptr)
+			step.write("timed_out");
+		step.failure = nullptr;
+		step_update(step);
+	}
+	message_end_wait(queue, row, GetCurrentTimestamp());
+}
+
 Steered
 run_message(Run *run, const Job *job)
 {
@@ -268,12 +298,19 @@ run_message(Run *run, const Job *job)
 	if (!is_ready)
 		work_dedup_reclaim(&run->target, job->dedup_hash, job->id);
 	correct_row(&run->reader.messages, &row, corrected(run, job));
+	if (job->state == JobState::waiting)
+		time_out(&reader->queue, job, &row);
+	row.nulls[message_col_awaited_step] = true;
 	if (!is_ready || run->delay > 0)
 		make_ready(run, job, &row);
 	if (run->delay > 0)
 		postpone(run, &row);
+	if ((row.flow & flow_needs_unmet) != 0)
+		message_begin_wait(&reader->queue, &row, needs_step, endless_wait);
 	message_revise(&reader->messages, &job->row, &row, reader->queue.queue_id);
-	return success(run);
+	if ((row.flow & flow_needs_unmet) != 0)
+		job_rejoin_flow({reader->queue.queue_id, job->id}, row.flow, run->delay);
+	return revived(run, job);
 }
 
 Steered

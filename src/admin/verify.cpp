@@ -124,6 +124,7 @@ check_snapshot()
 {
 	const Table end = tables_are_of_1_0()		? Table::job_keys
 					  : tables_are_before_1_2() ? Table::finished_jobs
+					  : tables_are_before_1_3() ? Table::handlers
 												: Table::count;
 
 	for (Table table = Table::queues; table != end; table = (Table) ((int) table + 1))

@@ -15,6 +15,7 @@
 #include "wakeup/board.h"
 #include "wakeup/gates.h"
 #include "wakeup/notify_queue.h"
+#include "workqueue/flows/fan_in.h"
 
 namespace queen
 {
@@ -172,7 +173,8 @@ handover_end(Leftovers left)
 	has_ended = true;
 	if (stop_attending())
 	{
-		const core::Micros due = left.pulse_is_troubled || notify_pending() ? now : work_notify_due();
+		const core::Micros due =
+			left.pulse_is_troubled || notify_pending() ? now : std::min(work_notify_due(), fan_in_due());
 
 		if (due != core::never)
 			agenda_request(agenda, WorkerKind::pulse, GetCurrentTimestamp() + Min(due - now, longest_sleep));

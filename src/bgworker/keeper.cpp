@@ -25,6 +25,7 @@
 #include "upkeep/retention_watch.h"
 #include "workqueue/counts/repair_requests.h"
 #include "workqueue/end/cleaner.h"
+#include "workqueue/flows/fan_in.h"
 
 namespace queen
 {
@@ -103,10 +104,13 @@ step(Passes *passes, core::Micros now)
 core::Micros
 clean_up(core::Micros now)
 {
-	static constinit Passes all[] = {
-		{maintain_phase(MaintainPhase::dropped)},	   {maintain_phase(MaintainPhase::retired_groups)},
-		{maintain_phase(MaintainPhase::dead_letters)}, {maintain_phase(MaintainPhase::exhausted), 100},
-		{maintain_phase(MaintainPhase::finished)},	   {maintain_phase(MaintainPhase::attempts), 20}};
+	static constinit Passes all[] = {{maintain_phase(MaintainPhase::dropped)},
+									 {maintain_phase(MaintainPhase::retired_groups)},
+									 {maintain_phase(MaintainPhase::dead_letters)},
+									 {maintain_phase(MaintainPhase::exhausted), 100},
+									 {maintain_phase(MaintainPhase::finished)},
+									 {maintain_phase(MaintainPhase::attempts), 20},
+									 {maintain_phase(MaintainPhase::links) | maintain_phase(MaintainPhase::steps), 50}};
 	static constinit Size turn = 0;
 	core::Micros next = core::never;
 
@@ -225,6 +229,7 @@ name_ring(const core::hotlist::RingKey &key, StringInfo out)
 constexpr Task tasks[] = {
 	{"stand-in: wake", TaskNeeds::nothing, false, [] { return true; }, pulse_tick, true},
 	{"stand-in", TaskNeeds::tables, false, timer_wakeup_exists, pulse_fire, true},
+	{"stand-in: flows", TaskNeeds::tables, false, fan_in_has_news, fan_in_task, true},
 	{"stand-in: work queues", TaskNeeds::tables, false, work_notify_take_news, handlers_dispatch, true},
 	{"upkeep", TaskNeeds::nothing, false, nullptr, [](core::Micros) { return hotlist_upkeep(name_ring); }},
 	{"floor", TaskNeeds::tables, false, [] { return agenda_here()->clock_was_set.load(); },

@@ -12,6 +12,7 @@
 #include "server/processes/loading.h"
 #include "server/settings.h"
 #include "server/tables/relations.h"
+#include "workqueue/flows/fan_in.h"
 
 namespace queen
 {
@@ -423,6 +424,9 @@ loop_run(WorkerKind kind, std::span<const Task> tasks, uint64 looks)
 			run_task(task);
 			if (!tasks[task].attends)
 				attend();
+			/* a lock wait may have reset the latch, and nobody sets it twice for the same news */
+			if (agenda_attends() && !is_troubled(true) && fan_in_has_news())
+				SetLatch(MyLatch);
 		}
 		report_pace();
 		sleep_until_due();

@@ -8,6 +8,7 @@
 #include "bgworker/shortages.h"
 #include "bgworker/status.h"
 #include "monitor/database_problems.h"
+#include "monitor/flow_problems.h"
 #include "monitor/published.h"
 #include "monitor/queue_problems.h"
 #include "monitor/space_problems.h"
@@ -180,6 +181,7 @@ queen_list_problems(PG_FUNCTION_ARGS)
 		space_problems_find(&problems);
 	}
 	handler_problems_find(fcinfo, tenant, only.queue_id != 0 ? &only : nullptr, &problems);
+	flow_problems_find(fcinfo, tenant, only.queue_id, &problems);
 	type_problems_find(fcinfo, tenant, only.queue_id, &problems);
 
 	const int64 so_far = problems.count;

@@ -13,6 +13,7 @@
 #include "timers/fire.h"
 #include "wakeup/gates.h"
 #include "wakeup/notify_queue.h"
+#include "workqueue/flows/fan_in.h"
 
 namespace queen
 {
@@ -77,6 +78,7 @@ pulse_fire(core::Micros)
 static constexpr Task tasks[] = {
 	{"wake", TaskNeeds::nothing, false, [] { return true; }, pulse_tick, true},
 	{"timers", TaskNeeds::tables, false, timer_wakeup_exists, pulse_fire, true},
+	{"flows", TaskNeeds::tables, false, fan_in_has_news, fan_in_task, true},
 	{"work queues", TaskNeeds::tables, false, work_notify_take_news, handlers_dispatch, true},
 };
 

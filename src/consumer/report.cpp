@@ -179,6 +179,7 @@ parse(Report *report)
 	if (verdict->end == DeliveryEnd::complete)
 	{
 		verdict->handled_error = verdict->detail;
+		verdict->lost_result = report->result_refusal != nullptr ? report->result_refusal->message : nullptr;
 		verdict->detail = PointerGetDatum(json_in_text(fields, field_result));
 	}
 	else if (verdict->end == DeliveryEnd::postpone && verdict->detail != 0)

@@ -17,6 +17,7 @@
 #include "server/memory/kept_memory.h"
 #include "server/processes/agenda.h"
 #include "server/rights/guards.h"
+#include "workqueue/flows/fan_in.h"
 
 namespace queen
 {
@@ -316,6 +317,9 @@ queen_worker_take(PG_FUNCTION_ARGS)
 
 	guard_take("queen.worker_take()", "queen.worker_report() and queen.complete()");
 	begin_take(&call, fcinfo, arg_reports + 1);
+	/* a test helper stops when it gets nothing */
+	if (PG_ARGISNULL(0))
+		fan_in_settle();
 	worker_take(&call.take);
 	finish_take(&call);
 	return finish(&call);

@@ -132,7 +132,10 @@ erase_everywhere(Erasure *erasure)
 		erase_dead_letters(erasure, target.queue_id);
 	for (const Target &target : targets)
 		if (target.may_be_work)
+		{
 			erase_history(erasure, target.queue_id);
+			erase_job_steps(erasure, target.queue_id);
+		}
 	for (const Target &target : targets)
 		erase_dedup_keys(erasure, Table::job_keys, target.log_id, &erasure->row_ids);
 	erase_keys_of_letters(erasure);

@@ -88,6 +88,9 @@ void erase_dead_letters(Erasure *erasure, int64 queue_id);
 /* Erase finished jobs, and then the attempts of all jobs that no longer exist. */
 void erase_history(Erasure *erasure, int64 queue_id);
 
+/* steps.cpp: the steps of erased jobs, and the results that they have given or were given. */
+void erase_job_steps(Erasure *erasure, int64 queue_id);
+
 /* segments.cpp */
 void erase_log_messages(Erasure *erasure, int64 log_id, int64 queue_id);
 

@@ -18,6 +18,7 @@ struct BatchItem
 	pg_uuid_t job_id;
 	int64 offset;
 	bool ends_lease; /* no later item has this lease */
+	bool is_needed;	 /* by another job, which gets its result; set by batch_lock */
 };
 
 using BatchItems = std::span<const BatchItem>;

@@ -54,8 +54,8 @@ Datum
 evaluate(const HandlerRow *row, const HandlerTarget *target, BatchItems items)
 {
 	const Oid type = get_func_rettype(target->function);
-	const bool keeps_result =
-		type != VOIDOID && !row->is_of_log() && !target->signature->is_array && keeps_history(&target->queue);
+	const bool keeps_result = type != VOIDOID && !row->is_of_log() && !target->signature->is_array &&
+							  (keeps_history(&target->queue) || items[0].is_needed);
 	FuncExpr *call = makeFuncExpr(target->function, type, arguments_of(target->signature, items), InvalidOid,
 								  InvalidOid, COERCE_EXPLICIT_CALL);
 	ExprContext *context = CreateStandaloneExprContext();

@@ -17,6 +17,7 @@
 #include "server/processes/handler_slots.h"
 #include "server/rights/guards.h"
 #include "server/settings.h"
+#include "workqueue/flows/fan_in.h"
 
 namespace queen
 {
@@ -127,6 +128,7 @@ run_until_idle(const LocalArray<HandlerRun> &runs, core::Micros deadline)
 		const BackgroundWork before = background_work(runs, scratch);
 
 		more = false;
+		fan_in_settle();
 		for (HandlerRun &run : runs)
 		{
 			CHECK_FOR_INTERRUPTS();

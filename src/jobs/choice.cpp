@@ -64,9 +64,10 @@ job_states_argument(FunctionCallInfo fcinfo, int argno)
 		states |= state_named((char *) lfirst(cell));
 	}
 	if (!is_valid)
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid state \"%s\"", given),
-						errhint("Valid states are scheduled, ready, running, retrying, dead, completed, cancelled, "
-								"expired, and replaced. Separate several with commas.")));
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid state \"%s\"", given),
+				 errhint("Valid states are scheduled, ready, running, retrying, waiting, dead, completed, cancelled, "
+						 "expired, and replaced. Separate several with commas.")));
 	return states;
 }
 

@@ -173,6 +173,10 @@ state_of_idle(const JobReader *reader, Job *job)
 
 	if (end == JobEnd::none && (!row->in_flight || row->visible_at <= reader->now))
 		return JobState::ready;
+	if (message_waits_endlessly(row))
+		job->run_at = DT_NOEND;
+	if (end == JobEnd::none && message_is_waiting(row, reader->now))
+		return JobState::waiting;
 	if (end == JobEnd::none)
 		return message_is_postponed(row) ? JobState::scheduled : JobState::retrying;
 	job->run_at = DT_NOEND;
@@ -198,6 +202,7 @@ read_message(const JobReader *reader, Job *job)
 	job->id = uuid_from_datum(row->values[message_col_id]);
 	job->dedup_hash = uuid_or_nil(row->values, row->nulls, message_col_dedup_hash);
 	job->priority = row->priority;
+	job->flow = row->flow;
 	job->message = datum_or_0(slot, message_col_message);
 	job->message_text = row->nulls[message_col_message_text] ? 0 : row->values[message_col_message_text];
 	job->payload = datum_or_0(slot, message_col_payload);
@@ -206,7 +211,10 @@ read_message(const JobReader *reader, Job *job)
 	job->attempts = row->attempts;
 	job->enqueued_at = time_or_none(slot, message_col_enqueued_at);
 	job->started_at = time_or_none(slot, message_col_delivered_at);
-	job->expires_at = row->expires_at == expires_never ? DT_NOEND : row->expires_at;
+	job->expires_at =
+		row->expires_at == expires_never || (message_waits_endlessly(row) && row->expires_at > row->visible_at)
+			? DT_NOEND
+			: row->expires_at;
 	job->held = row_is_locked(slot);
 	job->state = JobState::running;
 	if (message_is_leased(row, reader->now))
@@ -235,6 +243,7 @@ read_letter(const JobReader *reader, Job *job)
 	job->state = JobState::dead;
 	job->id = uuid_from_datum(slot->tts_values[dead_col_message_id]);
 	job->dedup_hash = dead_dedup_hash(slot);
+	job->flow = dead_flow(slot);
 	job->dead_id = slot_int8(slot, dead_col_dead_id);
 	job->priority = has_priority ? DatumGetInt16(slot->tts_values[dead_col_priority]) : priority_medium;
 	job->message = datum_or_0(slot, dead_col_message);
@@ -318,8 +327,8 @@ take_snapshot(JobReader *reader)
 const char *
 job_state_name(JobState state)
 {
-	constexpr const char *names[job_state_count] = {"scheduled", "ready",	  "running", "retrying", "dead",
-													"completed", "cancelled", "expired", "replaced"};
+	constexpr const char *names[job_state_count] = {"scheduled", "ready",	  "running",   "retrying", "waiting",
+													"dead",		 "completed", "cancelled", "expired",  "replaced"};
 
 	return names[(int) state];
 }
@@ -343,6 +352,8 @@ job_reader_open(JobReader *reader, Name queue, LOCKMODE mode, const char *hint_f
 	lock_tables({Table::log_timer_rules});
 	if (!tables_are_before_1_2())
 		lock_tables({Table::finished_jobs, Table::job_attempts});
+	if (!tables_are_before_1_3())
+		lock_tables({Table::job_steps, Table::job_links});
 	take_snapshot(reader);
 }
 

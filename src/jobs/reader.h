@@ -20,6 +20,7 @@ enum class JobState
 	ready,
 	running,
 	retrying,
+	waiting, /* for a step */
 	dead,
 	completed,
 	cancelled,
@@ -49,6 +50,7 @@ struct Job
 	core::Uuid id;
 	core::Uuid dedup_hash; /* nil: none, or the job has finished */
 	int16 priority;
+	int16 flow;			/* as in MessageRow; 0 once it has finished */
 	Datum message;		/* these are 0 if null, and may be toasted */
 	Datum message_text; /* the JSON of a timer or message may be here instead */
 	Datum payload;

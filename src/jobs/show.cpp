@@ -360,6 +360,9 @@ queen_count_jobs(PG_FUNCTION_ARGS)
 	{
 		const bool is_kept = (JobState) state <= JobState::dead || keeps_history(&reader.queue);
 
+		/* programs that know nothing of flows get the rows that they expect */
+		if ((JobState) state == JobState::waiting && counts[state] == 0 && PG_ARGISNULL(1))
+			continue;
 		if ((choice.states & state_bit((JobState) state)) != 0)
 			put_row(fcinfo, {job_state_name((JobState) state), null_if(!is_kept && counts[state] == 0, counts[state])});
 	}

@@ -13,7 +13,7 @@
 namespace queen
 {
 
-/* The answers of queen.cancel_job and run_job. */
+/* The answers of queen.cancel_job, run_job and signal_job. */
 enum class Steered
 {
 	cancelled,
@@ -23,6 +23,9 @@ enum class Steered
 	running,
 	finished,
 	absent,
+	waiting,
+	signalled,
+	too_late,
 	moved, /* no answer yet: the job has changed since it was read */
 };
 

@@ -14,6 +14,7 @@
 #include "server/settings.h"
 #include "workqueue/rows/job_notes.h"
 #include "workqueue/rows/leases.h"
+#include "workqueue/steps/link_rows.h"
 
 namespace queen
 {
@@ -65,6 +66,50 @@ wait_of_running(const JobReader *reader, const Job *job, const Session *holder)
 				"The session that took it has ended. Its consumer can still finish it until the visibility timeout.",
 				job->visible_until};
 	return {};
+}
+
+/* The first dead job that holds up the step, or null. */
+const char *
+dead_need_of(const JobReader *reader, const JobStep &step)
+{
+	const char *words = nullptr;
+	IndexScan scan;
+	QueueRow queue;
+
+	links_open_dead(&scan, reader->snapshot);
+	for (index_scan_start(&scan, {step.job.queue_id, &step.job.id}); words == nullptr && index_scan_next(&scan);)
+		if (const JobLink link = link_read(scan.slot); strcmp(link.step, step.name) == 0)
+			words = link_need_in_words(link, queue_find_by_id(link.need.queue_id, &queue) ? queue.name : nullptr);
+	index_scan_close(&scan);
+	return words;
+}
+
+JobWait
+wait_for_step(const JobReader *reader, const Job *job, const Session *holder)
+{
+	const char *name = TextDatumGetCString(job->row.values[message_col_awaited_step]);
+	const char *unattended = RecoveryInProgress() || agenda_is_served()
+								 ? ""
+								 : " No background worker attends to flows here; call queen.maintain().";
+	JobStep step = step_new({reader->queue.queue_id, job->id}, name, StepKind::signal);
+	IndexScan scan;
+
+	steps_open(&scan, AccessShareLock, reader->snapshot);
+	(void) step_find(&scan, step.job, name, &step);
+	index_scan_close(&scan);
+	if (step.outcome != nullptr || step.dooms_job())
+		return job->held ? wait_for_transaction(holder)
+						 : JobWait{"due", psprintf("Its wait is about to end.%s", unattended)};
+	if (step.kind == StepKind::sleep)
+		return {"sleep", psprintf("It sleeps in step \"%s\".", name), job->run_at};
+	if (!step.has_links())
+		return {"signal", psprintf("It waits for the signal \"%s\".", name), job->run_at};
+	if (const char *dead = dead_need_of(reader, step))
+		return {"needs_dead_job", psprintf("It needs %s, which is dead. Retry that to go on.", dead), job->run_at};
+	return {"needs_jobs",
+			psprintf("It waits for the jobs of step \"%s\": %d of %d have ended.%s", name, step.ended, step.total,
+					 unattended),
+			job->run_at};
 }
 
 JobWait
@@ -157,6 +202,8 @@ job_wait(WaitLook *look, const Job *job, const Session *holder)
 {
 	if (job->place == JobPlace::timer)
 		return wait_of_timer(look->reader, job, holder);
+	if (job->state == JobState::waiting)
+		return wait_for_step(look->reader, job, holder);
 
 	const char *end = job->expires_at <= job->run_at ? " It will expire before then." : "";
 

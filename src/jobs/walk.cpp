@@ -143,7 +143,8 @@ bounds_of_messages(JobWalk *walk, Range range)
 		return {walk->oldest_write, last_lease_end};
 	if (range == Range::hidden)
 	{
-		if (wants(walk, JobState::retrying) || wants(walk, JobState::scheduled) || walk->has_expired)
+		if (wants(walk, JobState::retrying) || wants(walk, JobState::scheduled) || wants(walk, JobState::waiting) ||
+			walk->has_expired)
 			return {split + 1};
 		if (!ends)
 			return {split + 1, wants(walk, JobState::running) ? last_lease_end : ready ? walk->reader->now : split};
@@ -188,7 +189,7 @@ kinds_of(const JobWalk *walk, Range range)
 	if (range == Range::due || wants(walk, JobState::ready) || (walk->choice->states & pending_ends) != 0)
 		return in_flight_all;
 	return wants(walk, JobState::running) * in_flight_leased | wants(walk, JobState::retrying) * in_flight_retrying |
-		   wants(walk, JobState::scheduled) * in_flight_postponed;
+		   (wants(walk, JobState::scheduled) || wants(walk, JobState::waiting)) * in_flight_postponed;
 }
 
 void

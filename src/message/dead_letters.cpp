@@ -37,6 +37,16 @@ dead_dedup_hash(TupleTableSlot *slot)
 	return uuid_or_nil(values, nulls, dead_col_dedup_hash);
 }
 
+int16
+dead_flow(TupleTableSlot *slot)
+{
+	Datum values[dead_cols];
+	bool nulls[dead_cols];
+
+	read_known_columns(Table::dead_letters, slot, dead_cols, values, nulls);
+	return DatumGetInt16(nulls[dead_col_flow] ? 0 : values[dead_col_flow]);
+}
+
 static bool
 text_is(TupleTableSlot *slot, DeadColumn column, Name name)
 {

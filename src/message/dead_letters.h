@@ -38,12 +38,16 @@ enum DeadColumn : int
 	dead_col_dead_at,
 	dead_col_timer_key,
 	dead_col_priority,
-	dead_col_dedup_hash, /* since version 1.3 */
+	dead_col_dedup_hash, /* this and the next one since version 1.3 */
+	dead_col_flow,
 	dead_cols,
 };
 
 /* Nil if it has none. */
 core::Uuid dead_dedup_hash(TupleTableSlot *slot);
+
+/* As MessageRow.flow. */
+int16 dead_flow(TupleTableSlot *slot);
 
 /* The queue_id of a timer's letter whose queue did not exist. It belongs to any queue with its tenant and name. */
 inline constexpr int64 dead_of_no_queue = 0;

@@ -61,6 +61,7 @@ struct Distant
 	TimestampTz read_at;
 	int64 count;
 	int64 postponed;
+	int64 waiting;
 	TimestampTz oldest;
 
 	/* Their least visible_at. No lease reaches it while they are kept. */
@@ -144,11 +145,27 @@ each_lane(const WorkStatePass *pass, Visit visit)
 	}
 }
 
-/* Look at a message that is hidden until a later time. */
+bool
+awaits_step(TupleTableSlot *slot)
+{
+	MessageRow row;
+
+	if (!slot_attisnull(slot, message_col_delivered_at + 1))
+		return false;
+	message_row_read(slot, &row);
+	return !row.nulls[message_col_awaited_step];
+}
+
+/* Look at a message that is hidden until a later time, and has been counted as in flight. */
 void
 note_in_flight(QueueGauges *gauges, TupleTableSlot *slot)
 {
 	agenda_foresee(Chore::statistics, slot_int8(slot, message_col_visible_at));
+	if (awaits_step(slot))
+	{
+		gauges->in_flight--;
+		return;
+	}
 	gauges->oldest_in_flight = Min(gauges->oldest_in_flight, slot_int8(slot, message_col_enqueued_at));
 	if (slot_attisnull(slot, message_col_receipt + 1))
 		(slot_attisnull(slot, message_col_delivered_at + 1) ? gauges->postponed : gauges->retrying)++;
@@ -174,7 +191,6 @@ void
 count_message(PriorityTally *lane, TupleTableSlot *slot, TimestampTz now)
 {
 	const bool delivered = !slot_attisnull(slot, message_col_visible_at + 1);
-	const TimestampTz enqueued_at = slot_int8(slot, message_col_enqueued_at);
 	QueueGauges *gauges = lane->gauges;
 
 	(delivered ? lane->in_flight : lane->ready).seen++;
@@ -189,9 +205,12 @@ count_message(PriorityTally *lane, TupleTableSlot *slot, TimestampTz now)
 		gauges->exhausted++;
 	else
 	{
+		const TimestampTz since =
+			slot_int8(slot, delivered && awaits_step(slot) ? message_col_visible_at : message_col_enqueued_at);
+
 		gauges->ready++;
 		gauges->lapsed += delivered;
-		gauges->oldest_ready = Min(gauges->oldest_ready, enqueued_at);
+		gauges->oldest_ready = Min(gauges->oldest_ready, since);
 	}
 }
 
@@ -281,15 +300,17 @@ reuse_distant(WorkStatePass *pass, PriorityTally *lane)
 							 pass->now + 1, distant.from() - 1);
 	for (; index_scan_next(&pass->in_flight); count--)
 		note_in_flight(&gauges, pass->in_flight.slot);
-	pass->visits += gauges.in_flight - count;
+	pass->visits += lane->gauges->in_flight - count;
 	/* this also holds if none is left, or the stored count is too low */
 	if (count != distant.count && age >= Min(count, distant.count) * distant_kept_per_message)
 		return false;
 
-	const int64 postponed = count * distant.postponed / distant.count;
+	const int64 waiting = count * distant.waiting / distant.count;
+	const int64 postponed = count * (distant.postponed + distant.waiting) / distant.count - waiting;
 
+	gauges.in_flight -= waiting;
 	gauges.postponed += postponed;
-	gauges.retrying += count - postponed;
+	gauges.retrying += count - postponed - waiting;
 	gauges.oldest_in_flight = Min(gauges.oldest_in_flight, distant.oldest);
 	*lane->gauges = gauges;
 	lane->distant = distant;
@@ -364,18 +385,20 @@ find_oldest_in_flight(WorkStatePass *pass, PriorityTally *lane)
 {
 	IndexScan *scan = &pass->in_flight;
 	QueueGauges *gauges = lane->gauges;
+	const int64 hidden = gauges->in_flight;
 	int64 seen = 0;
 
 	if (reuse_distant(pass, lane))
 		return true;
 	lane->distant = {pass->now};
 	message_scan_start(scan, MarkedIndex::in_flight, lane->queue->log_id, lane->priority, pass->now + 1);
-	for (; seen < gauges->in_flight && index_scan_next(scan, BackwardScanDirection); seen++)
+	for (; seen < hidden && index_scan_next(scan, BackwardScanDirection); seen++)
 	{
 		note_in_flight(gauges, scan->slot);
 		/* these come first, so the gauges are theirs so far */
 		if (slot_int8(scan->slot, message_col_visible_at) >= lane->distant.from())
-			lane->distant = {pass->now, seen + 1, gauges->postponed, gauges->oldest_in_flight};
+			lane->distant = {pass->now, seen + 1, gauges->postponed, hidden - gauges->in_flight,
+							 gauges->oldest_in_flight};
 	}
 	pass->visits += seen;
 	return seen > 0;

@@ -28,6 +28,7 @@
 #include "timers/outage.h"
 #include "wakeup/gates.h"
 #include "workqueue/end/ending.h"
+#include "workqueue/flows/fan_in.h"
 #include "workqueue/put/moves.h"
 
 namespace queen
@@ -635,6 +636,7 @@ queen_fire_timers(PG_FUNCTION_ARGS)
 	} while (step.more && !step.paused && left > 0);
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(per_step);
+	fan_in_settle();
 	return Int64GetDatum(fired);
 }
 

@@ -108,6 +108,8 @@ follow_job(Pass *pass, MessageTable *messages, const QueueRow *queue, TupleTable
 	Admission admission;
 
 	message_row_read(slot, &before);
+	if (message_waits_endlessly(&before))
+		return;
 
 	const bool is_postponed = message_is_postponed(&before);
 	const TimestampTz anchor =

@@ -18,6 +18,7 @@
 #include "server/tables/relations.h"
 #include "timer_store/timer_wakeup.h"
 #include "workqueue/rows/scan_marks.h"
+#include "workqueue/steps/news.h"
 
 namespace queen
 {
@@ -99,8 +100,13 @@ queen_loaded(PG_FUNCTION_ARGS)
 	if (TRIGGER_FIRED_BY_INSERT(trigger->tg_event) && !creating_extension)
 		loading_begin();
 	/* they arrive before their queues and jobs, without which the cleanup would delete them */
-	if (is_on("job_keys"))
+	if (is_on("job_keys") || is_on("job_steps") || is_on("job_links"))
 		return (Datum) 0;
+	if (is_on("job_news"))
+	{
+		job_news_announce(MIN_TIMESTAMP);
+		return (Datum) 0;
+	}
 	if (is_on("log_timers"))
 	{
 		/* any of them may be due, however long ago */

@@ -15,6 +15,8 @@
 #include "upkeep/retention.h"
 #include "upkeep/retired_groups.h"
 #include "workqueue/end/ending.h"
+#include "workqueue/flows/fan_in.h"
+#include "workqueue/flows/flow_sweep.h"
 #include "workqueue/put/dedup.h"
 
 namespace queen
@@ -198,6 +200,15 @@ maintain_step(MaintainPass *pass)
 			break;
 		case MaintainPhase::attempts:
 			more = !tables_are_before_1_2() && attempts_expire_step(&pass->history);
+			break;
+		case MaintainPhase::links:
+			more = !tables_are_before_1_3() && links_sweep_step(&pass->block);
+			break;
+		case MaintainPhase::news:
+			fan_in_settle();
+			break;
+		case MaintainPhase::steps:
+			more = !tables_are_before_1_3() && steps_sweep_step(&pass->block);
 			break;
 		case MaintainPhase::end:
 			return false;

@@ -24,6 +24,9 @@ enum class MaintainPhase : int
 	messages,  /* expired messages of work queues */
 	finished,  /* jobs beyond keep_finished */
 	attempts,  /* of jobs that are gone */
+	links,	   /* the same */
+	news,	   /* of flows; the keeper leaves them to the pulse */
+	steps,	   /* of jobs that are gone */
 	end,
 };
 

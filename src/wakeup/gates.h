@@ -36,6 +36,7 @@ enum class News : uint32
 	queue_event,   /* a queue's row or groups changed */
 	new_queue,	   /* a queue of that name was created */
 	notify,		   /* a work queue was given the option notify */
+	job_end,	   /* a job has ended; id 0: any may have */
 };
 
 /* Returns a key in this database, which is odd. */

@@ -5,7 +5,6 @@ ALTER TABLE queen.log_groups ADD library_defaults pg_catalog.jsonb;
 ALTER TABLE queen.log_cursors ADD delivery_tag pg_catalog.uuid, ADD completions pg_catalog.bytea;
 ALTER TABLE queen.messages ADD delivery_tag pg_catalog.uuid;
 
--- as installed: verify
 -- as installed: list_options
 -- as installed: worker_declare
 -- as installed: worker_report

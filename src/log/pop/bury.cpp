@@ -39,7 +39,7 @@ insert_letter(const LogBurial *letter, const core::Frame *frame, TimestampTz enq
 	values[dead_col_error] = PointerGetDatum(letter->error);
 	nulls[dead_col_error] = letter->error == nullptr;
 	values[dead_col_enqueued_at] = TimestampTzGetDatum(enqueued_at);
-	nulls[dead_col_timer_key] = nulls[dead_col_priority] = nulls[dead_col_dedup_hash] = true;
+	nulls[dead_col_timer_key] = nulls[dead_col_priority] = nulls[dead_col_dedup_hash] = nulls[dead_col_flow] = true;
 	dead_letter_insert(values, nulls);
 }
 

@@ -56,6 +56,10 @@ struct Agenda
 	/* for workqueue/end/cleaner: the message id at which its audit goes on */
 	std::atomic<uint64> audited[2];
 
+	/* for workqueue/steps/news */
+	std::atomic<bool> has_job_news;
+	std::atomic<core::Micros> jobs_awaited_until;
+
 	/* for upkeep/retention_watch: since when the partition that has waited longest is due; 0: none is */
 	std::atomic<TimestampTz> retention_due_since;
 

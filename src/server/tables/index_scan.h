@@ -166,6 +166,13 @@ slot_int8(TupleTableSlot *slot, int column)
 	return DatumGetInt64(slot_datum(slot, column));
 }
 
+/* A copy of a column of type text, or null. */
+inline char *
+slot_cstring(TupleTableSlot *slot, int column)
+{
+	return slot_attisnull(slot, column + 1) ? nullptr : TextDatumGetCString(slot_datum(slot, column));
+}
+
 /* Call read(slot) for the first row with these keys in the latest snapshot. Returns false if there is none. */
 template <typename Read>
 bool

@@ -45,6 +45,9 @@ constexpr const char *const names[name_count] = {
 	"job_attempts",
 	"key_limits",
 	"handlers",
+	"job_steps",
+	"job_links",
+	"job_news",
 	"queue_ids",
 	"partition_ids",
 	"group_ids",
@@ -54,7 +57,8 @@ constexpr const char *const names[name_count] = {
 };
 
 /* the columns of version 1.2, in the order of enum class Table; more may follow, see check_columns */
-constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 5, 9, 4, 3, 15, 19, 17, 20, 20, 4, 7, 4, 7, 16, 11, 7, 14};
+constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 5,	9,	4, 3,  15, 19, 17, 20,
+											20, 4, 7, 4, 7, 16, 11, 7, 14, 13, 9,  8};
 
 /* version 1.3 has added columns to these, from the named one on */
 constexpr struct
@@ -63,8 +67,8 @@ constexpr struct
 	const char *name;
 	int count = 1;
 } columns_of_1_3[] = {{Table::log_segments, "pushed_at"},	   {Table::log_groups, "library_defaults"},
-					  {Table::log_cursors, "delivery_tag", 2}, {Table::messages, "delivery_tag", 2},
-					  {Table::log_timers, "dedup_hash", 2},	   {Table::dead_letters, "dedup_hash"}};
+					  {Table::log_cursors, "delivery_tag", 2}, {Table::messages, "delivery_tag", 4},
+					  {Table::log_timers, "dedup_hash", 2},	   {Table::dead_letters, "dedup_hash", 2}};
 
 constexpr std::array<int, table_count> count_of_1_3 = [] {
 	std::array<int, table_count> counts = {};
@@ -121,7 +125,7 @@ is_since_1_1(int name)
 bool
 is_of_later_version(int name)
 {
-	if (name == (int) Table::handlers)
+	if (name >= (int) Table::handlers && name < table_count)
 		return number_of_1_3[(int) Table::messages] == 0;
 	return is_since_1_1(name) && (version_1_0 || (before_1_2 && name >= (int) Table::finished_jobs));
 }

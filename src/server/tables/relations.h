@@ -36,7 +36,10 @@ enum class Table : int
 	finished_jobs, /* this and the following ones are missing before version 1.2 */
 	job_attempts,
 	key_limits,
-	handlers, /* missing before version 1.3 */
+	handlers, /* this and the following ones are missing before version 1.3 */
+	job_steps,
+	job_links,
+	job_news,
 	count,
 };
 

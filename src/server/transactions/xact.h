@@ -45,6 +45,7 @@ enum class TransactionStage : int
 	waiting,
 	work_put,
 	work_marks,
+	job_news,	/* after the marks, at which the pulse starts */
 	node_hints, /* after the hot-list and the marks, where a proxy that is woken will look */
 	timer_wakeup,
 	timers_due,

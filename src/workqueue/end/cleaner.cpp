@@ -134,13 +134,6 @@ is_altered(Table which)
 	return altered;
 }
 
-bool
-records_are_altered()
-{
-	return is_altered(Table::dead_letters) ||
-		   (!tables_are_before_1_2() && (is_altered(Table::finished_jobs) || is_altered(Table::job_attempts)));
-}
-
 /* Return end(). A letter or a row of history that a user's trigger or constraint refuses must not stop the other queues. */
 template <typename End>
 bool
@@ -209,7 +202,7 @@ expire(ExpiryStep *step, const IndexScan *scan, const MessageRow *row)
 
 	/* ask until the first row is deleted; the locks then keep the answer true */
 	if (until <= pass.now && step->ended == 0)
-		step->altered = records_are_altered();
+		step->altered = job_records_are_altered();
 	if (until <= pass.now &&
 		try_to_end(step->altered, [&] { return end_expired(&step->messages, scan, row, &step->queue); }))
 		step->ended++;
@@ -382,7 +375,7 @@ settle_attempts(MessageTable *messages, const QueueRow *queue, const IndexScan *
 															row_is_own(scan->slot), aborted)) ||
 		job_note_claim(messages, scan->slot) != JobClaim::none)
 		return false;
-	return try_to_end(records_are_altered(), [&] {
+	return try_to_end(job_records_are_altered(), [&] {
 		if (!is_exhausted)
 			return job_store_rollbacks(messages, queue, row, aborted, Max(not_before - now, 0));
 		if (!message_delete_unless_locked(messages, row, scan->snapshot, queue->queue_id))
@@ -502,6 +495,13 @@ settle_keyed_rollbacks(int64 log_id)
 } // namespace
 
 bool
+job_records_are_altered()
+{
+	return is_altered(Table::dead_letters) ||
+		   (!tables_are_before_1_2() && (is_altered(Table::finished_jobs) || is_altered(Table::job_attempts)));
+}
+
+bool
 exhausted_bury_step(BurialPosition *at, TimestampTz began)
 {
 	Burials step = {at, began};
@@ -569,7 +569,7 @@ noted_job_end(const QueueRow *queue, const core::Uuid &id, JobNote note)
 
 	PushActiveSnapshot(snapshot);
 
-	const bool gone = try_to_end(records_are_altered(), [&] {
+	const bool gone = try_to_end(job_records_are_altered(), [&] {
 		return end_noted_message(queue, id, snapshot) &&
 			   (note != JobNote::cancelled || end_cancelled_letter(queue, id, snapshot));
 	});

@@ -38,6 +38,9 @@ void exhausted_bury_all(const QueueRow *queue);
 /* End a job that was cancelled or replaced while a consumer had it. Returns false if it remains. */
 bool noted_job_end(const QueueRow *queue, const core::Uuid &id, JobNote note);
 
+/* Might a user's trigger or constraint refuse the record of a job's end? */
+bool job_records_are_altered();
+
 /* Delete messages of a dropped log, as far as the budget allows. Returns true if none are left. */
 bool messages_delete_log(int64 log_id, StepBudget *budget);
 

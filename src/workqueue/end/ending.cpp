@@ -14,6 +14,8 @@
 #include "server/processes/handler_slots.h"
 #include "workqueue/end/history.h"
 #include "workqueue/rows/message_content.h"
+#include "workqueue/steps/link_rows.h"
+#include "workqueue/steps/news.h"
 
 namespace queen
 {
@@ -34,7 +36,7 @@ insert_letter(const QueueRow *queue, const MessageRow *row, JobEnd end, int32 at
 		{dead_col_message_id, message_col_id},			 {dead_col_payload, message_col_payload},
 		{dead_col_headers, message_col_headers},		 {dead_col_error, message_col_last_error},
 		{dead_col_enqueued_at, message_col_enqueued_at}, {dead_col_priority, message_col_priority},
-		{dead_col_dedup_hash, message_col_dedup_hash},
+		{dead_col_dedup_hash, message_col_dedup_hash},	 {dead_col_flow, message_col_flow},
 	};
 	const Datum message = message_jsonb(row);
 	Datum values[dead_cols];
@@ -98,12 +100,29 @@ is_withdrawal(JobEnd end)
 	return end == JobEnd::cancelled || end == JobEnd::replaced || end == JobEnd::expired || end == JobEnd::erased;
 }
 
+void
+tell_flow(const QueueRow *queue, const core::Uuid &id, int16 flow, JobEnd end, bool is_dead)
+{
+	const JobRef job = {queue->queue_id, id};
+
+	if ((flow & flow_is_needed) != 0 && is_dead)
+		job_news_append({NewsTopic::need_changed, job});
+	else if ((flow & flow_is_needed) != 0 && end != JobEnd::completed)
+		job_end_needed(queue, id, name_of(end), 0);
+	if ((flow & flow_has_steps) != 0 && (end == JobEnd::cancelled || is_replacement(end)))
+		job_news_append({NewsTopic::job_cancelled, job});
+}
+
 /* Every end of a single job passes here, whichever table held it. */
 void
-conclude(const QueueRow *queue, const core::Uuid &id, JobEnd end, bool may_hold_key)
+conclude(const QueueRow *queue, const core::Uuid &id, JobEnd end, bool may_hold_key, int16 flow = 0,
+		 bool is_dead = false)
 {
 	ereport(DEBUG1, (errmsg_internal("queen: job of queue \"%s\" has ended: %s", queue->name, name_of(end)),
 					 errdetail_internal("Its id is %s.", uuid_text(id))));
+	job_end_announce(own_install_id(), &id);
+	if (flow != 0)
+		tell_flow(queue, id, flow, end, is_dead);
 	if (may_hold_key && end != JobEnd::completed && end != JobEnd::replaced)
 		job_note_add(queue->log_id, id, JobNote::lost);
 	if (!is_replacement(end))
@@ -248,7 +267,7 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 	if (const int32 tries = deliveries + row->returns.uncounted; tries > 0 && is_withdrawal(end))
 		type_note(queue, row, {JobOutcome::withdrawn, tries});
 	if (end == JobEnd::erased)
-		return conclude(queue, id, end, true);
+		return conclude(queue, id, end, true, row->flow);
 	if (end == JobEnd::completed)
 		count(Event::completed);
 	else
@@ -257,7 +276,11 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 		count(Event::expired);
 	if (end == JobEnd::cancelled || is_replacement(end))
 		count(end == JobEnd::cancelled ? Event::cancelled : Event::replaced);
-	if (end == JobEnd::exhausted || end == JobEnd::failed || (end == JobEnd::expired && !job_may_vanish(queue, row)))
+
+	const bool is_dead =
+		end == JobEnd::exhausted || end == JobEnd::failed || (end == JobEnd::expired && !job_may_vanish(queue, row));
+
+	if (is_dead)
 	{
 		insert_letter(queue, row, end, deliveries);
 		count(Event::dead);
@@ -269,7 +292,18 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 		if (end == JobEnd::expired)
 			count(Event::discarded);
 	}
-	conclude(queue, id, end, true);
+	conclude(queue, id, end, true, row->flow, is_dead);
+}
+
+void
+job_end_needed(const QueueRow *queue, const core::Uuid &id, const char *fate, Datum result)
+{
+	JobStep step = step_new({queue->queue_id, id}, end_step, StepKind::end);
+
+	step_check_result(result);
+	step.write(fate, result);
+	(void) step_insert(step);
+	job_news_append({NewsTopic::need_changed, step.job});
 }
 
 void
@@ -314,7 +348,7 @@ job_end_dead(const QueueRow *queue, TupleTableSlot *letter, JobEnd end)
 		history_add_letter(queue, letter, name_of(end));
 	if (end != JobEnd::redriven)
 		type_note_discarded(queue, letter);
-	conclude(queue, uuid_from_datum(slot_datum(letter, dead_col_message_id)), end, false);
+	conclude(queue, uuid_from_datum(slot_datum(letter, dead_col_message_id)), end, false, dead_flow(letter));
 }
 
 void
@@ -324,6 +358,16 @@ jobs_end_all(const QueueRow *queue, JobEnd end)
 		return;
 	type_note_forget(queue->queue_id, end == JobEnd::dropped ? Forget::everything : Forget::streaks);
 	ereport(DEBUG1, (errmsg_internal("queen: all jobs of queue \"%s\" have ended: %s", queue->name, name_of(end))));
+	job_end_announce(own_install_id(), nullptr);
+	if (tables_are_before_1_3())
+		return;
+
+	IndexScan links;
+
+	links_open_by_need(&links, RowExclusiveLock);
+	if (index_scan_first(&links, {queue->queue_id}))
+		job_news_append({NewsTopic::queue_emptied, {queue->queue_id}});
+	index_scan_close(&links);
 }
 
 } // namespace queen

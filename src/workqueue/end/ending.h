@@ -90,6 +90,9 @@ bool job_was_rolled_back(const MessageRow *row);
  */
 void job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *row, JobEnd end, int32 deliveries);
 
+/* job_end leaves this to the caller for a completed job that is needed. result is a jsonb, or 0. */
+void job_end_needed(const QueueRow *queue, const core::Uuid &id, const char *fate, Datum result);
+
 /* job_end calls this unless the job was replaced, so that put/dedup can enqueue its successor. Set by _PG_init. */
 using JobEndedHook = void (*)(const QueueRow *queue, const core::Uuid &id);
 extern JobEndedHook job_ended_hook;

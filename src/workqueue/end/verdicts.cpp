@@ -63,7 +63,10 @@ complete(ReceiptReader *reader, const JobVerdict *verdict, CompletedJobs *comple
 		message_delete(messages, &reader->row, reader->queue.queue_id);
 	}
 	history_add_completed(completed, &reader->queue, &reader->row, verdict->detail);
-	if (verdict->detail != 0 && !keeps_history(&reader->queue))
+	if ((reader->row.flow & flow_is_needed) != 0)
+		job_end_needed(&reader->queue, uuid_from_datum(reader->row.values[message_col_id]),
+					   verdict->handled_error != 0 ? "discarded" : "completed", verdict->detail);
+	else if (verdict->detail != 0 && !keeps_history(&reader->queue))
 		warn_of_lost_result(&reader->queue, verdict->detail);
 	if (verdict->handled_error != 0)
 		event_note_work(messages->install_id, reader->queue.queue_id, reader->row.priority, Event::rejected, 1);
@@ -158,7 +161,10 @@ put_back(ReceiptReader *reader, MessageRow *row, const JobVerdict *verdict, int6
 	const QueueRow *queue = &reader->queue;
 	const JobRevision *revision = verdict->revision;
 
-	message_put_off(queue, row, delay);
+	if (verdict->awaited_step != nullptr)
+		message_begin_wait(queue, row, verdict->awaited_step, delay);
+	else
+		message_put_off(queue, row, delay);
 	/* to a framework, a retry is sent anew, and does not expire while it waits */
 	if (revision != nullptr && (revision->ttl != 0 || revision->extra_attempt))
 		message_set_expiry(row, expiry_of_new(queue, revision->ttl, row->visible_at));
@@ -195,6 +201,15 @@ extend(ReceiptReader *reader, const JobVerdict *verdict, const Lessee *worker)
 ReportAnswer
 apply(ReceiptReader *reader, const JobVerdict *verdict, const Lessee *worker, CompletedJobs *completed)
 {
+	/* its dependents must not go on as if it had no result */
+	if (verdict->end == DeliveryEnd::complete && verdict->lost_result != nullptr &&
+		receipt_find(reader, verdict->message_id, verdict->receipt) && (reader->row.flow & flow_is_needed) != 0)
+	{
+		const JobVerdict failure = {verdict->message_id, verdict->receipt, DeliveryEnd::fail,
+									CStringGetTextDatum(psprintf("its result was refused: %s", verdict->lost_result))};
+
+		return apply(reader, &failure, worker, completed);
+	}
 	if (verdict->end == DeliveryEnd::complete && complete(reader, verdict, completed))
 		return {ReportStatus::done};
 	if (verdict->end == DeliveryEnd::complete || !receipt_lock(reader, verdict->message_id, verdict->receipt))
@@ -227,7 +242,8 @@ delivery_give_back(ReceiptReader *reader, const JobVerdict *verdict)
 	MessageRow row = reader->row;
 	DeliveryEnd said = verdict->end;
 
-	if (said == DeliveryEnd::retry && verdict->revision != nullptr && verdict->revision->dedup_key.size > 0 &&
+	if (said == DeliveryEnd::retry && row.flow == 0 && verdict->revision != nullptr &&
+		verdict->revision->dedup_key.size > 0 &&
 		dedup_has_passed_hook(queue, verdict->revision->dedup_key, uuid_from_datum(row.values[message_col_id])))
 		said = DeliveryEnd::replace;
 	/* whether it may have a successor depends on how that transaction ends */
@@ -267,7 +283,7 @@ delivery_give_back(ReceiptReader *reader, const JobVerdict *verdict)
 	const JobEnd end = end_of(queue, &row, claim, said);
 	const int64 delay = end == JobEnd::none ? delay_of(queue, &row, verdict) : 0;
 
-	if (said != DeliveryEnd::requeue)
+	if (said != DeliveryEnd::requeue && verdict->awaited_step == nullptr)
 		type_note_attempt(queue, &row, was_attempt ? JobOutcome::failed : JobOutcome::postponed, verdict->detail,
 						  delay);
 	if (end == JobEnd::none)

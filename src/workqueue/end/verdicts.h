@@ -38,6 +38,8 @@ struct JobVerdict
 	DeliveryPhase phase = DeliveryPhase::running; /* as the worker says */
 	bool is_refused = false;					  /* the retry stands for another outcome, which could not be applied */
 	Datum handled_error = 0;					  /* of a job that has failed, but that its framework completes */
+	const char *lost_result = nullptr;			  /* why the result of a completion was left out */
+	const char *awaited_step = nullptr;			  /* of a postponement, whose delay is the timeout */
 	ReportAnswer answer = {};					  /* set by deliveries_end */
 
 	/* Was the receipt valid? */

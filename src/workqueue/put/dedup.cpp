@@ -48,7 +48,8 @@ starts_in_time(const PutTarget *target, const KeyHolder *earlier, const WorkMess
 {
 	const MessageRow *row = &earlier->row;
 	const bool is_hurried = merged != nullptr && merged->priority > row->priority;
-	const TimestampTz start = Max(earlier->not_before, is_hurried ? 0 : row->visible_at);
+	const TimestampTz start =
+		Max(earlier->not_before, is_hurried || message_is_waiting(row, target->now) ? 0 : row->visible_at);
 	const Expiry wanted = merged != nullptr ? expiry_of_duplicate(target, merged) : Expiry{};
 
 	return start < (wanted.chosen ? wanted.at : Max(wanted.at, row->expires_at));

@@ -20,8 +20,7 @@
 #include "server/settings.h"
 #include "server/tables/disk_reserve.h"
 #include "server/tables/index_writer.h"
-#include "timer_store/delayed.h"
-#include "workqueue/put/dedup.h"
+#include "workqueue/put/new_job.h"
 #include "workqueue/rows/keys.h"
 
 namespace queen
@@ -46,19 +45,16 @@ enum JobArgument : int
 	arg_payload,
 	arg_type,
 	job_args,
+	flow_job_args = job_args + 4,
 };
 
-constexpr JsonField job_fields[job_args - arg_message] = {
-	{"message", JSONBOID},	   {"priority", TEXTOID},		   {"ttl", INTERVALOID},  {"headers", JSONBOID},
-	{"delay", INTERVALOID},	   {"deliver_at", TIMESTAMPTZOID}, {"key", TEXTOID},	  {"dedup_key", TEXTOID},
-	{"on_duplicate", TEXTOID}, {"max_attempts", INT4OID},	   {"payload", BYTEAOID}, {"type", TEXTOID}};
-
-struct NewJob
-{
-	WorkMessage message;
-	Name dedup_key; /* its data is null if there is none */
-	DuplicateJob action;
-};
+constexpr JsonField job_fields[flow_job_args - arg_message] = {
+	{"message", JSONBOID},	   {"priority", TEXTOID},  {"ttl", INTERVALOID},
+	{"headers", JSONBOID},	   {"delay", INTERVALOID}, {"deliver_at", TIMESTAMPTZOID},
+	{"key", TEXTOID},		   {"dedup_key", TEXTOID}, {"on_duplicate", TEXTOID},
+	{"max_attempts", INT4OID}, {"payload", BYTEAOID},  {"type", TEXTOID},
+	{"queue", JSONBOID},	   {"name", JSONBOID},	   {"needs", JSONBOID},
+	{"on_failure", JSONBOID}};
 
 /* An element of a batch. Its value and names point into the arguments, or to copies that last as long. */
 struct Element
@@ -142,38 +138,6 @@ has_field(const JsonbValue *job, std::string_view name, jbvType type, JsonbValue
 		   field->type == type;
 }
 
-NewJob
-job_of_object(const JsonbValue *object, TimestampTz now)
-{
-	constexpr const char *hint = "For example: {\"message\": {\"order\": 17}, \"priority\": \"high\"}.";
-	LOCAL_FCINFO(fcinfo, job_args);
-	JsonbValue null;
-
-	if (!is_object(object))
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("a job must be a JSON object"), errhint("%s", hint)));
-	InitFunctionCallInfoData(*fcinfo, nullptr, job_args, InvalidOid, nullptr, nullptr);
-	json_fields_read(object->val.binary.data, job_fields, &fcinfo->args[arg_message], "field");
-	if (PG_ARGISNULL(arg_priority))
-		fcinfo->args[arg_priority] = {CStringGetTextDatum("medium"), false};
-	if (PG_ARGISNULL(arg_on_duplicate))
-		fcinfo->args[arg_on_duplicate] = {CStringGetTextDatum("drop"), false};
-
-	const bool raw = !PG_ARGISNULL(arg_payload);
-
-	/* without a field for the payload, null is a message like any other JSON value */
-	if (!raw && PG_ARGISNULL(arg_message) && !has_field(object, "payload", jbvNull, &null) &&
-		has_field(object, "message", jbvNull, &null))
-		fcinfo->args[arg_message] = {JsonbPGetDatum(JsonbValueToJsonb(&null)), false};
-	if (raw != PG_ARGISNULL(arg_message))
-		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						errmsg(raw ? "both message and payload are given" : "neither message nor payload is given"),
-						errhint("%s", hint)));
-	if (raw)
-		fcinfo->args[arg_message] = fcinfo->args[arg_payload];
-	return job_arguments(fcinfo, raw, now);
-}
-
 /* The last change of the headers, once the queue is known. */
 void
 record_producer(WorkMessage *message, bool wanted)
@@ -193,24 +157,6 @@ add_timer(DelayedWriter *delayed, Name queue, const WorkMessage *message)
 								message->dedup_hash, message->is_text};
 
 	delayed_add(delayed, queue, &later);
-}
-
-/* If the job is dropped as a duplicate, its id becomes that of the earlier one. */
-void
-add_job(PutTarget *target, DelayedWriter *delayed, NewJob *job)
-{
-	record_producer(&job->message, target->queue.options.record_producer);
-	if (job->dedup_key.data != nullptr)
-	{
-		/* the earlier job may be one of this call */
-		delayed_flush(delayed);
-		if (!work_dedup_claim(target, job->dedup_key, job->action, &job->message))
-			return;
-	}
-	if (job->message.deliver_at != 0)
-		add_timer(delayed, name_from_cstring(target->queue.name), &job->message);
-	else
-		put_message(target, &job->message);
 }
 
 /* enqueue and enqueue_bytes (raw). */
@@ -238,7 +184,7 @@ enqueue_one(FunctionCallInfo fcinfo, const char *function, bool raw)
 	else
 	{
 		put_open(&target, setting_tenant(), queue, setting_auto_create);
-		add_job(&target, &delayed, &job);
+		new_job_add(&target, &delayed, &job);
 		put_close(&target);
 	}
 	delayed_close(&delayed);
@@ -295,7 +241,7 @@ enqueue_all(Name queue, uint32 count, bool has_dedup_keys, Read read, JobOf job_
 
 			job.message.id = element.id;
 			job.message.order = element.order;
-			add_job(&target, &delayed, &job);
+			new_job_add(&target, &delayed, &job);
 			if (target.messages.batch.count == RowBatch::size)
 				sort_index_entries(&target.messages.writer);
 			element.id = job.message.id;
@@ -390,6 +336,56 @@ keys_argument(FunctionCallInfo fcinfo, int argno, Jsonb *messages, const char *w
 }
 
 } // namespace
+
+NewJob
+job_of_object(const JsonbValue *object, TimestampTz now, bool in_flow)
+{
+	constexpr const char *hint = "For example: {\"message\": {\"order\": 17}, \"priority\": \"high\"}.";
+	LOCAL_FCINFO(fcinfo, flow_job_args);
+	JsonbValue null;
+
+	if (!is_object(object))
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("a job must be a JSON object"), errhint("%s", hint)));
+	InitFunctionCallInfoData(*fcinfo, nullptr, job_args, InvalidOid, nullptr, nullptr);
+	json_fields_read(object->val.binary.data, {job_fields, (Size) (in_flow ? flow_job_args : job_args) - arg_message},
+					 &fcinfo->args[arg_message], "field");
+	if (PG_ARGISNULL(arg_priority))
+		fcinfo->args[arg_priority] = {CStringGetTextDatum("medium"), false};
+	if (PG_ARGISNULL(arg_on_duplicate))
+		fcinfo->args[arg_on_duplicate] = {CStringGetTextDatum("drop"), false};
+
+	const bool raw = !PG_ARGISNULL(arg_payload);
+
+	/* without a field for the payload, null is a message like any other JSON value */
+	if (!raw && PG_ARGISNULL(arg_message) && !has_field(object, "payload", jbvNull, &null) &&
+		has_field(object, "message", jbvNull, &null))
+		fcinfo->args[arg_message] = {JsonbPGetDatum(JsonbValueToJsonb(&null)), false};
+	if (raw != PG_ARGISNULL(arg_message))
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg(raw ? "both message and payload are given" : "neither message nor payload is given"),
+						errhint("%s", hint)));
+	if (raw)
+		fcinfo->args[arg_message] = fcinfo->args[arg_payload];
+	return job_arguments(fcinfo, raw, now);
+}
+
+void
+new_job_add(PutTarget *target, DelayedWriter *delayed, NewJob *job)
+{
+	record_producer(&job->message, target->queue.options.record_producer);
+	if (job->dedup_key.data != nullptr)
+	{
+		/* the earlier job may be one of this call */
+		delayed_flush(delayed);
+		if (!work_dedup_claim(target, job->dedup_key, job->action, &job->message))
+			return;
+	}
+	if (job->message.deliver_at != 0 && job->message.flow == 0)
+		add_timer(delayed, name_from_cstring(target->queue.name), &job->message);
+	else
+		put_message(target, &job->message);
+}
 
 QUEEN_FUNCTION(queen_enqueue)
 QUEEN_FUNCTION(queen_enqueue_bytes)

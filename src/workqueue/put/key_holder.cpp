@@ -97,7 +97,9 @@ lock_message(KeyLock *lock)
 	if (job_due_end(queue, row, JobClaim::none, deliveries, now) != JobEnd::none)
 		holder->fate = Fate::lost;
 	else if (message_lock(messages, row, holder->scan.snapshot, queue->queue_id, false))
-		holder->fate = deliveries > 0 || !message_is_undelivered(row) ? Fate::retrying : Fate::waiting;
+		holder->fate = deliveries > 0 || !(message_is_undelivered(row) || (row->flow & flow_needs_unmet) != 0)
+						   ? Fate::retrying
+						   : Fate::waiting;
 	return holder->fate != Fate::running || row_is_locked(slot);
 }
 

@@ -7,6 +7,7 @@
 #define QUEEN_WORKQUEUE_PUT_MOVES_H
 
 #include "timer_store/timer_rows.h"
+#include "workqueue/end/waiting_jobs.h"
 #include "workqueue/put/dedup.h"
 #include "workqueue/rows/job_notes.h"
 
@@ -37,6 +38,10 @@ job_move_from_dead(PutTarget *target, const WorkMessage &job)
 	job_notes_clear(target->queue.log_id, job.id);
 	work_dedup_reclaim(target, job.dedup_hash, job.id);
 	put_message(target, &job);
+	if (job.flow == 0)
+		return;
+	message_table_flush(&target->messages);
+	job_rejoin_flow({target->queue.queue_id, job.id}, job.flow, job.postponed_by);
 }
 
 } // namespace queen

@@ -32,6 +32,7 @@ struct WorkMessage
 	int64 postponed_by;		/* it enters the queue now, but is hidden for so long */
 	bool is_text;
 	core::Uuid dedup_hash; /* nil: none */
+	int16 flow;			   /* with flow_needs_unmet, it waits */
 };
 
 /* A queue that messages are put into. */

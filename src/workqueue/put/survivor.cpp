@@ -92,7 +92,7 @@ survivor_merge_waiting(PutTarget *target, const MessageRow *survivor, const Work
 
 		row.priority = duplicate->priority;
 		/* only a more urgent duplicate cuts a retry delay short, or frequent ones would use up the attempts */
-		if (row.in_flight && row.visible_at > start)
+		if (row.in_flight && row.visible_at > start && !message_is_waiting(&row, start))
 			row.visible_at =
 				Max(start, message_is_postponed(&row) ? DT_NOBEGIN
 													  : DatumGetTimestampTz(row.values[message_col_delivered_at]));

@@ -88,6 +88,8 @@ put_worker_delivery(WorkerDeliveries *worker, const QueueRow *queue, const Messa
 						  row->tag.unreported - 1);
 	out->uuid("id", &id);
 	out->string("priority", priority_text(row->priority));
+	out->flag("has_steps", (row->flow & flow_has_steps) != 0);
+	out->flag("is_needed", (row->flow & flow_is_needed) != 0);
 	worker_delivery_time(worker, "enqueued_at", DatumGetTimestampTz(row->values[message_col_enqueued_at]));
 	if (json != 0)
 		worker_delivery_json(worker, "message", varlena_bytes(json));

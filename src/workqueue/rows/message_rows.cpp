@@ -143,6 +143,9 @@ fill_state(MessageTable *messages, MessageRow *row)
 	row->nulls[message_col_visible_at] = !row->in_flight;
 	if (!row->in_flight)
 		row->nulls[message_col_delivered_at] = row->nulls[message_col_receipt] = true;
+	row->nulls[message_col_awaited_step] |= !message_is_postponed(row);
+	row->values[message_col_flow] = Int16GetDatum(row->flow);
+	row->nulls[message_col_flow] = row->flow == 0;
 	row->values[message_col_attempts] = Int16GetDatum((int16) Min(row->attempts, PG_INT16_MAX));
 	row->tag.unreported = Min(row->tag.unreported, row->attempts);
 	delivery_tag_store(row->tag, !row->nulls[message_col_receipt], &row->values[message_col_delivery_tag],
@@ -229,6 +232,7 @@ message_row_read(TupleTableSlot *slot, MessageRow *row)
 	row->log_id = DatumGetInt64(row->values[message_col_log_id]);
 	row->order = DatumGetInt64(row->values[message_col_order]);
 	row->priority = DatumGetInt16(row->values[message_col_priority]);
+	row->flow = DatumGetInt16(row->nulls[message_col_flow] ? 0 : row->values[message_col_flow]);
 	row->attempts = DatumGetInt16(row->values[message_col_attempts]);
 	row->expires_at = DatumGetTimestampTz(row->values[message_col_expires_at]);
 	row->in_flight = !row->nulls[message_col_visible_at];
@@ -302,6 +306,27 @@ message_put_off(const QueueRow *queue, MessageRow *row, int64 delay)
 	message_set_expiry(row, {at, false});
 }
 
+void
+message_begin_wait(const QueueRow *queue, MessageRow *row, const char *step, int64 timeout)
+{
+	row->nulls[message_col_delivered_at] = true;
+	message_put_off(queue, row, timeout);
+	row->flow |= flow_has_steps;
+	row->values[message_col_awaited_step] = CStringGetTextDatum(step);
+	row->nulls[message_col_awaited_step] = false;
+}
+
+void
+message_end_wait(const QueueRow *queue, MessageRow *row, TimestampTz at)
+{
+	if (!expiry_of_row(queue, row).chosen)
+		message_set_expiry(row, {at + ttl_default, false});
+	row->values[message_col_enqueued_at] = TimestampTzGetDatum(Min(at, row->expires_at - 1));
+	row->nulls[message_col_expires_by_id] = row->nulls[message_col_awaited_step] = true;
+	row->flow &= ~flow_needs_unmet;
+	row->visible_at = at;
+}
+
 MarkKey
 message_mark(const MessageTable *messages, const MessageRow *row)
 {
@@ -332,7 +357,7 @@ message_insert(MessageTable *messages, MessageRow *row, int64 queue_id)
 	message_spare_expiry_entry(row);
 	fill_state(messages, row);
 	table_writer_add(writer_of(messages), &messages->batch, row->values, row->nulls);
-	note_there(messages, row, queue_id, 1);
+	note_there(messages, row, queue_id, row->nulls[message_col_awaited_step] ? 1 : 0);
 	count(messages, row, !row->in_flight, row->in_flight);
 	if (message_expires_by_id(row))
 		scan_mark_note_inserted(&by_id, row->expires_at - id_expiry_slack, 0, 0);

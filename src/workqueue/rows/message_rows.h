@@ -41,10 +41,20 @@ enum MessageColumn : int
 	message_col_message_text, /* this and the following ones since version 1.2; see message_content.h */
 	message_col_ttl_chosen,
 	message_col_expires_by_id,
-	message_col_delivery_tag, /* this and the next one since version 1.3 */
+	message_col_delivery_tag, /* this and the following ones since version 1.3 */
 	message_col_dedup_hash,
+	message_col_flow,
+	message_col_awaited_step,
 	message_cols,
 };
+
+/* The bits of the column flow. */
+inline constexpr int16 flow_has_steps = 1;
+inline constexpr int16 flow_is_needed = 2;
+inline constexpr int16 flow_needs_unmet = 4;
+
+/* The delay of a job that waits without a timeout. It ends before the year 9999. */
+inline constexpr int64 endless_wait = 7000 * 365 * USECS_PER_DAY;
 
 /* Each value of the sequence message_orders reserves this many enqueue orders. */
 inline constexpr int64 orders_of_draw = 65536;
@@ -86,6 +96,7 @@ struct MessageRow
 	int64 order;
 	int64 key_hash; /* 0: none */
 	int16 priority;
+	int16 flow; /* 0: it is in none */
 	int32 attempts;
 	bool in_flight;
 	TimestampTz expires_at;
@@ -134,6 +145,19 @@ message_is_postponed(const MessageRow *row)
 	return row->in_flight && row->nulls[message_col_delivered_at];
 }
 
+/* Is it postponed until a step is written, or that wait times out? */
+inline bool
+message_is_waiting(const MessageRow *row, TimestampTz now)
+{
+	return !row->nulls[message_col_awaited_step] && row->visible_at > now;
+}
+
+inline bool
+message_waits_endlessly(const MessageRow *row)
+{
+	return message_is_waiting(row, endless_wait / 2);
+}
+
 /* Its last delivery was no attempt. */
 inline void
 message_uncount_attempt(MessageRow *row)
@@ -155,6 +179,12 @@ TimestampTz message_hidden_until(const MessageRow *row, int64 delay);
 
 /* Hide a row, which the caller then writes, for a delay from now on. The default time to live starts again after it. */
 void message_put_off(const QueueRow *queue, MessageRow *row, int64 delay);
+
+/* The same until a step is written. */
+void message_begin_wait(const QueueRow *queue, MessageRow *row, const char *step, int64 timeout);
+
+/* The job enters the queue anew, so that neither its age nor the default time to live counts the wait. */
+void message_end_wait(const QueueRow *queue, MessageRow *row, TimestampTz at);
 
 /* admission_open for a work queue. Its messages are identified by their order. */
 void work_admission_open(Admission *admission, const QueueRow *queue);

@@ -117,6 +117,15 @@ without_unstarted(MessageRow row)
 	return row;
 }
 
+/* Of its last delivery, or of its wait for a step. */
+void
+record_timeout(const Take *take, MessageRow *row)
+{
+	job_record_timeout(row);
+	if (!row->nulls[message_col_awaited_step])
+		message_end_wait(take->queue, row, row->visible_at);
+}
+
 int64
 key_in(TupleTableSlot *slot)
 {
@@ -206,7 +215,7 @@ take_row(Take *take, TupleTableSlot *slot, Snapshot snapshot)
 	if (!limits_admit(take, &before))
 		return RowOutcome::refused;
 
-	job_record_timeout(&row);
+	record_timeout(take, &row);
 	row.tag = new_delivery_tag(take->worker, row.tag.unreported, deliveries + 1 >= limit);
 	receipt_mint(&receipt);
 	row.in_flight = true;
@@ -268,7 +277,7 @@ line_up(Take *take, TupleTableSlot *slot)
 
 	MessageRow row = without_unstarted(before);
 
-	job_record_timeout(&row);
+	record_timeout(take, &row);
 	choose_place_in_line(take, &row);
 	row.in_flight = false;
 	if (message_update_unless_locked(&take->messages, &before, &row, take->queue->queue_id) &&

@@ -1,0 +1,226 @@
+/*
+ * enqueue_flow.cpp: queen.enqueue_flow and enqueue_children.
+ *
+ * Raises. Locks: a parent's row and step; then those of an enqueue, in the order of the queues' names and of the dedup
+ * keys. Runs in backends, at any isolation level.
+ */
+#include <algorithm>
+#include <tuple>
+
+#include "message/arguments.h"
+#include "queue/node.h"
+#include "server/calls/result_rows.h"
+#include "server/calls/uuids.h"
+#include "server/memory/row_context.h"
+#include "server/rights/guards.h"
+#include "server/rights/rights.h"
+#include "server/tables/disk_reserve.h"
+#include "workqueue/flows/flow_plan.h"
+#include "workqueue/flows/job_finder.h"
+#include "workqueue/flows/running_job.h"
+#include "workqueue/put/new_job.h"
+#include "workqueue/rows/keys.h"
+
+namespace queen
+{
+
+namespace
+{
+
+void
+add_job(PutTarget *target, DelayedWriter *delayed, PlannedJob *planned)
+{
+	NewJob job = job_of_object(&planned->value, target->now, true);
+	WorkMessage *message = &job.message;
+	JobStep needs = step_new({target->queue.queue_id, planned->job.id}, needs_step, StepKind::needs);
+
+	message->id = planned->job.id;
+	message->order = planned->order;
+	message->flow = (int16) ((planned->is_needed ? flow_is_needed : 0) |
+							 (planned->need_count > 0 ? flow_has_steps | flow_needs_unmet : 0));
+	/* a job that is running already cannot stand for one that must follow others */
+	message->scheduled |= planned->need_count > 0;
+	/* a timer has no place for these marks */
+	if (message->flow != 0 && message->deliver_at != 0)
+	{
+		const Interval delay = {message->deliver_at - target->now};
+
+		message->postponed_by = interval_in_range(&delay, "delay", 0, max_step_timeout);
+		needs.deadline = message->deliver_at;
+	}
+	/* in a cluster, one node has all the keys of a queue */
+	if (key_of(message->headers).data != nullptr || job.dedup_key.data != nullptr)
+		node_check_bucket(planned->queue, default_partition);
+	new_job_add(target, delayed, &job);
+	planned->is_duplicate = message->duplicate;
+	planned->is_dropped = message->id != planned->job.id;
+	planned->job = {target->queue.queue_id, message->id};
+	needs.total = planned->need_count;
+	if (needs.total > 0 && !planned->is_dropped)
+		(void) step_insert(needs);
+}
+
+void
+add_to_queue(const FlowPlan &plan, std::span<PlannedJob *> jobs, MemoryContext per_job)
+{
+	DelayedWriter delayed = {CurrentMemoryContext};
+	PutTarget target;
+
+	put_open(&target, setting_tenant(), jobs[0]->queue, setting_auto_create);
+	for (PlannedJob *job : jobs)
+		job->order = put_next_order(&target);
+	std::ranges::sort(jobs, {}, [](const PlannedJob *job) { return std::tuple(name_view(job->dedup_key), job); });
+	for (PlannedJob *job : jobs)
+	{
+		CHECK_FOR_INTERRUPTS();
+		with_row_context(per_job, [&] { plan.for_job(*job, [&] { add_job(&target, &delayed, job); }); });
+	}
+	delayed_close(&delayed);
+	put_close(&target);
+}
+
+void
+add_links(const FlowPlan &plan, const JobLink *of_parent, MemoryContext per_job)
+{
+	Relation table = open_table(Table::job_links, RowExclusiveLock);
+	RowBatch batch = {};
+	TableWriter writer;
+	const auto add = [&](JobLink link, const PlannedJob &need) {
+		CHECK_FOR_INTERRUPTS();
+		with_row_context(per_job, [&] {
+			link.need = need.job;
+			link.need_name = need.name.data != nullptr ? name_to_cstring(need.name) : nullptr;
+			link_add(&writer, &batch, link);
+		});
+	};
+
+	table_writer_open(&writer, table, link_cols, false);
+	for (const PlannedJob &job : plan.jobs)
+	{
+		if (of_parent != nullptr)
+			add(*of_parent, job);
+		for (const int need : plan.needs_of(job))
+			if (!job.is_dropped)
+				add({job.job, needs_step, {}, job.is_strict}, plan.jobs.items[need]);
+	}
+	table_writer_flush(&writer, &batch);
+	row_batch_close(&batch);
+	table_writer_close(&writer);
+	table_close(table, NoLock);
+	CommandCounterIncrement();
+}
+
+/* of_parent is the link that each job gets, or null. */
+void
+add_flow(FunctionCallInfo fcinfo, const FlowPlan &plan, const JobLink *of_parent)
+{
+	MemoryContext per_job = AllocSetContextCreate(CurrentMemoryContext, "queen enqueue", ALLOCSET_DEFAULT_SIZES);
+	const uint64 ms = message_id_time();
+	LocalArray<PlannedJob *> sorted = {};
+
+	disk_admit(Table::messages);
+	for (PlannedJob &job : plan.jobs)
+	{
+		job.job.id = message_id_mint(ms);
+		sorted.append(&job);
+	}
+	std::ranges::sort(sorted, {}, [](const PlannedJob *job) { return std::tuple(name_view(job->queue), job); });
+	for (PlannedJob **first = sorted.begin(); first != sorted.end();)
+	{
+		const Name queue = (*first)->queue;
+		PlannedJob **end = std::find_if(
+			first, sorted.end(), [&](const PlannedJob *job) { return name_view(job->queue) != name_view(queue); });
+
+		if (of_parent == nullptr)
+			check_queue_right(fcinfo, Right::producer, queue, nullptr);
+		else if (!OidIsValid(grantee_for("enqueue_flow", Right::producer, queue)))
+			ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+							errmsg("permission denied to add children to queue \"%s\"", name_to_cstring(queue)),
+							errhint("Give the worker's role the right of queen.grant_producer().")));
+		add_to_queue(plan, {first, end}, per_job);
+		first = end;
+	}
+	add_links(plan, of_parent, per_job);
+	for (const PlannedJob &job : plan.jobs)
+		with_row_context(per_job, [&] {
+			put_row(fcinfo, {job.name.data != nullptr ? Cell(job.name) : nullptr, (const pg_uuid_t *) job.job.id.bytes,
+							 job.queue, job.is_duplicate});
+		});
+	MemoryContextDelete(per_job);
+}
+
+void
+put_earlier_children(FunctionCallInfo fcinfo, const JobStep &step)
+{
+	MemoryContext per_job = AllocSetContextCreate(CurrentMemoryContext, "queen job", ALLOCSET_DEFAULT_SIZES);
+	JobFinder finder;
+	IndexScan scan;
+
+	job_finder_open(&finder);
+	links_open_by_job(&scan, RowExclusiveLock, finder.snapshot);
+	for (index_scan_start(&scan, {step.job.queue_id, &step.job.id, name_from_cstring(step.name)});
+		 index_scan_next(&scan);)
+		with_row_context(per_job, [&] {
+			const JobLink link = link_read(scan.slot);
+
+			put_row(fcinfo, {link.need_name, (const pg_uuid_t *) link.need.id.bytes,
+							 job_finder_queue_name(&finder, link.need.queue_id), true});
+		});
+	index_scan_close(&scan);
+	job_finder_close(&finder);
+	MemoryContextDelete(per_job);
+}
+
+} // namespace
+
+QUEEN_FUNCTION(queen_enqueue_flow)
+QUEEN_FUNCTION(queen_enqueue_children)
+
+/* queen.enqueue_flow(jobs, options) returns setof (name, message_id, queue, duplicate) */
+Datum
+queen_enqueue_flow(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.enqueue_flow()");
+	check_no_options(fcinfo);
+	InitMaterializedSRF(fcinfo, 0);
+	add_flow(fcinfo, flow_plan_read(fcinfo->args[0], nullptr), nullptr);
+	return (Datum) 0;
+}
+
+/* queen.enqueue_children(message_id, receipt, step, jobs, options) returns the same */
+Datum
+queen_enqueue_children(PG_FUNCTION_ARGS)
+{
+	constexpr JsonField option_fields[] = {{"on_failure", TEXTOID}};
+	NullableDatum on_failure;
+	RunningJob running;
+
+	running_job_open(&running, fcinfo, "queen.enqueue_children()");
+	json_object_read(json_field_jsonb(fcinfo->args[4]), "options", option_fields, &on_failure, "option");
+	InitMaterializedSRF(fcinfo, 0);
+	if (!running_job_lock(&running))
+		ereport(ERROR, (errcode(errcode_lease_lost),
+						errmsg("the receipt of job %s is not valid", uuid_text(running.message_id)),
+						errdetail("Its delivery has ended or timed out, or the job was cancelled."),
+						errhint("Roll back, and stop working on the job.")));
+
+	const JobLink link = {running.job,
+						  running.step,
+						  {},
+						  !on_failure.isnull && on_failure_is_strict(json_field_name(on_failure, "on_failure"))};
+	const FlowPlan plan = flow_plan_read(fcinfo->args[3], running.reader.queue.name);
+	JobStep step = step_new(running.job, running.step, StepKind::children);
+
+	running_job_go_on(&running);
+	receipt_reader_close(&running.reader);
+	step.total = plan.jobs.count;
+	if (step.total == 0)
+		step.write("ended");
+	if (step_insert_or_lock(&step))
+		add_flow(fcinfo, plan, &link);
+	else
+		put_earlier_children(fcinfo, step);
+	return (Datum) 0;
+}
+
+} // namespace queen

@@ -1,0 +1,250 @@
+/*
+ * news_batch.cpp: what news do to links, steps and jobs. See news_batch.h.
+ *
+ * Raises. Locks: steps, links and jobs, without waiting. Runs in the pulse and in backends.
+ */
+#include "workqueue/flows/news_batch.h"
+
+#include <algorithm>
+
+#include "core/uuid7.h"
+#include "server/calls/uuids.h"
+#include "server/processes/handler_slots.h"
+#include "server/transactions/timed_wait.h"
+#include "workqueue/end/cleaner.h"
+#include "workqueue/end/waiting_jobs.h"
+
+namespace queen
+{
+
+namespace
+{
+
+/* Changing a job costs as much as counting so many links. */
+constexpr int work_of_job = 5;
+
+void
+put_off(JobNews news)
+{
+	news.tries++;
+	job_news_append(news);
+}
+
+StepTally *
+tally_of(NewsBatch *batch, const JobLink &link)
+{
+	StepKey key = {link.job};
+
+	strlcpy(key.name, link.step, sizeof(key.name));
+	if (StepTally *known = batch->tallies.find(key))
+		return known;
+
+	StepTally *tally = batch->tallies.enter(key);
+
+	tally->lock = step_lock(link.job, link.step, false, &tally->step);
+	batch->work += work_of_job;
+	return tally;
+}
+
+void
+count_end(NewsBatch *batch, JobStep *step, const JobLink &link)
+{
+	step->ended++;
+	if (fate_is(link.need_end, "completed"))
+		step->completed++;
+	else if (link.is_strict && step->outcome == nullptr && step->failure == nullptr)
+		step->failure =
+			psprintf("a job that it needs %s %s: %s", fate_is(link.need_end, "expired") ? "has" : "was", link.need_end,
+					 link_need_in_words(link, job_finder_queue_name(&batch->finder, link.need.queue_id)));
+	if (step->ended >= step->total && step->outcome == nullptr)
+		step->write("ended");
+}
+
+/* This and the next two functions return false if another transaction is in the way. */
+bool
+update_link(NewsBatch *batch, JobLink link, const char *fate)
+{
+	const bool holds_up = link.is_strict && fate_is(fate, "dead");
+
+	link.dead_since = holds_up ? GetCurrentTimestamp() : DT_NOEND;
+	link.need_end = holds_up ? nullptr : fate;
+
+	StepTally *tally = link.need_end != nullptr ? tally_of(batch, link) : nullptr;
+
+	if ((tally != nullptr && tally->lock == StepLock::busy) || !link_update_unless_locked(&batch->links, link))
+		return false;
+	if (tally != nullptr && tally->lock == StepLock::locked)
+	{
+		count_end(batch, &tally->step, link);
+		tally->is_changed = true;
+	}
+	return true;
+}
+
+/* What a user's trigger or constraint refuses for one job must not stop the other flows. */
+bool
+resume(const NewsBatch *batch, const JobNews &news)
+{
+	bool done = false;
+
+	if (!table_is_altered(batch->finder.messages.table) && !job_records_are_altered())
+		return job_try_resume(news.job, news.from_step);
+
+	const ErrorData *error = try_without_waiting([&] { done = job_try_resume(news.job, news.from_step); });
+
+	if (error != nullptr && news.tries == 0)
+		ereport(WARNING,
+				(errcode(error->sqlerrcode),
+				 errmsg("could not end the wait of job %s: %s", uuid_text(news.job.id), error->message),
+				 errhint("That is tried again each second. Check the triggers and constraints of queen's tables.")));
+	return done && error == nullptr;
+}
+
+bool
+cancel_need(NewsBatch *batch, const JobLink &link)
+{
+	JobFinder *finder = &batch->finder;
+	const QueueRow *queue = job_finder_queue(finder, link.need.queue_id);
+	TransactionId canceller;
+
+	if (!job_is_unfinished(finder, link.need))
+		return true;
+	if (job_note_find_cancel(queue->log_id, link.need.id, &canceller))
+		return !TransactionIdIsValid(canceller);
+	/* backwards, because dependents tend to be cancelled in their order */
+	index_scan_start(&batch->by_need, {link.need.queue_id, &link.need.id});
+	for (; strcmp(link.step, needs_step) == 0 && index_scan_next(&batch->by_need, BackwardScanDirection); batch->work++)
+		if (job_is_unfinished(finder, link_read(batch->by_need.slot).job))
+			return true;
+	job_note_cancel(queue->log_id, link.need.id);
+	if (MessageRow row; !noted_job_end(queue, link.need.id, JobNote::cancelled) && job_is_queued(finder, link.need))
+	{
+		message_row_read(finder->messages.slot, &row);
+		handler_note_cancellation(row.tag.worker);
+	}
+	batch->work += work_of_job;
+	return true;
+}
+
+/*
+ * Call visit(link) for the scan's links until the batch is full. The rest become news again, and so does each link for
+ * which it returns false. News that were put off are therefore about a single link.
+ */
+template <typename Visit>
+bool
+each_link(NewsBatch *batch, IndexScan *scan, JobNews news, Visit visit)
+{
+	for (bool is_first = true; (is_first || news.tries == 0) && index_scan_next(scan); is_first = false)
+	{
+		const JobLink link = link_read(scan->slot);
+
+		news.from_id = news.topic == NewsTopic::need_changed ? link.job.id : link.need.id;
+		news.from_step = link.step;
+		if (!is_first && batch->is_full())
+		{
+			job_news_append(news);
+			return false;
+		}
+		batch->work++;
+		if (!visit(link))
+			put_off(news);
+	}
+	return news.tries == 0;
+}
+
+void
+tell_dependents(NewsBatch *batch, const JobNews &news, const char *untraced)
+{
+	const char *fate = need_fate(&batch->finder, news.job, untraced);
+	IndexScan *scan = &batch->by_need;
+
+	index_scan_start(scan, {news.job.queue_id, &news.job.id, {key_from, &news.from_id}});
+	(void) each_link(batch, scan, news, [&](const JobLink &link) {
+		return !link_is_behind(link, fate) || (!row_is_taken(scan->slot) && update_link(batch, link, fate));
+	});
+}
+
+void
+cancel_needs(NewsBatch *batch, const JobNews &news)
+{
+	const Name step = name_from_cstring(news.from_step != nullptr ? news.from_step : "");
+	const auto cancel = [&](const JobLink &link) { return link.need_end != nullptr || cancel_need(batch, link); };
+	IndexScan scan;
+
+	links_open_by_job(&scan, RowExclusiveLock, batch->finder.snapshot);
+	index_scan_start(&scan, {news.job.queue_id, &news.job.id, step, {key_from, &news.from_id}});
+	if (each_link(batch, &scan, news, cancel))
+	{
+		index_scan_start(&scan, {news.job.queue_id, &news.job.id, {key_above, step}});
+		(void) each_link(batch, &scan, news, cancel);
+	}
+	index_scan_close(&scan);
+}
+
+void
+review_queue(NewsBatch *batch, JobNews news)
+{
+	while (index_scan_first(&batch->by_need, {news.job.queue_id, {key_above, &news.job.id}}))
+	{
+		news.job = link_read(batch->by_need.slot).need;
+		tell_dependents(batch, {NewsTopic::need_changed, news.job}, "purged");
+		if (batch->is_full())
+			return job_news_append(news);
+	}
+}
+
+} // namespace
+
+void
+news_batch_open(NewsBatch *batch)
+{
+	*batch = {};
+	job_finder_open(&batch->finder);
+	links_open_by_need(&batch->by_need, RowExclusiveLock, batch->finder.snapshot);
+	table_writer_open_to_update(&batch->links, batch->by_need.table, link_cols);
+	batch->tallies.create("queen steps");
+}
+
+void
+news_batch_apply(NewsBatch *batch, const JobNews &news)
+{
+	batch->work++;
+	switch (news.topic)
+	{
+		case NewsTopic::need_changed:
+			return tell_dependents(batch, news, "deleted");
+		case NewsTopic::job_cancelled:
+			return cancel_needs(batch, news);
+		case NewsTopic::queue_emptied:
+			return review_queue(batch, news);
+		case NewsTopic::step_changed:
+			/* not yet, because a tally may have its step */
+			batch->resumptions.append(news);
+			batch->work += work_of_job;
+	}
+}
+
+void
+news_batch_close(NewsBatch *batch)
+{
+	CommandCounterIncrement();
+	batch->tallies.each([&](const StepTally *tally) {
+		if (!tally->is_changed)
+			return;
+		step_update(tally->step);
+		if (tally->step.outcome != nullptr || tally->step.dooms_job())
+			batch->resumptions.append({NewsTopic::step_changed, tally->step.job, {}, tally->step.name});
+	});
+	/* jobs that wake together keep their order */
+	std::ranges::sort(batch->resumptions,
+					  [](const JobNews &a, const JobNews &b) { return core::uuid7_less(a.job.id, b.job.id); });
+	for (const JobNews &news : batch->resumptions)
+		if (!resume(batch, news))
+			put_off(news);
+	batch->tallies.destroy();
+	table_writer_close(&batch->links);
+	index_scan_close(&batch->by_need);
+	job_finder_close(&batch->finder);
+}
+
+} // namespace queen

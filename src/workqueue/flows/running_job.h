@@ -1,0 +1,37 @@
+/*
+ * running_job.h: what the functions with the arguments (message_id, receipt, step) share. All functions raise.
+ */
+#ifndef QUEEN_WORKQUEUE_FLOWS_RUNNING_JOB_H
+#define QUEEN_WORKQUEUE_FLOWS_RUNNING_JOB_H
+
+#include "workqueue/rows/receipts.h"
+#include "workqueue/steps/step_rows.h"
+
+namespace queen
+{
+
+struct RunningJob
+{
+	const pg_uuid_t *message_id;
+	const pg_uuid_t *receipt;
+	const char *step;
+	ReceiptReader reader;
+	JobRef job; /* once it is found */
+};
+
+/* Check the call and those arguments, and open the reader, which the caller closes. */
+void running_job_open(RunningJob *running, FunctionCallInfo fcinfo, const char *function);
+
+/* Returns false if the receipt is not valid. The second also ends a job that was cancelled. */
+bool running_job_find(RunningJob *running);
+bool running_job_lock(RunningJob *running);
+
+/* The locked job's delivery goes on, and it has steps now. */
+void running_job_go_on(RunningJob *running);
+
+/* Insert a step and return true, or lock the one of that name, which must be of the same kind. 42809, QN002. */
+bool step_insert_or_lock(JobStep *step);
+
+} // namespace queen
+
+#endif

@@ -1,0 +1,196 @@
+/*
+ * step_rows.cpp: rows of queen.job_steps. See step_rows.h.
+ *
+ * Raises. Locks: the rows that are locked or written, to the end of the transaction. Runs in backends and workers.
+ */
+#include "workqueue/steps/step_rows.h"
+
+#include "message/printable.h"
+#include "server/calls/uuids.h"
+
+namespace queen
+{
+
+namespace
+{
+
+constexpr const char *kind_names[] = {"saved", "signal", "sleep", "children", "needs", "end"};
+
+struct StepValues
+{
+	Datum values[step_cols];
+	bool nulls[step_cols];
+};
+
+StepValues
+values_of(const JobStep &step)
+{
+	const auto text_of = [](const char *value) { return value != nullptr ? CStringGetTextDatum(value) : 0; };
+	StepValues row = {{Int64GetDatum(step.job.queue_id), uuid_to_datum(step.job.id), text_of(step.name),
+					   text_of(step_kind_name(step.kind)), TimestampTzGetDatum(step.created_at),
+					   TimestampTzGetDatum(step.deadline), TimestampTzGetDatum(step.written_at),
+					   Int32GetDatum(step.total), Int32GetDatum(step.ended), Int32GetDatum(step.completed),
+					   text_of(step.outcome), text_of(step.failure), step.result}};
+
+	row.nulls[step_col_deadline] = step.deadline == DT_NOEND;
+	row.nulls[step_col_written_at] = step.written_at == DT_NOEND;
+	for (StepColumn column : {step_col_outcome, step_col_failure, step_col_result})
+		row.nulls[column] = row.values[column] == 0;
+	return row;
+}
+
+void
+check_room(const JobRef &job)
+{
+	int entries = 0;
+	IndexScan scan;
+
+	steps_open(&scan, RowExclusiveLock);
+	for (index_scan_start(&scan, {job.queue_id, &job.id}); index_scan_next_entry(&scan, ForwardScanDirection);)
+		entries++;
+	if (entries >= max_steps && index_count_rows(scan.table, scan.index, {job.queue_id, &job.id}) >= max_steps)
+		ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+						errmsg("job %s cannot have more than %d steps", uuid_text(job.id), max_steps),
+						errhint("Give parts of the work to children, or go on in a new job.")));
+	index_scan_close(&scan);
+}
+
+/* Has a transaction that the scan's snapshot does not see inserted the step? */
+bool
+has_arrived(const IndexScan *seen, const JobRef &job, const char *name, bool wait)
+{
+	IndexScan scan;
+
+	index_scan_open_dirty(&scan, seen->table, seen->index);
+
+	const bool found = index_scan_first(&scan, {job.queue_id, &job.id, name_from_cstring(name)});
+
+	if (found && wait && TransactionIdIsValid(scan.dirty.xmin))
+		wait_for_row_owner(&scan);
+	index_scan_close(&scan);
+	return found;
+}
+
+} // namespace
+
+const char *
+step_kind_name(StepKind kind)
+{
+	return kind_names[(int) kind];
+}
+
+void
+steps_open(IndexScan *scan, LOCKMODE mode, Snapshot snapshot)
+{
+	index_scan_open(scan, Table::job_steps, {step_col_queue_id + 1, step_col_job_id + 1, step_col_step + 1}, mode,
+					snapshot);
+}
+
+JobStep
+step_read(TupleTableSlot *slot)
+{
+	const auto time = [&](int column) { return slot->tts_isnull[column] ? DT_NOEND : slot_int8(slot, column); };
+	const auto count = [&](int column) { return DatumGetInt32(slot->tts_values[column]); };
+	const char *kind_name = slot_cstring(slot, step_col_kind);
+	int kind = (int) StepKind::end;
+
+	slot_getallattrs(slot);
+	while (kind > 0 && strcmp(kind_names[kind], kind_name) != 0)
+		kind--;
+	return {{slot_int8(slot, step_col_queue_id), uuid_from_datum(slot_datum(slot, step_col_job_id))},
+			slot_cstring(slot, step_col_step),
+			(StepKind) kind,
+			time(step_col_created_at),
+			time(step_col_deadline),
+			time(step_col_written_at),
+			count(step_col_total),
+			count(step_col_ended),
+			count(step_col_completed),
+			slot_cstring(slot, step_col_outcome),
+			slot_cstring(slot, step_col_failure),
+			slot->tts_isnull[step_col_result] ? 0 : datumCopy(slot->tts_values[step_col_result], false, -1),
+			slot->tts_tid};
+}
+
+bool
+step_find(IndexScan *scan, const JobRef &job, const char *name, JobStep *step)
+{
+	if (!index_scan_first(scan, {job.queue_id, &job.id, name_from_cstring(name)}))
+		return false;
+	*step = step_read(scan->slot);
+	return true;
+}
+
+bool
+job_has_steps(const JobRef &job)
+{
+	IndexScan scan;
+
+	steps_open(&scan, AccessShareLock);
+
+	const bool found = index_scan_first(&scan, {job.queue_id, &job.id});
+
+	index_scan_close(&scan);
+	return found;
+}
+
+StepLock
+step_lock(const JobRef &job, const char *name, bool wait, JobStep *step)
+{
+	for (;;)
+	{
+		StepLock lock = StepLock::busy;
+		IndexScan scan;
+
+		CHECK_FOR_INTERRUPTS();
+		steps_open(&scan, RowExclusiveLock);
+		if (!step_find(&scan, job, name, step))
+			lock = has_arrived(&scan, job, name, wait) ? StepLock::busy : StepLock::missing;
+		else if (lock_row(scan.table, &step->tid, scan.snapshot, wait) == TM_Ok)
+			lock = StepLock::locked;
+		index_scan_close(&scan);
+		if (lock != StepLock::busy || !wait)
+			return lock;
+	}
+}
+
+bool
+step_insert(const JobStep &step)
+{
+	const StepValues row = values_of(step);
+
+	if (step.kind < StepKind::needs)
+		check_room(step.job);
+
+	Relation table = open_table(Table::job_steps, RowExclusiveLock);
+	const bool inserted = insert_row_unless_exists(table, step_cols, row.values, row.nulls);
+
+	table_close(table, NoLock);
+	return inserted;
+}
+
+void
+step_update(const JobStep &step)
+{
+	const StepValues row = values_of(step);
+	Relation table = open_table(Table::job_steps, RowExclusiveLock);
+
+	update_row(table, step.tid, step_cols, row.values, row.nulls);
+	table_close(table, NoLock);
+}
+
+void
+step_check_result(Datum result)
+{
+	if (result == 0)
+		return;
+	if (toast_raw_datum_size(result) > max_step_result ||
+		printed_size(stored_value(result, ValueForm::jsonb), 8 * max_step_result) > 8 * max_step_result)
+		ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+						errmsg("the result of a step, or of a job that others need, must not exceed %zu MB",
+							   max_step_result >> 20),
+						errhint("Store it in a table, and pass its key.")));
+	result_check_printable(result);
+}
+
+} // namespace queen

@@ -1,0 +1,133 @@
+/*
+ * step_rows.h: rows of queen.job_steps. See ../flows/README.md. All functions raise, and need the tables of version 1.3.
+ */
+#ifndef QUEEN_WORKQUEUE_STEPS_STEP_ROWS_H
+#define QUEEN_WORKQUEUE_STEPS_STEP_ROWS_H
+
+#include "server/tables/table_access.h"
+
+namespace queen
+{
+
+/* After an import, jobs of different queues may have the same id. */
+struct JobRef
+{
+	int64 queue_id;
+	core::Uuid id;
+
+	bool operator==(const JobRef &) const = default;
+};
+
+inline constexpr const char *needs_step = "needs";
+
+/* Its outcome says how a needed job has ended. No call accepts this name. */
+inline constexpr const char *end_step = "";
+
+inline constexpr int max_steps = 10000;
+inline constexpr Size max_step_result = Size{16} << 20;
+inline constexpr int64 max_step_timeout = 3653 * USECS_PER_DAY;
+
+/* Columns of queen.job_steps, from 0. */
+enum StepColumn : int
+{
+	step_col_queue_id,
+	step_col_job_id,
+	step_col_step,
+	step_col_kind,
+	step_col_created_at,
+	step_col_deadline,
+	step_col_written_at,
+	step_col_total,
+	step_col_ended,
+	step_col_completed,
+	step_col_outcome,
+	step_col_failure,
+	step_col_result,
+	step_cols,
+};
+
+enum class StepKind
+{
+	saved,
+	signal,
+	sleep,
+	children,
+	needs,
+	end,
+};
+
+const char *step_kind_name(StepKind kind);
+
+/* A row, copied into the current memory context. */
+struct JobStep
+{
+	JobRef job;
+	const char *name;
+	StepKind kind;
+	TimestampTz created_at;
+	TimestampTz deadline = DT_NOEND;
+	TimestampTz written_at = DT_NOEND;
+	int32 total;
+	int32 ended;
+	int32 completed;
+	const char *outcome; /* null until it is written */
+	const char *failure; /* why its job must become a dead letter; empty once it has */
+	Datum result;		 /* a jsonb that may be toasted, or 0 */
+	ItemPointerData tid;
+
+	bool
+	has_links() const
+	{
+		return kind == StepKind::children || kind == StepKind::needs;
+	}
+
+	bool
+	dooms_job() const
+	{
+		return failure != nullptr && *failure != '\0';
+	}
+
+	void
+	write(const char *how, Datum value = 0)
+	{
+		Assert(outcome == nullptr);
+		outcome = how;
+		result = value;
+		written_at = GetCurrentTimestamp();
+	}
+};
+
+inline JobStep
+step_new(const JobRef &job, const char *name, StepKind kind)
+{
+	return {job, name, kind, GetCurrentTimestamp()};
+}
+
+/* Open a scan by (queue_id, job_id, step). */
+void steps_open(IndexScan *scan, LOCKMODE mode, Snapshot snapshot = nullptr);
+JobStep step_read(TupleTableSlot *slot);
+bool step_find(IndexScan *scan, const JobRef &job, const char *name, JobStep *step);
+bool job_has_steps(const JobRef &job);
+
+enum class StepLock
+{
+	locked,
+	missing,
+	busy, /* an open transaction has it, or is inserting it */
+};
+
+/* Lock the latest version. The caller must bound a wait. */
+StepLock step_lock(const JobRef &job, const char *name, bool wait, JobStep *step);
+
+/* Returns false at once if a committed or open transaction has inserted it. 54000 if the job has too many. */
+bool step_insert(const JobStep &step);
+
+/* Write a locked step, once. */
+void step_update(const JobStep &step);
+
+/* 54000 unless a step can hold this jsonb, which may be 0. */
+void step_check_result(Datum result);
+
+} // namespace queen
+
+#endif
