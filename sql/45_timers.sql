@@ -128,7 +128,7 @@ COMMENT ON FUNCTION queen.list_cron_rules(text, text, integer) IS
 CREATE FUNCTION queen.fire_timers(max_rows integer DEFAULT 1000)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_fire_timers';
 COMMENT ON FUNCTION queen.fire_timers(integer) IS
-'Delivers up to max_rows timers that are due, of all tenants, and returns their number. For servers without queen''s background workers (see queen.status()). Call it in a transaction of its own: until that ends, queen.cancel and queen.schedule return too_late for these timers. Raises 25000 if the transaction has already pushed a message.';
+'Delivers up to max_rows timers that are due, of all tenants, and returns their number. Also wakes the jobs whose needs have ended. For servers without queen''s background workers (see queen.status()). Call it in a transaction of its own: until that ends, queen.cancel and queen.schedule return too_late for these timers. Raises 25000 if the transaction has already pushed a message.';
 
 CREATE FUNCTION queen.stat_timers(OUT tenant uuid, OUT queue text, OUT fired bigint, OUT failed bigint, OUT dead bigint, OUT dropped bigint,
 	OUT late_p50 double precision, OUT late_p99 double precision, OUT late_max double precision, OUT since timestamptz, OUT evicted bigint)

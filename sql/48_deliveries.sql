@@ -3,7 +3,7 @@
 CREATE FUNCTION queen.complete(message_id uuid, receipt uuid, result jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_complete';
 COMMENT ON FUNCTION queen.complete(uuid, uuid, jsonb) IS
-'Like queen.acknowledge, and records the job''s result, which queen.get_job returns for as long as the queue''s keep_finished says. If that option is off, the job is completed all the same and the result is discarded, with one WARNING for each session and queue.';
+'Like queen.acknowledge, and records the job''s result, which queen.get_job returns for as long as the queue''s keep_finished says. If that option is off, the job is completed all the same and the result is discarded, with one WARNING for each session and queue. Jobs that need this one get its result in any case; it may then have 16 MB (54000).';
 
 CREATE FUNCTION queen.complete_batch(message_ids uuid[], receipts uuid[], results jsonb[] DEFAULT NULL)
 RETURNS SETOF boolean LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_complete_batch';

@@ -94,7 +94,7 @@ Arguments:
   receipt: of its delivery
   step: any name, which queen.signal_job can then write; that of some children; or "needs"
   timeout: counts from the first call for this step, and is at most ten years. Null: none
-  options: "wait": false only looks, and answers "pending" for a step that is not written, or "absent" for an unknown one; "sleep": true says that no signal is expected; "after", see below
+  options: "wait": false never waits, but answers "pending" for a step that is not written, or "absent" for an unknown one; "sleep": true says that no signal is expected; "after", see below
 
 For children and needs, the result has the numbers "total", "ended" and "completed", and "jobs": an array of objects with name, queue, message_id, state and result, in the order of their enqueue. The state is completed, dead, cancelled, replaced, expired, discarded, deleted, erased, purged or dropped; after a timeout, also unfinished. The array ends after 10,000 jobs or 16 MB. The result then has resume_after; pass that as the option "after".';
 

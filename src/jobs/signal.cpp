@@ -5,6 +5,7 @@
  * in backends, at any isolation level.
  */
 #include "jobs/steering.h"
+#include "queue/node.h"
 #include "server/calls/json_fields.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
@@ -57,7 +58,10 @@ queen_signal_job(PG_FUNCTION_ARGS)
 	step_check_result(result);
 	job_reader_open(&reader, queue, RowExclusiveLock);
 
-	const Steered found = job_steer(&reader, id, [](const Job *job) {
+	const Steered found = job_steer(&reader, id, [&](const Job *job) {
+		/* in a cluster, a timer moves with its bucket, and takes only committed signals along */
+		if (job->place == JobPlace::timer)
+			node_check_bucket(queue, default_partition);
 		return job->state > JobState::dead ? Steered::finished : Steered::signalled;
 	});
 

@@ -39,12 +39,12 @@ CREATE FUNCTION statement_of(act text, q text) RETURNS text LANGUAGE sql AS $$
 $$;
 
 SELECT count(queen.create_queue('fe.' || number, 'work',
-	'{"max_delivery_attempts": 1, "message_ttl": "1 day", "on_expiry": "dead_letter", "dead_retention": "1 day"}')) FROM ways;
+	'{"max_delivery_attempts": 1, "message_ttl": "1 day", "on_expiry": "dead", "dead_retention": "1 day"}')) FROM ways;
 SELECT count(flow('fe.after', format('{"fe.%1$s": {"queue": "fe.%1$s", "delay": %2$s}, "wait %1$s": {"needs": ["fe.%1$s"]},
 	"run %1$s": {"needs": ["fe.%1$s"], "on_failure": "run"}}', number, CASE WHEN acts ~ 'delayed' THEN 3600 ELSE 0 END)::json)) FROM ways;
 \set ECHO none
 \o /dev/null
-SELECT statement_of(act, 'fe.' || number), 'SELECT queen.fire_timers()'
+SELECT statement_of(act, 'fe.' || number), 'SELECT settle()'
 FROM ways, string_to_table(acts, ' ') WITH ORDINALITY a (act, i) ORDER BY number, i \gexec
 \o
 \set ECHO all
@@ -59,4 +59,4 @@ SELECT bool_and(queen.drop_queue(name)) FROM queen.queues WHERE name LIKE 'fe.%'
 CALL queen.maintain();
 CALL queen.maintain();
 CALL queen.maintain();
-SELECT (SELECT count(*) FROM queen.job_steps), (SELECT count(*) FROM queen.job_links), (SELECT count(*) FROM queen.job_news);
+SELECT count(*) FROM (SELECT job_id FROM queen.job_steps UNION ALL SELECT job_id FROM queen.job_links) s JOIN jobs ON id = job_id;

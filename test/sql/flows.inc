@@ -23,9 +23,11 @@ CREATE FUNCTION children(parent text, step text, spec json, options jsonb DEFAUL
 	FROM queen.enqueue_children(id($1), receipt($1), $2, array_of(NULL, $3), $4)
 $$;
 
--- Take what is ready, once the ends so far have been counted.
+-- Have the ends so far counted.
+CREATE FUNCTION settle() RETURNS json LANGUAGE sql AS $$SELECT queen.worker_take(NULL, '{}', slots => 0)$$;
+
 CREATE FUNCTION start(queue text, most int DEFAULT 100) RETURNS text LANGUAGE sql AS $$
-	SELECT queen.fire_timers();
+	SELECT settle();
 	SELECT coalesce(string_agg(remember(message #>> '{}', $1, message_id, receipt), ' ' ORDER BY message), 'nothing') FROM queen.dequeue($1, $2, '1 h')
 $$;
 CREATE FUNCTION complete(text, jsonb DEFAULT NULL) RETURNS boolean LANGUAGE sql AS 'SELECT queen.complete(id($1), receipt($1), $2)';
@@ -38,14 +40,14 @@ CREATE FUNCTION await(text, text, interval DEFAULT NULL, jsonb DEFAULT NULL) RET
 $$;
 CREATE FUNCTION signal(text, text, jsonb DEFAULT NULL) RETURNS text LANGUAGE sql AS 'SELECT queen.signal_job(queue, id, $2, $3) FROM jobs WHERE name = $1';
 CREATE FUNCTION job(text) RETURNS queen.job LANGUAGE sql AS $$
-	SELECT queen.fire_timers();
+	SELECT settle();
 	SELECT j FROM jobs, queen.get_job(queue, id) j WHERE name = $1
 $$;
 CREATE FUNCTION state(text) RETURNS text LANGUAGE sql AS $$
 	SELECT concat_ws(': ', coalesce(state, 'absent'), CASE state WHEN 'waiting' THEN wait_reason WHEN 'dead' THEN masked(last_error) END) FROM job($1)
 $$;
 CREATE FUNCTION steps(text, jsonb DEFAULT NULL) RETURNS SETOF text LANGUAGE sql AS $$
-	SELECT queen.fire_timers();
+	SELECT settle();
 	SELECT concat_ws(' ', step, kind, s.name, s.queue, state, result, completed || '/' || ended || '/' || total)
 	FROM jobs j, queen.list_steps(j.queue, id, $2) s WHERE j.name = $1
 $$;

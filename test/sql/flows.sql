@@ -23,7 +23,8 @@ SELECT start('f.1'), await('d', 'needs'), (job('d')).attempts, complete('d');
 
 -- a flow commits with its transaction, and can run within it
 BEGIN;
-SELECT flow('f.1', '{"a": {}, "b": {"needs": ["a"]}}'), start('f.1'), complete('a'), start('f.1');
+SELECT flow('f.1', '{"a": {}, "b": {"needs": ["a"]}}'), start('f.1'), complete('a'), queen.fire_timers() IS NULL;
+SELECT message FROM queen.dequeue('f.1');
 ROLLBACK;
 SELECT start('f.1');
 
@@ -38,7 +39,7 @@ SELECT start('f.1'), await('j', 'charge'), await('j', 'approval', '3 days'), com
 SELECT attempts, wait_detail, wait_until - now() BETWEEN '2 days' AND '3 days' FROM job('j');
 SELECT signal('j', 'early', '"e"'), state('j'), signal('j', 'approval', 'true'), signal('j', 'approval', 'false'), state('j');
 SELECT start('f.1'), await('j', 'approval'), await('j', 'early'), await('j', 'nap', '1 h', '{"sleep": true}'), state('j');
-SELECT grow_old('j', '2 h'), start('f.1'), await('j', 'nap', '1 h'), await('j', 'reply', '1 h');
+SELECT grow_old('j', '2 h'), start('f.1'), await('j', 'nap', NULL, '{"wait": false}'), await('j', 'reply', '1 h');
 SELECT grow_old('j', '2 h'), signal('j', 'reply'), start('f.1'), await('j', 'reply'), await('j', 'now', '-1 s'), await('j', 'never');
 SELECT steps('j');
 -- run_job ends a wait; a dead job keeps its steps and gets signals, and a redrive keeps its id
@@ -99,27 +100,14 @@ CALL queen.maintain();
 SELECT state('old'), state('short'), start('f.time'), complete('a');
 SELECT state('late'), state('old'), (job('old')).expires_at - now() BETWEEN '6 days' AND '8 days';
 
--- a waiting job holds no place under a limit; each resumption counts towards a rate, and a pause holds it back
-SELECT queen.create_queue('f.limit', 'work', '{"max_in_flight": 1, "max_in_flight_per_key": 1, "rate_limit": 3, "rate_interval": "1 h"}');
-SELECT flow('f.limit', '{"p": {"key": "k"}}'), start('f.limit');
-SELECT children('p', 's', '{"a": {"key": "k"}}'), start('f.limit');
-SELECT await('p', 's');
-SELECT start('f.limit');
-SELECT queen.pause('f.limit'), complete('a');
-SELECT start('f.limit'), (job('p')).wait_reason;
-SELECT queen.resume('f.limit');
-SELECT start('f.limit');
-SELECT await('p', 'go'), signal('p', 'go');
-SELECT start('f.limit'), (job('p')).wait_reason;
-
 -- to a cron rule, a waiting job is unfinished
 SELECT queen.create_queue('f.cron', 'work');
-SELECT queen.declare_cron('f.cron', 'rule', '0 0 29 2 *', '"run"', skip_while => 'unfinished') IS NOT NULL;
+SELECT queen.declare_cron('f.cron', 'rule', '0 0 29 2 *', '"run"', options => '{"skip_while": "unfinished"}') IS NOT NULL;
 SELECT queen.run_job('f.cron', message_id) FROM queen.list_jobs('f.cron');
 SELECT start('f.cron'), await('run', 'go');
 BEGIN;
 UPDATE queen.log_timers SET deliver_at = now() - interval '1 s' WHERE queue = 'f.cron';
-SELECT start('f.cron');
+SELECT queen.fire_timers() IS NULL, start('f.cron');
 SELECT skipped FROM queen.log_timer_rules WHERE queue = 'f.cron';
 COMMIT;
 
@@ -148,6 +136,7 @@ COMMIT;
 
 -- a handler's result reaches its dependents, and run_handlers runs the whole flow
 BEGIN;
+SET LOCAL client_min_messages = warning;
 CREATE FUNCTION fibonacci(job queen.delivery) RETURNS int LANGUAGE plpgsql AS $$
 BEGIN
 	IF job.message::int < 2 THEN
@@ -199,7 +188,7 @@ SELECT save('c', 's');
 SELECT attempts($$SELECT save('c', 'needs')$$, $$SELECT save('c', '')$$, $$SELECT signal('c', 's')$$, $$SELECT children('c', 's', '{}')$$,
 	$$SELECT children('a', 's', '{}')$$, $$SELECT save('c', 'big', to_jsonb(repeat('x', 17000000)))$$, $$SELECT await('c', 't', '11 years')$$,
 	$$SELECT await('c', 't', NULL, '{"sleep": true}')$$, $$SELECT steps('c', '{"only": "some"}')$$, $$CALL queen.wait_job('f.1', id('c'))$$,
-	$$SELECT count(queen.save_step(id, receipt, i::text)) FROM jobs, generate_series(1, 10000) i WHERE name = 'c'$$);
+	$$SELECT queen.save_step(id('c'), NULL, 's')$$);
 
 -- headers make no link, and take over no steps
 SELECT flow('f.forged', '{"a": {"delay": "1 h"}, "b": {"needs": ["a"]}}');

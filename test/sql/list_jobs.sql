@@ -155,7 +155,7 @@ SELECT attempts(
 	$$SELECT queen.get_job('seen', '00000000-0000-4000-8000-000000000000')$$,
 	$$SELECT queen.get_job('unknown', '00000000-0000-7000-8000-000000000000')$$,
 	$$SELECT queen.list_jobs('no jobs')$$,
-	$$SELECT queen.list_jobs('seen', 'ready, waiting')$$,
+	$$SELECT queen.list_jobs('seen', 'ready, asleep')$$,
 	$$SELECT queen.count_jobs('seen', '')$$,
 	$$SELECT queen.list_jobs('seen', priority => 'urgent')$$,
 	$$SELECT queen.list_jobs('seen', order_by => 'priority')$$,

@@ -29,7 +29,8 @@ END $$;
 -- as SQL writes them: a row that the checks let in
 CREATE FUNCTION rows_of(queue text, n int, priority int DEFAULT 2, shard int DEFAULT 0) RETURNS SETOF queen.messages LANGUAGE sql AS $$
 	SELECT gen_random_uuid(), q.log_id, -i, now(), now() + interval '1 day', NULL::timestamptz, NULL::timestamptz, NULL::uuid, rows_of.priority::smallint, rows_of.shard::smallint,
-		0::smallint, 'READY', '1'::jsonb, NULL::bytea, NULL::jsonb, NULL::text, NULL::bigint, NULL::text, NULL::boolean, NULL::boolean, NULL::uuid, NULL::uuid
+		0::smallint, 'READY', '1'::jsonb, NULL::bytea, NULL::jsonb, NULL::text, NULL::bigint, NULL::text, NULL::boolean, NULL::boolean, NULL::uuid, NULL::uuid,
+		NULL::smallint, NULL::text
 	FROM queen.queues q, generate_series(1, n) i WHERE q.name = rows_of.queue
 $$;
 SELECT queen.create_queue(name, 'work', '{"retry_delay": 0, "max_delivery_attempts": 2}') FROM (VALUES ('rollup q'), ('rollup r')) names(name);

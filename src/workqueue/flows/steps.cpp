@@ -110,6 +110,12 @@ look(RunningJob *running, JobStep *step)
 		*step = step_new(running->job, needs_step, StepKind::needs);
 		step->write("ended");
 	}
+	if (step->outcome == nullptr && step->deadline <= GetCurrentTimestamp() &&
+		step_lock(running->job, running->step, false, step) == StepLock::locked && step->outcome == nullptr)
+	{
+		step->write("timed_out");
+		step_update(*step);
+	}
 	return step->outcome == nullptr || step->dooms_job() ? "pending" : step->outcome;
 }
 
