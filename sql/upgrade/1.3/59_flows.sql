@@ -56,10 +56,17 @@ CREATE TRIGGER loaded BEFORE INSERT ON queen.job_news FOR EACH STATEMENT EXECUTE
 ALTER TABLE queen.job_steps ENABLE ALWAYS TRIGGER loaded;
 ALTER TABLE queen.job_links ENABLE ALWAYS TRIGGER loaded;
 ALTER TABLE queen.job_news ENABLE ALWAYS TRIGGER loaded;
-SELECT pg_catalog.pg_extension_config_dump(dumped::pg_catalog.regclass, pg_catalog.format(
-	'WHERE (SELECT CASE relfilenode WHEN pg_relation_filenode(oid) THEN %L ELSE %L END::boolean FROM pg_class WHERE oid = %L::regclass)',
-	'true', pg_catalog.format('table %s was rewritten during the dump, as by pg_repack: dump again', dumped), dumped))
-FROM (VALUES ('queen.job_steps'), ('queen.job_links'), ('queen.job_news')) t (dumped);
+DO $$
+DECLARE
+	dumped pg_catalog.text;
+BEGIN
+	FOREACH dumped IN ARRAY ARRAY['queen.job_steps', 'queen.job_links', 'queen.job_news'] LOOP
+		PERFORM pg_catalog.pg_extension_config_dump(dumped::pg_catalog.regclass, pg_catalog.format(
+			'WHERE (SELECT CASE relfilenode WHEN pg_relation_filenode(oid) THEN %L ELSE %L END::boolean FROM pg_class WHERE oid = %L::regclass)',
+			'true', pg_catalog.format('table %s was rewritten during the dump, as by pg_repack: dump again', dumped), dumped));
+	END LOOP;
+END
+$$;
 
 -- as installed: enqueue_flow
 -- as installed: enqueue_children
