@@ -32,7 +32,7 @@ Arguments:
   max_rows: the maximum number of dead letters, 1 to 100000; the oldest are selected first
   to_group_only: delivers each message only to the groups in which it failed, which must still exist (42704)
 
-The messages are added at the end of their partitions or of the work queue, in their original order, with new ids and no dedup_key. Only a job with steps or links keeps both, as with queen.retry_dead. The header queen_redriven has message_id, msg_offset and consumer_groups of the dead letter, first_message_id, which queen.idempotency_key reads, and new_message_id. A message that failed in several groups is pushed once. One that would exceed the size limit with that header stays a dead letter, with a WARNING. A filter that a query left null is an error (22004).
+The messages are added at the end of their partitions or of the work queue, in their original order, with new ids and no dedup_key. Only a job with steps or links keeps both, as with queen.retry_dead. Both leave a job dead, with a WARNING, if it has died because one that it needs is gone. The header queen_redriven has message_id, msg_offset and consumer_groups of the dead letter, first_message_id, which queen.idempotency_key reads, and new_message_id. A message that failed in several groups is pushed once. One that would exceed the size limit with that header stays a dead letter, with a WARNING. A filter that a query left null is an error (22004).
 
 Messages of work queues keep their priority and live for the queue''s message_ttl. Waits for a transaction that redrives or purges the same dead letters.';
 

@@ -313,15 +313,16 @@ SELECT 'flow', format('job %s of queue %s', m.message_id, q.queue_id), format('w
 FROM queen.messages m JOIN queen.queues q USING (log_id)
 	LEFT JOIN queen.job_steps s ON (s.queue_id, s.job_id, s.step) = (q.queue_id, m.message_id, m.awaited_step),
 	LATERAL (
-		SELECT count(*) AS unended, min(l.need_id::text) FILTER (WHERE l.need_id NOT IN (SELECT n.job_id FROM queen.job_news n)
-			AND l.need_queue_id NOT IN (SELECT n.queue_id FROM queen.job_news n WHERE n.topic = 3)
+		SELECT count(*) AS unended, min(l.need_id::text) FILTER (WHERE l.need_queue_id NOT IN (SELECT n.queue_id FROM queen.job_news n WHERE n.topic = 3)
+			AND l.need_id NOT IN (SELECT n.job_id FROM queen.job_news n WHERE n.from_id IS NOT NULL)
+			AND NOT EXISTS (SELECT FROM queen.job_steps e WHERE (e.queue_id, e.job_id, e.step) = (l.need_queue_id, l.need_id, ''))
 			AND NOT EXISTS (SELECT FROM queen.messages j JOIN queen.queues r USING (log_id) WHERE (j.message_id, r.queue_id) = (l.need_id, l.need_queue_id))
 			AND NOT EXISTS (SELECT FROM queen.dead_letters d WHERE (d.message_id, d.queue_id) = (l.need_id, l.need_queue_id))) AS lost
 		FROM queen.job_links l WHERE (l.queue_id, l.job_id, l.step) = (s.queue_id, s.job_id, s.step) AND l.need_end IS NULL) l,
 	LATERAL (SELECT CASE
 		WHEN s.step IS NULL THEN CASE WHEN m.visible_at > '5000-01-01' THEN 'is not there' END
 		WHEN s.outcome IS NOT NULL OR s.failure <> '' THEN
-			CASE WHEN m.message_id NOT IN (SELECT n.job_id FROM queen.job_news n) THEN 'has ended' END
+			CASE WHEN m.message_id NOT IN (SELECT n.job_id FROM queen.job_news n WHERE n.topic = 1) THEN 'has ended' END
 		WHEN l.unended <> s.total - s.ended THEN format('expects %s more jobs, and has %s', s.total - s.ended, l.unended)
 		WHEN l.lost IS NOT NULL THEN format('needs the missing job %s; queen.maintain() ends that wait', l.lost) END AS fault) w
 WHERE m.awaited_step IS NOT NULL AND least(m.visible_at, m.expires_at) > clock_timestamp() AND w.fault IS NOT NULL

@@ -43,6 +43,7 @@ struct Redrive
 	int64 delay;   /* of jobs */
 	DeadScan scan;
 	bool has_more; /* there are letters after the last one that was taken */
+	int64 left;	   /* jobs that have lost a need */
 };
 
 /*
@@ -224,6 +225,14 @@ take_letters(Redrive *redrive, const QueueRow *queue)
 			continue;
 
 		Letter letter = letter_of(scan->slot);
+
+		/* a retry of all that died in an outage must not ship an order whose charge was cancelled */
+		if (dead_flow(scan->slot) != 0 && job_has_lost_need({queue->queue_id, letter.message_id}))
+		{
+			redrive->left++;
+			continue;
+		}
+
 		/* it may have been buried while it was being cancelled; a cancellation locks the note before the letter */
 		const bool cancelled = may_be_cancelled && job_note_await_cancel(queue->log_id, letter.message_id);
 
@@ -242,6 +251,12 @@ take_letters(Redrive *redrive, const QueueRow *queue)
 			letters.append(letter);
 	}
 	PopActiveSnapshot();
+	if (const int64 left = redrive->left; left > 0)
+		ereport(WARNING, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+						  errmsg_plural("%lld job stays dead, because a job that it needs is gone",
+										"%lld jobs stay dead, because jobs that they need are gone",
+										(unsigned long) left, (long long) left),
+						  errhint("queen.run_job() runs such a job all the same.")));
 	return letters;
 }
 
@@ -420,7 +435,7 @@ queen_retry_dead(PG_FUNCTION_ARGS)
 					   postponement_argument(fcinfo, arg_after_selection + 2)};
 	const int64 count = send_again(&redrive);
 
-	if (count == 0)
+	if (count + redrive.left == 0)
 		notice_no_match(&redrive.selection);
 	return Int64GetDatum(count);
 }

@@ -133,8 +133,9 @@ revived(Run *run, const Job *job)
 	if ((job->flow & flow_needs_unmet) == 0)
 		return success(run);
 	job_reader_refresh(&run->reader);
-	return job_find(&run->reader, job->id, &again) && again.state == JobState::waiting ? Steered::waiting
-																					   : success(run);
+	if (!job_find(&run->reader, job->id, &again) || again.state < JobState::waiting)
+		return success(run);
+	return again.state == JobState::waiting ? Steered::waiting : Steered::dead;
 }
 
 Steered

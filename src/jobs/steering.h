@@ -24,6 +24,7 @@ enum class Steered
 	finished,
 	absent,
 	waiting,
+	dead,
 	signalled,
 	too_late,
 	moved, /* no answer yet: the job has changed since it was read */

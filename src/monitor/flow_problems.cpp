@@ -19,6 +19,39 @@ namespace
 /* Of each queue. */
 constexpr int max_examined = 1000;
 
+/* A locked table or index may be the very problem that the caller is looking for. */
+bool
+try_to_lock(std::initializer_list<Table> tables)
+{
+	for (const Table which : tables)
+	{
+		if (!ConditionalLockRelationOid(table_oid(which), AccessShareLock))
+			return false;
+
+		Relation table = open_table(which, AccessShareLock);
+		const List *indexes = RelationGetIndexList(table);
+
+		table_close(table, NoLock);
+		for (int i = 0; i < list_length(indexes); i++)
+			if (!ConditionalLockRelationOid(list_nth_oid(indexes, i), AccessShareLock))
+				return false;
+	}
+	return true;
+}
+
+bool
+has_dead_links()
+{
+	IndexScan scan;
+
+	links_open_dead(&scan, nullptr);
+
+	const bool found = index_scan_first(&scan, {{key_from, INT64CONST(1)}});
+
+	index_scan_close(&scan);
+	return found;
+}
+
 bool
 is_held_up(JobFinder *finder, const JobLink &link)
 {
@@ -71,12 +104,9 @@ flow_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, int64 queue
 	JobFinder finder;
 	IndexScan scan;
 
-	if (tables_are_before_1_3())
+	if (tables_are_before_1_3() || !try_to_lock({Table::job_links}) || !has_dead_links() ||
+		!try_to_lock({Table::queues, Table::dead_letters, Table::messages, Table::job_steps}))
 		return;
-	/* a locked table may be the very problem that the caller is looking for */
-	for (const Table table : {Table::job_links, Table::queues, Table::dead_letters, Table::messages, Table::job_steps})
-		if (!ConditionalLockRelationOid(table_oid(table), AccessShareLock))
-			return;
 	job_finder_open(&finder);
 	links_open_dead(&scan, finder.snapshot);
 	for (int64 id = queue_id; index_scan_first(&scan, {{key_from, id}}); id++)

@@ -231,7 +231,7 @@ SELECT c.function, c.names[i], left(literal, 30), answer
 FROM (SELECT c.*, i, literal FROM calls c JOIN pg_proc p ON p.proname = c.function AND p.pronamespace = 'queen'::regnamespace,
 		generate_subscripts(c.arguments, 1) i, extremes e, unnest(e.literals) literal WHERE c.n >= 200 AND e.type = p.proargtypes[i - 1] OFFSET 0) c,
 	rolled_back(format('SELECT queen.%s(%s)', c.function, array_to_string(c.arguments[:i - 1] || quote_literal(literal) || c.arguments[i + 1:], ', '))) answer
-WHERE answer !~ '^(ok|22|42622|42704|42809|54000)' ORDER BY c.n, i, literal, function;
+WHERE answer !~ '^(ok|22|42622|42704|42809|54000|QN001)' ORDER BY c.n, i, literal, function;
 RESET client_min_messages;
 
 -- Roles: the name as it is, of a role that is there.

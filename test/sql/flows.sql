@@ -75,9 +75,9 @@ SELECT message, masked(detail), masked(hint) FROM queen.list_problems('f.1') WHE
 SELECT queen.retry_dead('f.1', before => 'infinity');
 SELECT state('d'), start('f.1'), complete('a');
 SELECT count(*) FROM queen.list_problems('f.1') WHERE code = 'needs_dead_job';
--- a retry of the dependent accepts the losses so far, and waits for the rest
+-- only run_job accepts the loss of a need; the job then waits for the rest
 SELECT queen.cancel_job('f.1', id('b'));
-SELECT state('d'), queen.run_job('f.1', id('d')), queen.cancel_job('f.1', id('c'));
+SELECT state('d'), queen.retry_dead('f.1', before => 'infinity'), queen.run_job('f.1', id('d')), queen.cancel_job('f.1', id('c'));
 SELECT state('d'), queen.run_job('f.1', id('d'), '1 h'), state('d'), grow_old('d', '2 h'), start('f.1'), await('d', 'needs'), complete('d');
 
 -- cancelling reaches children and their children, and the needs that nobody else has
@@ -88,10 +88,11 @@ SELECT name, state(name) FROM unnest('{a, x, y, shared, c}'::text[]) name;
 
 -- dedup_key: a waiting job keeps it, a duplicate does not start it, and a replacement cancels it
 SELECT flow('f.dedup', '{"a": {}, "b": {"needs": ["a"], "dedup_key": "k", "ttl": "1 day"}}');
-SELECT queen.enqueue('f.dedup', '"twin"', 'high', dedup_key => 'k') = id('b'), state('b');
+SELECT queen.enqueue('f.dedup', '"twin"', 'high', dedup_key => 'k') = id('b'), state('b'), (job('b')).expires_at;
 SELECT flow('f.dedup', '{"a2": {}, "b2": {"needs": ["a2"], "dedup_key": "k"}}'), id('b2') = id('b'), steps('b', '{"only": "jobs"}');
 SELECT flow('f.dedup', '{"a3": {}, "b3": {"needs": ["a3"], "dedup_key": "k", "on_duplicate": "replace"}}');
 SELECT state('a'), state('b'), state('b3');
+SELECT flow('f.dedup', '{"t": {"delay": "1 h", "dedup_key": "t"}, "t1": {}, "t2": {"needs": ["t1"], "dedup_key": "t"}}'), state('t');
 
 -- a delay and the needs must both be over; only a chosen time to live runs meanwhile
 SELECT flow('f.time', '{"a": {}, "late": {"needs": ["a"], "delay": "1 h"}, "old": {"needs": ["a"], "delay": "1 h"}, "short": {"needs": ["a"], "ttl": "1 h"}}');
@@ -99,6 +100,12 @@ SELECT grow_old('old', '30 days'), grow_old('short', '2 h');
 CALL queen.maintain();
 SELECT state('old'), state('short'), start('f.time'), complete('a');
 SELECT state('late'), state('old'), (job('old')).expires_at - now() BETWEEN '6 days' AND '8 days';
+
+-- a job that has expired while it waited goes back to waiting, and learns of a loss in between
+SELECT queen.configure('f.time', '{"on_expiry": "dead"}')->>'on_expiry', flow('f.time', '{"a": {}, "b": {"needs": ["a"], "ttl": "1 h"}, "c": {"needs": ["a"], "ttl": "1 h"}}');
+SELECT grow_old('b', '2 h'), grow_old('c', '2 h'), queen.run_job('f.time', id('b')), queen.cancel_job('f.time', id('a'));
+CALL queen.maintain();
+SELECT state('c'), queen.run_job('f.time', id('c')), state('c');
 
 -- to a cron rule, a waiting job is unfinished
 SELECT queen.create_queue('f.cron', 'work');

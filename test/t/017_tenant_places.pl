@@ -34,7 +34,7 @@ sub reached
 
 # Procedures cannot run in any of the places, and the results of the others are the same for all tenants.
 # A new routine fails here until argument() gives it values with which it reads or changes something.
-my @all = split ' ', $sql->(q{SELECT DISTINCT routine FROM calls WHERE routine NOT IN ('erase', 'maintain', 'wait', 'wait_any', 'worker_wait', 'run_handlers', 'list_rights', 'hotlist_reseed', 'idempotency_key',
+my @all = split ' ', $sql->(q{SELECT DISTINCT routine FROM calls WHERE routine NOT IN ('erase', 'maintain', 'wait', 'wait_any', 'wait_job', 'worker_wait', 'run_handlers', 'list_rights', 'hotlist_reseed', 'idempotency_key',
 	'job_type', 'job_arguments', 'error_cause', 'has_right')});
 my @readers = grep { /^(count_|list_|get_job|search_dead|describe_queues|export_queue|follow|peek|find|lag|next_timer|notify_channel|status|hotlist_candidates)/ } @all;
 
@@ -208,6 +208,7 @@ BEGIN
 		UPDATE tenants SET delayed = queen.enqueue('jobs', to_jsonb(t.mark), delay => '1 day'),
 			position = (SELECT resume_after FROM queen.follow('shared', after => 'now'))
 		WHERE tenant = t.tenant;
+		PERFORM queen.save_step(message_id, receipt, t.mark) FROM tenants WHERE tenant = t.tenant;
 		PERFORM queen.push('shared', to_jsonb(t.mark), t.mark);
 		COMMIT;
 	END LOOP;
@@ -216,14 +217,15 @@ $$;
 
 CREATE FUNCTION argument(name text, routine text, t tenants) RETURNS text RETURN
 	CASE name
-		WHEN 'queue' THEN CASE WHEN routine ~ '^(enqueue|dequeue|count_messages)|_(jobs?|key|key_limits|causes)$|(search|retry|delete)_dead' THEN 'jobs' WHEN routine ~ '^push' THEN 'pushed'
+		WHEN 'queue' THEN CASE WHEN routine ~ '^(enqueue|dequeue|count_messages)|_(jobs?|key|key_limits|causes|steps)$|(search|retry|delete)_dead' THEN 'jobs' WHEN routine ~ '^push' THEN 'pushed'
 			WHEN routine ~ 'resume|_handler$' THEN 'paused' WHEN routine IN ('create_queue', 'declare_queue', 'import_queue') THEN 'new' ELSE 'shared' END
 		WHEN 'consumer_group' THEN CASE routine WHEN 'subscribe' THEN 'new' WHEN 'skip' THEN 'default' ELSE 'g' END
 		WHEN 'partition' THEN 'Default'
 		WHEN 'message' THEN '1'
 		WHEN 'messages' THEN '[1]'
 		WHEN 'payload' THEN 'x'
-		WHEN 'jobs' THEN '[{"message": 1}]'
+		WHEN 'jobs' THEN CASE routine WHEN 'enqueue_flow' THEN '[{"queue": "jobs", "message": 1}]' ELSE '[{"message": 1}]' END
+		WHEN 'step' THEN 's'
 		WHEN 'queues' THEN '{jobs}'
 		WHEN 'lines' THEN '{"type": "queue", "format": "queen-export", "version": 1, "export_id": "00000000-0000-7000-8000-000000000000", "queue": "new", "kind": "log"}
 			{"type": "end", "counts": {}}'
@@ -288,6 +290,7 @@ BEGIN
 		UNION ALL SELECT q.tenant, c.ctid FROM queen.log_cursors c JOIN queen.log_groups USING (group_id) JOIN queen.queues q USING (queue_id)
 		UNION ALL SELECT q.tenant, m.ctid FROM queen.messages m JOIN queen.queues q USING (log_id)
 		UNION ALL SELECT q.tenant, k.ctid FROM queen.key_limits k JOIN queen.queues q USING (queue_id)
+		UNION ALL SELECT q.tenant, s.ctid FROM queen.job_steps s JOIN queen.queues q USING (queue_id)
 		UNION ALL SELECT tenant, ctid FROM queen.handlers
 		UNION ALL SELECT tenant, ctid FROM queen.dead_letters
 		UNION ALL SELECT tenant, ctid FROM queen.log_timers

@@ -31,10 +31,10 @@ sql(q{
 	CREATE TABLE calls AS
 	SELECT proname, proargnames[1] = 'queue' AND pronargs > 0 AS has_queue, format('SELECT * FROM queen.%s(%s)', proname, (
 		SELECT string_agg(quote_literal(CASE name
-			WHEN 'queue' THEN CASE WHEN proname ~ 'job|key|count_messages' THEN '%s.work' ELSE '%s.log' END
+			WHEN 'queue' THEN CASE WHEN proname ~ 'job|key|steps|count_messages' THEN '%s.work' ELSE '%s.log' END
 			WHEN 'message_id' THEN '00000000-0000-7000-8000-000000000000' ELSE 'default' END), ', ' ORDER BY n)
 		FROM unnest(proargnames[:pronargs]) WITH ORDINALITY a (name, n) WHERE n <= pronargs - pronargdefaults OR name = 'queue')) AS call
-	FROM pg_proc WHERE pronamespace = 'queen'::regnamespace AND proname IN (SELECT queen.list_reader_rights());
+	FROM pg_proc WHERE pronamespace = 'queen'::regnamespace AND prokind = 'f' AND proname IN (SELECT queen.list_reader_rights());
 	GRANT SELECT ON calls TO PUBLIC;
 	CREATE FUNCTION privileges(role regrole) RETURNS text RETURN (
 		SELECT string_agg(name, ' ' ORDER BY name) FROM pg_shdepend, pg_describe_object(classid, objid, 0) name

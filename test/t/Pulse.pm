@@ -35,7 +35,7 @@ sub pulse_runs
 {
 	my ($node) = @_;
 
-	return split /\n/, $node->safe_psql('postgres', "SELECT runs FROM $tasks ORDER BY task");
+	return split /\n/, $node->safe_psql('postgres', "SELECT runs FROM $tasks AND task <> 'flows' ORDER BY task");
 }
 
 # Set queen.timers and any other settings, and wait until the pulse of each database has run with the new value.

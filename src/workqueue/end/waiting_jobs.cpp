@@ -65,13 +65,7 @@ resume_row(MessageTable *messages, const IndexScan *scan, const JobRef &job, con
 		return true;
 	if (const StepLock lock = step_lock(job, name, false, &step); lock != StepLock::locked)
 		return lock == StepLock::missing;
-	if (step.failure != nullptr && !step.dooms_job())
-	{
-		/* somebody has retried its dead letter, and so has accepted the losses so far */
-		step.failure = nullptr;
-		step_update(step);
-	}
-	if ((step.outcome == nullptr && step.failure == nullptr) || row.expires_at <= now)
+	if ((step.outcome == nullptr && !step.dooms_job()) || row.expires_at <= now)
 		return true;
 	if (!message_lock(messages, &row, scan->snapshot, queue.queue_id, false))
 		return false;
@@ -80,6 +74,21 @@ resume_row(MessageTable *messages, const IndexScan *scan, const JobRef &job, con
 	else
 		wake(messages, &queue, &row, step);
 	return true;
+}
+
+/* The step for whose failure the job was buried, or null. */
+const char *
+failed_step_of(const JobRef &job)
+{
+	const char *name = nullptr;
+	IndexScan scan;
+
+	steps_open(&scan, RowExclusiveLock);
+	for (index_scan_start(&scan, {job.queue_id, &job.id}); name == nullptr && index_scan_next(&scan);)
+		if (const char *failure = slot_cstring(scan.slot, step_col_failure); failure != nullptr && *failure == '\0')
+			name = slot_cstring(scan.slot, step_col_step);
+	index_scan_close(&scan);
+	return name;
 }
 
 } // namespace
@@ -109,6 +118,12 @@ job_resume(const JobRef &job, const char *step)
 		job_news_append({NewsTopic::step_changed, job});
 }
 
+bool
+job_has_lost_need(const JobRef &job)
+{
+	return failed_step_of(job) != nullptr;
+}
+
 void
 job_rejoin_flow(const JobRef &job, int16 flow, int64 delay)
 {
@@ -116,6 +131,12 @@ job_rejoin_flow(const JobRef &job, int16 flow, int64 delay)
 
 	if ((flow & flow_is_needed) != 0)
 		job_news_append({NewsTopic::need_changed, job});
+	if (const char *name = failed_step_of(job);
+		name != nullptr && step_lock(job, name, true, &step) == StepLock::locked)
+	{
+		step.failure = nullptr;
+		step_update(step);
+	}
 	if ((flow & flow_needs_unmet) == 0)
 		return;
 	if (delay > 0 && step_lock(job, needs_step, true, &step) == StepLock::locked)

@@ -18,7 +18,10 @@ bool job_try_resume(const JobRef &job, const char *step);
 /* The same, but leave it to the pulse then. */
 void job_resume(const JobRef &job, const char *step);
 
-/* A dead job with these marks is in queen.messages again, and must not start before the delay. */
+/* Did it become a dead letter because a job that it needs will never complete? */
+bool job_has_lost_need(const JobRef &job);
+
+/* A dead job with these marks is in queen.messages again, and must not start before the delay. It does without lost needs. */
 void job_rejoin_flow(const JobRef &job, int16 flow, int64 delay);
 
 } // namespace queen

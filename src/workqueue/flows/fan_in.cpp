@@ -165,12 +165,15 @@ fan_in_settle()
 			   loading_hold_off();
 	};
 
+	NewsPass pass = {};
+
 	for (int naps = 0;;)
 	{
-		NewsPass pass;
+		/* the mark stays below all that this transaction has deleted */
+		const TimestampTz from = pass.is_full ? pass.first : marked_scan_peek(&mark);
 
 		CHECK_FOR_INTERRUPTS();
-		with_row_context(per_pass, [&] { pass = read_news(marked_scan_peek(&mark), wants); });
+		with_row_context(per_pass, [&] { pass = read_news(from, wants); });
 		if (pass.has_applied)
 			continue;
 		if (pass.left == DT_NOEND || !agenda_is_served() || monotonic_now() >= end ||

@@ -60,6 +60,26 @@ count_end(NewsBatch *batch, JobStep *step, const JobLink &link)
 		step->write("ended");
 }
 
+bool
+is_still_needed(NewsBatch *batch, const JobRef &need)
+{
+	/* Thousands of dependents may be cancelled together, mostly in their order. So go backwards, from the last find. */
+	static constinit core::Uuid found = {};
+	const core::Uuid start = found;
+
+	for (const StrategyNumber side : {key_up_to, key_above})
+	{
+		index_scan_start(&batch->by_need, {need.queue_id, &need.id, {side, &start}});
+		for (; index_scan_next(&batch->by_need, BackwardScanDirection); batch->work++)
+			if (const JobRef job = link_read(batch->by_need.slot).job; job_is_unfinished(&batch->finder, job))
+			{
+				found = job.id;
+				return true;
+			}
+	}
+	return false;
+}
+
 /* This and the next two functions return false if another transaction is in the way. */
 bool
 update_link(NewsBatch *batch, JobLink link, const char *fate)
@@ -111,11 +131,8 @@ cancel_need(NewsBatch *batch, const JobLink &link)
 		return true;
 	if (job_note_find_cancel(queue->log_id, link.need.id, &canceller))
 		return !TransactionIdIsValid(canceller);
-	/* backwards, because dependents tend to be cancelled in their order */
-	index_scan_start(&batch->by_need, {link.need.queue_id, &link.need.id});
-	for (; strcmp(link.step, needs_step) == 0 && index_scan_next(&batch->by_need, BackwardScanDirection); batch->work++)
-		if (job_is_unfinished(finder, link_read(batch->by_need.slot).job))
-			return true;
+	if (strcmp(link.step, needs_step) == 0 && is_still_needed(batch, link.need))
+		return true;
 	job_note_cancel(queue->log_id, link.need.id);
 	if (MessageRow row; !noted_job_end(queue, link.need.id, JobNote::cancelled) && job_is_queued(finder, link.need))
 	{

@@ -166,10 +166,9 @@ await(RunningJob *running, StepKind kind, TimestampTz deadline, JobStep *step)
 	/* a deployment may have shortened the timeout, or the clock may have been set back */
 	const TimestampTz until = Min(deadline, step->deadline);
 
-	if (step->outcome == nullptr && (until <= now || until != step->deadline || step->failure != nullptr))
+	if (step->outcome == nullptr && (until <= now || until != step->deadline))
 	{
 		step->deadline = until;
-		step->failure = nullptr;
 		if (until <= now)
 			step->write("timed_out");
 		step_update(*step);

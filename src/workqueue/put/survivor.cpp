@@ -38,7 +38,9 @@ survivor_merge_delayed(PutTarget *target, TimerTable *timers, TimerRow *timer, c
 	timer_message_read(timer->values, timer->nulls, &before);
 
 	const int16 priority = Max(before.priority, duplicate->priority);
-	const TimestampTz start = Max(target->now, Min(before.deliver_at, duplicate->deliver_at));
+	/* nobody knows when one with needs would have started */
+	const TimestampTz wanted = (duplicate->flow & flow_needs_unmet) != 0 ? DT_NOEND : duplicate->deliver_at;
+	const TimestampTz start = Max(target->now, Min(before.deliver_at, wanted));
 	int64 ttl = 0;
 
 	if (before.ttl != 0 || duplicate->ttl != 0 || queue_has_message_ttl(&target->queue))
@@ -84,6 +86,8 @@ survivor_merge_waiting(PutTarget *target, const MessageRow *survivor, const Work
 	/* two default expiries are not worth a write for each duplicate */
 	if (before.chosen || wanted.chosen || wanted.at - before.at > USECS_PER_DAY)
 		message_set_expiry(&row, merge_expiries(before, wanted));
+	if (before.chosen && !wanted.chosen && message_is_waiting(&row, target->now))
+		message_set_expiry(&row, {Max(row.expires_at, row.visible_at + ttl_default), false});
 	if (before.chosen != wanted.chosen && known_column_count(Table::messages) <= message_col_ttl_chosen)
 		job_note_add(row.log_id, uuid_from_datum(row.values[message_col_id]), JobNote::wanted);
 	if (duplicate->priority > row.priority)
