@@ -18,12 +18,16 @@ require "queen/database"
 require "queen/dedup"
 require "queen/delivery"
 require "queen/envelope"
+require "queen/flow"
 require "queen/job_failures"
 require "queen/job"
 require "queen/message"
 require "queen/new_job"
 require "queen/notice"
 require "queen/pools"
+require "queen/result"
+require "queen/step_calls"
+require "queen/steps"
 require "queen/successors"
 require "queen/tracing"
 require "queen/transactions"
@@ -70,6 +74,45 @@ module Queen
     # Returns "cancelled", "cancelling", "finished" or "absent". Follows the retries of retry_on.
     def cancel_job(queue, id, force: false)
       Transactions.cancelling { |pool| Successors.cancel(Codec.name(queue), Codec.id(id), force, pool) }
+    end
+
+    # Enqueues the jobs that the block adds to the flow, all or none. Returns what the block returns.
+    def enqueue_flow
+      flow = Flow.new
+      yield(flow).tap { flow.insert }
+    end
+
+    # Ends the job's wait_for, now or when it gets there. Returns "signalled", "too_late", "finished" or "absent", or
+    # nil if it waits for a commit.
+    def signal_job(queue, id, step, value = nil)
+      values = [Codec.name(queue), Codec.id(id), Codec.name(step), Result.dump(value)]
+      Transactions.sending("signal_job") do |pool|
+        Database.value("SELECT queen.signal_job($1, $2::uuid, $3, $4::jsonb)", *values, pool:)
+      end
+    end
+
+    # Returns the rows of queen.list_steps as hashes.
+    def list_steps(queue, id, step: nil, only: nil, max_rows: nil, after: nil)
+      options = { step: step && Codec.name(step), only:, max_rows:, after: }.compact
+      values = [Codec.name(queue), Codec.id(id), Codec.generate(options)]
+      rows = Transactions.reading do |pool|
+        Database.query("SELECT to_json(s)::text FROM queen.list_steps($1, $2::uuid, $3::jsonb) s", *values, pool:)
+      end
+      rows.map { |row| Result.peek(Codec.parse(row.fetch("to_json"))) }
+    end
+
+    # Blocks until the job has ended, or for the timeout. Returns a hash with "state", "result" and "last_error".
+    def wait_job(queue, id, timeout: 30)
+      values = [Codec.name(queue), Codec.id(id), Codec.interval(timeout)]
+      raise TransactionError, "Queen.wait_job cannot wait inside a transaction" if Pools.in_transaction.any?
+
+      # No worker sees the jobs of such a test, so there is nothing to wait for.
+      if Pools.transactional_test?
+        return %w[state result last_error].index_with(&(get_job(queue, id) || { "state" => "absent" }))
+      end
+
+      row = Database.query("CALL queen.wait_job($1, $2::uuid, $3::interval)", *values).first
+      Result.peek(row.merge("result" => Codec.parse(row["result"] || "null")))
     end
   end
 end

@@ -28,6 +28,23 @@ class CommandTest < QueenTest
     assert_equal [%w[begun open ended], [0]], [notes, jobs("gates", "ready").pluck("attempts")]
   end
 
+  test "a worker that is killed in a step leaves nothing of it, and the next one skips the steps before" do
+    configure("default", visibility_timeout: "1 second", retry_delay: "0")
+    ScriptJob.perform_later
+    text, status = Open3.capture2e(RbConfig.ruby, "-I", LIB, "-r./config/environment", "-e", <<~RUBY, chdir: Rails.root)
+      ScriptJob.script = lambda do
+        queen.step(:first) { Note.create!(text: "first") }
+        queen.step(:second) { Note.create!(text: "killed") && Process.kill("KILL", Process.pid) && sleep }
+      end
+      Queen::Worker.new(queues: ["default"], burst: true).run
+    RUBY
+    assert_predicate status, :signaled?, text
+    script { %i[first second].each { |name| queen.step(name) { Note.create!(text: name) } } }
+    start_worker
+    eventually { notes.include?("second") }
+    assert_equal %w[first second], notes
+  end
+
   test "a worker that cannot connect exits with 3, and keeps the password to itself" do
     assert_equal 3, connected_with(username: "nobody", password: "sesame") { Queen::CLI.start([]) }
     output = @log.string

@@ -41,6 +41,22 @@ class ContinuationTest < QueenTest
     assert_equal({ "3" => 3, "9" => 3 }, notes.tally)
   end
 
+  test "a wait keeps the progress, and is no resumption" do
+    script do
+      3.times do |number|
+        step(:"work#{number}") { Note.create!(text: number) }
+        number == 1 ? step(:wait) { queen.wait_for(number) } : queen.wait_for(number)
+      end
+    end
+    id = ImportJob.perform_later.provider_job_id
+    3.times do |number|
+      work_off
+      assert_equal [number + 1, "signalled"], [notes.size, Queen.signal_job("default", id, number)]
+    end
+    work_off
+    assert_equal [%w[0 1 2], "completed"], [notes, jobs.first["state"]]
+  end
+
   test "the error after which a job resumes is recorded and reported" do
     script do
       step(:first) { nil }

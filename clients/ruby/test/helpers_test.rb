@@ -52,6 +52,39 @@ class QueenHelpersTest < ActiveSupport::TestCase
     assert_equal [1, ["3 hours"]], [perform_queen_jobs, Note.pluck(:text)]
   end
 
+  test "a flow runs inside the test's transaction" do
+    ScriptJob.script = lambda do |role|
+      next Note.create!(text: queen.needs.first.result) if role == "last"
+
+      role == "parent" ? queen.children(:parts, [1, 2].map { ScriptJob.new(_1) }).sum(&:result) : role
+    end
+    last = Queen.enqueue_flow { |flow| flow.add(ScriptJob.new("last"), needs: flow.add(ScriptJob.new("parent"))) }
+    assert_queen_enqueued ScriptJob, args: ["last"], state: "waiting"
+    assert_equal "waiting", Queen.wait_job("default", last.provider_job_id)["state"]
+    perform_queen_jobs(scheduled: true)
+    assert_equal ["3"], Note.pluck(:text)
+    refute_queen_enqueued ScriptJob
+  end
+
+  test "sleeps and timeouts pass by the test's clock or on request, but no wait without a timeout does" do
+    ScriptJob.script = lambda do
+      queen.sleep_until(:nap, 1.day.from_now)
+      queen.step(:awake) { Note.create!(text: "awake") }
+      Note.create!(text: [queen.wait_for(:a, timeout: 1.day), queen.wait_for(:b)].to_json)
+    end
+    travel_to Time.utc(2001)
+    id = ScriptJob.perform_later.provider_job_id
+    [[0, 0], [23.hours, 0], [1.hour, 1]].each do |time, count|
+      travel time
+      perform_queen_jobs
+      assert_equal count, Note.count
+    end
+    2.times { perform_queen_jobs(scheduled: true) }
+    assert_equal(%w[too_late signalled], %i[a b].map { Queen.signal_job("default", id, _1, by: "ada") })
+    perform_queen_jobs
+    assert_equal ["awake", '[null,{"by":"ada"}]'], Note.order(:id).pluck(:text)
+  end
+
   test "a refutation does not hold merely because of how it is written" do
     options = { queue: :later, key: 7, priority: -1 }
     NoteJob.set(**options).perform_later("x")
@@ -75,5 +108,14 @@ class ActiveJobHelpersTest < ActiveSupport::TestCase
     job = assert_enqueued_with(job: ScriptJob) { ScriptJob.set(key: "ada").perform_later }
     perform_enqueued_jobs
     assert_equal [[1, false, nil, job.job_id]], seen
+  end
+
+  test "they also see the jobs of a flow and run steps, but cannot wait" do
+    seen = []
+    ScriptJob.script = ->(name) { name ? seen << queen.step(:only) { name } : queen.wait_for(:go) }
+    assert_enqueued_jobs(2) { Queen.enqueue_flow { _1.add(ScriptJob.new(:b), needs: _1.add(ScriptJob.new(:a))) } }
+    perform_enqueued_jobs
+    assert_equal %w[a b], seen
+    assert_match "Queen::TestHelper", assert_raises(Queen::Error) { ScriptJob.perform_now(nil) }.message
   end
 end

@@ -38,6 +38,15 @@ module Queen
         query(...).first&.values&.first
       end
 
+      def transaction(pool, &block)
+        pool.with_connection { |connection| connection.transaction(requires_new: true, &block) }
+      end
+
+      # Adds the state "waiting" to a list, unless the server has version 1.2, which would refuse it.
+      def and_waiting(states, pool: Pools.home)
+        value("SELECT to_regproc('queen.list_steps') IS NULL", pool:) ? states : "#{states}, waiting"
+      end
+
       def check_version(row)
         database, version = row.values_at("database", "version")
         if version.nil?
@@ -56,6 +65,8 @@ module Queen
       end
 
       def advise(sqlstate, message)
+        return Error.new(message) if sqlstate == "42809" && message.match?(/(\A| )step /)
+
         SetupError.new("#{message}. #{ADVICE[sqlstate]}") if ADVICE.key?(sqlstate)
       end
 

@@ -8,12 +8,17 @@ module Queen
                "idempotency_key" => "idempotency_keys" }.freeze
     private_constant :ARRAYS
 
-    attr_reader :queue, :message_id, :group, :partition, :offset, :successors, :time_limit
+    attr_reader :queue, :message_id, :group, :partition, :offset, :successors, :time_limit, :lease
     attr_accessor :idempotency_key, :retries_exhausted
     # The error that discard_on, retry_on or rescue_from has handled.
     attr_accessor :rescued
     # The message with which a continuation goes on, as a field of queen.enqueue_many.
     attr_accessor :progress
+    # The JSON with which the job is completed, and whether it has asked to keep that.
+    attr_accessor :result, :keep_result # :nodoc:
+    attr_writer :steps # :nodoc:
+
+    delegate :step, :sleep_for, :sleep_until, :wait_for, :children, :needs, to: :steps
 
     class << self
       # The delivery that this thread works on, or nil.
@@ -80,11 +85,24 @@ module Queen
     end
 
     # Completes the message in the current transaction, so that the work and its completion commit together.
-    def complete!
+    def complete!(result = nil)
       return unless @lease
+
+      @result = Result.dump(result)
       return if Transactions.completing { |pool| @lease.complete(self, pool) }
 
       raise Lost, "message #{message_id} is no longer this worker's"
+    end
+
+    def steps = @steps || raise(Error, "only a job has steps") # :nodoc:
+    def steps? = @row.fetch("has_steps", false) # :nodoc:
+    def needed? = @row.fetch("is_needed", false) # :nodoc:
+    def awaited = @steps&.awaited # :nodoc:
+
+    # Most jobs return something by accident, so it is stored only if somebody wants it.
+    def returned(value) # :nodoc:
+      wanted = (needed? || keep_result) && !rescued && successors.empty?
+      @result = (Result.dump_or_fail(value, "the job") if wanted)
     end
 
     # A retry is reported as this attempt's outcome. After complete! it is too late for that, and it is a new job.

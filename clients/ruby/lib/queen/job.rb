@@ -6,12 +6,12 @@ module Queen
     extend ActiveSupport::Concern
     include JobFailures
 
-    OPTIONS = %i[key dedup_key dedup_scope on_duplicate ttl max_attempts headers time_limit].freeze
+    OPTIONS = %i[key dedup_key dedup_scope on_duplicate ttl max_attempts headers time_limit keep_result].freeze
     ACTIVE_JOB_OPTIONS = %i[wait wait_until queue priority error].freeze
 
     included do
       class_attribute :queen_defaults, instance_accessor: false, default: {}.freeze
-      before_perform { @queen&.limit_time(queen_time_limit) }
+      before_perform { queen_prepare if @queen }
     end
 
     class_methods do
@@ -28,11 +28,9 @@ module Queen
       end
     end
 
-    attr_writer :queen_duplicate # :nodoc:
-
     # The delivery in progress.
     def queen
-      @queen || Delivery.new({ "queue" => queue_name, "idempotency_key" => job_id })
+      @queen || queen_with_steps(Delivery.new({ "queue" => queue_name, "idempotency_key" => job_id }))
     end
 
     # Whether the job's dedup_key was taken when it was enqueued.
@@ -51,18 +49,34 @@ module Queen
       super
     end
 
+    # What +set+ does, which a job has only from Rails 7.0 on.
+    def queen_configure(options) # :nodoc:
+      return set(options) if ActiveJob::VERSION::MAJOR >= 7
+
+      queen_set(options)
+      time = options[:wait_until] || options[:wait]&.seconds&.from_now
+      self.scheduled_at = time.to_f if time
+      self.queue_name = self.class.queue_name_from_part(options[:queue]) if options[:queue]
+      self.priority = options[:priority].to_i if options[:priority]
+    end
+
+    def queen_inserted(new_job, row) # :nodoc:
+      @queen_duplicate = row.fetch("duplicate")
+      Dedup.check(self, new_job)
+    end
+
     def queen_dedup_scope # :nodoc:
       Dedup.scope(queen_overrides.fetch(:dedup_scope, self.class.queen_defaults[:dedup_scope]))
     end
 
     # Whether a retry asks for options that only a new job can get.
     def queen_redefined? # :nodoc:
-      queen_overrides.slice(:key, :dedup_key, :on_duplicate, :max_attempts).any?
+      queue_name.to_s != @queen.queue || queen_overrides.slice(:key, :dedup_key, :on_duplicate, :max_attempts).any?
     end
 
     def deserialize(job_data)
       delivery = Delivery.current
-      @queen = delivery if delivery && delivery.message_id == job_data["provider_job_id"]
+      @queen = queen_with_steps(delivery) if delivery && delivery.message_id == job_data["provider_job_id"]
       @queen_data = job_data.except("provider_job_id")
       @queen_options = job_data["queen"]&.symbolize_keys&.slice(*OPTIONS)
       super
@@ -71,7 +85,7 @@ module Queen
     # The options in force. A retry has those of its first enqueue, since its arguments may not be readable.
     def queen_options(overrides = queen_overrides) # :nodoc:
       defaults = self.class.queen_defaults
-      given = (@queen ? defaults.slice(:dedup_scope) : defaults.except(:time_limit)).merge(overrides)
+      given = (@queen ? defaults.slice(:dedup_scope) : defaults.except(:time_limit, :keep_result)).merge(overrides)
       options = Dedup.apply(self.class, given.transform_values { queen_value(_1) })
       return queen_inherited_options.merge(options) if @queen
 
@@ -80,6 +94,17 @@ module Queen
     end
 
     private
+
+    def queen_with_steps(delivery)
+      delivery.tap { delivery.steps = Steps.new(delivery, self) }
+    end
+
+    def queen_prepare
+      @queen.limit_time(queen_time_limit)
+      @queen.keep_result = @queen_options.to_h.fetch(:keep_result) do
+        queen_value(self.class.queen_defaults[:keep_result])
+      end
+    end
 
     # Other gems add options of their own, so an unknown one is no error.
     def queen_set(options)

@@ -52,14 +52,23 @@ module Queen
     # Whether a continuation is being resumed without having failed.
     def queen_paused? = @queen_paused || false # :nodoc:
 
+    # Whether a continuation has yet to store how far it had come at this wait.
+    def queen_unsaved_progress?(wait) # :nodoc:
+      is_a?(Resumption) && continuation.started? && @queen_data["queen_wait"] != wait
+    end
+
+    def queen_keep_progress(wait = nil) # :nodoc:
+      data = @queen_data.merge(serialize.slice("continuation"), { "queen_wait" => wait }.compact)
+      @queen.progress = Envelope.seal(Codec.dump_job(data))
+    end
+
     private
 
     def queen_failed(error)
       return queen_discard(error) if @queen.fatal?(error)
       return unless error.is_a?(Verdict) || error.is_a?(TimeLimitExceeded)
-      return unless is_a?(Resumption) && continuation.advanced?
 
-      @queen.progress = Envelope.seal(Codec.dump_job(@queen_data.merge(serialize.slice("continuation"))))
+      queen_keep_progress if is_a?(Resumption) && continuation.advanced?
     end
 
     # An error in after_discard must not bring the job back.

@@ -37,10 +37,11 @@ module Queen
       # The message keeps what a run or a retry needs and a delivery does not tell.
       def of_active_job(job, data, options, **notes)
         kept = { dedup_key: options[:dedup_key]&.then { |key| Codec.name(key) }, ttl: options[:ttl]&.to_f,
-                 time_limit: Codec.time_limit(options[:time_limit]), **notes }.compact
+                 time_limit: Codec.time_limit(options[:time_limit]), **options.slice(:keep_result), **notes }.compact
         data = data.except("provider_job_id")
         data["queen"] = kept.stringify_keys if kept.any?
-        options = { **options.except(:time_limit), headers: { TYPE => type_of(data), **options[:headers].to_h } }
+        headers = { TYPE => type_of(data), **options[:headers].to_h }
+        options = { **options.except(:time_limit, :keep_result), headers: }
         build(job.queue_name, Codec.dump_job(data), priority: priority_of(job.priority), **options)
       end
 

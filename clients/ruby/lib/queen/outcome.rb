@@ -15,19 +15,12 @@ module Queen
     class << self
       # Code that returns completes its job, unless it has asked for a retry. A discarded job still counts as failed.
       def of_return(delivery)
-        first, *others = delivery.successors
-        return new(:complete, delivery, error: delivery.rescued && describe(delivery.rescued)) unless first
+        # The server ignores this if the job is waiting already.
+        return new(:requeue, delivery, **revision(delivery.progress || {})) if delivery.awaited
+        return of_retry(delivery, *delivery.successors) if delivery.successors.any?
+        return new(:complete, delivery, error: describe(delivery.rescued)) if delivery.rescued
 
-        error = first.error ? describe(first.error) : "the job has called retry_job"
-        if first.job.queue != delivery.queue || first.redefined || first.delay > LONGEST_DELAY
-          return new(:replace, delivery, error:, send: sends(delivery, delivery.successors))
-        end
-
-        fields = { delay: bounded(first.delay), send: sends(delivery, others), **revision(first.job.fields) }
-        # A pause has made progress, and many postponements in a row would be a problem.
-        return new(:requeue, delivery, error: PAUSED, **fields.except(:dedup_key)) if first.paused
-
-        new(:retry, delivery, error:, extra_attempt: true, **fields)
+        new(:complete, delivery, result: delivery.result)
       end
 
       def of_error(delivery, error)
@@ -54,6 +47,18 @@ module Queen
       end
 
       private
+
+      def of_retry(delivery, first, *others)
+        error = first.error ? describe(first.error) : "the job has called retry_job"
+        return new(:replace, delivery, error:, send: sends(delivery, delivery.successors)) if first.moves
+
+        fields = { delay: bounded(first.delay), send: sends(delivery, others), **revision(first.job.fields) }
+        fields.delete(:dedup_key) if first.paused || first.in_flow
+        # A pause has made progress, and many postponements in a row would be a problem.
+        return new(:requeue, delivery, error: PAUSED, **fields) if first.paused
+
+        new(:retry, delivery, error:, extra_attempt: true, **fields)
+      end
 
       def revision(fields)
         fields.slice(:message, :headers).transform_values { |value| Codec.generate(value) }

@@ -8,7 +8,10 @@ module Queen
     class << self
       def perform(delivery)
         Delivery.with(delivery) do
-          Tracing.continue(delivery) { ActiveJob::Base.execute(job_data(delivery)) }
+          Tracing.continue(delivery) do
+            # A job that waits throws its delivery.
+            catch(delivery) { delivery.returned(ActiveJob::Base.execute(job_data(delivery))) }
+          end
         end
         return unless delivery.swallowed_next?
 

@@ -2,7 +2,7 @@
 
 module Queen
   # A retry of Active Job is usually the same job in queen. It is a new one, the successor, if it goes to another queue,
-  # has other options, follows complete!, or was stored by version 1.2.
+  # has other options, follows complete!, or was stored by version 1.2. A job of a flow always stays the same.
   module Successors
     # Has the id of the first job.
     HEADER = "retry_of"
@@ -10,10 +10,10 @@ module Queen
     COUNT = "queen_retries"
 
     # What a call of retry_job has asked for.
-    Request = Struct.new(:job, :delay, :error, :redefined, :paused, keyword_init: true)
+    Request = Struct.new(:job, :delay, :error, :moves, :in_flow, :paused, keyword_init: true)
 
     ADD = "SELECT message_id::text FROM queen.enqueue_many($1, $2::jsonb) WHERE duplicate"
-    WAITING = "SELECT state FROM queen.get_job($1, $2::uuid) WHERE state IN ('scheduled', 'ready', 'retrying')"
+    WAITING = "SELECT 1 FROM queen.get_job($1, $2::uuid) WHERE state IN ('scheduled', 'ready', 'retrying', 'waiting')"
 
     # Asks first, since a missing right would abort the caller's transaction.
     MAY_SEARCH = "SELECT bool_and(has_function_privilege(oid, 'EXECUTE')) FROM pg_proc " \
@@ -32,7 +32,8 @@ module Queen
         job = json && Codec.parse(json)
         return job if (job && !retried?(job)) || !Database.value(MAY_SEARCH, pool:)
 
-        json = Database.value(SEARCH, queue, id, "scheduled, ready, running, retrying, dead", 1, pool:)
+        unfinished = Database.and_waiting("scheduled, ready, running, retrying, dead", pool:)
+        json = Database.value(SEARCH, queue, id, unfinished, 1, pool:)
         json ||= Database.value(SEARCH, queue, id, "completed, cancelled, expired, replaced", 1000, pool:) if job
         json ? Codec.parse(json) : job
       end

@@ -17,6 +17,7 @@ module Queen
 
     def initialize
       @due = {}
+      @waits = {}
     end
 
     def adapter
@@ -28,6 +29,15 @@ module Queen
     end
 
     def due_at(job_id) = @due[job_id]
+
+    # A timeout counts from the first time that the job has come to its step.
+    def note_wait(message_id, step, timeout)
+      @waits[message_id] = [step, timeout && (Time.now.to_f + timeout)] unless @waits.dig(message_id, 0) == step
+    end
+
+    def timed_out?(message_id)
+      @waits.dig(message_id, 1)&.then { |time| reached?(time) }
+    end
 
     # Travelling drops the fraction of the second.
     def reached?(time)

@@ -19,8 +19,10 @@ module Queen
     # No heartbeats run here, and a test may stop in a debugger.
     LEASE_TIME = 3600
     PROLONG = "SELECT queen.change_visibility($1::uuid, $2::uuid, $3::interval)::text"
+    WAKE = "SELECT queen.run_job(queue, message_id) FROM queen.get_job($1, $2::uuid) " \
+           "WHERE wait_reason IN ('sleep', 'signal') AND wait_until IS NOT NULL"
     MOST_RUNS = 100
-    private_constant :LIST, :LEASE_TIME, :PROLONG, :MOST_RUNS
+    private_constant :LIST, :LEASE_TIME, :PROLONG, :WAKE, :MOST_RUNS
 
     # Active Job's helpers would otherwise replace the adapter.
     def queue_adapter_for_test
@@ -35,7 +37,7 @@ module Queen
     # The expectations are members of EnqueuedJob, and are compared with ===.
     def assert_queen_enqueued(job_class, count: nil, **expected)
       expected.assert_valid_keys(EnqueuedJob.members)
-      jobs = queen_jobs
+      jobs = queen_jobs(state: Database.and_waiting("ready, scheduled, retrying"))
       found = jobs.select do |job|
         job.job_class == job_class.to_s && expected.all? { |name, value| queen_match?(name, value, job[name]) }
       end
@@ -51,12 +53,12 @@ module Queen
     # Runs the jobs that are due and those that they enqueue, and returns their number. An error that would be retried
     # or make a dead letter is recorded, and then raised.
     def perform_queen_jobs(queue: nil, scheduled: false)
-      queen_list(queue, "scheduled, retrying").each { |row, _| queen_call("run_job", row) } if scheduled
+      queen_hasten(queue) if scheduled
       queen_catch_up(queue)
       runs = Hash.new(0)
       while (job = queen_next_job(queue) || (queen_catch_up(queue) && queen_next_job(queue)))
         queen_perform(job)
-        next if (runs[job.current.idempotency_key] += 1) < MOST_RUNS
+        next if (runs[[job.current.idempotency_key, job.current.awaited&.first]] += 1) < MOST_RUNS
 
         raise Error, "#{job.current.label} has run #{MOST_RUNS} times: it keeps asking to run again without a delay"
       end
@@ -89,10 +91,22 @@ module Queen
       [queue.to_s, ActiveJob::Base.queue_name_from_part(queue)]
     end
 
+    def queen_hasten(queue)
+      queen_list(queue, "scheduled, retrying").each { |row, _| queen_call("run_job", row) }
+      queen_list(queue, "waiting").each { |row, _| Database.query(WAKE, *row.values_at("queue", "message_id")) }
+    end
+
+    def queen_time_out(queue)
+      queen_list(queue, "waiting").each do |row, _|
+        queen_call("run_job", row) if queen_clock.timed_out?(row["message_id"])
+      end
+    end
+
     # Does what the server would have done in the time that the test has skipped. Returns whether there is any.
     def queen_catch_up(queue)
       return false unless queen_clock.travelling?
 
+      queen_time_out(queue)
       queen_list(queue, "ready, scheduled, retrying").each do |row, data|
         due = queen_due_at(row, data) or next
         ttl = data.dig("queen", "ttl")
@@ -140,6 +154,8 @@ module Queen
 
     # Queues of other workers are left alone. A job that cannot be decoded is taken, so that the test learns of it.
     def queen_next_job(queue)
+      # Even a take of nothing makes those jobs ready whose needs have ended.
+      Worker::Protocol.new(Database).take([], 0, [])
       names = queen_queues(queue).lazy.select do |name|
         Database.query(LIST, name, "ready", nil, 1).any? { |row| !Performer.peek(Delivery.new(row)).nil? }
       end
@@ -160,7 +176,7 @@ module Queen
     def queen_perform(lease)
       outcome = queen_outcome(lease.current)
       answer = Worker::Completion.report(outcome, lease.token, Pools.home)
-      return unless outcome.error
+      return if outcome.error.nil? || outcome.kind == :interrupt
 
       job_id = (Performer.peek(lease.current) || {})["job_id"] || lease.current.message_id
       queen_clock.note(job_id, Time.now.to_f + (outcome.delay || (answer["delay_ms"].to_f / 1000)))
@@ -169,8 +185,9 @@ module Queen
 
     def queen_outcome(delivery)
       Performer.perform(delivery)
+      queen_clock.note_wait(delivery.message_id, *delivery.awaited) if delivery.awaited
       Outcome.of_return(delivery)
-    rescue StandardError => e
+    rescue StandardError, Interrupt => e
       Outcome.of_error(delivery, e)
     end
   end

@@ -5,6 +5,7 @@ module Queen
   module Transactions
     FOLLOW = "set config.queen.other_transactions = :follow to send it after that commit"
     REPEAT = "leave the call out, and make the work safe to repeat with queen.idempotency_key"
+    INSIDE = "begin that transaction inside the step, and make its work safe to repeat"
     LATER = "make the call after the commit"
 
     class << self
@@ -31,6 +32,13 @@ module Queen
 
         defer(open, "acknowledge", write)
         true
+      end
+
+      # A step that is saved apart from the transaction around it would outlast that one's rollback.
+      def stepping
+        open = open_for("save_step") { |foreign| warn_of("queen.step", foreign, INSIDE) }
+        pool = Pools.joining(open, "save_step") || (Pools.home if test_only?(open, "save_step"))
+        pool ? yield(pool) : raise(TransactionError, "#{obstacle('queen.step', open)}: #{INSIDE}")
       end
 
       # A cancellation cannot wait, since the caller needs its answer and the job might start meanwhile.

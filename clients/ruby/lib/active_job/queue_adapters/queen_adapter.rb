@@ -33,22 +33,37 @@ module ActiveJob
         Queen::Delivery.current&.stopping? || false
       end
 
+      def flow_job(job) = new_job(job, job.scheduled_at) # :nodoc:
+
       private
 
       def insert(jobs, new_jobs)
         Queen::NewJob.insert(new_jobs) do |rows|
           jobs.zip(new_jobs, rows) do |job, new_job, row|
             job.provider_job_id = row.fetch("message_id")
-            job.queen_duplicate = row.fetch("duplicate")
-            Queen::Dedup.check(job, new_job)
+            job.queen_inserted(new_job, row)
           end
         end
       end
 
       def successor(job, time)
+        delay = time ? time.to_f - Time.now.to_f : 0
+        moves = job.queen_redefined? || delay > Queen::Outcome::LONGEST_DELAY
+        in_flow = stay_in_flow(job, moves)
         Queen::Successors::Request.new(job: new_job(job, time, job.queen.idempotency_key), error: job.queen_error,
-                                       delay: time ? time.to_f - Time.now.to_f : 0, redefined: job.queen_redefined?,
-                                       paused: job.queen_paused?)
+                                       delay:, moves: moves && !in_flow, in_flow:, paused: job.queen_paused?)
+      end
+
+      # Steps, signals and links belong to the job's id and queue, so a new job would have none of them.
+      def stay_in_flow(job, moves)
+        steps = job.queen.steps
+        return steps.in_flow? unless moves
+        return false unless steps.in_flow? || steps.signalled?
+
+        Queen::Notice.once "#{job.class}: the retry of a job of a flow keeps its queue, key, dedup_key and " \
+                           "max_attempts, and waits at most a year"
+        job.queue_name = job.queen.queue
+        true
       end
 
       def new_job(job, time, idempotency_key = nil)

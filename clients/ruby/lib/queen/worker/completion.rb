@@ -14,7 +14,7 @@ module Queen
         def call(delivery, token, pool)
           if delivery.offset
             Database.value("SELECT queen.ack($1::uuid, $2::bigint) >= 0", token, delivery.offset, pool:)
-          elsif delivery.successors.any?
+          elsif delivery.successors.any? || delivery.result
             %w[retrying done].include?(report(Outcome.of_return(delivery), token, pool)["status"])
           else
             Database.value("SELECT queen.acknowledge($1::uuid, $2::uuid)", delivery.message_id, token, pool:)

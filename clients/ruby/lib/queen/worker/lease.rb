@@ -152,6 +152,9 @@ module Queen
         Lease.completing(self => delivery) { Completion.call(delivery, token, pool) }
       end
 
+      # The block may end the job's delivery in another way, and returns whether it has.
+      def ending(&block) = Lease.completing({ self => current }, &block)
+
       # The time is infinite while the statement runs, and 0 if it has failed.
       def note_completion(time)
         @successors_at_completion = current.successors.size

@@ -1,0 +1,72 @@
+# frozen_string_literal: true
+
+module Queen
+  # The server's calls for the steps of a running job. Each ends the run if the job is no longer this worker's.
+  class StepCalls
+    AWAIT = "SELECT outcome, result::text FROM queen.await_step($1::uuid, $2::uuid, $3, $4::interval, $5::jsonb)"
+    # jsonb sorts keys and rewrites numbers, and the first run must see what later ones will.
+    SAVE = "SELECT queen.save_step($1::uuid, $2::uuid, $3, $4::jsonb) AS saved, $4::jsonb::text AS result"
+    CHILDREN = "SELECT message_id::text, duplicate " \
+               "FROM queen.enqueue_children($1::uuid, $2::uuid, $3, $4::jsonb, $5::jsonb)"
+    ANY = "SELECT true FROM queen.list_steps($1, $2::uuid) LIMIT 1"
+
+    def initialize(delivery, lease)
+      @delivery = delivery
+      @lease = lease
+    end
+
+    # Returns the step's outcome and result.
+    def look(name, pool: Pools.home, **options)
+      answer(query(AWAIT, name, nil, Codec.generate({ wait: false, **options }), pool:).first)
+    end
+
+    # The same, but "waiting" has ended the delivery, so a heartbeat that finds no lease is no alarm.
+    def await(name, timeout, **options)
+      row = nil
+      look(name) if @lease.completing?
+      @lease.ending do
+        row = query(AWAIT, name, timeout && Codec.interval(timeout), Codec.generate(options)).first
+        row["outcome"] == "waiting"
+      end
+      answer(row)
+    end
+
+    # Saves the JSON that the block returns, and returns its value.
+    def save(name, pool)
+      completed_before = @lease.completing?
+      row = query(SAVE, name, yield, pool:).first
+      lost unless row["saved"] || (@lease.completing? && !completed_before)
+      Codec.parse(row["result"] || "null")
+    end
+
+    def add_children(name, flow, **options)
+      flow.inserted(query(CHILDREN, name, flow.dump, Codec.generate(options.compact)))
+    rescue ActiveRecord::StatementInvalid => e
+      Database.sqlstate(e.cause) == "QN001" ? lost : raise
+    end
+
+    # A delivery does not tell of early signals. A role that may not ask could not retry the job in place either.
+    def any?
+      Database.transaction(Pools.home) { Database.query(ANY, @delivery.queue, @delivery.message_id).any? }
+    rescue SetupError
+      false
+    end
+
+    private
+
+    def query(sql, *values, pool: Pools.home)
+      Database.query(sql, @delivery.message_id, @lease.token, *values, pool:)
+    end
+
+    def answer(row)
+      row["outcome"] == "lost" ? lost : [row["outcome"], Codec.parse(row["result"] || "null")]
+    end
+
+    def lost
+      raise Error, "#{@delivery.label} has called queen.complete!, so it has no steps any more" if @lease.completing?
+
+      @lease.signal
+      raise Interrupt, "it was cancelled, or its lease is lost"
+    end
+  end
+end
