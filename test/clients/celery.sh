@@ -45,7 +45,7 @@ run_tests() {
 	export PYTHONPATH=$scratch/site
 	(
 		cd clients/python/tests/celery_broker
-		suite "${conda:-/usr/bin/python3}" test_sending.py test_running.py test_helpers.py test_settings.py test_codec.py &
+		suite "${conda:-/usr/bin/python3}" test_sending.py test_running.py test_helpers.py test_settings.py test_codec.py test_needed.py &
 		suite "${conda:-/usr/bin/python3}" test_workers.py test_types.py &
 		suite "${conda:-/usr/bin/python3}" test_connections.py test_transactions.py test_trouble.py test_statements.py &
 		[ -z "$conda" ] || suite /usr/bin/python3 -m 'not any_celery' &

@@ -3,7 +3,7 @@
 #
 #   test          its tests and docs/python.md, with Debian's Python and psycopg
 #   test-current  the same with conda-forge's, and the current SQLAlchemy, Django and OpenTelemetry, and tests/current
-#                 and tests/speed
+#                 and tests/speed and tests/flows
 #   cluster       its tests with several servers, which they start; further arguments are for pytest
 #   lint          ruff and mypy, also on the Celery transport and the Django backend
 #   package       installs the package into empty environments, from its file and from git, and runs the README's example
@@ -74,7 +74,7 @@ case ${1:-test} in
 		;;
 	test-current)
 		use_conda "python, current"
-		run_tests "$bin/python" "python, current" tests/current tests/speed
+		run_tests "$bin/python" "python, current" tests/current tests/speed tests/flows
 		;;
 	cluster)
 		has_modules psycopg psycopg2 pytest xxhash || "$TOP/tools/need.sh" python >&2

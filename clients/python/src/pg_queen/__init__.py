@@ -4,13 +4,15 @@ The functions take the application's own connection first, and are part of its t
 asyncio. An App collects handlers, and a Worker runs them. A Cluster stands for a connection to several servers.
 """
 
-from . import _calls, aio
+from . import _calls, _flows, aio
 from ._app import App
 from ._calls import JobInfo, NewJob, NewMessage
 from ._cluster import Cluster
 from ._codec import Codec, set_default_codec
 from ._deliveries import Delivery, Job, Message
 from ._drivers import blocking as _blocking
+from ._flows import StepInfo, wait_job
+from ._steps import JobResult, Suspended
 from ._verdicts import Fail, Postpone, Retry
 from ._version import __version__
 from ._worker.worker import Worker
@@ -40,6 +42,7 @@ __all__ = [
     "Fail",
     "Job",
     "JobInfo",
+    "JobResult",
     "Lost",
     "Message",
     "NewJob",
@@ -50,6 +53,8 @@ __all__ = [
     "Outdated",
     "Postpone",
     "Retry",
+    "StepInfo",
+    "Suspended",
     "TransactionWarning",
     "Worker",
     "WrongNode",
@@ -59,14 +64,18 @@ __all__ = [
     "declare_cron",
     "declare_queue",
     "enqueue",
+    "enqueue_flow",
     "enqueue_many",
     "enqueue_outbox",
     "get_job",
+    "list_steps",
     "push",
     "push_many",
     "push_outbox",
     "set_default_codec",
+    "signal_job",
     "unschedule_cron",
+    "wait_job",
 ]
 
 enqueue = _blocking(_calls.enqueue)
@@ -77,6 +86,9 @@ enqueue_outbox = _blocking(_calls.enqueue_outbox)
 push_outbox = _blocking(_calls.push_outbox)
 get_job = _blocking(_calls.get_job)
 cancel_job = _blocking(_calls.cancel_job)
+enqueue_flow = _blocking(_flows.enqueue_flow)
+list_steps = _blocking(_flows.list_steps)
+signal_job = _blocking(_flows.signal_job)
 declare_queue = _blocking(_calls.declare_queue)
 declare_cron = _blocking(_calls.declare_cron)
 unschedule_cron = _blocking(_calls.unschedule_cron)

@@ -40,11 +40,12 @@ T_co = TypeVar("T_co", covariant=True)
 Rows: TypeAlias = Sequence[Sequence[Any]]
 Priority: TypeAlias = Literal["high", "medium", "low"]
 OnDuplicate: TypeAlias = Literal["drop", "replace", "error"]
+OnFailure: TypeAlias = Literal["wait", "run"]
 Cancellation: TypeAlias = Literal["cancelled", "cancelling", "finished", "absent"]
 
 # Where a statement runs in a cluster. One that adds messages has the kind of its queue, and the partitions that choose
 # the node: none if any node will do, one for the whole statement, or one for each element of its arrays.
-Route: TypeAlias = tuple[Literal["work", "log", "proxy", "outbox", "lease"], Sequence[str]]
+Route: TypeAlias = tuple[Literal["work", "log", "proxy", "outbox", "lease", "flow"], Sequence[str]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +61,7 @@ class Call(Generic[T_co]):
     has_rows: bool = True
     route: Route = ("proxy", ())
     only_looks: bool = False
+    sleep: float = 0
 
     def numbered_sql(self) -> str:
         numbers = itertools.count(1)
@@ -77,7 +79,7 @@ class Call(Generic[T_co]):
 
 @dataclass(frozen=True, slots=True)
 class NewJob:
-    """An element of enqueue_many with options of its own. Those that are None are taken from the call."""
+    """An element of enqueue_many or of a flow, with options of its own. Those that are None are the call's."""
 
     message: object
     priority: Priority | None = None
@@ -90,6 +92,11 @@ class NewJob:
     max_attempts: int | None = None
     headers: Headers | None = None
     type: str | None = None
+    # These are for enqueue_flow and Job.children.
+    queue: str | None = None
+    name: str | None = None
+    needs: Sequence[str] | None = None
+    on_failure: OnFailure | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,7 +196,7 @@ def _attempts(value: int | None) -> str | None:
     return None if value is None else str(value)
 
 
-def _listed(messages: Iterable[object]) -> list[object]:
+def listed(messages: Iterable[object]) -> list[object]:
     if isinstance(messages, (str, bytes, Mapping)):
         raise TypeError(f"expected a list of messages, not one {type(messages).__name__}")
     return list(messages)
@@ -269,15 +276,16 @@ def enqueue_many(
     codec: CodecOption = DEFAULT,
 ) -> Call[list[UUID]]:
     """Adds a job for each message or NewJob in one statement, and returns their ids in the same order."""
-    elements = _listed(messages)
+    elements = listed(messages)
     if not elements:
         return _NO_IDS
     headers, plain = with_type(headers, type), NewJob(None)
     own = [element if isinstance(element, NewJob) else plain for element in elements]
     contents = _contents((it.message if isinstance(it, NewJob) else it for it in elements), codec)
     special = [job for job in own if job is not plain]
-    if elements:
-        _warn_without_dedup_key(on_duplicate, (job.dedup_key for job in special))
+    if any(job.queue or job.name or job.needs or job.on_failure for job in special):
+        raise ValueError("enqueue_many does not take a job's queue, name, needs or on_failure: use enqueue_flow")
+    _warn_without_dedup_key(on_duplicate, (job.dedup_key for job in special))
     is_bound = _is_bound(headers, key, delay, deliver_at) or any(
         _is_bound(job.headers, job.key, job.dedup_key, job.delay, job.deliver_at) for job in special
     )
@@ -285,7 +293,7 @@ def enqueue_many(
     if any(map(_needs_objects, special)):
         headers = with_trace(headers)
         shared = NewJob(None, priority, delay, deliver_at, key, None, on_duplicate, ttl, max_attempts, headers)
-        objects = ",".join(_job_object(content, job, shared) for content, job in zip(contents, own, strict=True))
+        objects = ",".join(job_object(content, job, shared) for content, job in zip(contents, own, strict=True))
         return Call(
             "SELECT string_agg(message_id::text, ',' ORDER BY ordinality)"
             " FROM queen.enqueue_many(%s::text, %s::text::jsonb) WITH ORDINALITY",
@@ -317,7 +325,7 @@ def _needs_objects(job: NewJob) -> bool:
     return options.count(None) < len(options)
 
 
-def _job_object(content: tuple[str | None, bytes | None], job: NewJob, shared: NewJob) -> str:
+def job_object(content: tuple[str | None, bytes | None], job: NewJob, shared: NewJob, **links: object) -> str:
     def option(name: str) -> Any:
         value = getattr(job, name)
         return getattr(shared, name) if value is None else value
@@ -336,9 +344,10 @@ def _job_object(content: tuple[str | None, bytes | None], job: NewJob, shared: N
         "max_attempts": option("max_attempts"),
         "headers": _merged(shared.headers, with_type(job.headers, job.type)) or None,
     }
+    given = {name: value for name, value in (options | links).items() if value is not None}
     text, payload = content
     field = f'"message":{text}' if payload is None else f'"payload":"\\\\x{payload.hex()}"'
-    return f"{{{field},{to_json(options)[1:]}"
+    return f"{{{field},{to_json(given)[1:]}"
 
 
 def push(
@@ -377,7 +386,7 @@ def push_many(
     codec: CodecOption = DEFAULT,
 ) -> Call[list[UUID]]:
     """Pushes each message or NewMessage in one statement, in order, and returns their ids."""
-    elements = _listed(messages)
+    elements = listed(messages)
     if not elements:
         return _NO_IDS
     plain = NewMessage(None)
@@ -469,11 +478,14 @@ def _time(text: str | None) -> datetime | None:
     return datetime.fromisoformat(re.sub(r"\.\d+", lambda fraction: fraction[0].ljust(7, "0"), text))
 
 
+def with_times(row: dict[str, Any]) -> dict[str, Any]:
+    return row | {name: _time(value) for name, value in row.items() if name.endswith(("_at", "_until"))}
+
+
 def _jobs(codec: Codec | None, rows: Rows) -> list[JobInfo]:
     jobs = []
     for text, payload, duration in rows:
-        row = json.loads(text)
-        row.update({name: _time(value) for name, value in row.items() if name.endswith(("_at", "_until"))})
+        row = with_times(json.loads(text))
         row["id"] = UUID(row["message_id"])
         row["headers"] = row["headers"] or {}
         row["duration"] = None if duration is None else timedelta(seconds=float(duration))
@@ -484,7 +496,7 @@ def _jobs(codec: Codec | None, rows: Rows) -> list[JobInfo]:
     return jobs
 
 
-def _id_text(job_id: UUID | str) -> str | None:
+def id_text(job_id: UUID | str) -> str | None:
     """Ids often come from URLs. The server answers one that it cannot have made with an error."""
     try:
         parsed = UUID(str(job_id))
@@ -495,7 +507,7 @@ def _id_text(job_id: UUID | str) -> str | None:
 
 def get_job(queue: str, job_id: UUID | str, *, codec: CodecOption = DEFAULT) -> Call[JobInfo | None]:
     """Returns a job in whichever state it is, or None. A finished job is found only if its queue has keep_finished."""
-    known, chosen = _id_text(job_id), resolve_codec(codec)
+    known, chosen = id_text(job_id), resolve_codec(codec)
     return Call(
         f"SELECT {_JOB_COLUMNS} FROM queen.get_job(%s::text, %s::text::uuid) job" if known else "",
         [to_name(queue), known],
@@ -506,7 +518,7 @@ def get_job(queue: str, job_id: UUID | str, *, codec: CodecOption = DEFAULT) -> 
 
 def cancel_job(queue: str, job_id: UUID | str, *, force: bool = False) -> Call[Cancellation]:
     """Cancels a job in the connection's transaction. A running handler learns of it at the next heartbeat."""
-    known = _id_text(job_id)
+    known = id_text(job_id)
     return Call(
         "SELECT queen.cancel_job(%s::text, %s::text::uuid, %s::text::boolean)" if known else "",
         [to_name(queue), known, str(force)],
@@ -611,18 +623,22 @@ def ack(lease: str, offset: int) -> Call[bool]:
 
 
 def only_on(node: int, queue: str, call: Call[T]) -> Call[T]:
-    """Makes complete or ack fail (QN005) on another server, where it would pass for a lost lease."""
+    """Makes complete, ack or a step fail (QN005) on another server, where it would pass for a lost lease."""
     sql = f"{call.sql} WHERE (SELECT queen_cluster.routed(%s::text, %s::text::integer, NULL)) <> ''"
     return Call(sql, [*call.params, queue, str(node)], call.parse, route=("lease", ()))
 
 
+# Follows a list of states. Version 1.2 would refuse this one.
+AND_WAITING = "|| CASE WHEN to_regproc('queen.await_step') IS NULL THEN '' ELSE ', waiting' END"
+
+
 def list_jobs(queue: str, states: str, codec: CodecOption = None) -> Call[list[JobInfo]]:
-    """An unknown queue has no jobs here: the error that list_jobs raises for it would end the transaction."""
+    """Includes waiting jobs. An unknown queue has none: the error of list_jobs would end the transaction."""
     return Call(
         f"SELECT {_JOB_COLUMNS} FROM (SELECT %s::text AS name) queue,"
         " LATERAL (SELECT name WHERE EXISTS (SELECT FROM queen.describe_queues(name))"
         " OR queen.count_timers(name) > 0 OFFSET 0) known,"
-        " queen.list_jobs(known.name, %s::text, max_rows => 10000) job"
+        f" queen.list_jobs(known.name, %s::text {AND_WAITING}, max_rows => 10000) job"
         " WHERE job.message_id IS NOT NULL",
         [to_name(queue), states],
         partial(_jobs, resolve_codec(codec)),

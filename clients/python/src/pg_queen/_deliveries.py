@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 from uuid import UUID
 
 from . import _calls
+from ._calls import OnFailure
 from ._codec import Codec
 from ._drivers import Connection, commits_at_once, execute, execute_async
-from ._encoding import type_in
+from ._encoding import Duration, type_in
+from ._steps import JobResult, Steps
+from ._threads import run_now
 from .errors import Lost, NotAllowed, NotInstalled, TransactionWarning, WrongNode, sqlstate, warn
 
 T = TypeVar("T")
@@ -90,6 +93,8 @@ class Job(Delivery[T]):
     is_last_attempt: bool = False
     """If this attempt fails, the job becomes a dead letter."""
 
+    _steps: Steps = field(default_factory=Steps, repr=False)
+
     @property
     def key(self) -> str | None:
         return self._text_header("queen_key")
@@ -114,6 +119,49 @@ class Job(Delivery[T]):
         """Like complete, on an asynchronous connection."""
         with self._settling(conn, _calls.complete(self.id, self._token, result, self._codec)) as call:
             self._check(not self._token or await execute_async(conn, call))
+
+    def step(self, name: str, function: Callable[[], object], conn: Connection | None = None) -> Any:
+        """Calls the function unless an earlier run of this job has saved this step. Returns its result, as JSON has it.
+
+        With conn, the step commits with what the function writes there: in the open transaction, or else in a new one.
+        """
+        return run_now(self._steps.step(name, function, conn, False))
+
+    def sleep(self, name: str, seconds: Duration) -> None:
+        """Frees the worker for so long. As after each wait, the handler then runs again from its start."""
+        run_now(self._steps.sleep(name, seconds, False))
+
+    def wait_for_signal(self, name: str, timeout: Duration | None = None) -> Any:
+        """Waits for signal_job. Returns the signal's value, True if it has none, or None after the timeout."""
+        return run_now(self._steps.wait_for_signal(name, timeout, False))
+
+    def children(
+        self, name: str, jobs: Iterable[object], *, on_failure: OnFailure = "run", timeout: Duration | None = None
+    ) -> list[JobResult]:
+        """Enqueues each message or NewJob once, by default in this queue. Waits, and returns how they have ended."""
+        return run_now(self._steps.children(name, jobs, on_failure, timeout, False))
+
+    def needs(self) -> dict[str, JobResult]:
+        """Returns how the jobs that this one needs have ended, by their names."""
+        return run_now(self._steps.needs(False))
+
+    async def step_async(self, name: str, function: Callable[[], object], conn: Connection | None = None) -> Any:
+        """Like step. What the function returns is awaited if it can be."""
+        return await self._steps.step(name, function, conn, True)
+
+    async def sleep_async(self, name: str, seconds: Duration) -> None:
+        await self._steps.sleep(name, seconds, True)
+
+    async def wait_for_signal_async(self, name: str, timeout: Duration | None = None) -> Any:
+        return await self._steps.wait_for_signal(name, timeout, True)
+
+    async def children_async(
+        self, name: str, jobs: Iterable[object], *, on_failure: OnFailure = "run", timeout: Duration | None = None
+    ) -> list[JobResult]:
+        return await self._steps.children(name, jobs, on_failure, timeout, True)
+
+    async def needs_async(self) -> dict[str, JobResult]:
+        return await self._steps.needs(True)
 
 
 @dataclass(eq=False, kw_only=True)

@@ -51,6 +51,12 @@ def commits_at_once(conn: Any) -> bool:
     return not (_open_transactions() if is_proxy(conn) else _is_in_transaction(conn))
 
 
+def atomic(conn: Any) -> Any:
+    from django.db import transaction
+
+    return transaction.atomic(conn.alias)
+
+
 def is_proxy(conn: Any) -> bool:
     """django.db.connection stands for the current transaction; connections[alias] is an explicit choice."""
     return type(conn).__name__.endswith("ConnectionProxy")

@@ -7,8 +7,8 @@ import os
 import re
 import socket
 import sys
-from collections.abc import Callable, Coroutine
-from contextlib import suppress
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import AsyncExitStack, contextmanager, suppress
 from functools import wraps
 from typing import Any, Concatenate, NoReturn, ParamSpec, TypeAlias, TypeVar
 
@@ -127,6 +127,41 @@ def commits_at_once(conn: Connection) -> bool:
     if _is_asyncpg(conn):
         return not conn.is_in_transaction()
     return _is_django(conn) and _django.commits_at_once(conn)
+
+
+async def begin(stack: AsyncExitStack, conn: Connection, is_async: bool) -> bool:
+    """Adds a transaction to the stack. If the connection is in one already, adds a savepoint and returns true."""
+    block: Any
+    if isinstance(conn, psycopg.AsyncConnection if is_async else psycopg.Connection):
+        is_open, block = conn.info.transaction_status != psycopg.pq.TransactionStatus.IDLE, conn.transaction()
+    elif _is_async_sqlalchemy(conn) if is_async else _is_sqlalchemy(conn):
+        is_open = (conn() if callable(conn) else conn).in_transaction()
+        block = conn.begin_nested() if is_open else conn.begin()
+    elif is_async and _is_asyncpg(conn):
+        is_open, block = conn.is_in_transaction(), conn.transaction()
+    elif not is_async and _is_psycopg2(conn):
+        is_open = conn.info.transaction_status != psycopg.pq.TransactionStatus.IDLE
+        block = _savepoint(conn) if is_open else conn
+    elif not is_async and _is_django(conn):
+        is_open, block = not _django.commits_at_once(conn), _django.atomic(conn)
+    else:
+        raise _refusal(conn)
+    if is_async:
+        await stack.enter_async_context(block)
+    else:
+        stack.enter_context(block)
+    return is_open
+
+
+@contextmanager
+def _savepoint(conn: Connection) -> Iterator[None]:
+    execute(conn, Call("SAVEPOINT pg_queen_step", [], has_rows=False))
+    try:
+        yield
+    except BaseException:
+        execute(conn, Call("ROLLBACK TO pg_queen_step; RELEASE pg_queen_step", [], has_rows=False))
+        raise
+    execute(conn, Call("RELEASE pg_queen_step", [], has_rows=False))
 
 
 def _refusal(conn: object) -> TypeError:

@@ -36,7 +36,7 @@ def _context_of(delivery: Any) -> Any:
 
 
 @contextmanager
-def span(deliveries: Sequence[Any], no_error: type[Exception]) -> Iterator[None]:
+def span(deliveries: Sequence[Any], no_error: tuple[type[BaseException], ...]) -> Iterator[None]:
     """The span of a handler: a child of the producer's span, or for a batch, linked to those of all its producers."""
     from opentelemetry import trace
 

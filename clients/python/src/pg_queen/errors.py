@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 import traceback
 import warnings
@@ -92,6 +93,10 @@ def translate(error: BaseException, database: str | None = None) -> Error | None
         if "queen_cluster" in summary:
             return NotInstalled(f"{which} does not have the extension queen_cluster: connect to a proxy of the cluster")
         return NotInstalled(f"{which} does not have the extension queen: run CREATE EXTENSION queen")
+    if state == "42883" and (match := re.search(r"(queen\w*)\.(enqueue_flow|signal_job|list_steps|wait_job)", summary)):
+        return Outdated(f"{match[2]} needs {match[1]} 1.3: install it and run ALTER EXTENSION {match[1]} UPDATE")
+    if state == "2D000" and "wait_job" in text:
+        return Error("wait_job cannot wait in a transaction: use a connection in autocommit mode")
     if state == "42883" and "queen_cluster." in summary:
         return Outdated(f"pg-queen needs queen_cluster 1.2: run ALTER EXTENSION queen_cluster UPDATE ({summary})")
     if (state == "42883" and "queen." in summary) or (state in ("42804", "55000") and "EXTENSION queen UPDATE" in text):

@@ -23,10 +23,10 @@ from ._drivers import Connection, awaitable, blocking, execute, execute_async
 from ._encoding import Headers, to_name, with_type
 from ._threads import run_now
 from ._worker.handling import Resolve, awaited, handle
-from ._worker.leases import UNSTARTED, Lease
+from ._worker.leases import STEP_LOST, UNSTARTED, WAITING, Lease
 from ._worker.protocol import Result, encode, explain
 from ._worker.task import Task
-from .errors import Error, NotAllowed, Outdated, sqlstate, warn
+from .errors import Error, Lost, NotAllowed, Outdated, sqlstate, warn
 
 __all__ = [
     "assert_enqueued",
@@ -53,7 +53,7 @@ def _of_type(jobs: list[JobInfo], name: str | None) -> list[JobInfo]:
 
 
 def _enqueued_jobs(queue: str, *, type: str | None = None, codec: CodecOption = DEFAULT) -> Call[list[JobInfo]]:
-    """Returns the jobs that wait in a queue: the ready ones, then those that are retrying or scheduled."""
+    """Returns the jobs that wait in a queue: the ready ones, then those that are retrying, scheduled or waiting."""
     call = _calls.list_jobs(queue, _WAITING, codec)
     return replace(call, parse=lambda rows: _of_type(call.parse(rows), type))
 
@@ -180,7 +180,8 @@ async def _run_jobs(
         warn("run_jobs has no handler of a work queue to run. For a log, commit and run Worker(app, burst=True)")
     for handler in handlers if scheduled else ():
         for job in await run(_calls.list_jobs(handler.queue, "scheduled, retrying")):
-            await run(_calls.run_job(handler.queue, job.id))
+            if job.state != "waiting" or (job.wait_reason in ("sleep", "signal") and job.wait_until):
+                await run(_calls.run_job(handler.queue, job.id))
     # A job that has failed or is postponed runs again only after Retry(0). So the count does not depend on the speed of
     # the test, and Postpone(0) does not run forever.
     resting: set[str] = set()
@@ -195,21 +196,49 @@ async def _run_jobs(
                 if leases := [lease for lease in taken if lease.contents[0].id not in resting]:
                     await _run_task(conn, run, resolve, Task(handler, leases), raise_errors)
                 count += len(leases)
-                resting.update(lease.contents[0].id for lease in leases if not _is_retried_at_once(lease))
+                resting.update(lease.contents[0].id for lease in leases if not _may_run_again(lease))
     finally:
         if taken_again:
             await run(_report(taken_again))
     return count
 
 
-def _is_retried_at_once(lease: Lease) -> bool:
+def _may_run_again(lease: Lease) -> bool:
+    if lease.outcome is WAITING:
+        return True
     return lease.outcome is not None and lease.outcome.kind == "retry" and lease.outcome.delay == 0
+
+
+async def _handle_with_steps(conn: Connection, run: _Run, resolve: Resolve, task: Task) -> None:
+    """Repeats the calls that a wait has rolled back on its way out, since a worker would have made them elsewhere."""
+    calls: list[Call[Any]] = []
+
+    async def run_step(call: Call[Any], is_async: bool) -> Any:
+        if not is_async and resolve is awaited:
+            raise TypeError("run_jobs_async needs the steps named *_async; for a plain handler, use run_jobs")
+        if is_async and resolve is not awaited and (asgiref := sys.modules.get("asgiref.sync")):
+            answer = await asgiref.sync_to_async(execute)(conn, call)
+        else:
+            answer = await run(call)
+        calls.append(call)
+        return answer
+
+    for lease in task.leases:
+        lease.run_step = run_step
+    await _handle_in_savepoint(conn, run, resolve, task)
+    for lease in task.leases:
+        if lease.outcome is STEP_LOST:
+            lease.outcome = STEP_LOST._replace(exception=Lost(STEP_LOST.text))
+        elif lease.outcome is WAITING and lease.steps:
+            if (await run(lease.steps.awaiting("any", wait=False)))["outcome"] != "lost":
+                for call in calls:
+                    await run(call)
 
 
 async def _run_task(conn: Connection, run: _Run, resolve: Resolve, task: Task, raise_errors: bool) -> None:
     is_recorded = False
     try:
-        await _handle_in_savepoint(conn, run, resolve, task)
+        await _handle_with_steps(conn, run, resolve, task)
         await run(_report(task.leases))
         is_recorded = True
     finally:
@@ -239,8 +268,9 @@ def run_jobs(
 ) -> int:
     """Runs the ready jobs in this thread, and those that they enqueue. Returns the number of attempts made.
 
-    With scheduled, the jobs that are scheduled or retrying at the call run, too. The first error of a handler is
-    raised; without raise_errors it is only recorded. A handler that breaks the transaction is undone.
+    With scheduled, the jobs that are scheduled or retrying at the call run, too, and sleeps and the timeouts of signals
+    pass. The first error of a handler is raised; without raise_errors it is only recorded. A handler that breaks the
+    transaction is undone.
     """
 
     async def run(call: Call[T]) -> T:
@@ -284,7 +314,7 @@ def make_job(
     headers: Headers | None = None,
     type: str | None = None,
 ) -> Job[T]:
-    """Returns a job to call a handler with, without a database. Its complete does nothing."""
+    """Returns a job to call a handler with, without a database. Its complete and sleep do nothing."""
     return Job(message=message, priority=priority, **_made_up(queue, attempt, with_type(headers, type)))
 
 

@@ -93,7 +93,7 @@ class Link:
     def run_anyway(self, call: Call[T]) -> T:
         """Takes no turn, and tries even a server that has failed."""
         conn = self.reuse(psycopg.Connection) or self._open()
-        with self.using(conn, psycopg.Connection, self._timeout):
+        with self.using(conn, psycopg.Connection, self._timeout + call.sleep):
             try:
                 result = _commit(conn, call)
             except psycopg.OperationalError as error:

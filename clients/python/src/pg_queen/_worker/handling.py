@@ -24,9 +24,10 @@ from .._codec import DEFAULT, defaulting_to, seal, unseal
 from .._deliveries import Delivery, Job, Message
 from .._encoding import to_json
 from .._running import own_jobs
+from .._steps import Steps, Suspended
 from .._verdicts import Fail, Postpone, Retry
 from ..errors import DecodeError, EncodeError, Lost, describe, storable
-from .leases import COMPLETED, UNSTARTED, Content, Lease, Outcome
+from .leases import COMPLETED, STEP_LOST, UNSTARTED, WAITING, Content, Lease, Outcome
 from .logbook import log, take_reported_mark
 from .task import Task
 
@@ -113,7 +114,10 @@ def _delivery(lease: Lease, index: int) -> Delivery[Any]:
         "_codec": handler.codec,
     }
     if handler.group is None:
-        return Job(**common, priority=taken["priority"], is_last_attempt="is_last" in taken)
+        place = content.id, taken["lease"], handler.queue, lease.node
+        marks = "has_steps" in taken, "is_needed" in taken, handler.batch_size is not None
+        lease.steps = Steps(lease.run_step, *place, handler.codec, *marks)
+        return Job(**common, _steps=lease.steps, priority=taken["priority"], is_last_attempt="is_last" in taken)
     return Message(**common, group=handler.group, partition=taken["partition"], offset=taken["offset"] + index)
 
 
@@ -125,7 +129,7 @@ async def _call(task: Task, deliveries: list[Delivery[Any]], resolve: Resolve) -
             if handler.own_codec is not DEFAULT:
                 wrappers.enter_context(defaulting_to(handler.own_codec))
             if _tracing.is_tracing():
-                wrappers.enter_context(_tracing.span(deliveries, no_error=Postpone))
+                wrappers.enter_context(_tracing.span(deliveries, no_error=(Postpone, Suspended)))
             for middleware in handler.middleware:
                 wrappers.enter_context(middleware(deliveries))
             value = handler.function(deliveries[0] if handler.batch_size is None else list(deliveries))
@@ -187,6 +191,8 @@ def _success(lease: Lease, result: object) -> Outcome:
         return Outcome("complete", text)
     except Exception as error:
         # The work is done, and a retry would only do it again.
+        if "is_needed" in lease.taken:
+            return Outcome("fail", f"other jobs need its result: {describe(error)}", exception=error)
         log.error("%s is completed without its result: %s", lease, error)
         return COMPLETED
 
@@ -235,7 +241,9 @@ async def _handle_jobs(task: Task, resolve: Resolve) -> None:
         error = ValueError(f"the handler returned {len(result)} results for {len(jobs)} jobs")
     failure = None if error is None else _failure(error)
     for lease, value in zip(leases, results, strict=True):
-        if lease.cancelled.is_set():
+        if lease.steps and lease.steps.end:
+            lease.outcome = WAITING if lease.steps.end == "waiting" else STEP_LOST
+        elif lease.cancelled.is_set():
             lease.outcome = task.cut_short(lease, _stack(error))
         else:
             lease.outcome = failure or (_failure(value) if isinstance(value, BaseException) else _success(lease, value))

@@ -13,6 +13,7 @@ from time import monotonic
 from typing import Any, NamedTuple
 
 from .._app import Handler
+from .._steps import RunStep, Steps
 from .._verdicts import Retry
 from ..errors import Lost
 from .protocol import OUTCOME_PATIENCE, Answer, Kind, Report, Taken
@@ -39,6 +40,9 @@ class Outcome(NamedTuple):
 COMPLETED = Outcome("complete")
 UNSTARTED = Outcome("requeue")
 INTERRUPTED = Outcome("interrupt", "its worker stopped while it was running")
+WAITING = Outcome("requeue", "it is waiting")
+# If the server accepts this report, the job was still held, and the step's connection could not see it.
+STEP_LOST = Outcome("retry", "a step could not be saved: the job was lost, or the step's connection cannot see it")
 RUN_OUT = Outcome("retry", "timed out: the lease could not be extended in time", delay=0)
 
 
@@ -70,6 +74,9 @@ class Lease:
     contents: list[Content] = field(init=False)
     subject: object = field(init=False)
     """Equal for leases that must not run beside each other."""
+
+    run_step: RunStep | None = None
+    steps: Steps | None = None
 
     done: int = 0
     """How many messages of a log are done. The outcome is that of the next one."""
@@ -123,7 +130,8 @@ class Lease:
     @property
     def is_ended(self) -> bool:
         """If so, it is no surprise that the lease is gone. A later heartbeat that succeeds proves a rollback."""
-        return self.ended_at > self.extended_at
+        is_suspended = self.steps and (self.steps.waits_in_progress or self.steps.end)
+        return self.ended_at > self.extended_at or bool(is_suspended)
 
     @contextmanager
     def touching(self) -> Iterator[None]:
@@ -246,9 +254,12 @@ class Leases:
         self._parked.pop(lease, None)
         for leases in self._held, self._exposed, self._urgent:
             leases.discard(lease)
+        if outcome is WAITING:
+            self._log.debug("%s is waiting", lease)
+            return
         self._ended[lease] = lease.report(outcome)
         self._on_ended(lease)
-        if outcome.kind in ("fail", "retry"):
+        if outcome.kind in ("fail", "retry") and outcome is not STEP_LOST:
             self._log_failure(lease, outcome)
         else:
             self._log.debug("%s has ended: %s", lease, outcome.kind)
@@ -368,6 +379,8 @@ class Leases:
             # If the lease has time left, it was the first report that ended it.
             if lease not in self._repeated or monotonic() > lease.held_until:
                 self._log.warning("%s was no longer this worker's when it ended, and may run again", lease)
+        elif answer["status"] in ("retrying", "dead") and lease.outcome is STEP_LOST:
+            self._log_failure(lease, STEP_LOST)
         elif answer["status"] == "dead" and report["outcome"] == "interrupt":
             self._log.error("%s was stopped in its only attempt, and is a dead letter", lease)
         self._repeated.discard(lease)

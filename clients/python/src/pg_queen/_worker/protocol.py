@@ -60,6 +60,8 @@ class Taken(TypedDict, total=False):
     message: str
     payload: str
     idempotency_key: str
+    has_steps: bool
+    is_needed: bool
 
     group: str
     partition: str

@@ -23,6 +23,7 @@ from .leases import Leases
 from .protocol import OUTCOME_PATIENCE, Result, Session
 from .slots import Slots
 from .sources import Source, SourceSet
+from .step_pool import StepPool
 from .waiter import Waiter
 
 
@@ -110,6 +111,8 @@ class Server:
         self.is_introduced = self.has_parted = False
         self.is_absent = self.lacks_group = False  # these are for a cluster
         self._shared = shared
+        self._step_pool = StepPool(conninfo)
+        self._has_had_needed_job = False
         self._problems = Problems(shared.log, self._where)
         self._must_report = self._must_wake = self._has_lost_take = False
         self._taking_wait_at: float | None = None  # when the wait in progress began, if it has slots
@@ -220,6 +223,10 @@ class Server:
 
     def look(self) -> None:
         """Finds out whether a burst has anything left here."""
+        if self._has_had_needed_job:  # its dependents would become ready only after the burst
+            self._has_had_needed_job = False
+            self.channel.lend(lambda conn: conn.run("SELECT queen.worker_take(NULL, '{}', NULL, 0)"))
+            return
         received = self._shared.slots.received
 
         def conclude(result: Result) -> None:
@@ -241,6 +248,7 @@ class Server:
     def disconnect(self) -> None:
         self.channel.close()
         self.waiter.channel.close()
+        self._step_pool.disconnect()
         self.taking, self._taking_wait_at, self.trouble.retry_at = None, None, 0
         self.leases.repeat_wait()
         self._catch_up()
@@ -291,6 +299,9 @@ class Server:
 
     def _receive(self, result: Result, asked_at: float) -> None:
         leases = [self.sources.source_of(taken).lease_of(taken, self.node) for taken in result["deliveries"]]
+        for lease in leases:
+            lease.run_step = partial(self._step_pool.run, lease.cancelled)
+            self._has_had_needed_job |= "is_needed" in lease.taken
         self.leases.add(leases, asked_at)
         self.waiter.note_take(len(leases), self._rests_in_wait)
         self._shared.slots.add(self.leases, leases)

@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 
-from .._calls import Call
+from .._calls import AND_WAITING, Call
 from .._worker.protocol import Report, Taken, encode
 
 ANSWERS = "celery.answers"
@@ -61,6 +61,8 @@ class Job(NamedTuple):
     time_limit: float = 0
     is_last: bool = False
     after_crash: bool = False
+    is_needed: bool = False
+    has_steps: bool = False
 
     @classmethod
     def of(cls, taken: Taken) -> Job:
@@ -79,6 +81,8 @@ class Job(NamedTuple):
             taken.get("time_limit_ms", 0) / 1000,
             "is_last" in taken,
             "after_crash" in taken,
+            "is_needed" in taken,
+            "has_steps" in taken,
         )
 
     @property
@@ -236,10 +240,11 @@ def write_binding(exchange: str, binding: object) -> Call[Any]:
     return Call(f"SELECT queen.push('{BINDINGS}', %s::text::jsonb, %s::text)::text", [to_json(binding), exchange])
 
 
-def count_jobs(queue: str, states: str) -> Call[list[int]]:
+def count_jobs(queue: str, states: str, and_waiting: bool = False) -> Call[list[int]]:
     """Returns no row if there is no such queue."""
     return Call(
-        "SELECT c.count FROM queen.describe_queues(%s::text) q, queen.count_jobs(q.queue, %s::text) c",
+        "SELECT c.count FROM queen.describe_queues(%s::text) q,"
+        f" queen.count_jobs(q.queue, %s::text {AND_WAITING if and_waiting else ''}) c",
         [queue, states],
         _column,
     )
@@ -257,7 +262,8 @@ def has_workers(queue: str) -> Call[bool]:
 
 def purge(queue: str) -> Call[list[int]]:
     return Call(
-        "SELECT queen.cancel_jobs(queue, 'scheduled, ready, retrying') FROM queen.describe_queues(%s::text)",
+        f"SELECT queen.cancel_jobs(queue, 'scheduled, ready, retrying' {AND_WAITING})"
+        " FROM queen.describe_queues(%s::text)",
         [queue],
         _column,
     )

@@ -21,7 +21,7 @@ from . import _calls, _ending, _format, _ignored, _node, _publishing, _tasks
 from ._calls import Entry
 from ._database import Database
 from ._format import NoPriority, Parts
-from ._leases import Lease
+from ._leases import REVOKED, Lease
 from ._log import logger
 from ._loop import Loop
 from ._protocol import take_one
@@ -238,7 +238,8 @@ class Channel(StdChannel):
     def queue_delete(self, queue: str, if_empty: bool = False, if_unused: bool = False, **_: Any) -> None:
         execute = self.database.execute
         if has_jobs := self._may_have_jobs(queue):
-            if if_empty and any(execute(_calls.count_jobs(queue, "scheduled, ready, running, retrying"))):
+            unfinished = _calls.count_jobs(queue, "scheduled, ready, running, retrying", and_waiting=True)
+            if if_empty and any(execute(unfinished)):
                 return
             if if_unused and execute(_calls.has_workers(queue)):
                 return
@@ -460,6 +461,8 @@ class Channel(StdChannel):
                 # Celery acknowledges what it cannot decode, to be rid of it.
                 if message.decode_error:
                     message.lease.settle("fail", describe(message.decode_error))
+                elif message.lease.is_watched or _tasks.is_revoked(message.headers.get("id")):
+                    message.lease.discard(REVOKED)
                 else:
                     message.lease.settle("complete")
 

@@ -18,9 +18,12 @@ from typing import Any, Literal, NamedTuple
 from celery import signals
 from celery.exceptions import Ignore, Reject, Retry
 from celery.utils.serialization import UnpickleableExceptionWrapper, get_pickleable_exception
+from kombu.utils import json as kombu_json
 
+from .._codec import Codec, seal
 from .._worker.protocol import Report
-from ._calls import to_json
+from ..errors import describe
+from ._calls import Job, to_json
 
 # The server's limit for the delay of a report, less a margin. A new job can be scheduled for any time.
 _LONGEST_DELAY = 364 * 86400
@@ -42,19 +45,32 @@ class Ending:
     retries: list[Element] = field(default_factory=list)
     # The log, partition and content of results and broadcasts that an outage has held up. A report takes only jobs.
     pushes: list[tuple[str, str, str]] = field(default_factory=list)
+    # If other jobs need this one: its return value as JSON, or why that cannot be encoded.
+    result: str | None = None
+    result_error: str | None = None
 
     def fields(self) -> Report:
         """For a report. With `once`, a send that the server refuses makes a dead letter, not a second run."""
         sends = self.retries + self.sends
         return {"send": to_json(sends), "once": True} if sends else {}
 
-    def retry(self, queue: str, properties: dict[str, Any]) -> Report:
+    def success(self, codec: Codec | None) -> Report:
+        try:
+            result = {"result": seal(codec, self.result)[0]} if self.result else {}
+        except Exception as error:
+            self.result_error = describe(error)
+        if self.result_error:
+            return {"outcome": "fail", "error": f"other jobs need its result: {self.result_error}"}
+        return {"outcome": "complete", **result, **self.fields()}
+
+    def retry(self, current: Job, properties: dict[str, Any]) -> Report:
         """The job goes on as its own retry, unless that differs in what cannot be changed."""
         job = self.retries[0]
         eta = datetime.fromisoformat(job["deliver_at"]).timestamp() if "deliver_at" in job else 0
-        own = queue, properties.get("key"), properties.get("queen_dedup_key"), "drop"
+        own = current.queue, properties.get("key"), properties.get("queen_dedup_key"), "drop"
         wanted = job["queue"], job.get("key"), job.get("dedup_key"), job.get("on_duplicate", "drop")
-        if wanted != own or eta > time() + _LONGEST_DELAY:
+        is_in_flow = current.is_needed or current.has_steps  # a new job would lack its links
+        if not is_in_flow and (wanted != own or eta > time() + _LONGEST_DELAY):
             return {"outcome": "replace", **self.fields()}
         content = {"payload": job["payload"]} if "payload" in job else {"message": to_json(job["message"])}
         return {
@@ -65,7 +81,7 @@ class Ending:
             "once": True,
             "headers": to_json(job["headers"]),
             "priority": job["priority"],
-            "dedup_key": job.get("dedup_key"),
+            "dedup_key": None if is_in_flow else job.get("dedup_key"),
             "eta": eta,
         }
 
@@ -121,6 +137,7 @@ def run(broker: str, trace: Callable[..., Any], *args: Any, **kwargs: Any) -> An
     context.run(_current.set, ending)
     result = context.run(trace, *args, **kwargs)
     has_news = ending.sends or ending.retries or ending.pushes or ending.has_expected_error
+    has_news = bool(has_news or ending.result or ending.result_error)
     error = exception_of(result[1]) if hasattr(result[1], "exception") else None
     return Ended(result, ending) if has_news or isinstance(error, UnpickleableExceptionWrapper) else result
 
@@ -131,6 +148,17 @@ def _note_expected_error(sender: Any, **_: Any) -> None:
     ending = _current.get()
     if ending and not ending.is_over and not sender.request.is_eager:
         ending.has_expected_error = isinstance(sys.exc_info()[1], sender.throws or ())
+
+
+@signals.task_success.connect
+def _note_result(sender: Any, result: Any, **_: Any) -> None:
+    """The main process gets only its repr."""
+    ending = _current.get()
+    if ending and result is not None and "queen_is_needed" in (sender.request.get("properties") or ()):
+        try:
+            ending.result = kombu_json.dumps(result)
+        except Exception as error:
+            ending.result_error = describe(error)
 
 
 def current(broker: str) -> tuple[Ending, Cause] | None:

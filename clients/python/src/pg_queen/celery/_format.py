@@ -232,6 +232,8 @@ def decode(row: Job | Entry, codec: Codec | None) -> Parts:
     )
     if parts.properties.get("priority") is None:
         parts.properties["priority"] = NoPriority()
+    if isinstance(row, Job) and row.is_needed:
+        parts.properties["queen_is_needed"] = True
     if "queen_key" in stored:
         parts.properties["key"] = stored["queen_key"]
     message = b64decode(row.payload or "") if row.message is None else _loads(row.message, envelope.get("key_order"))

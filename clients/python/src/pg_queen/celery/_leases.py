@@ -29,6 +29,7 @@ INTERRUPTED = (
     "WorkerLostError: the worker was lost while it ran this task, which may have done some or all of its work."
     " It was not run again, because it does not have acks_late"
 )
+REVOKED = "celery.exceptions.TaskRevokedError: the task was revoked, or has expired"
 _STOPPED = "WorkerLostError: the task was stopped while it ran, and has only one attempt"
 
 Batch = list[tuple["Lease", Report]]
@@ -127,6 +128,10 @@ class Lease:
             on_settle, self.on_settle = self.on_settle, None
             if on_settle:
                 on_settle()
+
+    def discard(self, error: str, **fields: Any) -> None:
+        """Completes a task that has not succeeded. With the error, the jobs that need it do not start."""
+        self.settle("complete", error if self.job.is_needed else None, **fields)
 
     def repeat(self, error: str = "rejected by its consumer", **fields: Any) -> None:
         """Only the first time uses an attempt, by which the next delivery is known to be a redelivery."""

@@ -25,6 +25,12 @@ def revoke(task_id: str) -> None:
         revoked.add(task_id)
 
 
+def is_revoked(task_id: object) -> bool:
+    """Celery also counts a task as revoked once it has found it expired."""
+    state = sys.modules.get("celery.worker.state")
+    return state is not None and str(task_id) in state.revoked
+
+
 def _properties_of(request: Any) -> dict[str, Any]:
     return getattr(request, "properties", None) or {}
 

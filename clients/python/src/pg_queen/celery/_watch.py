@@ -33,7 +33,7 @@ from ..errors import describe, storable
 from . import _ending, _node
 from ._database import Database
 from ._ending import Ended, Ending
-from ._leases import Lease
+from ._leases import REVOKED, Lease
 from ._log import logger
 from ._pool import was_sent
 from ._pushes import push_before_outcome
@@ -124,7 +124,7 @@ class Watch:
                 self._limit_time(lease.job.time_limit)
             job = self._original.execute_using_pool(request, self._pool.celery)
         except TaskRevokedError:
-            lease.settle("complete")
+            lease.discard(REVOKED)
             return False
         except (TypeError, ValueError) as error:
             # Celery reads some headers only now, and one that is malformed would stop every worker in turn.
@@ -205,11 +205,15 @@ class Watch:
         task_ready(self._request)
         self._end()
 
-    def _complete_or_retry(self, error: str) -> None:
+    def _complete_or_retry(self, error: str | None = None) -> None:
         ending, lease = self._ending, self.lease
+        if error and not ending.retries:
+            return lease.discard(error, **ending.fields())
         if not ending.retries:
-            return lease.settle("complete", **ending.fields())
-        report = {"error": error, **ending.retry(lease.job.queue, self._request.message.properties)}
+            codec = self._request.message.channel.settings.codec if ending.result else None
+            return lease.settle(**ending.success(codec))
+        error = error or RETRIED
+        report = {"error": error, **ending.retry(lease.job, self._request.message.properties)}
         is_polling = self._request.type == "celery.chord_unlock" and error.startswith(_RETRY_CLASS)
         if is_polling and report["outcome"] == "retry":
             report.update(outcome="requeue", error="the chord waits for its tasks")  # which is not counted
@@ -217,7 +221,7 @@ class Watch:
 
     def _settle_killed(self) -> None:
         if self._is_revoked:
-            self.lease.settle("complete", **self._ending.fields())
+            self.lease.discard(REVOKED, **self._ending.fields())
         else:
             self.lease.abandon()
 
@@ -238,7 +242,7 @@ class Watch:
             return self._original.on_success(self._request, result, **kwargs)  # which calls on_failure
         self._end(advance=False)
         try:
-            self._complete_or_retry(RETRIED)
+            self._complete_or_retry()
             return self._original.on_success(self._request, result, **kwargs)
         finally:
             self._slots.refill()
@@ -262,7 +266,7 @@ class Watch:
             elif is_killed or self._is_interrupted:
                 self._settle_killed()
             elif self._ending.has_expected_error:
-                lease.settle("complete", **self._ending.fields())
+                lease.discard(text, **self._ending.fields())
             elif not self._is_requeued:
                 lease.settle("fail", text, **self._ending.fields())
             elif isinstance(error, Reject):
@@ -420,4 +424,4 @@ def _skip_unsent() -> None:
 @signals.task_revoked.connect
 def _on_revoked(request: Any, **_: Any) -> None:
     if watch := watch_of(request):
-        watch.lease.settle("complete")
+        watch.lease.discard(REVOKED)

@@ -19,7 +19,7 @@ from .._verdicts import Fail
 from ..errors import describe
 from ..testing import run_jobs
 from . import _calls, _ending, _format
-from ._leases import verdict_on
+from ._leases import REVOKED, verdict_on
 from ._transactions import test_connection
 from ._watch import RETRIED, error_of
 
@@ -71,6 +71,11 @@ def _run_task(conn: Connection, app: Any, job: Job[Any], broker: str, raise_erro
     """Returns whether it is retried. Uses a worker's tracer: Task.apply would run retries and chains at once."""
     text, headers, key = json.dumps(job.message), json.dumps(job.headers), str(job.idempotency_key)
     row = _calls.Job(text, str(job.id), str(job.receipt), job.queue, job.attempt, 0, key, headers, None)
+    row = row._replace(is_needed=job._steps.is_needed, has_steps=job._steps.has_steps)
+
+    def report(**outcome: Any) -> None:
+        execute(conn, _calls.report_in_test(verdict_on(row, outcome)))
+
     parts = _format.decode(row, None)
     message = kombu.Message(
         parts.body,
@@ -83,6 +88,8 @@ def _run_task(conn: Connection, app: Any, job: Job[Any], broker: str, raise_erro
     )
     request = Request(message, app=app)
     if request.revoked():
+        if row.is_needed:
+            report(outcome="complete", error=REVOKED)
         return False
     args, kwargs, canvas = message.payload
     trace = build_tracer(request.name, request.task, app=app)
@@ -95,6 +102,9 @@ def _run_task(conn: Connection, app: Any, job: Job[Any], broker: str, raise_erro
         raise result.info.retval
     if ending.retries:
         error = error_of(result.retval)[1] if result.info else RETRIED
-        outcome = {"error": error, **ending.retry(job.queue, parts.properties)}
-        execute(conn, _calls.report_in_test(verdict_on(row, outcome)))
+        report(error=error, **ending.retry(row, parts.properties))
+    elif row.is_needed and result.info:
+        report(outcome="complete", error=error_of(result.retval)[1])
+    elif row.is_needed:
+        report(**ending.success(job._codec))
     return bool(ending.retries)

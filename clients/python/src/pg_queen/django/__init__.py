@@ -1,8 +1,23 @@
 """A backend for Django's tasks framework, django.tasks. It needs Django 6."""
 
 from ._backend import QueenBackend
+from ._flows import enqueue_flow, list_steps, new_job, signal_job, wait_job
 from ._results import Cancelled, Expired, WorkerLost
 from ._runner import current_job
 from ._task import QueenTask, cron, options
 
-__all__ = ["Cancelled", "Expired", "QueenBackend", "QueenTask", "WorkerLost", "cron", "current_job", "options"]
+__all__ = [
+    "Cancelled",
+    "Expired",
+    "QueenBackend",
+    "QueenTask",
+    "WorkerLost",
+    "cron",
+    "current_job",
+    "enqueue_flow",
+    "list_steps",
+    "new_job",
+    "options",
+    "signal_job",
+    "wait_job",
+]

@@ -102,23 +102,25 @@ class QueenBackend(BaseTaskBackend):
             declared["max_delivery_attempts"] = self.options["max_attempts"]
         return declared | self.options.get("queue_options", {}).get(queue, {})
 
-    def enqueue(self, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any]) -> TaskResult:
+    def _job_of(self, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any]) -> dict[str, Any]:
+        """Returns the arguments for pg_queen.enqueue or NewJob."""
         self.validate_task(task)
         if find_task(task.module_path) is None:
             raise InvalidTask(f"A worker could not find this task: {task.module_path} is not decorated with @task.")
         run_after = task.run_after
         if run_after is not None and timezone.is_naive(run_after):  # without USE_TZ
             run_after = timezone.make_aware(run_after, timezone.get_default_timezone())
-        connection, options, began_at = self._joined_connection(), self.job_options(task), time.time()
-        job_id = pg_queen.enqueue(
-            connection,
-            task.queue_name,
-            encode_call(Call(task.module_path, list(args), dict(kwargs), task.priority, task.run_after)),
-            priority=job_priority(task.priority),
-            deliver_at=run_after,
-            codec=self.codec,
-            **options,
-        )
+        return {
+            "queue": task.queue_name,
+            "message": encode_call(Call(task.module_path, list(args), dict(kwargs), task.priority, task.run_after)),
+            "priority": job_priority(task.priority),
+            "deliver_at": run_after,
+            **self.job_options(task),
+        }
+
+    def enqueue(self, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any]) -> TaskResult:
+        options, connection, began_at = self._job_of(task, args, kwargs), self._joined_connection(), time.time()
+        job_id = pg_queen.enqueue(connection, codec=self.codec, **options)
         if options.get("dedup_key") is not None and not self._dedup_scope(task):
             is_duplicate = job_id.int >> 80 < int(began_at * 1000)  # a UUIDv7 begins with its time
             self._check_dedup_key(connection, task, to_name(options["dedup_key"]), job_id if is_duplicate else None)

@@ -41,6 +41,7 @@ _STATUS = {
     "scheduled": TaskResultStatus.READY,
     "ready": TaskResultStatus.READY,
     "retrying": TaskResultStatus.READY,
+    "waiting": TaskResultStatus.READY,
     "running": TaskResultStatus.RUNNING,
     "completed": TaskResultStatus.SUCCESSFUL,
 }
@@ -97,6 +98,8 @@ def stored_result(task: Task, result_id: str, call: Call, job: pg_queen.JobInfo)
         result.errors.append(_own_error(Cancelled, f"the task was {job.state}"))
     elif job.state == "expired" or (job.state == "dead" and (job.last_error or "").startswith("expired before")):
         result.errors.append(_own_error(Expired, "the task expired before it was completed"))
+    elif job.state == "dead" and job.last_error and not result.errors:  # a job that it needs did not complete
+        result.errors.append(task_error(job.last_error))
     return result
 
 

@@ -21,6 +21,7 @@ from pg_queen._worker.runner import interruptible, timeout_error
 from pg_queen.errors import describe
 
 from ._backend import QueenBackend
+from ._flows import TaskSteps
 from ._messages import Call, decode_call, decode_result, encode_result
 from ._results import Attempt, new_result, recorded_attempts, set_return_value, task_error, with_attempts
 
@@ -49,6 +50,7 @@ class TaskRunner:
             call = decode_call(job.message)
         except ValueError as error:
             raise pg_queen.Fail from error
+        job._steps.framework = TaskSteps(self.backend)
         token = _job.set(job)
         try:
             return self._attempt(job, self._running_result(job, call))
@@ -85,6 +87,8 @@ class TaskRunner:
         except pg_queen.Postpone:
             raise
         except BaseException as error:
+            if job._steps.end:
+                raise
             is_chosen = isinstance(error, (pg_queen.Fail, pg_queen.Retry))
             text = describe(error.__cause__ if is_chosen and error.__cause__ and not str(error) else error)
             if not job.cancelled.is_set() and (isinstance(error, pg_queen.Fail) or job.is_last_attempt):
@@ -98,7 +102,7 @@ class TaskRunner:
         finally:
             if job.is_last_attempt and (timeout := timeout_error()):
                 self._finish(result, TaskResultStatus.FAILED, errors=[*result.errors, task_error(timeout)])
-        if not job.cancelled.is_set():
+        if not (job.cancelled.is_set() or job._steps.end):
             self._finish(result, TaskResultStatus.SUCCESSFUL, value=decode_result(stored))
         return stored
 

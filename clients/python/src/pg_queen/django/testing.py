@@ -22,7 +22,7 @@ __unittest = True  # unittest then shows a failed assertion at the line of the t
 def enqueued_tasks(
     *, backend: str = DEFAULT_TASK_BACKEND_ALIAS, queues: Iterable[str] | None = None
 ) -> list[TaskResult]:
-    """Returns the tasks that wait, for a worker or for their time, in the order in which they were enqueued."""
+    """Returns the tasks that wait, for whatever reason, in the order in which they were enqueued."""
     found = queen_backend(backend)
     jobs = [
         job
@@ -65,7 +65,7 @@ def run_tasks(
 ) -> int:
     """Runs the tasks that are ready, and those that they enqueue, in this thread. Returns how many it ran.
 
-    With scheduled, it also runs those that wait for their time or for a retry.
+    With scheduled, it also runs those that wait for their time or for a retry, and ends sleeps and timeouts.
     """
     found = queen_backend(backend)
     names = _queues(found, queues)

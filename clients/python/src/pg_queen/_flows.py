@@ -1,0 +1,143 @@
+"""The calls for jobs that wait, as their producers make them. Those of handlers are in _steps."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from dataclasses import dataclass, fields
+from datetime import datetime
+from typing import Any, Literal, TypeAlias
+from uuid import UUID
+
+from . import _calls
+from ._calls import Call, JobInfo, NewJob, Rows
+from ._codec import DEFAULT, Codec, CodecOption, peek, resolve_codec, seal
+from ._drivers import Connection, awaitable, blocking, execute, execute_async
+from ._encoding import Duration, interval, seconds, to_choice, to_content, to_json, to_name
+from ._tracing import with_trace
+from .errors import warn
+
+Signalling: TypeAlias = Literal["signalled", "too_late", "finished", "absent"]
+
+
+@dataclass(frozen=True, slots=True)
+class StepInfo:
+    """A row of queen.list_steps: a step, a job that it needs, or a dependent."""
+
+    step: str
+    kind: str
+    state: str
+    result: Any
+    total: int | None
+    ended: int | None
+    completed: int | None
+    name: str | None
+    queue: str | None
+    id: UUID | None
+    created_at: datetime | None
+    finished_at: datetime | None
+    wait_until: datetime | None
+    resume_after: str | None
+
+
+def flow_json(jobs: Iterable[object], queue: str | None, codec: Codec | None) -> str:
+    shared = NewJob(None, priority="medium", on_duplicate="drop", headers=with_trace(None))
+
+    def element(job: NewJob) -> str:
+        if job.queue is None and queue is None:
+            raise ValueError("a job of a flow needs a queue: write NewJob(message, queue=...)")
+        needs = [job.needs] if isinstance(job.needs, str) else job.needs
+        links = {
+            "queue": to_name(queue if job.queue is None else job.queue),
+            "name": to_name(job.name),
+            "needs": None if needs is None else [to_name(name) for name in needs],
+            "on_failure": job.on_failure and to_choice(job.on_failure, "wait", "run"),
+        }
+        return _calls.job_object(seal(codec, *to_content(job.message)), job, shared, **links)
+
+    return f"[{','.join(element(it if isinstance(it, NewJob) else NewJob(it)) for it in _calls.listed(jobs))}]"
+
+
+def enqueue_flow(jobs: Iterable[NewJob], *, queue: str | None = None, codec: CodecOption = DEFAULT) -> Call[list[UUID]]:
+    """Adds jobs that need each other in the connection's transaction, and returns their ids in the same order.
+
+    queue is for those that name none.
+    """
+    return Call(
+        "SELECT message_id::text FROM queen.enqueue_flow(%s::text::jsonb)",
+        [flow_json(jobs, queue, resolve_codec(codec))],
+        lambda rows: [UUID(row[0]) for row in rows],
+        route=("flow", ()),
+    )
+
+
+def signal_job(
+    queue: str, job_id: UUID | str, name: str, value: object = None, *, codec: CodecOption = DEFAULT
+) -> Call[Signalling]:
+    """Sends a job a signal in the connection's transaction. One that comes before Job.wait_for_signal is kept."""
+    known = _calls.id_text(job_id)
+    text = None if value is None else seal(resolve_codec(codec), to_json(value))[0]
+    return Call(
+        "SELECT queen.signal_job(%s::text, %s::text::uuid, %s::text, %s::text::jsonb)" if known else "",
+        [to_name(queue), known, to_name(name), text],
+        lambda rows: rows[0][0] if rows else "absent",
+    )
+
+
+def list_steps(
+    queue: str,
+    job_id: UUID | str,
+    *,
+    step: str | None = None,
+    only: Literal["steps", "jobs", "unfinished", "dead", "dependents"] | None = None,
+    max_rows: int = 1000,
+    after: str | None = None,
+    codec: CodecOption = DEFAULT,
+) -> Call[list[StepInfo]]:
+    """Returns a job's steps, the jobs that they need, and its dependents. after is a row's resume_after."""
+    known, chosen = _calls.id_text(job_id), resolve_codec(codec)
+
+    def parse(rows: Rows) -> list[StepInfo]:
+        steps = [_calls.with_times(json.loads(row[0])) for row in rows]
+        for it in steps:
+            it.update(id=it["message_id"] and UUID(it["message_id"]), result=peek(chosen, it["result"]))
+        return [StepInfo(*(it[field.name] for field in fields(StepInfo))) for it in steps]
+
+    return Call(
+        "SELECT to_json(it)::text FROM queen.list_steps(%s::text, %s::text::uuid, %s::text::jsonb) it" if known else "",
+        [to_name(queue), known, to_json({"step": to_name(step), "only": only, "max_rows": max_rows, "after": after})],
+        parse,
+        only_looks=True,
+    )
+
+
+def await_end(queue: str, job_id: UUID | str, timeout: Duration) -> Call[Any]:
+    """Its row is not read, because a CALL cannot return the result as text."""
+    known, longest = _calls.id_text(job_id), max(seconds(timeout), 0)
+    sql = "CALL queen.wait_job(%s::text, %s::text::uuid, %s::text::interval)" if known else ""
+    return Call(sql, [to_name(queue), known, interval(longest)], has_rows=False, only_looks=True, sleep=longest)
+
+
+_get_job, _get_job_async = blocking(_calls.get_job), awaitable(_calls.get_job)
+
+
+def _warn_if_absent(queue: str, job: JobInfo | None) -> JobInfo | None:
+    if job is None:
+        warn(f"wait_job has not found its job in queue {queue!r}. A finished one needs the option keep_finished")
+    return job
+
+
+def wait_job(
+    conn: Connection, /, queue: str, job_id: UUID | str, timeout: Duration = 30, *, codec: CodecOption = DEFAULT
+) -> JobInfo | None:
+    """Like get_job, once the job has finished or is dead, or after the timeout. The connection needs autocommit."""
+    execute(conn, await_end(queue, job_id, timeout))
+    return _warn_if_absent(queue, _get_job(conn, queue, job_id, codec=codec))
+
+
+async def wait_job_async(
+    conn: Connection, /, queue: str, job_id: UUID | str, timeout: Duration = 30, *, codec: CodecOption = DEFAULT
+) -> JobInfo | None:
+    """Like get_job, once the job has finished or is dead, or after the timeout. The connection needs autocommit."""
+    await execute_async(conn, await_end(queue, job_id, timeout))
+    return _warn_if_absent(queue, await _get_job_async(conn, queue, job_id, codec=codec))

@@ -1,0 +1,69 @@
+"""The connections on which handlers save and await steps. Those calls can wait for locks, which the loop must not."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import threading
+from typing import Any
+
+import psycopg
+
+from .._app import Conninfo
+from .._calls import Call
+from .._retries import backoff
+from ..errors import CannotConnect, translate
+from .connection import Connection, NoAnswer
+
+_SIZE = 4
+
+
+class StepPool:
+    """Connects on demand. Any thread may use it."""
+
+    def __init__(self, conninfo: Conninfo) -> None:
+        self._conninfo = conninfo
+        self._turns = threading.Semaphore(_SIZE)
+        self._lock = threading.Lock()
+        self._idle: list[Connection] = []
+
+    async def run(self, cancelled: threading.Event, call: Call[Any], is_async: bool) -> Any:
+        """Outlasts an outage for as long as the lease does, or a step's work would be done again."""
+        for failures in itertools.count(1):
+            try:
+                return await asyncio.to_thread(self._run, call) if is_async else self._run(call)
+            except CannotConnect:
+                if cancelled.is_set():
+                    raise
+            if is_async:
+                await asyncio.sleep(backoff(failures, 1))
+            else:
+                cancelled.wait(backoff(failures, 1))
+
+    def disconnect(self) -> None:
+        with self._lock:
+            idle, self._idle = self._idle, []
+        for conn in idle:
+            conn.close()
+
+    def _run(self, call: Call[Any]) -> Any:
+        params: Any = call.params
+        with self._turns:
+            with self._lock:
+                home = self._idle
+                conn = home.pop() if home else Connection(self._conninfo)
+            try:
+                return call.parse([[conn.run(call.numbered_sql(), params)]])
+            except psycopg.Error as error:
+                # QN005 also refuses a child whose key belongs to another node.
+                if not (conn.is_open or isinstance(error, NoAnswer) or error.sqlstate == "QN005"):
+                    raise CannotConnect(str(error)) from error
+                if better := translate(error):
+                    raise better from error
+                raise
+            finally:
+                with self._lock:
+                    if home is self._idle:
+                        home.append(conn)
+                    else:
+                        conn.close()

@@ -1,0 +1,126 @@
+"""Flows of tasks: the calls of pg_queen, with tasks for messages, and the ids of results for those of jobs."""
+
+import dataclasses
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, Task, TaskResult
+from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
+from django.tasks.signals import task_enqueued
+
+import pg_queen
+from pg_queen._calls import OnFailure
+from pg_queen._drivers import execute
+from pg_queen._encoding import Duration
+from pg_queen._flows import Signalling, await_end
+from pg_queen._steps import Framework
+
+from ._backend import QueenBackend, queen_backend
+from ._messages import decode_call, decode_result
+from ._results import new_result
+
+
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class TaskJob(pg_queen.NewJob):
+    task: Task
+
+
+def new_job(
+    task: Task,
+    args: Sequence[Any] = (),
+    kwargs: Mapping[str, Any] | None = None,
+    *,
+    name: str | None = None,
+    needs: Sequence[str] | None = None,
+    on_failure: OnFailure | None = None,
+) -> TaskJob:
+    """Describes a call of a task, for enqueue_flow and Job.children."""
+    if not isinstance(task, Task) or not isinstance(args, (list, tuple)):
+        raise TypeError("new_job needs a task and a list of its arguments, as in new_job(resize, [800]).")
+    fields = queen_backend(task.backend)._job_of(task, args, kwargs or {})
+    return TaskJob(**fields, name=name, needs=needs, on_failure=on_failure, task=task)
+
+
+def enqueue_flow(jobs: Iterable[TaskJob]) -> list[TaskResult]:
+    """Enqueues tasks that need each other in the current transaction, and returns their results in the same order."""
+    if not (jobs := list(jobs)):
+        return []
+    if not all(isinstance(job, TaskJob) for job in jobs):
+        raise TypeError("enqueue_flow needs a list of new_job(task, args).")
+    backend = queen_backend(jobs[0].task.backend)
+    _check_backend(backend, jobs)
+    ids = pg_queen.enqueue_flow(backend._joined_connection(), jobs, codec=backend.codec)
+    results = []
+    for job, job_id in zip(jobs, ids, strict=True):
+        call, result_id = decode_call(job.message), backend.result_id(job.task.queue_name, job_id)
+        results.append(new_result(job.task, result_id, job_id, call.args, call.kwargs))
+        task_enqueued.send(type(backend), task_result=results[-1])
+    return results
+
+
+def signal_job(
+    result_id: str, name: str, value: object = None, *, backend: str = DEFAULT_TASK_BACKEND_ALIAS
+) -> Signalling:
+    """Sends a task a signal in the current transaction. One that comes before Job.wait_for_signal is kept."""
+    found = queen_backend(backend)
+    try:
+        job = found._find_job(_checked(result_id))
+    except TaskResultDoesNotExist:
+        return "absent"
+    return pg_queen.signal_job(found._joined_connection(), job.queue, job.id, name, value, codec=found.codec)
+
+
+def list_steps(result_id: str, *, backend: str = DEFAULT_TASK_BACKEND_ALIAS, **options: Any) -> list[pg_queen.StepInfo]:
+    """Returns a task's steps, the jobs that they need, and its dependents. Has the options of pg_queen.list_steps."""
+    found = queen_backend(backend)
+    job, connection = found._find_job(_checked(result_id)), found._joined_connection(only_looks=True)
+    steps = pg_queen.list_steps(connection, job.queue, job.id, codec=found.codec, **options)
+    return [dataclasses.replace(it, result=decode_result(it.result)) if it.kind == "job" else it for it in steps]
+
+
+def wait_job(result_id: str, timeout: Duration = 30, *, backend: str = DEFAULT_TASK_BACKEND_ALIAS) -> TaskResult:
+    """Returns a task's result once it is finished, or after the timeout. It cannot wait in a transaction."""
+    found = queen_backend(backend)
+    if (result := found.get_result(_checked(result_id))).is_finished:
+        return result
+    if not found.connection.get_autocommit():
+        raise pg_queen.Error("wait_job cannot wait inside atomic(). In a TestCase, call run_tasks first.")
+    execute(found.connection, await_end(result.task.queue_name, result.id.rpartition(":")[2], timeout))
+    return found.get_result(result_id)
+
+
+def _checked(result_id: str) -> str:
+    if isinstance(result_id, TaskResult):
+        raise TypeError("Pass the id of the result, not the result.")
+    return result_id
+
+
+def _check_backend(backend: QueenBackend, jobs: Iterable[object]) -> None:
+    for job in jobs:
+        if isinstance(job, TaskJob) and job.task.backend != backend.alias:
+            raise InvalidTask(f"All tasks of this flow must use the backend {backend.alias!r}: {job.task.module_path}")
+
+
+class TaskSteps(Framework):
+    def __init__(self, backend: QueenBackend) -> None:
+        self._backend = backend
+        self._savepoint: str | None = None
+
+    def open_transaction(self) -> Any:
+        """A step that was saved apart from the task's atomic block would outlive the rollback of its work."""
+        connection = self._backend.connection
+        depth = sum(not block._from_testcase for block in connection.atomic_blocks)
+        # In a TestCase, even the task's outermost block is a savepoint.
+        self._savepoint = connection.savepoint_ids[-depth] if 0 < depth <= len(connection.savepoint_ids) else None
+        return connection if depth else None
+
+    def is_still_open(self) -> bool:
+        return self._savepoint is not None and self._savepoint in self._backend.connection.savepoint_ids
+
+    def check_children(self, jobs: list[object]) -> None:
+        if not all(isinstance(job, pg_queen.NewJob) for job in jobs):
+            raise TypeError("The children of a task are a list of new_job(task, args).")
+        _check_backend(self._backend, jobs)
+
+    def read_result(self, stored: Any) -> Any:
+        return decode_result(stored)
