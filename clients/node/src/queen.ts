@@ -3,24 +3,25 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { PoolConfig } from 'pg';
 import { checked, kindOf, lastArgument } from './checks';
 import { nodeTransactions } from './cluster/transaction';
-import { checkCodec, peekJob, sendSealed } from './codec';
+import { checkCodec, peek, peekJob, sendSealed } from './codec';
 import { clientConfig } from './config';
-import { encode, type Encoded } from './encoding';
+import { milliseconds, SECOND } from './duration';
+import { encode, toJson, type Encoded } from './encoding';
 import { QueenError } from './errors';
+import type { FlowJob, ListStepsOptions, SignalResult, StepInfo, WaitOptions } from './flow-types';
 import { OwnPool } from './pool';
 import { noteDuplicates, workerCodec } from './running';
 import { bind, type Begin } from './sql/database';
 import { isDatabase, type Database } from './sql/drivers';
-import { CRON_OPTIONS, ProducerCalls } from './sql/producer';
+import { checkedFlow, CRON_OPTIONS, JOB_OPTIONS, ProducerCalls, SHARED_JOB_OPTIONS } from './sql/producer';
 import type {
   AnyQueues, CancelResult, Codec, CronOptions, EnqueueOptions, JobInfo, OptionsForMany, PushManyOptions, PushOptions,
   QueenOptions, QueueKind, QueueName, QueueOptions,
 } from './types';
 
-const SHARED_JOB_OPTIONS = [
-  'priority', 'delay', 'deliverAt', 'ttl', 'key', 'onDuplicate', 'maxAttempts', 'headers', 'type',
-];
-const JOB_OPTIONS = [...SHARED_JOB_OPTIONS, 'dedupKey'];
+/** A Cluster gives up a statement after a minute. */
+const LONGEST_WAIT = 30 * SECOND;
+
 const SHARED_PUSH_OPTIONS = ['partition', 'headers'];
 const PUSH_MANY_OPTIONS = [...SHARED_PUSH_OPTIONS, 'dedupKey'];
 const PUSH_OPTIONS = [...PUSH_MANY_OPTIONS, 'delay', 'deliverAt'];
@@ -117,6 +118,14 @@ export class Queen<Queues = AnyQueues> {
     return each.every(({ dedupKey }) => dedupKey === undefined) ? ids : noteDuplicates(messages, ids);
   }
 
+  /** Adds jobs that need each other, all or none, and returns their ids in order. */
+  async enqueueFlow(jobs: readonly FlowJob<Queues>[]): Promise<string[]> {
+    lastArgument(undefined, arguments[1]);
+    const own = checkedFlow(jobs);
+    if (own.length === 0) return [];
+    return this.sendEncoded(own.map(({ message }) => message), (calls, encoded) => calls.enqueueFlow(encoded, own));
+  }
+
   /** Appends a message to a partition of a log queue, and returns its id. */
   async push<Name extends QueueName<Queues>>(
     queue: Name, message: Queues[Name], options: PushOptions = {},
@@ -143,6 +152,29 @@ export class Queen<Queues = AnyQueues> {
   async getJob<Name extends QueueName<Queues>>(queue: Name, id: string): Promise<JobInfo<Queues[Name]> | null> {
     const job = await this.begin().getJob(queue, id);
     return job && await peekJob(this.codec(), job) as JobInfo<Queues[Name]>;
+  }
+
+  /** Like `getJob`, but first waits until the job has finished or is dead, by default for at most 30 seconds. */
+  async waitJob<Name extends QueueName<Queues>>(
+    queue: Name, id: string, options: WaitOptions = {},
+  ): Promise<JobInfo<Queues[Name]> | null> {
+    let left = milliseconds(checked(options, ['timeout']).timeout ?? LONGEST_WAIT);
+    while (left > 0 && !await this.begin().waitJob(queue, id, Math.min(left, LONGEST_WAIT))) left -= LONGEST_WAIT;
+    return this.getJob(queue, id);
+  }
+
+  /** Gives `value` to the job's `waitForSignal(name)`. It is kept if the job is not waiting yet. */
+  async signalJob(queue: QueueName<Queues>, id: string, name: string, value: unknown = null): Promise<SignalResult> {
+    lastArgument(undefined, arguments[4]);
+    // Unlike a message, a signal cannot be bytes.
+    const plain: unknown = JSON.parse(toJson(value, 'the signal'));
+    return this.sendEncoded([plain], (calls, [encoded]) => calls.signalJob(queue, id, name, encoded?.json));
+  }
+
+  /** Returns a job's steps, then the jobs that they wait for, and then its dependents. */
+  async listSteps(queue: QueueName<Queues>, id: string, options: ListStepsOptions = {}): Promise<StepInfo[]> {
+    const steps = await this.begin().listSteps(queue, id, checked(options, ['step', 'only', 'maxRows', 'after']));
+    return Promise.all(steps.map(async (step) => ({ ...step, result: await peek(this.codec(), step.result) })));
   }
 
   /** Cancels a job. If it is running, its handler's signal fires at the next heartbeat. */

@@ -24,6 +24,16 @@ export class Postpone extends Error {
   }
 }
 
+/** Unwinds a handler whose job has to wait. Like any `Postpone`, it is no failure, and a `catch` should rethrow it. */
+export class Waiting extends Postpone {
+  override name = 'Waiting';
+
+  /** @internal */
+  constructor(step: string) {
+    super(0, `the handler waits for step "${step}"`);
+  }
+}
+
 function errorArguments(reason: unknown): [string, ErrorOptions?] {
   return reason instanceof Error ? [reason.message, { cause: reason }] : [String(reason)];
 }

@@ -60,7 +60,7 @@ export interface SearchOptions extends QueenOptions {
 /** A message for the assertion may stand in their place, as in node:assert. */
 const searchOf = (options: SearchOptions) => (typeof options === 'object' ? checked(options, ['codec', 'type']) : {});
 
-/** The jobs that are ready, scheduled or waiting for a retry, and whose messages contain `containing` (like `@>`). */
+/** The jobs that are ready, scheduled, retrying or waiting, and whose messages contain `containing` (like `@>`). */
 export async function enqueuedJobs(
   transaction: Database, queue: string, containing?: unknown, options: SearchOptions = {},
 ): Promise<JobInfo[]> {
@@ -113,7 +113,7 @@ export async function assertNotEnqueued(
 export interface RunJobsOptions {
   /** Only these of the worker's queues. */
   queues?: string[];
-  /** First makes the jobs ready that are scheduled or wait for a retry. This needs the admin right. */
+  /** First ends the delays, the sleeps and the timeouts of signals that have begun. This needs the admin right. */
   scheduled?: boolean;
   /** Whether to rethrow what a handler throws. The default is true. */
   throwErrors?: boolean;
@@ -124,14 +124,14 @@ export interface JobReport {
   id: string;
   type?: string;
   message: unknown;
-  outcome: 'completed' | 'failed' | 'dead' | 'postponed';
+  outcome: 'completed' | 'failed' | 'dead' | 'postponed' | 'waiting';
   result?: unknown;
   error?: string;
 }
 
 /**
  * Runs the worker's handlers and middleware on the jobs that are ready, and on those that the handlers enqueue in the
- * transaction. Each job runs once. The worker need not be started.
+ * transaction. Each job runs once, and again after each wait that ends. The worker need not be started.
  */
 export async function runJobs<Queues>(
   transaction: Database, worker: Worker<Queues>, options: RunJobsOptions = {},
@@ -147,7 +147,7 @@ export async function runJobs<Queues>(
   if (queues && sources.length < all.length) warnOnce('runJobs runs no handlers of logs');
 
   for (const { queue } of scheduled ? sources : []) {
-    for (const job of await admin.waitingJobs(queue, undefined)) await admin.runJob(queue, job.id);
+    for (const job of await admin.waitingJobs(queue, undefined, true)) await admin.runJob(queue, job.id);
   }
 
   const context = { middleware, log, isStopping: false, scope: new AsyncResource('QueenWorker') };
@@ -160,7 +160,7 @@ export async function runJobs<Queues>(
     for (const source of sources) {
       const { deliveries = [], problems } = await calls.take(source, { slots: source.batchSize ?? 1 });
       if (problems?.[0]) throw errorOf(problems[0]);
-      const holds = deliveries.map((job) => new JobHold(source, job as TakenJob));
+      const holds = deliveries.map((job) => new JobHold(source, job as TakenJob, execute));
       // The handler may change its messages.
       const messages = holds.map(({ taken: { message = null, payload } }) => (
         decode(JSON.parse(JSON.stringify(message)), payload)));
@@ -169,9 +169,10 @@ export async function runJobs<Queues>(
         reports.set(hold, await reportOf(hold, messages[i]));
         failures.note(hold);
       }
-      await record(calls, holds.filter(({ verdict }) => verdict.outcome === 'complete'), reports);
-      unfinished.push(...holds.filter(({ verdict }) => verdict.outcome !== 'complete'));
       thrown = throwErrors ? holds.find(hasThrownError)?.thrown : undefined;
+      await record(calls, holds.filter((hold) => !hold.isLost && !isUnfinished(hold)), reports)
+        .catch((error: unknown) => { thrown ??= { error }; });
+      unfinished.push(...holds.filter(isUnfinished));
       if (thrown) break;
     }
   }
@@ -187,6 +188,13 @@ export async function runJobs<Queues>(
   }
   if (thrown) throw thrown.error;
   return [...reports.values()];
+}
+
+/** The death of a job is recorded at once if others may go on after it. */
+function isUnfinished(hold: JobHold): boolean {
+  const { verdict: { outcome }, taken } = hold;
+  const dies = outcome === 'fail' || (outcome === 'retry' && taken.is_last);
+  return outcome !== 'complete' && !hold.isWaiting && !(dies && taken.is_needed);
 }
 
 function hasThrownError({ thrown, verdict: { outcome } }: JobHold): boolean {
@@ -227,14 +235,14 @@ const OUTCOMES = {
   complete: 'completed', retry: 'failed', fail: 'dead', postpone: 'postponed', requeue: 'failed', interrupt: 'failed',
 } as const;
 
-async function reportOf({ source, taken, verdict }: JobHold, stored: unknown): Promise<JobReport> {
+async function reportOf({ source, taken, verdict, isWaiting }: JobHold, stored: unknown): Promise<JobReport> {
   const { outcome, result, error } = verdict;
   return {
     queue: source.queue,
     id: taken.id,
     ...typeField(taken.headers ?? { queen_type: taken.type }),
     message: await peek(source.codec, stored),
-    outcome: OUTCOMES[outcome],
+    outcome: isWaiting ? 'waiting' : OUTCOMES[outcome],
     ...(result !== undefined && { result: await peek(source.codec, JSON.parse(result)) }),
     ...(error !== undefined && outcome !== 'postpone' && { error }),
   };

@@ -92,7 +92,8 @@ export interface ClusterNode {
 export type CancelResult = 'cancelled' | 'cancelling' | 'finished' | 'absent';
 
 export type JobState =
-  'scheduled' | 'ready' | 'running' | 'retrying' | 'dead' | 'completed' | 'cancelled' | 'expired' | 'replaced';
+  | 'scheduled' | 'waiting' | 'ready' | 'running' | 'retrying'
+  | 'dead' | 'completed' | 'cancelled' | 'expired' | 'replaced';
 
 /** A job in any state. The fields are those of the SQL type `queen.job`. */
 export interface JobInfo<T = unknown> {

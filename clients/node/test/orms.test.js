@@ -125,6 +125,21 @@ for (const [name, { module, open, ended = '25P01' }] of Object.entries(libraries
       checked.open();
     });
 
+  test(`${name}: flows, signals and steps are part of a transaction`, needs(module), async (t) => {
+    const { database, transaction } = await open(t);
+    const [queue, own] = [await workQueue(), new Queen(database)];
+    const [id] = await transaction((tx) => own.using(tx).enqueueFlow([{ queue, message: 1 }]));
+    await rolledBack(transaction, (tx) => own.using(tx).signalJob(queue, id, 'go'));
+    await createWorker(t).work(queue, (job) => transaction(async (tx) => {
+      const saved = await job.step('book', () => job.attempt, { transaction: tx });
+      if (job.attempt < 3) job.retry(0);
+      if (job.attempt === 1) throw new Error('roll back');
+      return saved;
+    })).start();
+    assert.equal((await own.waitJob(queue, id, { timeout: '1 hour' })).result, 2);
+    assert.deepEqual((await own.listSteps(queue, id)).map(({ step }) => step), ['book']);
+  });
+
   test(`${name}: the helpers for tests work in a transaction`, needs(module), async (t) => {
     const queue = unique();
     const worker = new Worker().work(queue, (job) => (job.message.n === 1 ? 'one' : job.fail('no')));

@@ -78,3 +78,24 @@ export async function work(pool: Pool) {
   // @ts-expect-error a field of another queue
   worker.consumeBatch('orders', (messages) => messages.map(({ message }) => message.to));
 }
+
+export async function flow(queen: Queen<Queues>) {
+  await queen.enqueueFlow([{ queue: 'mail', message: { to: 'ada' }, needs: ['order'] }]);
+  // @ts-expect-error the message of another queue
+  await queen.enqueueFlow([{ queue: 'mail', message: { total: 1 } }]);
+
+  new Worker<Queues>().work('mail', (job: Job<Queues['mail']>) => job.id).work('orders', async (job) => {
+    const plain: Job = job;
+    const { at } = await plain.step('charge', async () => ({ at: new Date() }));
+    const [end] = await job.children<number>('a', [{ message: { total: 1 } }, { queue: 'mail', message: { to: at } }]);
+    if (end.state === 'completed') end.result.toFixed();
+    (await job.needs<{ first: string }>()).first.result?.toUpperCase();
+
+    // @ts-expect-error a child that has not completed has no result
+    end.result.toFixed();
+    // @ts-expect-error the message of another queue
+    await job.children('mails', [{ queue: 'mail', message: { total: 1 } }]);
+    // @ts-expect-error the wait may time out
+    (await job.waitForSignal<string>('go')).toUpperCase();
+  });
+}

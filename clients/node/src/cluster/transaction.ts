@@ -107,6 +107,11 @@ export class HandlerNode implements ClusterNode {
     }
   }
 
+  /** For children: the node itself would accept keys that another node looks after, and queues that others lack. */
+  callsOnProxy(): ProducerCalls {
+    return new ProducerCalls(this.#map.proxy.execute, 'queen_cluster');
+  }
+
   /** For complete and ack, in a transaction that may be on the wrong server. */
   callsIn(transaction: Database, execute: Execute): ConsumerCalls {
     if (nodeTransactions.get(transaction)?.member === this.#member) return new ConsumerCalls(execute);

@@ -3,18 +3,24 @@ import { Calls } from './calls';
 import { JOB, toJobInfo } from './job';
 import { cast, named, sql } from './statement';
 
+/** Version 1.2 refuses the state `waiting`. */
+const STATES = sql`concat('scheduled, ready, retrying',
+  CASE WHEN to_regproc('queen.await_step') IS NOT NULL THEN ', waiting' END)`;
+const WAITS_FOR_TIME = sql`(state <> 'waiting' OR wait_reason IN ('sleep', 'signal') AND wait_until IS NOT NULL)`;
+
 /** The statements that need the admin right. Only the helpers for tests use them. */
 export class AdminCalls extends Calls {
   protected readonly right = 'admin';
 
   /** The jobs that wait, which is none if the queue does not exist. An error would abort the transaction. */
-  async waitingJobs(queue: string, containing: string | undefined): Promise<JobInfo[]> {
+  async waitingJobs(queue: string, containing: string | undefined, onlyForTime = false): Promise<JobInfo[]> {
     const exists = await this.value(sql`SELECT kind AS value FROM queen.describe_queues(${queue})`)
       || await this.value(sql`SELECT 'timers' AS value FROM queen.list_timers(${queue}) LIMIT 1`);
     if (!exists) return [];
     const jobs = await this.values(sql`
-      SELECT ${JOB} AS value FROM queen.list_jobs(${queue}, 'scheduled, ready, retrying', max_rows => 10000${
-        named({ containing: cast(containing, 'jsonb') })}) job WHERE message_id IS NOT NULL`);
+      SELECT ${JOB} AS value FROM queen.list_jobs(${queue}, ${STATES}, max_rows => 10000${
+        named({ containing: cast(containing, 'jsonb') })}) job
+      WHERE message_id IS NOT NULL AND ${onlyForTime ? WAITS_FOR_TIME : sql`true`}`);
     return jobs.map(toJobInfo);
   }
 

@@ -1,9 +1,38 @@
+import { QueenError } from '../errors';
 import { Calls } from './calls';
 import { IS_PROXY, routed } from './cluster';
 import type { Execute } from './database';
 import { sql, type Sql } from './statement';
 
 type Text = string | null;
+
+export interface Receipt {
+  id: string;
+  lease: string;
+}
+
+/** The arguments of queen.await_step. */
+export interface Wait {
+  name: string;
+  timeout?: string;
+  options?: { wait?: false; sleep?: true; after?: string };
+}
+
+export interface Step {
+  outcome: 'saved' | 'signalled' | 'ended' | 'timed_out' | 'waiting' | 'lost' | 'pending' | 'absent';
+  result?: unknown;
+}
+
+/** For a job that its handler may have locked on another connection. The server could not see that deadlock. */
+export function withLockTimeout(execute: Execute): Execute {
+  return (statement) => execute(sql`SELECT value FROM (${statement}) call (value) WHERE (
+    SELECT set_config('lock_timeout', coalesce(nullif(current_setting('lock_timeout'), '0'), '30s'), true)) <> ''`,
+  ).catch((error: unknown) => {
+    if ((error as QueenError).code !== '55P03') throw error;
+    throw new QueenError("the job is locked, probably by its handler's own transaction; pass that to each step "
+      + 'within it, and add children outside of it', '55P03', error);
+  });
+}
 
 /** A consumer's statements besides the protocol of workers: for a new connection, and in a handler's transaction. */
 export class ConsumerCalls extends Calls {
@@ -32,6 +61,19 @@ export class ConsumerCalls extends Calls {
   async complete(id: string, lease: string, result: string | undefined): Promise<boolean> {
     return await this.value(sql`
       SELECT queen.complete(${id}::uuid, ${lease}::uuid, ${result}::jsonb)::text AS value${this.guard}`) === 'true';
+  }
+
+  async saveStep({ id, lease }: Receipt, name: string, result: string | undefined): Promise<boolean> {
+    return await this.value(sql`SELECT queen.save_step(${id}::uuid, ${lease}::uuid, ${name}, ${result}::jsonb)::text
+      AS value${this.guard}`) === 'true';
+  }
+
+  async awaitStep({ id, lease }: Receipt, { name, timeout, options = {} }: Wait): Promise<Step> {
+    // A result that was undefined must not come back as null.
+    return JSON.parse(await this.value(sql`
+      SELECT concat('{"outcome":"', outcome, '"', ',"result":' || result::text, '}') AS value
+      FROM queen.await_step(${id}::uuid, ${lease}::uuid, ${name}, ${timeout}::interval,
+        ${JSON.stringify(options)}::jsonb)${this.guard}`)) as Step;
   }
 
   async ack(lease: string, upTo: number): Promise<void> {

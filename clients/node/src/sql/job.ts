@@ -1,3 +1,4 @@
+import type { StepInfo } from '../flow-types';
 import { typeField } from '../job-type';
 import type { JobInfo, MessageHeaders } from '../types';
 import { sql } from './statement';
@@ -17,4 +18,15 @@ export function toJobInfo(text: string): JobInfo {
   if (payload !== null) job.message = Buffer.from(payload, 'base64');
   for (const name of TIMES) job[name] &&= new Date(job[name]);
   return { ...job, ...typeField(headers), headers: headers ?? {} };
+}
+
+/** The same for a row of queen.list_steps. */
+export const STEP = sql`json_build_object('step', step, 'kind', kind, 'state', state, 'result', result, 'total', total,
+  'ended', ended, 'completed', completed, 'name', name, 'queue', queue, 'id', message_id, 'createdAt', created_at,
+  'finishedAt', finished_at, 'waitUntil', wait_until, 'resumeAfter', resume_after)::text`;
+
+export function toStepInfo(text: string): StepInfo {
+  const step = JSON.parse(text) as StepInfo;
+  for (const name of ['createdAt', 'finishedAt', 'waitUntil'] as const) step[name] &&= new Date(step[name]);
+  return step;
 }

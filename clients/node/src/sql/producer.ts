@@ -1,7 +1,8 @@
-import { kindOf, textOf, warnOnce } from '../checks';
+import { checked, kindOf, textOf, warnOnce } from '../checks';
 import { interval } from '../duration';
 import { toJson, type Encoded } from '../encoding';
 import { QueenError } from '../errors';
+import type { ChildJob, ListStepsOptions, OnFailure, SignalResult, StepInfo } from '../flow-types';
 import { typedHeaders } from '../job-type';
 import { withTrace } from '../tracing';
 import type {
@@ -10,8 +11,9 @@ import type {
 } from '../types';
 import { Calls } from './calls';
 import { IS_PROXY } from './cluster';
+import type { Receipt } from './consumer';
 import type { Execute } from './database';
-import { JOB, toJobInfo } from './job';
+import { JOB, STEP, toJobInfo, toStepInfo } from './job';
 import { array, cast, ifAny, jsonTexts, named, repeated, sql, type Sql } from './statement';
 
 /** The server refuses any other id with an error, which would abort the caller's transaction. */
@@ -67,10 +69,14 @@ function terms(options: EnqueueOptions): Record<string, Sql | string | undefined
   return { key, priority, ttl: cast(interval(ttl), 'interval'), on_duplicate: onDuplicateOf(options) };
 }
 
-/** An element of the argument of queen.enqueue_many. */
-function jobJson({ json, base64 }: Encoded, options: EnqueueOptions): string {
+/** An element of the argument of queen.enqueue_many or queen.enqueue_flow. */
+function jobJson({ json, base64 }: Encoded, options: Partial<ChildJob>): string {
   headersJson(options.headers);
   const fields = toJson({
+    queue: keyField(options.queue),
+    name: options.name,
+    needs: options.needs,
+    on_failure: options.onFailure,
     payload: base64,
     priority: options.priority,
     delay: interval(options.delay),
@@ -83,6 +89,21 @@ function jobJson({ json, base64 }: Encoded, options: EnqueueOptions): string {
     headers: withTrace(typedHeaders(options)) ?? null,
   }, 'the options');
   return json === undefined ? fields : `{"message":${json},${fields.slice(1)}`;
+}
+
+function jobsJson(messages: Encoded[], options: Partial<ChildJob>[]): string {
+  return `[${options.map((own, i) => jobJson(messages[i] as Encoded, own)).join(',')}]`;
+}
+
+export const SHARED_JOB_OPTIONS = [
+  'priority', 'delay', 'deliverAt', 'ttl', 'key', 'onDuplicate', 'maxAttempts', 'headers', 'type',
+];
+export const JOB_OPTIONS = [...SHARED_JOB_OPTIONS, 'dedupKey'];
+const FLOW_JOB_FIELDS = ['queue', 'message', 'name', 'needs', 'onFailure', ...JOB_OPTIONS];
+
+export function checkedFlow(jobs: unknown): ChildJob[] {
+  if (!Array.isArray(jobs)) throw new TypeError(`the jobs must be an array, not ${kindOf(jobs)}`);
+  return Array.from(jobs, (job: ChildJob) => checked(job, FLOW_JOB_FIELDS));
 }
 
 export const CRON_OPTIONS = [
@@ -143,12 +164,23 @@ export class ProducerCalls extends Calls {
   }
 
   async enqueueEach(queue: string, messages: Encoded[], options: EnqueueOptions[]): Promise<string[]> {
-    const jobs = `[${options.map((own, i) => jobJson(messages[i] as Encoded, own)).join(',')}]`;
+    const jobs = jobsJson(messages, options);
     return this.send({
       queue, kind: 'work', partitions: partitionsOf(options),
       statement: (schema, name) => sql`
         SELECT message_id::text AS value FROM ${schema}.enqueue_many(${name}, ${jobs}::jsonb)`,
     });
+  }
+
+  async enqueueFlow(messages: Encoded[], jobs: ChildJob[]): Promise<string[]> {
+    return this.values(sql`
+      SELECT message_id::text AS value FROM ${this.schema}.enqueue_flow(${jobsJson(messages, jobs)}::jsonb)`);
+  }
+
+  async enqueueChildren(parent: Receipt, step: string, messages: Encoded[], jobs: ChildJob[], onFailure?: OnFailure) {
+    await this.rows(sql`
+      SELECT count(*)::text FROM ${this.schema}.enqueue_children(${parent.id}::uuid, ${parent.lease}::uuid, ${step},
+        ${jobsJson(messages, jobs)}::jsonb, ${JSON.stringify({ on_failure: onFailure })}::jsonb)`);
   }
 
   async push(queue: string, message: Encoded, options: PushOptions): Promise<string> {
@@ -208,6 +240,28 @@ export class ProducerCalls extends Calls {
     if (!MESSAGE_ID.test(textOf(id))) return 'absent';
     return await this.value(sql`
       SELECT ${this.schema}.cancel_job(${queue}, ${id}::uuid, ${force}::boolean) AS value`) as CancelResult;
+  }
+
+  async signalJob(queue: string, id: string, step: string, json: string | undefined): Promise<SignalResult> {
+    if (!MESSAGE_ID.test(textOf(id))) return 'absent';
+    return await this.value(sql`
+      SELECT ${this.schema}.signal_job(${queue}, ${id}::uuid, ${step}, ${json}::jsonb) AS value`) as SignalResult;
+  }
+
+  async listSteps(queue: string, id: string, { maxRows, ...rest }: ListStepsOptions): Promise<StepInfo[]> {
+    if (!MESSAGE_ID.test(textOf(id))) return [];
+    const options = toJson({ ...rest, max_rows: maxRows }, 'the options');
+    return (await this.values(sql`
+      SELECT ${STEP} AS value FROM ${this.schema}.list_steps(${queue}, ${id}::uuid, ${options}::jsonb)`))
+      .map(toStepInfo);
+  }
+
+  /** Returns whether the job has ended, or is unknown. */
+  async waitJob(queue: string, id: string, timeout: number): Promise<boolean> {
+    if (!MESSAGE_ID.test(textOf(id))) return true;
+    const state = await this.value(sql`
+      CALL ${this.schema}.wait_job(${queue}, ${id}::uuid, ${interval(timeout)}::interval)`);
+    return !['scheduled', 'waiting', 'ready', 'running', 'retrying'].includes(state);
   }
 
   async declareQueue(queue: string, kind: QueueKind, options: QueueOptions): Promise<void> {

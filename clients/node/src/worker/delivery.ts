@@ -3,27 +3,19 @@ import { sendSealed } from '../codec';
 import { milliseconds, type Duration } from '../duration';
 import { toJson } from '../encoding';
 import { Interruption, QueenError } from '../errors';
+import type { ChildJob, ChildrenOptions, JobEnd, StepOptions, Stored, WaitOptions } from '../flow-types';
 import { typeField } from '../job-type';
-import { ConsumerCalls } from '../sql/consumer';
-import { bind, type Begin } from '../sql/database';
 import type { Database } from '../sql/drivers';
 import type { ClusterNode, MessageHeaders, Priority } from '../types';
 import type { Abort } from './abort';
 import type { JobHold, LeaseHold } from './hold';
 import type { Verdict } from './protocol';
-import type { Source } from './source';
+import { callsIn } from './source';
+import { Steps } from './steps';
 import { verdictFor } from './verdicts';
 
 /** A larger result could fail the statement, and with it the reports on other jobs. */
 const MAX_RESULT_BYTES = 128 * 2 ** 20;
-
-function callsIn(transaction: Database, caller: string, { node }: Source): Begin<ConsumerCalls> {
-  const begin = bind(transaction, caller);
-  return (isDeferred) => {
-    const execute = begin(isDeferred);
-    return node?.callsIn?.(transaction, execute) ?? new ConsumerCalls(execute);
-  };
-}
 
 /** What jobs and the messages of a log have in common. */
 export abstract class Delivery<T> {
@@ -92,12 +84,14 @@ export abstract class Delivery<T> {
 }
 
 /** A job of a work queue, as its handler sees it. */
-export class Job<T = unknown> extends Delivery<T> {
+// eslint-disable-next-line @typescript-eslint/no-explicit-any -- a handler of Job<T> must fit every worker
+export class Job<T = unknown, Queues = any> extends Delivery<T> {
   readonly priority: Priority;
   readonly key: string | null;
   /** @internal */
   declare result?: string;
   readonly #hold: JobHold;
+  #steps?: Steps;
 
   /** @internal */
   constructor(hold: JobHold, message: T) {
@@ -117,6 +111,42 @@ export class Job<T = unknown> extends Delivery<T> {
     return new Date(Math.round(this.#hold.taken.enqueued_at / 1000));
   }
 
+  /** @internal Undefined unless the handler has used any. */
+  get usedSteps(): Steps | undefined {
+    return this.#steps;
+  }
+
+  /** Runs `work` and saves what it returns, as JSON. Later deliveries skip it, and get the saved value. */
+  step<Result>(name: string, work: () => Result, options: StepOptions = {}): Promise<Stored<Awaited<Result>>> {
+    return this.#useSteps().step(name, work, options) as Promise<Stored<Awaited<Result>>>;
+  }
+
+  /** Like all waits, it unwinds the handler by throwing `Waiting`. The handler later runs again from its start. */
+  sleep(name: string, time: Duration | Date): Promise<void> {
+    return this.#useSteps().sleep(name, time);
+  }
+
+  /** Waits for `signalJob`, and returns its value, or undefined after the timeout. */
+  waitForSignal<Value = unknown>(name: string, options: WaitOptions = {}): Promise<Value | undefined> {
+    return this.#useSteps().waitForSignal(name, options) as Promise<Value | undefined>;
+  }
+
+  /** Adds these jobs once, waits for them, and returns their states and results in order. */
+  children<Result = unknown>(
+    name: string, jobs: readonly ChildJob<T, Queues>[], options: ChildrenOptions = {},
+  ): Promise<JobEnd<Result>[]> {
+    return this.#useSteps().children(name, jobs, options) as Promise<JobEnd<Result>[]>;
+  }
+
+  /** Returns the states and results of the jobs that this one needs, by their names. */
+  needs<Results = Record<string, unknown>>(): Promise<{ [Name in keyof Results]: JobEnd<Results[Name]> }> {
+    return this.#useSteps().needs() as Promise<never>;
+  }
+
+  #useSteps(): Steps {
+    return this.#steps ??= new Steps(this.#hold);
+  }
+
   /** Sets the result of a job in a batch. A handler of single jobs can return it instead. */
   setResult(result: unknown): void {
     const json = result === undefined ? undefined : toJson(result, 'the result');
@@ -131,6 +161,7 @@ export class Job<T = unknown> extends Delivery<T> {
   async complete(transaction: Database, result?: unknown): Promise<void> {
     const hold = this.#hold;
     const { source, taken: { id, lease } } = hold;
+    this.#steps?.throwIfExited();
     const begin = callsIn(transaction, 'complete()', source);
     if (result !== undefined) this.setResult(result);
     const results = this.result === undefined ? [] : [{ json: this.result }];

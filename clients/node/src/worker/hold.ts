@@ -1,5 +1,6 @@
 import { decode } from '../encoding';
 import type { Interruption } from '../errors';
+import type { Execute } from '../sql/database';
 import type { MessageHeaders } from '../types';
 import { Abort } from './abort';
 import { encodeReport, type TakenJob, type TakenLease } from './protocol';
@@ -57,6 +58,14 @@ abstract class AnyHold<Taken> {
 }
 
 export class JobHold extends AnyHold<TakenJob> {
+  /** Its handler has unwound in order to wait, so the job may be delivered again at any moment. */
+  isWaiting = false;
+
+  /** `execute` runs the statements of its steps. */
+  constructor(source: Source, taken: TakenJob, readonly execute: Execute) {
+    super(source, taken);
+  }
+
   message(): unknown {
     return decode(this.taken.message, this.taken.payload);
   }

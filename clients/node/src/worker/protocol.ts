@@ -41,6 +41,8 @@ export interface TakenJob extends Taken {
   headers?: MessageHeaders;
   type?: string;
   idempotency_key?: string;
+  has_steps?: boolean;
+  is_needed?: boolean;
 }
 
 export interface TakenLease extends Taken {

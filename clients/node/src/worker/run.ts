@@ -196,20 +196,29 @@ export class JobRun extends Run<JobHold> {
 
     const running = new RunningCall(jobs);
     const ending = await this.call(jobs);
+    const hasSteps = jobs.some((job) => job.usedSteps);
+    // Steps that run beside a wait or an error would otherwise be repeated.
+    if (hasSteps && !this.abort.reason) {
+      await this.supervise(async () => { for (const job of jobs) await job.usedSteps?.settled(); });
+    }
     running.end();
     const common = verdictOf(ending);
     for (let i = 0; i < jobs.length; i++) {
       const hold = started[i] as JobHold;
       const job = jobs[i] as Job;
       job.close();
+      if (job.usedSteps?.hasExited) continue;
       const { reason } = hold.abort;
       hold.verdict = reason ? verdictOf(ending, reason) : job.verdict ?? common;
       if (hold.verdict === common && 'error' in ending) hold.thrown = ending;
       if (hold.verdict !== COMPLETE) continue;
       if (running.duplicates?.has(job.id) && !hold.maybeCompleted) this.warnOfDuplicate();
       if (this.source.batchSize === undefined && 'value' in ending) this.keepResult(hold, job, ending.value);
-      if (job.result !== undefined) hold.verdict = { outcome: 'complete', result: job.result };
+      if (job.result !== undefined && hold.verdict === COMPLETE) {
+        hold.verdict = { outcome: 'complete', result: job.result };
+      }
     }
+    if (hasSteps) for (const { usedSteps } of jobs) if (usedSteps?.hasExited) await usedSteps.leave();
     if (this.source.codec) await this.sealResults(this.source.codec);
   }
 
@@ -224,7 +233,7 @@ export class JobRun extends Run<JobHold> {
     await this.supervise(() => Promise.all(holds.map(async (hold) => {
       const json = hold.verdict.result;
       // This is what is reported if the codec fails or hangs.
-      hold.verdict = COMPLETE;
+      hold.verdict = hold.taken.is_needed ? verdictFor('retry', 'the codec has not encoded the result') : COMPLETE;
       try {
         hold.verdict = { outcome: 'complete', result: (await seal(codec, { json })).json };
       } catch (error) {
@@ -241,9 +250,10 @@ export class JobRun extends Run<JobHold> {
     }
   }
 
-  /** The work is done, so a result that cannot be stored is no reason to do it again. */
+  /** The work is done, so a result that cannot be stored is no reason to do it again. But others may need it. */
   private dropResult(hold: JobHold, error: unknown): void {
-    this.context.log.warn(`${nameOf(hold)} is completed without its result: ${messageOf(error)}`);
+    if (hold.taken.is_needed) hold.verdict = verdictOnThrow(error, 'fail');
+    else this.context.log.warn(`${nameOf(hold)} is completed without its result: ${messageOf(error)}`);
   }
 }
 

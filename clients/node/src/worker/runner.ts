@@ -12,6 +12,9 @@ import { Alarm } from './time';
 /** The turns of the event loop in which a loop reads an answer, and sends its next statement. */
 const TURNS_FOR_A_STATEMENT = 3;
 
+/** The server wakes a job in the background, about 20 ms after the last one that it needs has ended. */
+const WAKING = SECOND / 2;
+
 /** The loop that has taken a delivery. */
 export interface Owner extends RunContext {
   readonly leases: Leases;
@@ -30,7 +33,7 @@ export class Runner {
   readonly owners = new Set<Owner>();
   /** A handler has ended since a burst has last looked at all queues. */
   hasWorked = false;
-  /** When the last delivery comes back that was put off because it could not run alone. */
+  /** When the last delivery comes back that was put off because it could not run alone, or for its needs. */
   putOffUntil = 0;
   /** This includes those that are prefetched, and those that go on without a slot. */
   private readonly runs = new Map<Run, Owner>();
@@ -129,7 +132,8 @@ export class Runner {
     if (!hasOverdue && holds.every(({ taken }) => taken.attempt === 1 && !taken.after_crash)) return holds;
     const held = [...this.runs.keys()].flatMap((run) => run.holds);
     const running = [...held, ...[...this.stragglers].flatMap((run) => run.holds)];
-    const ids = new Set(running.map((hold) => hold instanceof JobHold && !isDropped(hold) && hold.taken.id));
+    const ids = new Set(
+      running.map((hold) => hold instanceof JobHold && !isDropped(hold) && !hold.isWaiting && hold.taken.id));
     const { putOff } = this.settings.timing;
     let hasSuspect = held.some((hold) => followsCrash(hold) && !hold.isLost);
     return holds.filter((hold) => {
@@ -260,6 +264,7 @@ export class Runner {
     const { source, taken } = hold;
     owner.leases.end(hold);
     this.settings.failures.note(hold);
+    if ('is_needed' in taken) this.putOffUntil = Math.max(this.putOffUntil, performance.now() + WAKING);
     if (!('partition' in taken)) return;
     if (source.partitions.get(taken.partition) === run) source.partitions.delete(taken.partition);
     // The partition's next message is free once this one is recorded.

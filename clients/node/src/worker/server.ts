@@ -10,6 +10,7 @@ import { Leases } from './leases';
 import { keyOf, WorkerCalls, type CallOptions, type Demand, type Result, type SourceName } from './protocol';
 import type { Settings } from './settings';
 import type { Source } from './source';
+import { StepPool } from './step-pool';
 import { within } from './time';
 import { Waiter } from './waiter';
 
@@ -35,7 +36,7 @@ export interface ServerContext {
 
 export type Haul = Result & { holds: Hold[] };
 
-/** A worker's two connections to one server, and what its calls there have to pass on from one to the next. */
+/** A worker's connections to one server, and what its calls there have to pass on from one to the next. */
 export class Server {
   readonly leases: Leases;
   readonly waiter: Waiter;
@@ -49,6 +50,7 @@ export class Server {
   lookedAt = -Infinity;
   private readonly main: Connection;
   private readonly waiting: Connection;
+  private readonly steps: StepPool;
   private readonly calls: Record<'main' | 'assisting' | 'waiting' | 'waitingBriefly', WorkerCalls>;
   private readonly plainCalls: ConsumerCalls;
   private readonly byKey: Map<string, Source>;
@@ -67,6 +69,7 @@ export class Server {
     this.leases = new Leases(log, timing.heartbeat, () => { context.wake(); });
     this.main = new Connection((member ?? settings).config, log);
     this.waiting = new Connection((member ?? settings).config, log);
+    this.steps = new StepPool(() => new Connection((member ?? settings).config, log));
     const brief: Patience = {
       interval: timing.silence, late: timing.late,
       isOver: (silence) => silence >= timing.deadline || this.leases.isInDanger,
@@ -187,12 +190,12 @@ export class Server {
 
   /** After a failover. */
   followNode(): void {
-    for (const connection of [this.main, this.waiting]) connection.moveTo((this.member as Member).config);
+    for (const connection of this.connections) connection.moveTo((this.member as Member).config);
   }
 
   /** A node's address may have moved to another server, while the open connections still lead to the old one. */
   renewConnections(): void {
-    this.main.renew();
+    for (const connection of [this.main, ...this.steps.connections]) connection.renew();
     this.waiter.renew();
   }
 
@@ -208,7 +211,11 @@ export class Server {
   /** Makes all calls fail, now and later. */
   async close(): Promise<void> {
     this.waiter.close();
-    await Promise.all([this.main.close(), this.waiting.close()]);
+    await Promise.all(this.connections.map((connection) => connection.close()));
+  }
+
+  private get connections(): Connection[] {
+    return [this.main, this.waiting, ...this.steps.connections];
   }
 
   private async reportAndTake(call: (take: number, reports: string[]) => Promise<Result>): Promise<Haul> {
@@ -219,7 +226,7 @@ export class Server {
       const result = this.note(await this.leases.report(false, (reports) => call(take, reports)));
       const holds = (result.deliveries ?? []).map((taken) => {
         const source = this.sourceOf(taken);
-        return 'id' in taken ? new JobHold(source, taken) : new LeaseHold(source, taken);
+        return 'id' in taken ? new JobHold(source, taken, this.steps.execute) : new LeaseHold(source, taken);
       });
       this.leases.add(holds, sentAt);
       return { ...result, holds };

@@ -1,6 +1,7 @@
-import type { ConsumerCalls } from '../sql/consumer';
-import type { Execute } from '../sql/database';
+import { ConsumerCalls } from '../sql/consumer';
+import { bind, type Begin, type Execute } from '../sql/database';
 import type { Database } from '../sql/drivers';
+import type { ProducerCalls } from '../sql/producer';
 import type { ClusterNode, Codec, QueueOptions } from '../types';
 
 /** A queue with its handler, and what the worker knows about it. Each node of a cluster has a shallow copy. */
@@ -19,8 +20,11 @@ export interface Source {
   readonly parse?: (message: unknown) => unknown;
   readonly queueOptions: QueueOptions;
   readonly handler: (call: { deliveries: readonly unknown[]; signal: AbortSignal }) => unknown;
-  /** The calls fail if the transaction is on another server. */
-  readonly node?: ClusterNode & { callsIn?(transaction: Database, execute: Execute): ConsumerCalls };
+  readonly node?: ClusterNode & {
+    /** The calls fail if the transaction is on another server. */
+    callsIn?(transaction: Database, execute: Execute): ConsumerCalls;
+    callsOnProxy?(): ProducerCalls;
+  };
 
   /** It may have messages. */
   isReady: boolean;
@@ -39,4 +43,12 @@ export interface Source {
   readonly partitions: Map<string, object>;
   /** For partitions that were given back after a failed batch, the last offset that may have caused that. */
   readonly suspects: Map<string, number>;
+}
+
+export function callsIn(transaction: Database, caller: string, { node }: Source): Begin<ConsumerCalls> {
+  const begin = bind(transaction, caller);
+  return (isDeferred) => {
+    const execute = begin(isDeferred);
+    return node?.callsIn?.(transaction, execute) ?? new ConsumerCalls(execute);
+  };
 }

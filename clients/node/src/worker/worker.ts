@@ -108,7 +108,12 @@ export class Worker<Queues = AnyQueues> {
 
   /** Handles the jobs of a work queue. What the handler returns is the job's result; if it throws, it is retried. */
   work<Name extends QueueName<Queues>>(
-    queue: Name, handler: (job: Job<Queues[Name]>) => unknown, options: WorkOptions<Queues[Name]> = {},
+    queue: Name, handler: (job: Job<Queues[Name], Queues>) => unknown, options?: WorkOptions<Queues[Name]>): this;
+  work<Name extends QueueName<Queues>>(
+    // eslint-disable-next-line @typescript-eslint/unified-signatures -- with a union, `job` would not be inferred
+    queue: Name, handler: (job: Job<Queues[Name]>) => unknown, options?: WorkOptions<Queues[Name]>): this;
+  work<Name extends QueueName<Queues>>(
+    queue: Name, handler: (job: Job<Queues[Name], Queues>) => unknown, options: WorkOptions<Queues[Name]> = {},
   ): this {
     checkOptions(options, WORK_OPTIONS);
     return this.add(queue, handler, options);

@@ -1,0 +1,78 @@
+import type { Duration } from './duration';
+import type { Database } from './sql/drivers';
+import type { AnyQueues, EnqueueOptions, QueueName } from './types';
+
+/** With `wait`, a job goes on only if all that it waits for have completed. With `run`, any end will do. */
+export type OnFailure = 'wait' | 'run';
+
+export interface FlowJobOptions extends EnqueueOptions {
+  /** Unique within the call. */
+  name?: string;
+  /** The names of the jobs that it waits for. */
+  needs?: readonly string[];
+  /** The default is `wait`. */
+  onFailure?: OnFailure;
+}
+
+export type FlowJob<Queues = AnyQueues> =
+  FlowJobOptions & { [Name in QueueName<Queues>]: { queue: Name; message: Queues[Name] } }[QueueName<Queues>];
+
+/** Without a queue, it goes to that of its parent, whose messages are of type `T`. */
+export type ChildJob<T = unknown, Queues = AnyQueues> =
+  FlowJob<Queues> | (FlowJobOptions & { queue?: undefined; message: T });
+
+export interface WaitOptions {
+  timeout?: Duration;
+}
+
+export interface ChildrenOptions extends WaitOptions {
+  /** The default is `run`. */
+  onFailure?: OnFailure;
+}
+
+export interface StepOptions {
+  /** The step is saved in this transaction, so it commits with the work or not at all. */
+  transaction?: Database;
+}
+
+/** What is left of a value that has been stored as JSON. */
+export type Stored<T> =
+  T extends { toJSON(): infer Json } ? Json : T extends object ? { [Key in keyof T]: Stored<T[Key]> } : T;
+
+/** How a child or a needed job has ended. It is `unfinished` only after a timeout. */
+export type JobEnd<Result = unknown> = { name: string | null; queue: string; id: string } & (
+  { state: 'completed'; result: Result } | {
+    state: 'dead' | 'cancelled' | 'replaced' | 'expired' | 'discarded' | 'deleted' | 'erased' | 'purged' | 'dropped'
+    | 'unfinished';
+    result: null;
+  });
+
+export type SignalResult = 'signalled' | 'too_late' | 'finished' | 'absent';
+
+export interface ListStepsOptions {
+  /** Only this step and its jobs. */
+  step?: string;
+  only?: 'steps' | 'jobs' | 'unfinished' | 'dead' | 'dependents';
+  /** The default is 1,000. */
+  maxRows?: number;
+  /** The `resumeAfter` of the previous call's last row. */
+  after?: string;
+}
+
+/** A step, a job that it waits for, or a dependent. The fields are the columns of `queen.list_steps`. */
+export interface StepInfo {
+  step: string;
+  kind: 'saved' | 'signal' | 'sleep' | 'children' | 'needs' | 'job' | 'dependent';
+  state: string;
+  result: unknown;
+  total: number | null;
+  ended: number | null;
+  completed: number | null;
+  name: string | null;
+  queue: string | null;
+  id: string | null;
+  createdAt: Date | null;
+  finishedAt: Date | null;
+  waitUntil: Date | null;
+  resumeAfter: string | null;
+}
