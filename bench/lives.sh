@@ -5,7 +5,7 @@
 #   SCALE=1                multiplies the numbers of messages and partitions. The bars are for 1
 #   ONLY=regex, ROWS=regex only the sides, or the workloads, whose name matches
 #   AGE=5, SECONDS_EACH=5  retention: for how many seconds events are kept, and a round lasts
-#   PARTS=regex            handlers: only these of cost, latency, idle and memory
+#   PARTS=regex            handlers: only these of cost, latency, idle and memory; flows: of children, steps, size, snapshot and latency
 #   PGMQ=dir               pgmq's sources. Without them, pgmq is left out
 #   RELEASE=COMMIT         the queen to compare with; by default 1.2, which the bars refer to. See use_release in common.sh
 #   PEERS=dir              a directory whose node_modules take precedence over tools/pinned/npm-bench
@@ -27,6 +27,7 @@ use_packages() {
 	export WEBHOOKS=$top/build/npm-bench/node_modules/@octokit/webhooks-examples/api.github.com/index.json
 }
 
+# use_node PEER…
 use_node() {
 	local package
 	NODE=${NODE:-$(interpreter node node)}
@@ -36,8 +37,8 @@ use_node() {
 	fi
 	"$top/tools/need_npm.sh"
 	use_packages
-	versions+=", Node $("$NODE" --version), $(redis_version)"
-	for package in bullmq pg-boss graphile-worker; do
+	versions+=", Node $("$NODE" --version)"
+	for package in "$@"; do
 		versions+=", $package $("$NODE" -p 'require(process.env.NODE_PATH.split(":").map((dir) => path.join(dir, process.argv[1]))
 			.find(fs.existsSync)).version' "$package/package.json")"
 	done
@@ -64,7 +65,11 @@ export NODE RUBY=${RUBY:-ruby} RELEASE_NAME RELEASE_BIN RELEASE_TREE RELEASE_NOD
 
 case ${1:-} in single_jobs | celery | libraries | payloads | events | retention) use_old_queen ;; esac
 case ${1:-} in
-	single_jobs | backlog) use_node ;;&
+	flows) use_node bullmq pg-boss @dbos-inc/dbos-sdk ;;
+	single_jobs | backlog)
+		use_node bullmq pg-boss graphile-worker
+		versions+=", $(redis_version)"
+		;;&
 	single_jobs) compile_old_package ;;
 	celery) versions+=", Celery $("$python" -Ic 'import celery; print(celery.__version__)'), $(redis_version)" ;;
 	libraries) versions+=", $("$python" --version), Rails $("$RUBY" -r rails/version -e 'puts Rails.version')" ;;

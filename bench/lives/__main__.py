@@ -2,7 +2,7 @@
 import signal
 import sys
 
-from . import events, handlers, held_snapshot, keeper, libraries, payloads
+from . import events, flows, handlers, held_snapshot, keeper, libraries, payloads
 from .servers import Failure
 
 BENCHMARKS = {
@@ -15,6 +15,7 @@ BENCHMARKS = {
     "retention": keeper.run,
     "held_snapshot": held_snapshot.run,
     "handlers": handlers.run,
+    "flows": flows.run,
 }
 
 if len(sys.argv) != 2 or sys.argv[1] not in BENCHMARKS:

@@ -7,6 +7,7 @@ A program reads commands, one a line, and answers each with a line of JSON:
     fill FIRST COUNT          the same in batches; only Node
     wait COUNT                until so many jobs have run since the last wait; answers with their numbers
     elapsed                   answers with the seconds since the worker's first job; only Node
+    delete                    the finished jobs; only node_flows.js, which besides has fill and wait
 """
 import json
 import os
