@@ -55,7 +55,7 @@ test('a flow commits with the transaction, and a job gets the results of its nee
 });
 
 test('steps and waits need only the consumer right, use no attempt, and are no failures', async (t) => {
-  const queue = await workQueue({ max_attempts: 1 });
+  const queue = await workQueue({ max_delivery_attempts: 1 });
   const [seen, errors] = [[], []];
   let charges = 0;
   const connection = { user: await createRole('consumer') };
@@ -125,7 +125,7 @@ test('a step commits with its data, and a wait outlasts the rollback around it',
 });
 
 test("a step that waits for its handler's own transaction fails, and says why", async (t) => {
-  const queue = await workQueue({ max_attempts: 1 });
+  const queue = await workQueue({ max_delivery_attempts: 1 });
   await createWorker(t, { connection: { options: '-c lock_timeout=1s' } })
     .work(queue, (job) => inTransaction(async (transaction) => {
       await job.step('first', () => 1, { transaction });
@@ -163,7 +163,7 @@ test('a step outlasts its killed worker', async (t) => {
 });
 
 test('a signal that comes while the handler unwinds is not missed, and a step beside the wait is saved', async (t) => {
-  const [queue, unwound] = [await workQueue({ max_attempts: 1 }), gate()];
+  const [queue, unwound] = [await workQueue({ max_delivery_attempts: 1 }), gate()];
   let runs = 0;
   await createWorker(t).work(queue, async (job) => {
     const beside = job.step('beside', () => unwound.then(() => rows('SELECT pg_sleep(0.05)')).then(() => ++runs));
@@ -188,7 +188,7 @@ test('a job waits even if its handler catches that', async () => {
 });
 
 test("one job's wait costs the others of its batch no attempt", async (t) => {
-  const queue = await workQueue({ max_attempts: 1 });
+  const queue = await workQueue({ max_delivery_attempts: 1 });
   const [waiting, other] = await queen.enqueueMany(queue, [true, false]);
   await createWorker(t).workBatch(queue, async (jobs) => {
     for (const job of jobs) job.setResult(job.message ? await job.waitForSignal('go') : 'done');
