@@ -8,7 +8,6 @@ import { ClusterCalls } from '../sql/cluster';
 import { ConsumerCalls } from '../sql/consumer';
 import { executorOf, type Execute } from '../sql/database';
 import { ownExecutor } from '../sql/prepared';
-import type { Logger } from './options';
 
 /** A connection whose other end has vanished would otherwise be waited for forever. */
 export interface Patience {
@@ -50,7 +49,7 @@ export class Connection {
   private progress = '';
   private silence = 0;
 
-  constructor(private config: ServerConfig, private readonly log: Logger) {}
+  constructor(private config: ServerConfig, private readonly log: { warn(message: string): unknown }) {}
 
   readonly executor = (patience: Patience): Execute => async (statement) => {
     const session = await this.current();
