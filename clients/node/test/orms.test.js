@@ -136,6 +136,8 @@ for (const [name, { module, open, ended = '25P01' }] of Object.entries(libraries
       if (job.attempt === 1) throw new Error('roll back');
       return saved;
     })).start();
+    // A longer wait would keep the pool's only connection from the handler.
+    await reaches(queue, id, 'completed');
     assert.equal((await own.waitJob(queue, id, { timeout: '1 hour' })).result, 2);
     assert.deepEqual((await own.listSteps(queue, id)).map(({ step }) => step), ['book']);
   });
