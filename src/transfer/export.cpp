@@ -19,7 +19,7 @@
 #include "server/calls/uuids.h"
 #include "server/rights/rights.h"
 #include "timer_store/timer_rules.h"
-#include "transfer/export_source.h"
+#include "transfer/export_flows.h"
 #include "transfer/fields.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/counts/in_flight_scan.h"
@@ -51,6 +51,7 @@ enum class Part
 	crons,
 	early_letters, /* of timers that failed before there was a queue */
 	letters,
+	steps,
 	end,
 	done,
 };
@@ -98,6 +99,7 @@ struct Export : ExportSource
 	MessageTable jobs;
 	bool has_jobs;
 	LogExport log;
+	FlowExport *flows;
 	LineCounts counts;
 };
 
@@ -357,7 +359,7 @@ add_rollbacks(const Export *out, TupleTableSlot *slot, const MessageRow *row, Li
 	const int32 aborted =
 		failed_delivery_message(out->jobs.install_id, row->log_id, row->order, row_is_own(slot), &not_before);
 
-	if (aborted == 0 || message_is_leased(row, out->now))
+	if (aborted == 0 || message_is_leased(row, out->now) || message_is_waiting(row, out->now))
 		return;
 
 	const int32 attempts = row->attempts - (row->tag.phase == DeliveryPhase::unstarted) + aborted;
@@ -367,6 +369,7 @@ add_rollbacks(const Export *out, TupleTableSlot *slot, const MessageRow *row, Li
 	line->set(message_col_delivered_at, TimestampTzGetDatum(Min(out->now, not_before)));
 	line->set(message_col_visible_at, TimestampTzGetDatum(not_before));
 	line->set(message_col_last_error, CStringGetTextDatum(rollback_error));
+	line->nulls[message_col_awaited_step] = true;
 }
 
 Line
@@ -379,6 +382,8 @@ job_line(const Export *out, TupleTableSlot *slot)
 	message_row_read(slot, &row);
 	if (message_is_leased(&row, out->now) || row.tag.phase == DeliveryPhase::unstarted)
 		state = JobLineState::running;
+	else if (line.has(message_col_awaited_step))
+		state = JobLineState::waiting;
 	else if (row.in_flight)
 		state = message_is_postponed(&row) ? JobLineState::postponed : JobLineState::retrying;
 	if (state == JobLineState::retrying)
@@ -388,6 +393,7 @@ job_line(const Export *out, TupleTableSlot *slot)
 	line.set(job_line_uncounted, Int32GetDatum(row.returns.uncounted), row.returns.uncounted == 0);
 	line.set(job_line_requeued, BoolGetDatum(row.returns.requeued));
 	line.set(job_line_regained, BoolGetDatum(row.returns.regained));
+	line_set_flow(&line, row.flow);
 	row.tag.unreported -= state == JobLineState::running;
 	set_crashes(&line, job_line_crashes, row.tag, !row.nulls[message_col_receipt]);
 	line.message_is_text = !row.nulls[message_col_message_text];
@@ -471,6 +477,7 @@ line_of_scan(const Export *out, TupleTableSlot *slot, Line *line)
 		case Part::early_letters:
 		case Part::letters:
 			*line = line_of_row(LineType::dead_letter, Table::dead_letters, slot, dead_cols);
+			line_set_flow(line, dead_flow(slot));
 			return dead_is_of(slot, out->queue.queue_id, &out->queue.tenant, name_from_cstring(out->queue.name));
 		default:
 			*line = job_line(out, slot);
@@ -596,6 +603,8 @@ next_of_part(Export *out, Line *line)
 		*line = group_line(&log->groups[log->next_group++]);
 		return true;
 	}
+	if (out->part == Part::steps)
+		return flow_export_next(out->flows, line);
 	if (out->has_scan && out->part == Part::partitions)
 		return next_of_partitions(out, line);
 	while (out->has_scan && index_scan_next(&out->scan))
@@ -634,6 +643,7 @@ finish(Datum arg)
 	Export *out = (Export *) DatumGetPointer(arg);
 
 	end_part(out);
+	flow_export_close(out->flows);
 	if (out->has_jobs)
 		message_table_close(&out->jobs);
 	UnregisterSnapshot(out->snapshot);
@@ -659,6 +669,7 @@ queen_export_queue(PG_FUNCTION_ARGS)
 		first->user_fctx = out;
 		out->context = CurrentMemoryContext;
 		export_source_open(out, name);
+		out->flows = flow_export_open(out);
 		RegisterExprContextCallback(result->econtext, finish, PointerGetDatum(out));
 		MemoryContextSwitchTo(caller);
 	}

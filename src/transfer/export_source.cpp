@@ -18,13 +18,16 @@ namespace
 constexpr Table common_tables[] = {Table::queues, Table::dead_letters, Table::log_timers, Table::log_timer_rules};
 constexpr Table log_tables[] = {Table::log_partitions, Table::log_starts, Table::log_segments,
 								Table::log_txns,	   Table::log_groups, Table::log_cursors};
-constexpr Table work_tables[] = {Table::messages, Table::job_keys, Table::finished_jobs, Table::job_attempts,
-								 Table::key_limits};
+constexpr Table work_tables[] = {Table::messages,	Table::job_keys,  Table::finished_jobs, Table::job_attempts,
+								 Table::key_limits, Table::job_steps, Table::job_links};
+constexpr Size work_tables_of_1_2 = 5;
 
 std::span<const Table>
 tables_of(QueueKind kind)
 {
-	return kind == QueueKind::log ? std::span<const Table>(log_tables) : work_tables;
+	if (kind == QueueKind::log)
+		return log_tables;
+	return {work_tables, tables_are_before_1_3() ? work_tables_of_1_2 : lengthof(work_tables)};
 }
 
 /* A timer with a priority is meant for a work queue. Returns whether there is any timer. */

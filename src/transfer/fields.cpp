@@ -8,6 +8,7 @@
 #include "message/dead_letters.h"
 #include "timer_store/timer_rules.h"
 #include "workqueue/end/history.h"
+#include "workqueue/steps/link_rows.h"
 
 namespace queen
 {
@@ -33,7 +34,7 @@ constexpr int64 max_timer_failures = 4;
 constexpr int64 max_ahead = 1000000;
 
 static_assert(cron_line_next_id == rule_cols && max_line_columns > cron_line_next_id);
-static_assert((int) job_line_crashes >= message_cols && max_line_columns >= dead_cols);
+static_assert((int) job_line_crashes >= message_cols && (int) job_line_has_steps >= dead_cols);
 
 constexpr Field queue_fields[] = {
 	{"format", queue_line_format, FieldKind::text, required},
@@ -117,6 +118,10 @@ constexpr Field job_fields[] = {
 	{"regained", job_line_regained, boolean},
 	{"last_error", message_col_last_error, FieldKind::text},
 	{"dedup_hash", message_col_dedup_hash, uuid},
+	{"has_steps", job_line_has_steps, boolean},
+	{"is_needed", job_line_is_needed, boolean},
+	{"needs_unmet", job_line_needs_unmet, boolean},
+	{"awaited_step", message_col_awaited_step, name},
 	{"headers", message_col_headers, object},
 	{"message", message_col_message, message},
 	{"payload", message_col_payload, payload},
@@ -156,6 +161,28 @@ constexpr Field attempt_fields[] = {
 	{"application_name", attempt_col_application_name, FieldKind::text},
 	{"role_name", attempt_col_role_name, FieldKind::text},
 	{"error", attempt_col_error, FieldKind::text},
+};
+
+constexpr Field step_fields[] = {
+	{"message_id", step_col_job_id, id, required},
+	{"step", step_col_step, name},
+	{"kind", step_col_kind, name, required},
+	{"created_at", step_col_created_at, time, required},
+	{"deadline", step_col_deadline, time},
+	{"written_at", step_col_written_at, time},
+	{"total", step_col_total, integer, optional, 0, PG_INT32_MAX},
+	{"ended", step_col_ended, integer, optional, 0, PG_INT32_MAX},
+	{"completed", step_col_completed, integer, optional, 0, PG_INT32_MAX},
+	{"outcome", step_col_outcome, name},
+	{"failure", step_col_failure, FieldKind::text},
+	{"result", step_col_result, json},
+};
+
+constexpr Field link_fields[] = {
+	{"message_id", link_col_job_id, id, required}, {"step", link_col_step, name, required},
+	{"need_id", link_col_need_id, id, required},   {"name", link_col_need_name, name},
+	{"strict", link_col_is_strict, boolean},	   {"dead_since", link_col_dead_since, time},
+	{"outcome", link_col_need_end, name},
 };
 
 constexpr Field timer_fields[] = {
@@ -211,6 +238,9 @@ constexpr Field dead_letter_fields[] = {
 	{"enqueued_at", dead_col_enqueued_at, far_time, required},
 	{"dead_at", dead_col_dead_at, time, required},
 	{"dedup_hash", dead_col_dedup_hash, uuid},
+	{"has_steps", job_line_has_steps, boolean},
+	{"is_needed", job_line_is_needed, boolean},
+	{"needs_unmet", job_line_needs_unmet, boolean},
 	{"headers", dead_col_headers, object},
 	{"message", dead_col_message, message},
 	{"payload", dead_col_payload, payload},
@@ -233,6 +263,8 @@ constinit const LineFields line_fields[] = {
 	{"job_note", job_note_fields},
 	{"finished_job", finished_job_fields},
 	{"attempt", attempt_fields},
+	{"step", step_fields},
+	{"link", link_fields},
 	{"timer", timer_fields},
 	{"cron", cron_fields},
 	{"dead_letter", dead_letter_fields},

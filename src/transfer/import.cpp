@@ -226,6 +226,7 @@ begin(Import *in, const ImportArguments *arguments, const Line *line)
 	queue_write_options(&queues, &queue);
 	queue_table_close(&queues);
 	open_tables(in);
+	import_flows_begin(in);
 	if (kind == QueueKind::log)
 		import_groups_begin(in);
 	if (kind == QueueKind::log && !state->adds && !log_start_raise(queue.log_id, line->int8(queue_line_first_offset)))
@@ -284,6 +285,10 @@ import_line(Import *in, Line *line)
 			return import_finished_job(in, line);
 		case LineType::attempt:
 			return import_attempt(in, line);
+		case LineType::step:
+			return import_step(in, line);
+		case LineType::link:
+			return import_link(in, line);
 		case LineType::timer:
 			return import_timer(in, line);
 		case LineType::cron:
@@ -292,7 +297,8 @@ import_line(Import *in, Line *line)
 			return import_dead_letter(in, line);
 		case LineType::end:
 			import_partition_end(in);
-			return check_counts(in->state, line);
+			check_counts(in->state, line);
+			return import_flows_end(in);
 	}
 }
 

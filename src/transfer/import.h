@@ -37,6 +37,8 @@ struct ExistingGroup
 	bool skips;					/* imported messages, because they are older than its start */
 };
 
+struct FlowImport;
+
 /* What lasts from the first line to the last. */
 struct ImportState
 {
@@ -54,6 +56,7 @@ struct ImportState
 	int64 key_limit_conflicts;
 	LocalArray<ExistingGroup> groups;
 	ImportedPartition partition;
+	FlowImport *flows;
 	LineCounts counts;
 };
 
@@ -118,6 +121,19 @@ void import_group_starts(Import *in);
 void import_settings(QueueRow *queue, const Line *line, bool adds);
 void import_key_limit(const Import *in, const Line *line);
 
+/* ---- import_flows.cpp ---- */
+
+void import_flows_begin(Import *in);
+void import_step(Import *in, const Line *line);
+void import_link(const Import *in, Line *line);
+void import_flows_end(const Import *in);
+
+/* The column flow of a job or dead letter, whose line still has the exported id. */
+int16 import_flow_of(const Import *in, const Line *line, int id_column);
+
+/* A job with this id arrives. Delete the steps and links that an earlier one has left to the cleanup. */
+void import_forget_steps(const Import *in, const core::Uuid &id);
+
 /* ---- import_rows.cpp ---- */
 
 void import_ids_open(Import *in);
@@ -130,6 +146,12 @@ void import_attempt(Import *in, Line *line);
 void import_timer(Import *in, Line *line);
 void import_cron(Import *in, Line *line);
 void import_dead_letter(Import *in, Line *line);
+
+/* The id that an exported one has here. */
+core::Uuid import_id(const Import *in, const core::Uuid &exported);
+
+/* Has the queue a job, timer or dead letter with this id? */
+bool import_is_unfinished(Import *in, const core::Uuid &id);
 
 /* Insert the line as a row of its table, unless a unique key is taken. */
 bool import_row(Table which, int columns, const Line *line);

@@ -69,7 +69,7 @@ uuid_add(core::Uuid id, uint64 by)
 core::Uuid
 take_id(const Import *in, Line *line, int column)
 {
-	const core::Uuid id = uuid_add(uuid_from_datum(line->values[column]), in->state->id_shift);
+	const core::Uuid id = import_id(in, uuid_from_datum(line->values[column]));
 
 	line->set(column, uuid_to_datum(id));
 	return id;
@@ -153,6 +153,7 @@ claim_id(Import *in, const core::Uuid &id)
 			if (holder == Holder::this_queue)
 				raise_already_there(in, id);
 		}
+	import_forget_steps(in, id);
 }
 
 /* Each group that gave up on a message of a log has a letter of its own, or more after a seek. */
@@ -174,7 +175,7 @@ take_state(const Import *in, const Line *line, MessageRow *row)
 {
 	const JobLineState state = (JobLineState) line_word(line, message_col_state, job_line_states);
 	const bool was_started = state == JobLineState::running || state == JobLineState::retrying;
-	const bool waits = state == JobLineState::retrying || state == JobLineState::postponed;
+	const bool waits = state >= JobLineState::retrying;
 	const TimestampTz started_at = line->int8(message_col_delivered_at, DT_NOBEGIN);
 	const auto is_fresh = [&] { return row->attempts == 0 && !line->has(message_col_last_error); };
 
@@ -186,6 +187,8 @@ take_state(const Import *in, const Line *line, MessageRow *row)
 		(state == JobLineState::ready && row->key_hash == 0 && !is_fresh()))
 		raise_bad_line(psprintf("attempts, started_at, run_at or last_error do not fit state \"%s\"",
 								job_line_states[(int) state]));
+	if (line->has(message_col_awaited_step) != (state == JobLineState::waiting))
+		raise_bad_line("awaited_step and state \"waiting\" need each other");
 	row->tag.unreported = DatumGetInt32(line->values[job_line_crashes]);
 	row->returns = {DatumGetInt32(line->values[job_line_uncounted]), line->is_true(job_line_requeued),
 					line->is_true(job_line_regained)};
@@ -280,6 +283,23 @@ check_rule(Line *line)
 
 } // namespace
 
+core::Uuid
+import_id(const Import *in, const core::Uuid &exported)
+{
+	return uuid_add(exported, in->state->id_shift);
+}
+
+bool
+import_is_unfinished(Import *in, const core::Uuid &id)
+{
+	message_table_flush(&in->jobs.messages);
+	for (IdTable table : {ids_of_jobs, ids_of_timers, ids_of_letters})
+		for (index_scan_start(&in->ids[table], {&id}); index_scan_next(&in->ids[table]);)
+			if (holder_of(in, table) == Holder::this_queue)
+				return true;
+	return false;
+}
+
 bool
 import_row(Table which, int columns, const Line *line)
 {
@@ -342,6 +362,7 @@ import_job(Import *in, Line *line)
 		raise_bad_line("expires_at is not after enqueued_at");
 	import_require_1_3(line, job_line_crashes);
 	import_require_1_3(line, job_line_once);
+	row.flow = import_flow_of(in, line, message_col_id);
 
 	const core::Uuid id = take_id(in, line, message_col_id);
 
@@ -489,6 +510,8 @@ import_dead_letter(Import *in, Line *line)
 	if (has_group != line->has(dead_col_msg_offset) || (has_group && (of_work || in->queue.kind != QueueKind::log)) ||
 		(!of_work && (!line->has(dead_col_partition) || has_group == line->has(dead_col_timer_key))))
 		raise_bad_line("partition, consumer_group, msg_offset or timer_key do not fit the kind of the dead letter");
+	if (const int16 flow = import_flow_of(in, line, dead_col_message_id))
+		line->set(dead_col_flow, Int16GetDatum(flow));
 	if (has_group)
 		check_letter_absent(in, line);
 	else

@@ -29,6 +29,8 @@ enum class LineType
 	job_note,
 	finished_job,
 	attempt,
+	step,
+	link,
 	timer,
 	cron,
 	dead_letter,
@@ -121,7 +123,7 @@ inline constexpr int end_line_counts = 0;
 /* After the columns of the rule: the id that its occurrence has promised. */
 inline constexpr int cron_line_next_id = 20;
 
-/* After the columns of the job: the parts of its delivery tag that outlast the lease. */
+/* After the columns of the job: the parts of its delivery tag that outlast the lease, and the bits of flow. */
 enum JobLine : int
 {
 	job_line_crashes = 24,
@@ -129,9 +131,12 @@ enum JobLine : int
 	job_line_uncounted,
 	job_line_requeued,
 	job_line_regained,
+	job_line_has_steps, /* these three also of a dead letter */
+	job_line_is_needed,
+	job_line_needs_unmet,
 };
 
-inline constexpr int max_line_columns = job_line_regained + 1;
+inline constexpr int max_line_columns = job_line_needs_unmet + 1;
 
 struct Line
 {
@@ -208,8 +213,9 @@ enum class JobLineState
 	running,
 	retrying,
 	postponed,
+	waiting,
 };
-inline constexpr const char *job_line_states[] = {"ready", "running", "retrying", "postponed"};
+inline constexpr const char *job_line_states[] = {"ready", "running", "retrying", "postponed", "waiting"};
 
 inline constexpr const char *kind_words[] = {"log", "work"};
 
