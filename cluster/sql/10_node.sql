@@ -250,7 +250,7 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 	SELECT queen_node.check_right(CASE WHEN has_type_privilege(session_user, 'queen.own_statistics', 'USAGE') THEN 'queen.stat_collector' ELSE 'queen.stat_queues' END::regproc);
 	SELECT (SELECT count(*) FROM queen_node.buckets), (SELECT count(*) FROM queen_node.departure d, unnest(d.buckets)),
 		coalesce((SELECT sum(g.ready + g.in_flight + g.blocked) FROM queen.stat_groups() g), 0)
-			+ coalesce(sum(q.ready + q.in_flight) FILTER (WHERE q.kind = 'work'), 0),
+			+ coalesce(sum(q.messages - q.exhausted - q.expired) FILTER (WHERE q.kind = 'work'), 0),
 		coalesce(sum(q.dead), 0), coalesce(sum(q.timers), 0)
 	FROM queen.stat_queues() q
 $$;

@@ -63,6 +63,20 @@ BEGIN
 END
 $$;
 
+-- The signals that delayed jobs have got early. queue_ids has this node's ids by those of the source; null if this is the source.
+CREATE FUNCTION queen_node.unpack_steps(parcel text[], queue_ids jsonb)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+	sent queen.job_steps;
+BEGIN
+	FOR sent IN SELECT * FROM queen_node.unpack(parcel, NULL::queen.job_steps) s WHERE queue_ids IS NULL OR queue_ids ? s.queue_id::text LOOP
+		sent.queue_id := coalesce(queen_node.new_id(queue_ids, sent.queue_id), sent.queue_id);
+		DELETE FROM queen.job_steps WHERE (queue_id, job_id, step) = (sent.queue_id, sent.job_id, sent.step);
+		PERFORM queen_node.insert_row(sent);
+	END LOOP;
+END
+$$;
+
 CREATE FUNCTION queen_node.begin_departure(move uuid, target integer, buckets integer[])
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
@@ -187,8 +201,12 @@ BEGIN
 	-- these wait for timers that are firing, whose messages are then among the segments
 	WITH gone AS (DELETE FROM queen.log_timer_rules r WHERE queen.bucket(r.queue, r.partition) = ANY (moving) RETURNING queen_node.pack(r) AS item)
 	SELECT array_agg(item) INTO parcel FROM gone;
-	WITH gone AS (DELETE FROM queen.log_timers t WHERE queen.bucket(t.queue, t.partition) = ANY (moving) RETURNING queen_node.pack(t) AS item)
-	UPDATE queen_node.departure SET timers = parcel || ARRAY(SELECT item FROM gone);
+	WITH gone AS (DELETE FROM queen.log_timers t WHERE queen.bucket(t.queue, t.partition) = ANY (moving) RETURNING tenant, queue, message_id, queen_node.pack(t) AS item),
+	-- now, since the cleanup deletes the steps of a job that is not there
+	signals AS (
+		DELETE FROM queen.job_steps s USING gone t JOIN queen.queues q ON (q.tenant, q.name) = (t.tenant, t.queue)
+		WHERE (s.queue_id, s.job_id) = (q.queue_id, t.message_id) RETURNING queen_node.pack(s) AS item)
+	UPDATE queen_node.departure SET timers = parcel || ARRAY(SELECT item FROM gone UNION ALL SELECT item FROM signals);
 	PERFORM queen_node.note_ends(moving);
 	-- even an expired lease can be acknowledged, and the target would not learn of it
 	WHILE EXISTS (SELECT FROM queen.log_cursors JOIN queen_node.departing_partitions USING (partition_id) WHERE lease IS NOT NULL) LOOP
@@ -223,6 +241,8 @@ BEGIN
 		UNION ALL SELECT queen_node.pack(r) FROM queen.job_keys r JOIN queen.queues q USING (log_id) WHERE queen.bucket(q.name) = ANY (d.buckets)
 		UNION ALL SELECT queen_node.pack(r) FROM queen.dead_letters r WHERE queen.bucket(r.queue, coalesce(r.partition, 'Default')) = ANY (d.buckets)
 			AND r.partition IS NOT NULL
+		UNION ALL SELECT queen_node.pack(r) FROM queen.job_steps r JOIN queen.dead_letters l ON (l.queue_id, l.message_id) = (r.queue_id, r.job_id)
+			WHERE queen.bucket(l.queue, coalesce(l.partition, 'Default')) = ANY (d.buckets) AND l.partition IS NOT NULL
 		UNION ALL SELECT queen_node.pack(r) FROM queen_node.forwarded r WHERE r.added_in >= d.tokens_to AND r.bucket = ANY (d.buckets))
 	INTO parcel FROM queen_node.departure d;
 	PERFORM queen_node.touch_departure(move);
@@ -258,6 +278,7 @@ BEGIN
 		DELETE FROM queen_node.buckets WHERE bucket = ANY (ended.buckets);
 	ELSE
 		PERFORM queen_node.unpack_timers(queen_node.update_timers(ended.timers));
+		PERFORM queen_node.unpack_steps(ended.timers, NULL);
 		UPDATE queen_node.buckets SET state = 'open' WHERE bucket = ANY (ended.buckets);
 	END IF;
 	-- a new version of the row tells the proxies' waiters, also of buckets that are open again

@@ -204,6 +204,7 @@ BEGIN
 	FROM queen_node.unpack(parcel, NULL::queen.dead_letters) r WHERE r.queue_id = 0 OR queue_ids ? r.queue_id::text ORDER BY r.dead_id;
 	PERFORM queen_node.seek_latest(group_ids, partition_ids);
 	PERFORM queen_node.unpack_timers(parcel);
+	PERFORM queen_node.unpack_steps(parcel, coalesce(queue_ids, '{}'));
 	-- the source keeps these for the jobs that stay there, so an older version may be here from an earlier move
 	DELETE FROM queen.job_keys k USING queen_node.unpack(parcel, NULL::queen.job_keys) r
 	WHERE k.log_id = queen_node.new_id(log_ids, r.log_id) AND k.key_hash = r.key_hash AND k.enqueued_at < r.enqueued_at;

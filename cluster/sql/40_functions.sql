@@ -67,7 +67,7 @@ BEGIN
 		LEFT JOIN (VALUES
 			('{push, push_batch, push_bytes, schedule, schedule_bytes, schedule_cron, declare_cron, peek, skip}'::text[], 'key', NULL),
 			('{ack, nack, extend, release}', 'token', 'lease'),
-			('{acknowledge, change_visibility, reject, requeue, complete, retry, postpone, fail}', 'token', 'receipt'),
+			('{acknowledge, change_visibility, reject, requeue, complete, retry, postpone, fail, save_step, await_step}', 'token', 'receipt'),
 			('{enqueue, enqueue_bytes}', 'spread', 'CASE WHEN (delay > ''0'') IS NOT TRUE AND num_nonnulls(deliver_at, key, dedup_key, headers -> ''queen_key'') = 0
 				THEN queen_proxy.random_node(queue) ELSE queen_cluster.node_of(queue) END'),
 			('{enqueue_batch}', 'spread', 'CASE WHEN num_nonnulls(key, keys, dedup_keys) = 0 THEN queen_proxy.random_node(queue) ELSE queen_cluster.node_of(queue) END'),
@@ -77,8 +77,9 @@ BEGIN
 			('{enqueue_many}', 'spread', $$
 				CASE WHEN jobs @? '$[*] ? (@.key != null || @.dedup_key != null || @.delay != null || @.deliver_at != null || exists(@.headers.queen_key))'
 				THEN queen_cluster.node_of(queue) ELSE queen_proxy.random_node(queue) END$$),
+			('{enqueue_flow}', 'spread', 'queen_proxy.with_queues(queen_proxy.node_of_flow(jobs), jobs)'),
 			('{get_job}', 'find', 'true'),
-			('{cancel_job, run_job}', 'find', $$r.result <> 'absent'$$),
+			('{cancel_job, run_job, signal_job}', 'find', $$r.result <> 'absent'$$),
 			('{dequeue, dequeue_any, dequeue_many}', 'take', $$'default', NULL$$),
 			('{pop, pop_many}', 'take', 'consumer_group, queen_proxy.refuse_auto_ack(auto_ack, partition)'),
 			('{ack_all}', 'split', 'SELECT sum(r.result)::bigint FROM queen_proxy.each_ack_all($1) r'),
@@ -111,7 +112,7 @@ BEGIN
 			-- a repeated seek counts the same partitions again
 			('{seek, seek_to_time, seek_to_end, count_timers}', 'read', total),
 			('{lag, stat_job_types}', 'read', all_rows),
-			('{find, peek_timer}', 'read', $$
+			('{find, peek_timer, list_steps}', 'read', $$
 				WITH found AS (SELECT %s FROM %s)
 				SELECT f.* FROM (SELECT CASE WHEN EXISTS (TABLE found) THEN true ELSE queen_proxy.check_none_left_out() END OFFSET 0) c (is_found)
 				LEFT JOIN found f ON true WHERE c.is_found$$),
@@ -126,7 +127,7 @@ BEGIN
 			('{list_messages}', 'page', $$CASE order_by WHEN 'newest' THEN r.enqueued_at END DESC, CASE order_by WHEN 'oldest' THEN r.enqueued_at END$$),
 			('{list_jobs}', 'page', $$
 				CASE WHEN message_ids IS NOT NULL THEN r.message_id END,
-				array_position('{ready, running, scheduled, dead, completed, cancelled, expired, replaced}', replace(r.state, 'retrying', 'running')),
+				array_position('{ready, running, waiting, scheduled, dead, completed, cancelled, expired, replaced}', replace(r.state, 'retrying', 'running')),
 				CASE WHEN r.state IN ('ready', 'running', 'retrying') THEN array_position('{high, medium, low}', r.priority) END,
 				CASE order_by WHEN 'newest' THEN r.finished_at END DESC, coalesce(r.finished_at, r.visible_until, r.run_at)$$),
 			('{follow}', 'read', $$
@@ -168,7 +169,8 @@ BEGIN
 			-- a node that no worker has reached yet lacks the library's layer
 			('{list_options}', 'read', $$SELECT DISTINCT ON (r.name) %s FROM %s ORDER BY r.name, r.source = 'server', node$$),
 			('{count_jobs}', 'read', $$
-				SELECT r.state, sum(count)::bigint FROM queen_proxy.all_count_jobs(%4$s) WITH ORDINALITY r GROUP BY 1 ORDER BY min(ordinality)$$),
+				SELECT r.state, sum(count)::bigint FROM %2$s GROUP BY 1
+				ORDER BY array_position('{scheduled, ready, running, retrying, waiting, dead, completed, cancelled, expired, replaced}', r.state)$$),
 			('{describe_queues}', 'read', $$
 				SELECT r.queue, kind, bool_or(paused), (array_agg(options ORDER BY created_at))[1], (array_agg(declared ORDER BY created_at))[1], min(created_at),
 					sum(messages)::bigint, sum(ready)::bigint, sum(in_flight)::bigint, sum(scheduled)::bigint, sum(running)::bigint,
@@ -197,8 +199,8 @@ BEGIN
 			('{maintain}', 'refuse', 'Call queen.maintain() on each node.'),
 			('{run_handlers}', 'refuse', 'Call queen.run_handlers() on each node.'),
 			('{notify_channel}', 'refuse', 'Use queen_cluster.wait(), or call queen.notify_channel() and LISTEN on each node.'),
-			-- the waits and worker_declare are in 35_consume.sql, push_many is in 36_push.sql, declare_handler in 45_handlers.sql, and erase in 75_erase.sql
-			('{wait, wait_any, worker_declare, push_many, declare_handler, erase, list_rights}', 'none', NULL)
+			-- these are in 35_consume.sql, 36_push.sql, 38_flows.sql, 45_handlers.sql and 75_erase.sql
+			('{wait, wait_any, worker_declare, push_many, enqueue_children, wait_job, declare_handler, erase, list_rights}', 'none', NULL)
 		) r (names, route, how) ON l.routine = ANY (r.names)
 		-- what the node calls, where that is not the function with the same arguments
 		LEFT JOIN (VALUES

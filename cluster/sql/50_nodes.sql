@@ -207,7 +207,7 @@ BEGIN
 	IF leftovers > 0 THEN
 		RAISE EXCEPTION 'node % still has % messages or dead letters of work queues', node, leftovers USING ERRCODE = 'object_in_use',
 			DETAIL = 'Its buckets have moved, and it gets no new messages.',
-			HINT = 'Let the workers finish, redrive or purge the dead letters, and call queen_cluster.remove_node() again.';
+			HINT = 'Let the workers finish, signal or cancel the waiting jobs, redrive or purge the dead letters, and call queen_cluster.remove_node() again.';
 	ELSIF force IS NOT TRUE THEN
 		PERFORM queen_proxy.leave_cluster(node);
 		PERFORM FROM unnest(queen_proxy.node_numbers()) n, queen_proxy.change_peers(n, '{}', ARRAY[forget_node.node]);

@@ -53,8 +53,8 @@ CREATE VIEW queen_cluster.pg_stat_queen_hints AS SELECT * FROM queen_proxy.list_
 COMMENT ON VIEW queen_cluster.pg_stat_queen_hints IS
 'The hints with which each node announces new messages: sent, coalesced and dropped since the node started, and received since this proxy did.';
 
--- 90_rights.sql drops this generator.
-CREATE FUNCTION queen_proxy.install_view_call(name text, view text, names text[], types regtype[])
+-- 90_rights.sql drops this generator. fallback is the statement for a node that lacks the call.
+CREATE FUNCTION queen_proxy.install_view_call(name text, view text, names text[], types regtype[], fallback text DEFAULT 'RAISE')
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $install$
 BEGIN
 	PERFORM queen_proxy.install_call(name, '', 'queen.' || view, names, types, false, false);
@@ -68,10 +68,12 @@ BEGIN
 					RETURN QUERY SELECT * FROM queen_proxy.%1$s(n);
 				EXCEPTION WHEN connection_exception OR object_not_in_prerequisite_state THEN
 					RAISE WARNING USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, DETAIL = queen_proxy.with_reason('Its rows are missing.', SQLSTATE);
+				WHEN undefined_function THEN
+					%2$s;
 				END;
 			END LOOP;
 		END
-		$$ $create$, name);
+		$$ $create$, name, fallback);
 END
 $install$;
 
@@ -95,7 +97,13 @@ BEGIN
 			PERFORM queen_proxy.install_view_call(name, v.name, v.names[:released], v.types[:released]);
 			name := name || '_' || cardinality(v.names);
 		END IF;
-		PERFORM queen_proxy.install_view_call(name, v.name, v.names, v.types);
+		IF v.name = 'pg_stat_queen_queues' THEN
+			-- so does that of 1.2, which lacks the column waiting
+			PERFORM queen_proxy.install_view_call(v.name || '_36', v.name, v.names[:36], v.types[:36]);
+			PERFORM queen_proxy.install_view_call(name, v.name, v.names, v.types, 'RETURN QUERY SELECT *, NULL::bigint FROM queen_proxy.pg_stat_queen_queues_36(n)');
+		ELSE
+			PERFORM queen_proxy.install_view_call(name, v.name, v.names, v.types);
+		END IF;
 		EXECUTE format($create$
 			CREATE OR REPLACE VIEW queen_cluster.%1$s AS SELECT * FROM queen_proxy.all_%2$s();
 			COMMENT ON VIEW queen_cluster.%1$s IS 'The rows of queen.%1$s of all nodes that can be reached.' $create$, v.name, name);

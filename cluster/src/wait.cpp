@@ -1,5 +1,5 @@
 /*
- * wait.cpp: waiting on a proxy until any node has work.
+ * wait.cpp: waiting on a proxy until any node has work, or a job has ended.
  *
  * Raises. The procedures commit after each look, and sleep without a snapshot or a lock. Runs in backends.
  */
@@ -17,8 +17,8 @@ namespace queen::cluster
 namespace
 {
 
-/* queue, consumer_group, partition, and the node that has sent a hint; or queues and consumer_groups */
-struct Arguments
+/* queue, consumer_group, partition, and the node that has sent a hint; or queues and consumer_groups; or those of a job */
+struct QueryArguments
 {
 	int count;
 	Oid types[4];
@@ -34,7 +34,7 @@ null_flag(FunctionCallInfo fcinfo, int argno)
 
 /* Leaves the rows in SPI_tuptable. The plan is kept for the session. */
 void
-run(SPIPlanPtr *plan, const char *query, Arguments *arguments)
+run(SPIPlanPtr *plan, const char *query, QueryArguments *arguments)
 {
 	if (*plan == nullptr)
 	{
@@ -57,7 +57,7 @@ cell(uint64 row, int column)
 
 /* The result of a query, which is passed by value. */
 Datum
-ask(SPIPlanPtr *plan, const char *query, Arguments *arguments)
+ask(SPIPlanPtr *plan, const char *query, QueryArguments *arguments)
 {
 	Datum result;
 
@@ -189,10 +189,10 @@ wait_for_work(FunctionCallInfo fcinfo, bool commit)
 {
 	static constinit SPIPlanPtr channel_plan = nullptr;
 	static constinit SPIPlanPtr look_plan = nullptr;
-	Arguments arguments = {4,
-						   {TEXTOID, TEXTOID, TEXTOID, INT4OID},
-						   {PG_GETARG_DATUM(0), PG_GETARG_DATUM(1), PG_GETARG_DATUM(3), Int32GetDatum(-1)},
-						   {null_flag(fcinfo, 0), null_flag(fcinfo, 1), null_flag(fcinfo, 3), ' '}};
+	QueryArguments arguments = {4,
+								{TEXTOID, TEXTOID, TEXTOID, INT4OID},
+								{PG_GETARG_DATUM(0), PG_GETARG_DATUM(1), PG_GETARG_DATUM(3), Int32GetDatum(-1)},
+								{null_flag(fcinfo, 0), null_flag(fcinfo, 1), null_flag(fcinfo, 3), ' '}};
 	const TimestampTz deadline = begin_wait(fcinfo, commit);
 	const int channel = DatumGetInt32(ask(&channel_plan, "SELECT queen_proxy.hint_channel($1)", &arguments));
 	const WatchList list = {array_of(fcinfo->args[0]), array_of(fcinfo->args[1]), fcinfo->args[3], {&channel, 1}};
@@ -212,10 +212,10 @@ wait_for_any(FunctionCallInfo fcinfo, bool commit, Datum *results)
 {
 	static constinit SPIPlanPtr channel_plan = nullptr;
 	static constinit SPIPlanPtr look_plan = nullptr;
-	Arguments arguments = {2,
-						   {TEXTARRAYOID, TEXTARRAYOID},
-						   {PG_GETARG_DATUM(0), PG_GETARG_DATUM(1)},
-						   {null_flag(fcinfo, 0), null_flag(fcinfo, 1)}};
+	QueryArguments arguments = {2,
+								{TEXTARRAYOID, TEXTARRAYOID},
+								{PG_GETARG_DATUM(0), PG_GETARG_DATUM(1)},
+								{null_flag(fcinfo, 0), null_flag(fcinfo, 1)}};
 
 	results[0] = results[1] = PointerGetDatum(construct_empty_array(TEXTOID));
 
@@ -269,6 +269,7 @@ QUEEN_FUNCTION(queen_cluster_wait)
 QUEEN_FUNCTION(queen_cluster_wait_in_transaction)
 QUEEN_FUNCTION(queen_cluster_wait_any)
 QUEEN_FUNCTION(queen_cluster_wait_any_in_transaction)
+QUEEN_FUNCTION(queen_cluster_wait_job)
 
 /* CALL queen_cluster.wait(queue, consumer_group, timeout, partition, INOUT ready) */
 Datum
@@ -307,6 +308,48 @@ queen_cluster_wait_any_in_transaction(PG_FUNCTION_ARGS)
 	Datum results[2];
 
 	PG_RETURN_BOOL(wait_for_any(fcinfo, false, results));
+}
+
+/* CALL queen_cluster.wait_job(queue, message_id, timeout, options, INOUT state, INOUT result, INOUT last_error) */
+Datum
+queen_cluster_wait_job(PG_FUNCTION_ARGS)
+{
+	constexpr long first_nap_ms = 10;
+	constexpr int columns = 3;
+	static constinit SPIPlanPtr plan = nullptr;
+	TupleDesc desc = begin_procedure(fcinfo, "wait_job");
+	QueryArguments arguments = {3,
+								{TEXTOID, UUIDOID, JSONBOID},
+								{PG_GETARG_DATUM(0), PG_GETARG_DATUM(1), PG_GETARG_DATUM(3)},
+								{null_flag(fcinfo, 0), null_flag(fcinfo, 1), null_flag(fcinfo, 3)}};
+	const TimestampTz deadline = begin_wait(fcinfo, true);
+	Datum values[columns + 1];
+	bool nulls[columns + 1];
+
+	/* the end of a job sends no hint */
+	for (long nap = first_nap_ms;; nap = Min(nap + nap / 2, poll_interval_ms()))
+	{
+		run(&plan, "SELECT * FROM queen_proxy.look_at_job($1, $2, $3)", &arguments);
+		heap_deform_tuple(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, values, nulls);
+
+		const long left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), deadline);
+
+		if (DatumGetBool(values[columns]) || left == 0)
+			break;
+		SPI_freetuptable(SPI_tuptable);
+		SPI_commit();
+		transaction_clock_stop();
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, Min(nap, left), PG_WAIT_EXTENSION);
+		ResetLatch(MyLatch);
+		CHECK_FOR_INTERRUPTS();
+		client_check();
+		transaction_clock_start();
+	}
+
+	HeapTuple answer = SPI_copytuple(heap_form_tuple(desc, values, nulls));
+
+	SPI_finish();
+	return HeapTupleGetDatum(answer);
 }
 
 } // namespace queen::cluster

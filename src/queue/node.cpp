@@ -8,6 +8,7 @@
 #include "queue/node.h"
 
 #include "core/bucket.h"
+#include "queue/queues.h"
 #include "server/calls/result_rows.h"
 #include "server/calls/uuids.h"
 #include "server/rights/rights.h"
@@ -257,6 +258,15 @@ node_check_bucket(Name queue, Name partition)
 	const BucketState state = node_bucket_state(queue, partition);
 
 	check_epoch(node.least_epoch, errcode_wrong_node);
+	if (QueueRow row; state == BucketState::foreign && bucket_of(queue, partition) == bucket_of(queue, queue) &&
+					  queue_find(setting_tenant(), queue, &row) && row.kind == QueueKind::work)
+		ereport(ERROR,
+				(errcode(errcode_wrong_node),
+				 errmsg("a job of queue \"%s\" with a key, a dedup_key or a delay does not belong to node %d", row.name,
+						node.number),
+				 errdetail("Its bucket %d belongs to another node.", bucket_of(queue, partition)),
+				 errhint("Use the functions of schema queen_cluster, which find the right node. Children stay on "
+						 "the node of their parent, so leave out their keys.")));
 	if (state == BucketState::foreign || state == BucketState::frozen)
 		ereport(ERROR, (errcode(errcode_wrong_node),
 						errmsg("partition \"%s\" of queue \"%s\" does not belong to node %d",

@@ -77,6 +77,10 @@ def test(site: Site) -> None:
             check("nor from one, if an old proxy tries", proxies[1].proxy().sqlstate(MOVE, 2, 1, 2) != "00000")
             if VERSION == "1.1":
                 check("nor at all while a node has 1.1", p.sqlstate("CALL rebalance()"), "55000")
+            else:
+                for old in (False, True):
+                    view = proxies[old].proxy().sqlstate("TABLE pg_stat_queen_queues")
+                    check(f"the view of queues over both versions (old proxy: {old})", view, "00000")
             check("an updated proxy sees the old node", p.column("SELECT state FROM list_nodes()"), ["up"] * 3)
         if INSTALL:
             site.run("pg_ctl", "restart", "-D", server.data, "-l", server.data + ".log")
