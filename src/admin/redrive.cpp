@@ -252,7 +252,7 @@ take_letters(Redrive *redrive, const QueueRow *queue)
 	}
 	PopActiveSnapshot();
 	if (const int64 left = redrive->left; left > 0)
-		ereport(WARNING, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+		ereport(WARNING, (errcode(ERRCODE_WARNING),
 						  errmsg_plural("%lld job stays dead, because a job that it needs is gone",
 										"%lld jobs stay dead, because jobs that they need are gone",
 										(unsigned long) left, (long long) left),

@@ -9,6 +9,7 @@
 
 #include "core/uuid7.h"
 #include "server/calls/uuids.h"
+#include "server/processes/agenda.h"
 #include "server/processes/handler_slots.h"
 #include "server/transactions/timed_wait.h"
 #include "workqueue/end/cleaner.h"
@@ -101,27 +102,38 @@ update_link(NewsBatch *batch, JobLink link, const char *fate)
 	return true;
 }
 
-/* What a user's trigger or constraint refuses for one job must not stop the other flows. */
+/* Return change(). What a user's trigger or constraint refuses for one job must not stop the other flows. */
+template <typename Change>
 bool
-resume(const NewsBatch *batch, const JobNews &news)
+try_to_change(const NewsBatch *batch, const JobNews &news, Change change)
 {
 	bool done = false;
 
 	if (!table_is_altered(batch->finder.messages.table) && !job_records_are_altered())
-		return job_try_resume(news.job, news.from_step);
+		return change();
 
-	const ErrorData *error = try_without_waiting([&] { done = job_try_resume(news.job, news.from_step); });
+	const ErrorData *error = try_without_waiting([&] {
+		ConstraintsSetStmt *all = makeNode(ConstraintsSetStmt);
+
+		done = change();
+		if (!agenda_attends())
+			return;
+		/* AFTER triggers would otherwise fail the commit of the whole batch */
+		AfterTriggerSetState(all);
+		all->deferred = true;
+		AfterTriggerSetState(all);
+	});
 
 	if (error != nullptr && news.tries == 0)
 		ereport(WARNING,
 				(errcode(error->sqlerrcode),
-				 errmsg("could not end the wait of job %s: %s", uuid_text(news.job.id), error->message),
+				 errmsg("the flow of job %s cannot go on: %s", uuid_text(news.job.id), error->message),
 				 errhint("That is tried again each second. Check the triggers and constraints of queen's tables.")));
 	return done && error == nullptr;
 }
 
 bool
-cancel_need(NewsBatch *batch, const JobLink &link)
+cancel_need(NewsBatch *batch, const JobNews &news, const JobLink &link)
 {
 	JobFinder *finder = &batch->finder;
 	const QueueRow *queue = job_finder_queue(finder, link.need.queue_id);
@@ -133,8 +145,13 @@ cancel_need(NewsBatch *batch, const JobLink &link)
 		return !TransactionIdIsValid(canceller);
 	if (strcmp(link.step, needs_step) == 0 && is_still_needed(batch, link.need))
 		return true;
+	/* the note ends a job that cannot be ended now */
 	job_note_cancel(queue->log_id, link.need.id);
-	if (MessageRow row; !noted_job_end(queue, link.need.id, JobNote::cancelled) && job_is_queued(finder, link.need))
+
+	const bool is_gone =
+		try_to_change(batch, news, [&] { return noted_job_end(queue, link.need.id, JobNote::cancelled); });
+
+	if (MessageRow row; !is_gone && job_is_queued(finder, link.need))
 	{
 		message_row_read(finder->messages.slot, &row);
 		handler_note_cancellation(row.tag.worker);
@@ -185,7 +202,7 @@ void
 cancel_needs(NewsBatch *batch, const JobNews &news)
 {
 	const Name step = name_from_cstring(news.from_step != nullptr ? news.from_step : "");
-	const auto cancel = [&](const JobLink &link) { return link.need_end != nullptr || cancel_need(batch, link); };
+	const auto cancel = [&](const JobLink &link) { return link.need_end != nullptr || cancel_need(batch, news, link); };
 	IndexScan scan;
 
 	links_open_by_job(&scan, RowExclusiveLock, batch->finder.snapshot);
@@ -256,7 +273,7 @@ news_batch_close(NewsBatch *batch)
 	std::ranges::sort(batch->resumptions,
 					  [](const JobNews &a, const JobNews &b) { return core::uuid7_less(a.job.id, b.job.id); });
 	for (const JobNews &news : batch->resumptions)
-		if (!resume(batch, news))
+		if (!try_to_change(batch, news, [&] { return job_try_resume(news.job, news.from_step); }))
 			put_off(news);
 	batch->tallies.destroy();
 	table_writer_close(&batch->links);
