@@ -84,6 +84,15 @@ class FlowTest < QueenTest
     assert_equal [%w[first 2], [%w[a long]] * 2, nil], [notes, all_seen, result_of(job)]
   end
 
+  test "of a job or a mail that a step returns, only the id is saved" do
+    mail = GreetingMailer.with(to: "ada@example.com").hello("Ada").message.tap { _1.attachments["a.pdf"] = "\0" }
+    mail.message_id = "1@example.com"
+    script { [queen.step(:job) { NoteJob.set(queue: "other").perform_later("x") }, queen.step(:mail) { mail }] }
+    job = ScriptJob.set(keep_result: true).perform_later
+    work_off
+    assert_equal [*jobs("other").pluck("message_id"), "1@example.com"], result_of(job)
+  end
+
   test "the step of a job that is cancelled meanwhile rolls back, and ends the run" do
     script do
       queen.step(:late) do

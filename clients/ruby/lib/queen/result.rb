@@ -12,7 +12,7 @@ module Queen
 
       # The work has been done by now. A retry would do it again, and fail in the same way.
       def dump_or_fail(value, what)
-        dump(value)
+        dump(brief(value))
       rescue EncodeError => e
         raise Fail, "the result of #{what} cannot be stored: #{e.message}"
       end
@@ -26,6 +26,15 @@ module Queen
       def peek(row)
         value, bytes = Envelope.peek(row["result"])
         row.merge("result" => bytes || value)
+      end
+
+      private
+
+      # Many blocks end by sending a job or a mail, whose JSON would have whole records and binary attachments.
+      def brief(value)
+        return value.provider_job_id if value.is_a?(ActiveJob::Base)
+
+        defined?(::Mail::Message) && value.is_a?(::Mail::Message) ? value.message_id : value
       end
     end
   end
