@@ -16,9 +16,10 @@ from servers import PATIENCE, until
 from service import Delivery
 from subjects import Settings, Subject, succeeds
 from trial import Failure, Trial
-from versions import Version
+from versions import CURRENT, Version
 
 RESTART_DELAY = 5
+WITH_FLOWS = ("python", "django", "node", "activejob", "activejob_13")  # the others take a flow for a plain job
 
 
 class Fleet:
@@ -26,6 +27,7 @@ class Fleet:
 
     def __init__(self, subject: Subject, version: Version, database: Database, directory: Path) -> None:
         self.version, self.database = version, database
+        self.has_flows = subject.name in WITH_FLOWS and version is CURRENT
         self.journal = Journal(self.crash)
         self.t = Trial(subject, directory, database.primary.port, database.pooler.port, self.journal)
         # six slots are enough for the day's work, and these have one each by default
@@ -58,10 +60,11 @@ class Fleet:
     def start(self, replica: int) -> None:
         name = f"{replica}.{next(self.starts)}"
         route = {} if replica % 2 else self.database.direct(self.t.subject)
+        flows = {"FLOWS": "1"} if self.has_flows else {}
         settings = Settings(extra_queue=jobs.LIMITED, version=self.version, untuned=True)
         with self.orchestrating:
             if not self.over.is_set():
-                self.processes[name] = self.t.spawn(settings, route | {"WORK_URL": self.journal.url + name})
+                self.processes[name] = self.t.spawn(settings, route | flows | {"WORK_URL": self.journal.url + name})
                 self.current[replica] = name
 
     def supervise(self) -> None:
@@ -138,11 +141,15 @@ class Fleet:
                 return
             self.send(names[first:first + 50])
 
+    def flows(self) -> list[str]:
+        return [name for name in self.sent if "-flow" in name and self.has_flows]
+
     def expected(self) -> list[str]:
         chains = [name for name in self.sent if "-chain" in name and self.t.subject.has("sending")]
-        return self.sent + [f"{name}-next" for name in chains]
+        parts = [f"{name}-{part}" for name in self.flows() for part in jobs.FLOW_PARTS]
+        return self.sent + parts + [f"{name}-next" for name in chains]
 
     def unfinished(self) -> int:
+        states = "scheduled, ready, running, retrying" + (", waiting" if self.has_flows else "")
         return self.t.sql("""SELECT coalesce(sum(count), 0)
-            FROM unnest(%s) queue, queen.count_jobs(queue, 'scheduled, ready, running, retrying')""",
-                          list(jobs.OPTIONS))[0][0]
+            FROM unnest(%s) queue, queen.count_jobs(queue, %s)""", list(jobs.OPTIONS), states)[0][0]

@@ -25,6 +25,7 @@ class Kind(NamedTuple):
 KINDS = {
     "plain": Kind(),
     "chain": Kind(200),
+    "flow": Kind(200),
     "failing": Kind(200, failures=(RAISE,)),
     "framework": Kind(100, failures=(RETRY, RETRY)),
     "hopeless": Kind(20, failures=(FAIL,)),
@@ -36,11 +37,16 @@ KINDS = {
     "long": Kind(seconds=50),
     "frameworklate": Kind(seconds=15, failures=(RETRY,)),
     "chainlate": Kind(seconds=15),
+    "flowlate": Kind(seconds=15),
 }
+
+# What follows a job has that job's name, and one of these suffixes. The values are kinds.
+FLOW_PARTS = {"child1": "plain", "child2": "failing", "last": "failing"}
+SEQUELS = {"next": "plain", **FLOW_PARTS}
 
 
 def kind_of(name: str) -> Kind:
-    return KINDS["plain" if name.endswith("-next") else name.split("-")[2]]
+    return KINDS[SEQUELS.get(name.split("-")[-1], name.split("-")[2])]
 
 
 def queue_of(name: str) -> str:
@@ -48,8 +54,8 @@ def queue_of(name: str) -> str:
 
 
 def key_of(name: str) -> str:
-    """The next step of a chain is sent without a key, so it shares none."""
-    return name if name.endswith("-next") else f"customer{int(name.split('-')[1]) % KEYS}"
+    """Children and the next step of a chain are sent without a key, so they share none."""
+    return name if name.endswith("-next") or "-child" in name else f"customer{int(name.split('-')[1]) % KEYS}"
 
 
 def draw(count: int, seed: str) -> list[str]:
@@ -66,5 +72,5 @@ def draw(count: int, seed: str) -> list[str]:
 
 
 def witnesses(first: int) -> list[str]:
-    kinds = [(LIMITED, "long"), (JOBS, "frameworklate"), (JOBS, "chainlate")]
+    kinds = [(LIMITED, "long"), (JOBS, "frameworklate"), (JOBS, "chainlate"), (JOBS, "flowlate")]
     return [f"{queue}-{n}-{label}-urgent" for n, (queue, label) in enumerate(kinds, first)]

@@ -44,6 +44,13 @@ def is_rightly_dead(journal: Journal, name: str) -> bool:
     return bool(runs) and (runs[-1].answer == FAIL or "-once" in name and was_cut_short(journal, runs[-1]))
 
 
+def too_early(journal: Journal, flow: str) -> list[Delivery]:
+    """The runs of a flow's parts that began before the part that they follow had succeeded."""
+    order = [("", "-child1"), ("", "-child2"), ("-child1", "-last"), ("-child2", "-last")]
+    return [run for need, part in order for run in journal.deliveries(flow + part)
+            if not any(other.answer == DONE and other.ended <= run.began for other in journal.deliveries(flow + need))]
+
+
 def judge(fleet: Fleet, dawn: float) -> dict[str, int]:
     """Reports each promise, and returns the day's figures."""
     def describe(*runs: Delivery) -> str:
@@ -67,8 +74,11 @@ def judge(fleet: Fleet, dawn: float) -> dict[str, int]:
                 + beyond(jobs.OPTIONS[jobs.LIMITED]["max_in_flight"], of[jobs.LIMITED], jobs.queue_of))
     promise("the queues are empty", [f"{left} jobs are left"] if (left := fleet.unfinished()) else [])
     promise("workers end only when they are told to, and then with 0", fleet.mishaps)
+    if fleet.has_flows:
+        promise("no part of a flow starts too early",
+                [describe(run) for flow in fleet.flows() for run in too_early(journal, flow)])
     return {
-        "jobs": len(fleet.expected()), "runs": len(runs), "crashes": len(journal.deaths),
+        "jobs": len(fleet.expected()), "flows": len(fleet.flows()), "runs": len(runs), "crashes": len(journal.deaths),
         "repeated": len(repeated), "dead": len(dead),
         "lost": promise("no job is lost", lost),
         "wrongly dead": promise("no job is wrongly dead", [

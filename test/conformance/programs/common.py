@@ -30,6 +30,10 @@ def transactions():
         print(flush=True)
 
 
+def is_flow(name):
+    return "FLOWS" in os.environ and "-flow" in name and "-child" not in name
+
+
 def decode(message):
     return {"name": message["name"]}
 

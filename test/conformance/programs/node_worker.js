@@ -5,7 +5,7 @@ const http = require('node:http');
 const { text } = require('node:stream/consumers');
 const { Worker } = require(process.env.PG_QUEEN);
 
-const { BATCHES, QUEUES, RULES, CONCURRENCY, STOP_TIMEOUT, WORK_URL } = process.env;
+const { BATCHES, FLOWS, QUEUES, RULES, CONCURRENCY, STOP_TIMEOUT, WORK_URL } = process.env;
 const tenant = new AsyncLocalStorage();
 
 function parse(message) {
@@ -24,12 +24,12 @@ function headersOf(job) {
 
 const enterTenant = (job) => tenant.enterWith({ name: job.message.name, inherited: tenant.getStore()?.name });
 
-function post(job) {
+function post(job, message) {
   const signal = job.message.name.includes('-deaf') ? undefined : job.signal;
   return new Promise((resolve, reject) => {
     http.request(WORK_URL, { method: 'POST', headers: headersOf(job), signal, agent: false }, resolve)
       .on('error', reject)
-      .end(JSON.stringify(job.message));
+      .end(JSON.stringify(message));
   });
 }
 
@@ -41,10 +41,10 @@ function postAndBlock(job) {
 }
 
 // Resolves to whether the message is done.
-async function deliver(job) {
+async function deliver(job, message = job.message) {
   if (job.message.name.includes('-forking')) spawn('sleep', ['3600']);
   if (job.message.name.includes('-blocking')) return postAndBlock(job);
-  const response = await post(job);
+  const response = await post(job, message);
   const body = await text(response);
   const delay = response.headers['retry-after'] * 1000;
   if (response.statusCode === 422) job.fail(body);
@@ -54,9 +54,17 @@ async function deliver(job) {
   return response.statusCode < 300;
 }
 
+async function runFlow(job) {
+  const part = (suffix) => ({ name: `${job.message.name}-${suffix}` });
+  await job.step('first', () => deliver(job));
+  await job.children('children', [{ message: part('child1') }, { message: part('child2') }]);
+  await job.sleep('rest', '1 second');
+  await deliver(job, part('last'));
+}
+
 async function handle(job) {
   enterTenant(job);
-  await deliver(job);
+  await (FLOWS && /-flow(?!.*-child)/.test(job.message.name) ? runFlow(job) : deliver(job));
 }
 
 const deliverAlone = (job) => deliver(job).catch((error) => job.signal.aborted || job.retry(undefined, error));

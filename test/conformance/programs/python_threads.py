@@ -2,7 +2,7 @@
 import psycopg
 
 import pg_queen
-from common import QUEUES, RULES, decode, post, request, transactions
+from common import QUEUES, RULES, decode, is_flow, post, request, transactions
 
 
 def obey(response):
@@ -16,8 +16,20 @@ def obey(response):
         raise RuntimeError(response.text)
 
 
+def perform(job, message, new_child):
+    def call(message):
+        obey(post(request(message, job.idempotency_key, job.attempt, job.headers), job.cancelled.is_set))
+
+    if not is_flow(name := message["name"]):
+        return call(message)
+    job.step("first", lambda: call(message))
+    job.children("children", [new_child({"name": f"{name}-child{n}"}) for n in (1, 2)])
+    job.sleep("rest", 1)
+    call({"name": f"{name}-last"})
+
+
 def handle(job):
-    obey(post(request(job.message, job.idempotency_key, job.attempt, job.headers), job.cancelled.is_set))
+    perform(job, job.message, lambda child: child)
 
 
 def make_app(handler):

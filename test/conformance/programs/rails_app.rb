@@ -77,7 +77,15 @@ end
 class PostJob < ActiveJob::Base
   retry_on Harness::Flaky, attempts: 3, wait: ->(_) { Current.delay }
 
-  def perform(message) = Harness.call(message, queen)
+  def perform(message)
+    return Harness.call(message, queen) unless ENV.key?("FLOWS") && message["name"].match?(/-flow(?!.*-child)/)
+
+    *children, last = %w[child1 child2 last].map { |part| { "name" => "#{message["name"]}-#{part}" } }
+    queen.step(:first, transaction: false) { Harness.call(message, queen) }
+    queen.children(:children) { |flow| children.each { |child| flow.add(PostJob.new(child), queue: queue_name) } }
+    queen.sleep_for(:rest, 1)
+    Harness.call(last, queen)
+  end
 end
 
 class PostConsumer < Queen::Consumer

@@ -1,14 +1,15 @@
 from django.tasks import task
 
+import pg_queen.django
 from pg_queen.django import cron, current_job
-from common import RULES, post, request
-from python_threads import obey
+from common import RULES
+from python_threads import perform
 
 
 @task(queue_name="jobs")
 def deliver(message):
     job = current_job()
-    obey(post(request(message, job.idempotency_key, job.attempt, job.headers), job.cancelled.is_set))
+    perform(job, message, lambda child: pg_queen.django.new_job(deliver.using(queue_name=job.queue), [child]))
 
 
 def recurring(function):
