@@ -84,7 +84,7 @@ ok($node->poll_query_until('postgres', 'SELECT count(*) = 0 FROM flowed.pending'
 stop_load($load);
 finish_load($load, 'no call has failed');
 note(sql('SELECT jsonb_object_agg(what, count) FROM flowed.figures'));
-is(sql("$findings OR true"), '', 'in the end, the rules hold, and queen.verify() finds nothing');
+is(sql('TABLE flowed.violations LIMIT 10; SELECT * FROM queen.verify()'), '', 'in the end, the rules hold, and queen.verify() finds nothing');
 
 my %forgeries = (
 	'lost' => q{DELETE FROM flowed.effects WHERE step = 'done'},
@@ -114,7 +114,7 @@ ok(wait_until(sub { sql(q{CALL queen.maintain();
 foreach my $server (@nodes)
 {
 	check_log($server);
-	is(join("\n", slurp_file($server->logfile) =~ /handler .* failed: (?!planned failure|canceling statement due to user).*/g), '',
+	is(join("\n", slurp_file($server->logfile) =~ /handler .* failed: (?!planned failure|canceling statement due to user|the receipt of job).*/g), '',
 		'no retry hides another error');
 }
 

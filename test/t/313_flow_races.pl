@@ -78,13 +78,11 @@ $other->query_safe('COMMIT');
 becomes('revived', 'ready', 'it learns of the need that has ended meanwhile');
 
 sql(q{CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'no letters today'; END $$});
-foreach my $job (qw(BEFORE))
+foreach my $job (qw(BEFORE AFTER))
 {
-	my $offset = -s $node->logfile;
-
 	sql("CREATE TRIGGER refuse $job INSERT ON queen.dead_letters FOR EACH ROW EXECUTE FUNCTION refuse();
 		CALL flow('$job', 1); SELECT queen.cancel_job('${job}1', id('${job}1'))");
-	$node->wait_for_log(qr/no letters today/, $offset);
+	await("count(*) > 0 FROM queen.job_news WHERE job_id = id('$job') AND tries > 0");
 	another_flow_goes_on("a trigger that refuses a dead letter ($job)");
 	sql('DROP TRIGGER refuse ON queen.dead_letters');
 	becomes($job, 'dead', 'the letter is written once the trigger is gone');
