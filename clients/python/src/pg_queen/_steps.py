@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import inspect
 import json
+import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import AsyncExitStack, contextmanager
 from dataclasses import dataclass, field
@@ -87,6 +88,7 @@ class Steps:
     queue: str = ""
     node: int | None = None
     codec: Codec | None = None
+    cancelled: threading.Event | None = None
     has_steps: bool = False
     is_needed: bool = False
     is_in_batch: bool = False
@@ -155,6 +157,8 @@ class Steps:
     def _claiming(self, name: str) -> Iterator[str]:
         if self.end:
             self._unwind(self.end)
+        if self.cancelled and self.cancelled.is_set():
+            self._stop("was told to stop")
         if (name := to_name(name)) in (None, "needs"):
             raise ValueError(f"a step cannot be named {name!r}")
         if name in self._names:
@@ -272,5 +276,7 @@ class Steps:
     def _unwind(self, end: Literal["waiting", "lost"]) -> NoReturn:
         if self.end != "waiting":
             self.end = end
-        text = f"job {self.job_id} " + ("is waiting" if self.end == "waiting" else "is no longer this worker's")
-        raise Lost(text) if self.is_in_batch else Suspended(text)
+        self._stop("is waiting" if self.end == "waiting" else "is no longer this worker's")
+
+    def _stop(self, why: str) -> NoReturn:
+        raise (Lost if self.is_in_batch else Suspended)(f"job {self.job_id} {why}")

@@ -301,3 +301,21 @@ def test_clients_follow_an_address_that_moves_while_the_old_primary_runs(rig, cl
     until(lambda: any(owner.node.number == 0 and owner.epoch > epoch for owner in known.owners))
     pg_queen.push(cluster, name, 2, partition=key)
     assert ports.next() == new.port
+
+
+def test_a_flow_runs_on_its_node(rig, name, jobs, start, cluster):
+    @jobs.work(name, options={"keep_finished": "1 day"})
+    def handler(job):
+        if job.message:
+            return job.message
+        with cluster.transaction(job) as conn:
+            job.step("write", lambda: conn.execute("INSERT INTO effects VALUES (%s, 1)", [name]).rowcount, conn)
+        return [job.needs()["a"].result, job.children("b", [2])[0].result, job.wait_for_signal("c")]
+
+    await_waits(start(cluster=True))
+    flow = [pg_queen.NewJob(1, name="a"), pg_queen.NewJob(None, needs=["a"])]
+    _, last = pg_queen.enqueue_flow(cluster, flow, queue=name)
+    assert pg_queen.signal_job(cluster, name, last, "c", 3) == "signalled"
+    assert pg_queen.wait_job(cluster, name, last, PATIENCE).result == [1, 2, 3]
+    assert len(pg_queen.list_steps(cluster, name, last, only="steps")) == 4
+    assert sorted(rig.on_nodes("SELECT n FROM effects WHERE queue = %s", name)) == [[], [1]]

@@ -2,8 +2,9 @@
 
 from django.contrib.auth.models import User
 from django.test import TestCase
-from shop import tasks
+from shop import depot, tasks
 
+from pg_queen.django import signal_job
 from pg_queen.django.testing import assert_enqueued, run_tasks
 
 
@@ -20,6 +21,20 @@ class ManualTests(TestCase):
         results = [tasks.charge.get_result(result.id) for result in results]
         outcomes = [(result.status, result.attempts) for result in results]
         self.assertEqual(outcomes, [("SUCCESSFUL", 1), ("FAILED", 1), ("READY", 0), ("READY", 1)])
+
+    def test_only_an_approved_order_is_shipped(self):
+        tasks.fulfil.enqueue(1, 100)
+        approved = tasks.fulfil.enqueue(2, 100)
+        run_tasks()
+        signal_job(approved.id, "approval")
+        self.assertEqual(run_tasks(scheduled=True), 2)
+        depot.ship.assert_called_once_with(2)
+
+    def test_an_invited_guest_is_welcomed(self):
+        _, last = tasks.invite("guest")
+        self.assertEqual(run_tasks(), 4)
+        last.refresh()
+        self.assertEqual(last.status, "SUCCESSFUL")
 
     def test_create_guest_returns_the_id(self):
         result = tasks.create_guest.enqueue("guest")

@@ -198,6 +198,22 @@ def test_the_step_of_a_cancelled_job_rolls_back(db, q, jobs, drain, table):
     assert (get_job(db, q.name, job_id).state, effects(db, table)) == ("cancelled", [])
 
 
+def test_a_handler_that_was_told_to_stop_begins_no_step(db, q, jobs, drain):
+    ends = Reports()
+
+    @jobs.work(q.name, timeout=0.01)
+    def handler(job):
+        job.cancelled.wait(PATIENCE)
+        try:
+            job.step("ship", lambda: ends.put("shipped"))
+        finally:
+            ends.put("stopped")
+
+    enqueue(db, q.name, 1)
+    drain()
+    assert ends.next() == "stopped"
+
+
 def wait_before_the_commit(job):
     with psycopg.connect() as conn, conn.transaction():
         job.step("a", int, conn)

@@ -116,7 +116,7 @@ def _delivery(lease: Lease, index: int) -> Delivery[Any]:
     if handler.group is None:
         place = content.id, taken["lease"], handler.queue, lease.node
         marks = "has_steps" in taken, "is_needed" in taken, handler.batch_size is not None
-        lease.steps = Steps(lease.run_step, *place, handler.codec, *marks)
+        lease.steps = Steps(lease.run_step, *place, handler.codec, lease.cancelled, *marks)
         return Job(**common, _steps=lease.steps, priority=taken["priority"], is_last_attempt="is_last" in taken)
     return Message(**common, group=handler.group, partition=taken["partition"], offset=taken["offset"] + index)
 
