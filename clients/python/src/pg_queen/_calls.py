@@ -45,6 +45,7 @@ Cancellation: TypeAlias = Literal["cancelled", "cancelling", "finished", "absent
 
 # Where a statement runs in a cluster. One that adds messages has the kind of its queue, and the partitions that choose
 # the node: none if any node will do, one for the whole statement, or one for each element of its arrays.
+# A flow has its queues there.
 Route: TypeAlias = tuple[Literal["work", "log", "proxy", "outbox", "lease", "flow"], Sequence[str]]
 
 

@@ -63,11 +63,13 @@ def enqueue_flow(jobs: Iterable[NewJob], *, queue: str | None = None, codec: Cod
 
     queue is for those that name none.
     """
+    elements = _calls.listed(jobs)
+    queues = {getattr(job, "queue", None) or queue for job in elements}
     return Call(
         "SELECT message_id::text FROM queen.enqueue_flow(%s::text::jsonb)",
-        [flow_json(jobs, queue, resolve_codec(codec))],
+        [flow_json(elements, queue, resolve_codec(codec))],
         lambda rows: [UUID(row[0]) for row in rows],
-        route=("flow", ()),
+        route=("flow", [to_name(name) for name in queues if name]),
     )
 
 

@@ -10,7 +10,7 @@ import json
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import AsyncExitStack, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Literal, NoReturn, TypeAlias
 from uuid import UUID
 
@@ -137,7 +137,8 @@ class Steps:
                 await self._check_can_wait(name, is_async)
                 self.framework.check_children(elements := listed(jobs))
                 text = flow_json(elements, self.queue, self.codec)
-                await self._run(_call(_ADD_CHILDREN, self.job_id, self.receipt, name, text, options), is_async)
+                call = _call(_ADD_CHILDREN, self.job_id, self.receipt, name, text, options)
+                await self._run(replace(call, route=("flow", ())), is_async)
             if page is None:
                 _, page = await self._wait(name, timeout, is_async, "ended")
             return await self._results(name, page, is_async)

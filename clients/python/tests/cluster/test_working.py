@@ -310,6 +310,8 @@ def test_a_flow_runs_on_its_node(rig, name, jobs, start, cluster):
             return job.message
         with cluster.transaction(job) as conn:
             job.step("write", lambda: conn.execute("INSERT INTO effects VALUES (%s, 1)", [name]).rowcount, conn)
+            job.step("flow", lambda: len(pg_queen.enqueue_flow(conn, [pg_queen.NewJob(1, queue=f"{name}1")])), conn)
+        job.children("new", [pg_queen.NewJob(1, queue=f"{name}2")], timeout=0)
         return [job.needs()["a"].result, job.children("b", [2])[0].result, job.wait_for_signal("c")]
 
     await_waits(start(cluster=True))
@@ -317,5 +319,6 @@ def test_a_flow_runs_on_its_node(rig, name, jobs, start, cluster):
     _, last = pg_queen.enqueue_flow(cluster, flow, queue=name)
     assert pg_queen.signal_job(cluster, name, last, "c", 3) == "signalled"
     assert pg_queen.wait_job(cluster, name, last, PATIENCE).result == [1, 2, 3]
-    assert len(pg_queen.list_steps(cluster, name, last, only="steps")) == 4
+    assert len(pg_queen.list_steps(cluster, name, last, only="steps")) == 6
+    assert rig.on_nodes("SELECT count(*) FROM queen.list_queues() WHERE queue ^@ %s", name) == [[3], [3]]
     assert sorted(rig.on_nodes("SELECT n FROM effects WHERE queue = %s", name)) == [[], [1]]

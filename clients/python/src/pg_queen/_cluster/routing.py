@@ -44,8 +44,8 @@ def buckets_of(known: BucketMap, call: Call[Any]) -> list[int] | None:
 
 
 async def send(known: BucketMap, call: Call[Any], is_async: bool) -> Any:
-    buckets = buckets_of(known, call)
-    if call.route[0] not in ("work", "log") or buckets is None:
+    buckets = buckets_of(known, call) if call.route[0] in ("work", "log") else None
+    if buckets is None:
         return await known.proxy.send(call, is_async)
     count = len(buckets) or 1
     ids: dict[int, object] = {}  # by their places in a batch that is split

@@ -28,6 +28,10 @@ class _OnNode(Router):
             return await self._known.proxy.send(call, is_async)
         if kind == "work" or kind == "log":
             return await self._add(call, kind, is_async)
+        if kind == "flow":
+            for queue in set(call.route[1]) - node.queues:
+                await self._known.proxy.send(declare_queue(queue), is_async)
+                node.queues.add(queue)
         if kind == "outbox" and not node.is_known_as_proxy:
             if not await self._run(_IS_PROXY, is_async):
                 raise WrongNode(f"{node.name} is no proxy, so nothing would forward its outbox")

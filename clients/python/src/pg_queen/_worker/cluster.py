@@ -13,6 +13,7 @@ from .connection import Connection
 from .declaration import Problems
 from .protocol import Result, Session
 from .server import Server, Shared, Trouble
+from .step_pool import StepPool
 
 
 class Nodes:
@@ -24,12 +25,14 @@ class Nodes:
         self.channel = Channel(conninfo, self._session, shared.inbox, self._fail)
         self._problems = Problems(shared.log, "")
         self._map = BucketMap(conninfo, 1, TIMEOUT, shared.inbox.wake)
+        self._step_pool = StepPool(conninfo)
         self._seen: dict[Node, tuple[int, int | None]] = {}
         self._has_declared = False
 
     def close(self) -> None:
         self.channel.close()
         self._map.close()
+        self._step_pool.disconnect()
 
     def follow(self, now: float, is_stopping: bool) -> float:
         """Returns when to call it again."""
@@ -62,7 +65,7 @@ class Nodes:
             del self._seen[node]
         for node in nodes:
             if node not in self.servers:
-                self.servers[node] = Server(self._shared, node.connect_for_worker, node.number)
+                self.servers[node] = Server(self._shared, node.connect_for_worker, node.number, self._step_pool)
                 if not is_first:  # it has the options of the others, which a newer worker may have declared
                     self.servers[node].session.resume(self._session)
             self._follow_node(node, self.servers[node])

@@ -95,7 +95,9 @@ class Take(NamedTuple):
 
 
 class Server:
-    def __init__(self, shared: Shared, conninfo: Conninfo, node: int | None = None) -> None:
+    def __init__(
+        self, shared: Shared, conninfo: Conninfo, node: int | None = None, proxy: StepPool | None = None
+    ) -> None:
         self._where = "" if node is None else f"node {node}: "
         self.node = node
         self.session = Session(shared.worker)
@@ -111,7 +113,7 @@ class Server:
         self.is_introduced = self.has_parted = False
         self.is_absent = self.lacks_group = False  # these are for a cluster
         self._shared = shared
-        self._step_pool = StepPool(conninfo)
+        self._step_pool = StepPool(conninfo, proxy)
         self._has_had_needed_job = False
         self._problems = Problems(shared.log, self._where)
         self._must_report = self._must_wake = self._has_lost_take = False

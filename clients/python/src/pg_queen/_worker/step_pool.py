@@ -21,14 +21,17 @@ _SIZE = 4
 class StepPool:
     """Connects on demand. Any thread may use it."""
 
-    def __init__(self, conninfo: Conninfo) -> None:
+    def __init__(self, conninfo: Conninfo, proxy: StepPool | None = None) -> None:
         self._conninfo = conninfo
+        self._proxy = proxy
         self._turns = threading.Semaphore(_SIZE)
         self._lock = threading.Lock()
         self._idle: list[Connection] = []
 
     async def run(self, cancelled: threading.Event, call: Call[Any], is_async: bool) -> Any:
         """Outlasts an outage for as long as the lease does, or a step's work would be done again."""
+        if self._proxy and call.route[0] == "flow":  # it creates the children's queues on all nodes
+            return await self._proxy.run(cancelled, call.on_proxy(), is_async)
         for failures in itertools.count(1):
             try:
                 return await asyncio.to_thread(self._run, call) if is_async else self._run(call)
