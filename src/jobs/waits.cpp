@@ -107,8 +107,8 @@ wait_for_step(const JobReader *reader, const Job *job, const Session *holder)
 	if (const char *dead = dead_need_of(reader, step))
 		return {"needs_dead_job", psprintf("It needs %s, which is dead. Retry that to go on.", dead), job->run_at};
 	return {"needs_jobs",
-			psprintf("It waits for the jobs of step \"%s\": %d of %d have ended.%s", name, step.ended, step.total,
-					 unattended),
+			psprintf("It waits for the jobs of step \"%s\": %d of %d have ended. queen.list_steps() shows them.%s",
+					 name, step.ended, step.total, unattended),
 			job->run_at};
 }
 

@@ -64,6 +64,8 @@ def enqueue_flow(jobs: Iterable[NewJob], *, queue: str | None = None, codec: Cod
     queue is for those that name none.
     """
     elements = _calls.listed(jobs)
+    if not all(isinstance(job, NewJob) for job in elements):
+        raise TypeError("each job of a flow must be a NewJob: write NewJob(message, name=..., needs=[...])")
     queues = {getattr(job, "queue", None) or queue for job in elements}
     return Call(
         "SELECT message_id::text FROM queen.enqueue_flow(%s::text::jsonb)",

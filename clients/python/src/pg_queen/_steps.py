@@ -100,8 +100,8 @@ class Steps:
     _uncommitted: tuple[str, int] | None = None  # a step that has joined a transaction, and the id of that
 
     async def step(self, name: str, function: Callable[[], Any], conn: Connection | None, is_async: bool) -> Any:
-        if not callable(function):
-            raise TypeError(f"step {name!r} needs a function, such as a lambda, not a {type(function).__name__}")
+        if not callable(function):  # it was probably called already, and each retry would call it again
+            raise Fail(f"step {name!r} needs a function, such as a lambda, not a {type(function).__name__}")
         with self._claiming(name) as name:
             if self.has_steps:
                 outcome, stored = await self._look(name, is_async, "saved", "absent")
@@ -180,7 +180,8 @@ class Steps:
         try:
             return str(seal(self.codec, to_json(value))[0])
         except EncodeError as error:  # each retry would repeat the work
-            raise Fail(f"step {name!r} has run, but its result cannot be saved: {error}") from error
+            hint = f"return None or a JSON value instead of this {type(value).__name__}"
+            raise Fail(f"step {name!r} has run, but its result cannot be saved: {hint}") from error
 
     async def _do_apart(self, name: str, function: Callable[[], Any], is_async: bool) -> Any:
         await self._check_unlocked(name, is_async)

@@ -224,7 +224,7 @@ def wait_before_the_commit(job):
     "handler, state, error",
     [
         (lambda job: [job.step("a", int), job.sleep("a", 1)], "retrying", "already has a step named"),
-        (lambda job: job.step("a", 1), "retrying", "needs a function"),
+        (lambda job: job.step("a", 1), "dead", "needs a function"),
         (lambda job: job.step("a", set), "dead", "cannot be saved"),
         (lambda job: job.children("a", [1]), "retrying", "NotAllowed"),
         (wait_before_the_commit, "dead", "is still open"),
@@ -339,6 +339,8 @@ def test_producers_hear_of_their_mistakes(db, q):
         pg_queen.enqueue_many(db, q.name, [NewJob(1, needs=["a"])])
     with pytest.raises(ValueError, match="needs a queue"):
         enqueue_flow(db, [NewJob(1)])
+    with pytest.raises(TypeError, match="must be a NewJob"):
+        enqueue_flow(db, [{"message": 1, "needs": ["a"]}], queue=q.name)
     with pytest.raises(pg_queen.Error, match="autocommit"), db.transaction():
         wait_job(db, q.name, enqueue(db, q.name, 1))
     with pytest.warns(RuntimeWarning, match="keep_finished"):
