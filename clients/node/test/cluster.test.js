@@ -106,6 +106,25 @@ runner.test("a node's connection is completed from that of the proxy", () => {
   assert.deepEqual([secure.host, secure.ssl], ['127.0.0.1', { key: 'k', servername: 'a' }]);
 });
 
+test('a flow runs on its node, with a step in a transaction, children in a new queue, and a signal', async (t) => {
+  const [queue, parts, cluster] = [unique(), unique(), createCluster(t)];
+  await clusterWorker(t).work(queue, async (job) => {
+    if (job.message === 1) return 1;
+    await job.node.transaction((transaction) => (
+      job.step('book', async () => { await record(transaction, job); }, { transaction })));
+    const [child] = await job.children('all', [{ queue: parts, message: (await job.needs()).first.result }]);
+    return [job.node.number, child.result, await job.waitForSignal('go')];
+  }, { queueOptions }).start();
+  const [, id] = await cluster.enqueueFlow([
+    { queue, name: 'first', message: 1 }, { queue, needs: ['first'], message: 2 },
+  ]);
+  await until(async () => (await cluster.listSteps(queue, id, { step: 'all' })).length);
+  await clusterWorker(t).work(parts, (job) => job.message + 10).start();
+  assert.equal(await cluster.signalJob(queue, id, 'go', 'yes'), 'signalled');
+  const [node, ...results] = (await cluster.waitJob(queue, id, { timeout: HOUR })).result;
+  assert.deepEqual([results, await doneOn(node, queue)], [[11, 'yes'], [2]]);
+});
+
 test("a codec covers the nodes, the outbox, and a handler's transaction", async (t) => {
   const codec = { name: 'mirror', encode: async (data) => data.reverse(), decode: (data) => data.reverse() };
   const decode = t.mock.method(codec, 'decode').mock;
