@@ -7,6 +7,7 @@
 . "$(dirname "$0")/../../tools/env.sh"
 . "$TOP/test/compatibility/common.sh"
 . "$TOP/test/compatibility/released_tests.sh"
+. "$TOP/test/compatibility/flows.sh"
 
 part=${1:-}
 [[ $part =~ ^(program|libraries|libraries-all)$ ]] || die "usage: test/compatibility/run.sh program|libraries|libraries-all"
@@ -65,6 +66,9 @@ check_libraries() {
 	fi
 	for name in python celery django node ruby; do
 		check "$name" "$name of $version passes its tests on this server" released_tests "$name" "$scratch/$version/clients"
+	done
+	for name in python celery django node rails; do
+		check "$name" "$name of $version runs the jobs of a flow, and leaves one that waits" works_in_flow "$name" "$scratch/$version/clients"
 	done
 }
 
