@@ -57,9 +57,9 @@ queen_jobs:
   query: |
     SELECT pg_catalog.current_database() AS datname, CASE WHEN q.tenant <> '00000000-0000-0000-0000-000000000000' THEN q.tenant::text END AS tenant,
       CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(q.queue, 'SQL_ASCII'), 'escape') ELSE q.queue END AS queue, q.priority,
-      q.scheduled, q.running, q.retrying, q.cancelled AS cancelled_total, q.cancelled_early AS cancelled_early_total, q.replaced AS replaced_total, q.discarded AS discarded_total
-    FROM (SELECT NULL::bigint AS scheduled, 0 AS running, 0 AS retrying, 0 AS cancelled, 0 AS cancelled_early, 0 AS replaced, 0 AS discarded) version_1_1,
-      LATERAL (SELECT tenant, queue, priority, scheduled, running, retrying, cancelled, cancelled_early, replaced, discarded FROM queen.pg_stat_queen_queues) q
+      q.scheduled, q.running, q.retrying, q.waiting, q.cancelled AS cancelled_total, q.cancelled_early AS cancelled_early_total, q.replaced AS replaced_total, q.discarded AS discarded_total
+    FROM (SELECT NULL::bigint AS scheduled, 0 AS running, 0 AS retrying, 0 AS waiting, 0 AS cancelled, 0 AS cancelled_early, 0 AS replaced, 0 AS discarded) version_1_1,
+      LATERAL (SELECT tenant, queue, priority, scheduled, running, retrying, waiting, cancelled, cancelled_early, replaced, discarded FROM queen.pg_stat_queen_queues) q
     WHERE q.scheduled IS NOT NULL
   metrics:
     - datname: { usage: "LABEL", description: "Database" }
@@ -69,6 +69,7 @@ queen_jobs:
     - scheduled: { usage: "GAUGE", description: "Jobs that are delayed or postponed" }
     - running: { usage: "GAUGE", description: "Jobs that consumers have" }
     - retrying: { usage: "GAUGE", description: "Jobs that have failed, and wait for their next attempt" }
+    - waiting: { usage: "GAUGE", description: "Jobs that wait for other jobs, a signal or the end of a sleep" }
     - cancelled_total: { usage: "COUNTER", description: "Jobs that were cancelled" }
     - cancelled_early_total: { usage: "COUNTER", description: "Jobs that were cancelled while delayed, and so never counted as added" }
     - replaced_total: { usage: "COUNTER", description: "Jobs that gave way to a newer one with the same dedup_key" }

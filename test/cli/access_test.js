@@ -43,13 +43,16 @@ test('no page has a serious finding of axe-core, or is wider than a phone', asyn
   await startWorker(t, 'mailer');
   await t.connect('script')("SELECT queen.dequeue('mail'); SELECT queen.collect()");
   const id = t.sql("SELECT message_id FROM queen.list_jobs('mail', 'dead') LIMIT 1");
+  const flow = [{ name: 'first' }, { name: LONG, needs: ['first'] }, { name: 'sum', needs: [LONG] }, { needs: ['sum'] }];
+  const waiting = t.sql(`SELECT message_id FROM queen.enqueue_flow(
+    '${JSON.stringify(flow.map((job) => ({ queue: 'mail', message: LONG, ...job })))}') WHERE name = 'sum'`);
   const page = await t.open('/', { environment: { PGOPTIONS: '-c queen.failing_after=0' } });
   const listed = await page.locator('.top nav a').evaluateAll((all) => all.map((link) => link.pathname));
   const found = [];
 
   await page.keyboard.press('p');
   for (const target of [...listed, '/queue?name=mail', '/queue?name=orders', `/type?queue=mail&name=${LONG}`, '/dead?queue=mail',
-    `/message?id=${id}`, '/action?do=cancel-jobs&queue=mail&state=retrying', '/nowhere']) {
+    `/message?id=${id}`, `/message?id=${waiting}`, '/action?do=cancel-jobs&queue=mail&state=retrying', '/nowhere']) {
     assert.equal((await page.goto(target)).ok(), target !== '/nowhere', target);
     found.push(...await findings(page));
   }

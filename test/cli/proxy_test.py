@@ -375,6 +375,21 @@ def hung_proxy(_):
             holder.rows("ROLLBACK")
 
 
+@test
+def _(db):
+    """a flow is shown and counted through the proxy"""
+    jobs = [{"queue": "flow", "message": 1, "name": "first"}, {"queue": "flow", "message": 2, "needs": ["first"]}]
+    proxy.sql("SELECT queen_cluster.create_queue('flow', 'work')")
+    [first], [last] = Member(nodes[1]).sql("SELECT message_id FROM queen.enqueue_flow(%s)", json.dumps(jobs))
+    for node in nodes:
+        Member(node).sql("SELECT queen.collect()")
+    equal([row["waiting"] for row in proxy.rows("ls") if row["queue"] == "flow"], [1])
+    contains(proxy.text("show", "flow", last), "Held up by", f"queen show flow {first}")
+    with Site(proxy) as site:
+        contains(site.visitor().get(address("/message", queue="flow", id=last)).text, "Held up by first")
+        contains(site.visitor().get("/queue?name=flow").text, "Waiting1")
+
+
 if not cluster.has_plproxy():
     print("ok proxy # SKIP not available: PL/Proxy")
     sys.exit()

@@ -53,6 +53,7 @@ PANELS = {
     "queen_jobs_scheduled": set(),
     "queen_jobs_running": {"jobs"},
     "queen_jobs_retrying": set(),
+    "queen_jobs_waiting": set(),
     "queen_job_type_trouble_seconds": {"jobs"},
     "queen_job_type_failed_total": {"jobs"},
     "queen_job_type_completed_total": {"jobs", "mails"},

@@ -182,7 +182,8 @@ count_in(const Result &result)
 	if (result.column_name(0) != std::string_view("run_job"))
 		return result.value().integer();
 	for (const Row verdict : result)
-		count += verdict[0].view() == "ready" || verdict[0].view() == "scheduled" ? 1 : 0;
+		count +=
+			verdict[0].view() == "ready" || verdict[0].view() == "scheduled" || verdict[0].view() == "waiting" ? 1 : 0;
 	return count;
 }
 
@@ -358,6 +359,7 @@ correct_job(Plan &plan, std::string id)
 	std::erase_if(plan.facts,
 				  [](const ActionFact &fact) { return fact.label == "Message" || fact.label == "Payload"; });
 
+	const std::int64_t waits = warn_of_waits(plan, {id});
 	const OptionalText fields = plan.optional("merge");
 	const std::string old = job[0]["message"].text();
 
@@ -381,8 +383,8 @@ correct_job(Plan &plan, std::string id)
 						 .named("delay", delay)
 						 .named("priority", plan.optional("priority"))
 						 .sql(")");
-	plan.judge = [id, delay](const Result &verdicts) {
-		Outcome outcome = judge_run_jobs(verdicts, {id}, delay);
+	plan.judge = [id, delay, waits](const Result &verdicts) {
+		Outcome outcome = judge_run_jobs(verdicts, {id}, delay, waits);
 
 		if (outcome.succeeded)
 			outcome.sentence +=

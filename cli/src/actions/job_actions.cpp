@@ -32,6 +32,8 @@ left_alone(const std::string &id, std::string_view verdict)
 {
 	if (verdict == "running")
 		return fmt::format("Job {} is running.", id);
+	if (verdict == "dead")
+		return fmt::format("Job {} is dead again, because a job that it needs is gone.", id);
 	if (verdict == "finished")
 		return fmt::format("Job {} has already finished.", id);
 	return fmt::format("There is no job {}: it has finished, or the id is wrong.", id);
@@ -40,7 +42,7 @@ left_alone(const std::string &id, std::string_view verdict)
 bool
 is_change(std::string_view verdict)
 {
-	return verdict != "running" && verdict != "finished" && verdict != "absent";
+	return verdict != "running" && verdict != "finished" && verdict != "absent" && verdict != "dead";
 }
 
 /* say gets the jobs that were changed, as the subject of a sentence, and whether that is a plural. */
@@ -90,6 +92,8 @@ look_at_job(Plan &plan, const std::string &id)
 	plan.facts.push_back({"Job", id});
 	plan.tell("Type", job[0]["type"]);
 	plan.tell("State", job[0]["state"]);
+	if (job[0]["state"].view() == "waiting")
+		plan.tell("Why", job[0]["wait_detail"]);
 	plan.tell("Message", job[0]["message"]);
 	plan.tell("Payload", job[0]["payload"]);
 	plan.tell_error("Last error", job[0]["last_error"]);
@@ -101,15 +105,21 @@ look_at_job(Plan &plan, const std::string &id)
 	return job;
 }
 
+Statement
+from_jobs_in(const Plan &plan, const std::vector<std::string> &ids, Sql states)
+{
+	return Statement(" FROM unnest(")
+		.array(ids)
+		.sql("::uuid[]) id, queen.get_job(")
+		.value(plan.queue)
+		.sql(", id) WHERE state IN ")
+		.sql(states);
+}
+
 void
 count_jobs_in(Plan &plan, const std::vector<std::string> &ids, Sql states)
 {
-	const Statement from = Statement(" FROM unnest(")
-							   .array(ids)
-							   .sql("::uuid[]) id, queen.get_job(")
-							   .value(plan.queue)
-							   .sql(", id) WHERE state IN ")
-							   .sql(states);
+	const Statement from = from_jobs_in(plan, ids, states);
 	const auto found = plan.look(Statement("SELECT count(*)").append(from));
 
 	if (found)
@@ -170,13 +180,45 @@ look_at_job_to_run(Plan &plan, const std::string &id)
 	return job;
 }
 
-Outcome
-judge_run_jobs(const Result &verdicts, const std::vector<std::string> &ids, const OptionalText &delay)
+std::int64_t
+warn_of_waits(Plan &plan, const std::vector<std::string> &ids)
 {
-	return judge_jobs(verdicts, ids, [&](const std::string &jobs, bool plural) {
+	const std::int64_t waits =
+		plan.connection.run(Statement("SELECT count(*)").append(from_jobs_in(plan, ids, "('waiting')")))
+			.value()
+			.integer();
+
+	if (waits == 0)
+		return 0;
+	plan.needs_consent = true;
+	plan.effect =
+		fmt::format("This ends the wait of {} as timed out. Such a job goes on without the jobs, the signal or the "
+					"rest of the sleep that it waits for. This cannot be undone.",
+					counted(waits, "waiting job"));
+	return waits;
+}
+
+Outcome
+judge_run_jobs(const Result &verdicts, const std::vector<std::string> &ids, const OptionalText &delay,
+			   std::int64_t waits)
+{
+	std::int64_t in_need = 0;
+
+	for (const Row verdict : verdicts)
+		in_need += verdict[0].view() == "waiting" ? 1 : 0;
+
+	Outcome outcome = judge_jobs(verdicts, ids, [&](const std::string &jobs, bool plural) {
+		if (in_need > 0)
+			return plural ? fmt::format("{} will run, {} of them after other jobs.", jobs, in_need)
+						  : jobs + " waits again for the jobs that it needs.";
 		return delay ? fmt::format("{} will be ready to run {}.", jobs, when_text(delay))
 					 : fmt::format("{} {} ready to run.", jobs, plural ? "are" : "is");
 	});
+
+	if (waits > 0 && outcome.count > 0)
+		outcome.sentence +=
+			fmt::format(" This has ended {} as timed out.", ids.size() == 1 ? "its wait" : counted(waits, "wait"));
+	return outcome;
 }
 
 void
@@ -190,12 +232,14 @@ plan_cancel_job(Plan &plan)
 	plan.effect =
 		"A cancelled job is not delivered again, and a dead one loses its dead letter. This cannot be undone.";
 	if (ids.size() > 1)
-		count_jobs_in(plan, ids, "('scheduled', 'ready', 'running', 'retrying', 'dead')");
+		count_jobs_in(plan, ids, "('scheduled', 'ready', 'running', 'retrying', 'waiting', 'dead')");
 	else if (plan.is_preview)
 	{
 		const Result job = look_at_job(plan, ids[0]);
 
 		may_be_running = !job.empty() && job[0]["state"].view() == "running";
+		if (!job.empty() && job[0]["state"].view() == "waiting")
+			plan.effect += " Its unfinished children are cancelled, too, and so are the jobs that only it needs.";
 	}
 	plan.statement = for_each_job(plan, "cancel_job", ids, ask_force(plan, may_be_running));
 	plan.verb = ids.size() == 1 ? "Cancel the job" : "Cancel the jobs";
@@ -216,7 +260,8 @@ plan_cancel_job(Plan &plan)
 void
 plan_cancel_jobs(Plan &plan)
 {
-	constexpr const char *unfinished = "scheduled, ready, running, retrying, dead";
+	const std::string unfinished =
+		queries::with_waiting(plan.connection, plan.queue, "scheduled, ready, running, retrying, dead");
 	const Statement criteria =
 		Statement().named("state", plan.optional("state").value_or(unfinished)).append(criteria_of(plan));
 
@@ -254,12 +299,14 @@ plan_run_job(Plan &plan)
 	plan.effect = "A job keeps its id, and a dead one gets fresh attempts. A pause or a limit still holds it back. "
 				  "Until a worker takes it, you can give it another time.";
 	if (ids.size() > 1)
-		count_jobs_in(plan, ids, "('scheduled', 'ready', 'retrying', 'dead')");
+		count_jobs_in(plan, ids, "('scheduled', 'ready', 'retrying', 'waiting', 'dead')");
 	else if (plan.is_preview)
 		look_at_job_to_run(plan, ids[0]);
 	plan.statement = for_each_job(plan, "run_job", ids,
 								  Statement().named("delay", delay).named("priority", plan.optional("priority")));
-	plan.judge = [ids, delay](const Result &verdicts) { return judge_run_jobs(verdicts, ids, delay); };
+	plan.judge = [ids, delay, waits = warn_of_waits(plan, ids)](const Result &verdicts) {
+		return judge_run_jobs(verdicts, ids, delay, waits);
+	};
 }
 
 void

@@ -109,7 +109,11 @@ void plan_run_cron(Plan &plan);
 void plan_remove_cron(Plan &plan);
 
 /* The outcome of queen.run_job for these jobs, whose answers are the last column. */
-Outcome judge_run_jobs(const Result &verdicts, const std::vector<std::string> &ids, const OptionalText &delay);
+Outcome judge_run_jobs(const Result &verdicts, const std::vector<std::string> &ids, const OptionalText &delay,
+					   std::int64_t waits = 0);
+
+/* Running a waiting job ends its wait. Says so in the effect, asks for consent, and returns the number of such jobs. */
+std::int64_t warn_of_waits(Plan &plan, const std::vector<std::string> &ids);
 
 /* Shows a job, or says why it cannot be run. Returns its row, if there is one. */
 Result look_at_job_to_run(Plan &plan, const std::string &id);

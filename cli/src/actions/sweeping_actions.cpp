@@ -5,6 +5,7 @@
 
 #include "actions/plan.h"
 #include "output/units.h"
+#include "queries/messages.h"
 
 namespace queen::cli
 {
@@ -107,8 +108,9 @@ look_at_log(Plan &plan)
 }
 
 void
-look_at_all_jobs(Plan &plan, const char *states)
+look_at_all_jobs(Plan &plan, const char *other_states)
 {
+	const std::string states = queries::with_waiting(plan.connection, plan.queue, other_states);
 	const Statement criteria = Statement().named("state", states);
 
 	plan.touch_jobs(criteria, states);

@@ -58,7 +58,7 @@ const CommandEntry cancel_entry({
 	"With filters or a pipe, the command shows a sample and asks; without a terminal, it needs --yes. "
 	"The exit status is 1 if it was too late for a job that was named by its id.",
 	{
-		{"state", 0, "STATES", "jobs in these states: scheduled, ready, running, retrying, dead", true},
+		{"state", 0, "STATES", "jobs in these states: scheduled, ready, running, retrying, waiting, dead", true},
 		{"key", 0, "KEY", "jobs with this key"},
 		type_option,
 		search_option,

@@ -88,6 +88,7 @@ list_queues(Connection &db, const Arguments &arguments)
 				 {"retrying", Show::by_type, Keep::if_room},
 				 {"blocked", Show::by_type, Keep::if_used},
 				 {"scheduled", Show::by_type, Keep::if_used},
+				 {"waiting", Show::by_type, Keep::if_used},
 				 {"dead"},
 				 {"oldest_ready_age", Show::seconds, Keep::if_room, "oldest"},
 				 {"consumers", Show::by_type, Keep::if_room, "workers"},
@@ -231,7 +232,7 @@ const CommandEntry ls_entry({
 	"list the queues, or the jobs, messages, groups or timers of one",
 	"Without a queue, lists the queues with their counts as of the last collection.\n"
 	"For a work queue, lists its jobs and why each waits: ready ones first, about in the order of delivery, then "
-	"running, retrying and scheduled ones, then those that have ended. For a log queue, lists its messages, the newest "
+	"running, retrying, scheduled and waiting ones, then those that have ended. For a log queue, lists its messages, the newest "
 	"first, whether or not they have been consumed. Nothing is taken from the workers.\n"
 	"The options from --search on select among the jobs or messages; without a queue, among those of all queues.",
 	options(),

@@ -52,6 +52,7 @@ const CommandEntry run_entry({
 	"run jobs now or later, or correct one",
 	"Makes scheduled, retrying or dead jobs ready, now or after a delay. They keep their ids, and dead ones get fresh attempts. "
 	"A pause or a limit still holds them back. The id \"-\" stands for the ids on standard input: one on each line, or the rows of queen ls.\n\n"
+	"For a job that is waiting for other jobs, a signal or the end of a sleep, it ends that wait as timed out, and asks first.\n\n"
 	"With --state, it takes the jobs that match all filters, shows a sample and asks; without a terminal, it needs --yes.\n\n"
 	"In a work queue, --cron runs the rule's next job instead of at its time. In a log queue, it sends the rule's message once more.\n\n"
 	"The exit status is 1 if a job is running or has finished.",

@@ -10,6 +10,7 @@
 #include "output/shell.h"
 #include "output/terminal.h"
 #include "output/values.h"
+#include "queries/flows.h"
 #include "queries/statistics.h"
 #include "queries/waits.h"
 
@@ -22,16 +23,18 @@ namespace
 using namespace queries;
 
 constexpr int section_rows = 100;
+constexpr int first_linked_jobs = 20;
 
 /* A list that belongs to a record: a table below it, or in NDJSON an array within it. */
 struct Detail
 {
 	const char *name;
-	const char *title;
+	std::string title;
 	std::vector<Column> columns;
 	std::function<Result()> read;
 	std::function<std::string(const Row &)> command = {}; /* what would set the row aside, or empty */
 	bool is_limited = false;							  /* read returns up to one more than section_rows */
+	std::string ending = {};							  /* lines below the table */
 };
 
 /* A list that the role may not see is null in NDJSON. CSV has no place for any. */
@@ -80,7 +83,9 @@ print_record(RowFormat format, const Result &result, const Row &row, const std::
 			is_denied = true;
 		}
 		if (format == RowFormat::table)
-			out += is_denied ? title + "This needs the admin right.\n" : lines.empty() ? "" : title + lines;
+			out += is_denied	   ? title + "This needs the admin right.\n"
+				   : lines.empty() ? ""
+								   : title + lines + detail.ending;
 		else
 		{
 			std::ranges::replace(lines, '\n', ',');
@@ -166,6 +171,7 @@ show_queue(Connection &db, RowFormat format, const std::string &queue, const Res
 				  {"ready"},
 				  {is_log || db.is_before_1_2() ? "in_flight" : "running"},
 				  {"retrying"},
+				  {"waiting", Show::by_type, Keep::if_used},
 				  {"blocked", Show::by_type, Keep::if_used},
 				  {"dead"},
 				  {is_log ? "messages" : ""},
@@ -219,6 +225,111 @@ remark_on(const Row &job)
 					   command.empty() ? "" : "  " + for_terminal(command) + "\n");
 }
 
+std::vector<Column>
+linked_columns()
+{
+	return {{"name", Show::by_type, Keep::if_used},
+			{"queue", Show::whole},
+			{"message_id", Show::id},
+			{"state", Show::state},
+			{"result", Show::by_type, Keep::if_used},
+			{"why", Show::by_type, Keep::if_used}};
+}
+
+Result
+rows_of_way(Connection &db, const std::vector<FlowJob> &way)
+{
+	Statement rows("SELECT * FROM unnest(");
+
+	for (const auto field : {&FlowJob::name, &FlowJob::queue, &FlowJob::state, &FlowJob::why, &FlowJob::id})
+	{
+		std::vector<OptionalText> values;
+
+		for (const FlowJob &job : way)
+			values.push_back((job.*field).empty() ? OptionalText() : job.*field);
+		rows.array(values).sql(field == &FlowJob::id ? Sql("::uuid[])") : Sql("::text[], "));
+	}
+	return db.run(rows.sql(" w (name, queue, state, why, message_id)"));
+}
+
+std::string
+advice_on_holdup(const FlowJob &job)
+{
+	if (!job.is_visible)
+		return "This role may not read the queue of the last one, or it has just ended.\n";
+	return fmt::format("{}\n  {}\n",
+					   job.state == "dead" ? "Remove the cause of the error, and retry the dead job:"
+										   : "See the job at the end:",
+					   for_terminal(shell_command(job.state == "dead" ? "run" : "show", {job.queue, job.id})));
+}
+
+/* Adds nothing for a job without steps and links. */
+void
+add_flow_details(Connection &db, RowFormat format, const FlowJob &job, std::vector<Detail> &details)
+{
+	const auto read = [&](const char *only, int max_rows, const OptionalText &step = {}) {
+		return db.run(select_steps(db, job, {only, max_rows, step, {}, format == RowFormat::table}));
+	};
+	const auto add = [&](const char *name, const std::string &title, const std::vector<Column> &columns,
+						 const Result &rows, const std::string &ending = {}) {
+		details.push_back({name, title, columns, [rows] { return rows; }, {}, true, ending});
+	};
+	const Result steps = read("steps", section_rows + 1);
+	const Result dependents = read("dependents", section_rows + 1);
+
+	if (steps.empty() && dependents.empty())
+		return;
+
+	const std::string step = current_step(db, job).value_or("needs");
+	const Result jobs = read("jobs", first_linked_jobs, step);
+	const std::vector<FlowJob> way = way_to_holdup(db, job);
+
+	add("steps", "Steps",
+		{{"step"},
+		 {"kind"},
+		 {"state", Show::state},
+		 {"total", Show::by_type, Keep::if_used, "jobs"},
+		 {"ended", Show::by_type, Keep::if_used},
+		 {"completed", Show::by_type, Keep::if_used},
+		 {"wait_until", Show::age, Keep::if_used, "ends"},
+		 {"result", Show::by_type, Keep::if_used}},
+		steps);
+	add("jobs", step == "needs" ? "Needs" : "Children of " + for_terminal(step), linked_columns(), jobs,
+		jobs.size() < first_linked_jobs
+			? ""
+			: "To list all:\n  " + for_terminal(shell_command("show", {job.queue, job.id}, {"--step", step})) + "\n");
+	add("dependents", "Needed by", linked_columns(), dependents);
+	add("held_up_by", way.size() > 1 ? "Held up by (each waits for the next)" : "Held up by", linked_columns(),
+		rows_of_way(db, way), way.empty() ? "" : advice_on_holdup(way.back()));
+}
+
+void
+list_jobs_of_step(Connection &db, RowFormat format, const FoundMessage &found, const std::string &step,
+				  const std::string &only)
+{
+	db.require_1_3("listing the jobs of a step");
+	if (found.part.source != Source::jobs ||
+		run_with_right(db, "reader", select_steps(db, flow_job(found.row), {"steps", 1, step})).empty())
+		throw Error(fmt::format("{} has no step \"{}\"", found.row["message_id"].view(), step),
+					"Without --step, the steps of a job are shown.");
+
+	RowPrinter printer(format, linked_columns());
+	Pager pager;
+
+	for (OptionalText after;;)
+	{
+		const Result page = pager.run(
+			db, select_steps(db, flow_job(found.row), {only, pager.rows, step, after, format == RowFormat::table}));
+
+		printer.print(page);
+		if (page.empty())
+			break;
+		after = page[page.size() - 1]["_after"].optional();
+	}
+	if (printer.count == 0 && format == RowFormat::table)
+		note("The step has no such jobs.");
+}
+
 void
 show_message(Connection &db, RowFormat format, const FoundMessage &found)
 {
@@ -236,6 +347,18 @@ show_message(Connection &db, RowFormat format, const FoundMessage &found)
 							{"application_name", Show::by_type, Keep::if_room, "worker"},
 							{"error", Show::error, Keep::if_used}},
 						   [&] { return attempts_of(db, found.row); }});
+	try
+	{
+		if (is_job && format != RowFormat::csv && !db.is_before_1_3())
+			add_flow_details(db, format, flow_job(found.row), details);
+	}
+	catch (const Error &error)
+	{
+		if (!hides_steps(error))
+			throw;
+		if (found.row["state"].view() == "waiting")
+			note("Seeing its flow needs the reader or producer right.");
+	}
 	if (found.part.source == Source::log)
 		details.push_back({"groups",
 						   "Consumer groups",
@@ -317,9 +440,15 @@ show(const Arguments &arguments)
 	const RowFormat format = row_format(arguments);
 	OptionalText queue = arguments.operand(0);
 	OptionalText id = arguments.operand(1);
+	const OptionalText only = arguments.text("only");
 	const bool may_be_id = is_uuid(*queue) || is_short_id(*queue);
 
 	arguments.at_most_one_of({"raw", "format"});
+	arguments.at_most_one_of({"raw", "step"});
+	if (only && (!arguments.has("step") || (only != "unfinished" && only != "dead")))
+		throw UsageError("--only needs --step, and must be unfinished or dead");
+	if (!id && !may_be_id && arguments.has("step"))
+		throw UsageError("a job is needed", "Add its id.");
 	if (id && arguments.has("offset"))
 		throw UsageError("an id and --offset cannot be used together");
 	if (!id && !arguments.has("offset") && !may_be_id && (arguments.has("raw") || arguments.has("partition")))
@@ -359,6 +488,8 @@ show(const Arguments &arguments)
 					"option keep_finished. For another id, such as a Celery task's, use queen search.");
 	if (arguments.has("raw"))
 		print_content(found->row);
+	else if (const OptionalText step = arguments.text("step"))
+		list_jobs_of_step(*db, format, *found, *step, only.value_or("jobs"));
 	else
 		show_message(*db, format, *found);
 	return ExitStatus::ok;
@@ -374,9 +505,12 @@ const CommandEntry show_entry({
 	"With a queue, shows its counts, options, consumer groups, and the first 100 blocked partitions, limits and job types.\n"
 	"With an id or its last 8 digits, shows that job with its attempts, why it is not running and what to do; or that message of a log with "
 	"where each group stands. If the queue is left out, all queues are searched. The exit status is 1 if there is no "
-	"such message.",
+	"such message.\n"
+	"A job of a flow also shows its steps, its first 20 needs or children, its dependents, and the job that holds it up.",
 	{{"partition", 0, "PARTITION", "the partition of the message"},
 	 {"offset", 0, "OFFSET", "the message at this offset, in place of an id"},
+	 {"step", 0, "STEP", "list only the jobs of this step, all of them; that of a job's needs is \"needs\""},
+	 {"only", 0, "WHICH", "with --step: the unfinished or the dead ones"},
 	 {"raw", 0, nullptr, "print only the content: JSON and a newline, or the very bytes"},
 	 format_option},
 	{{"A queue", "queen show mail"},

@@ -92,6 +92,8 @@ command_for(const Row &problem)
 		return shell_command("workers", queue, {"--handlers"});
 	if (code == "retrying_jobs")
 		return shell_command("ls", queue, {"--state", "retrying"});
+	if (code == "needs_dead_job")
+		return shell_command("ls", queue, {"--state", "waiting"});
 	if (code == "late_timers" || code == "failing_timers")
 		return shell_command("ls", queue, {"--timers"});
 	if (code == "no_consumer" || code == "stalled" || code == "old_backlog" || code == "open_transaction")

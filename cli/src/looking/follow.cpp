@@ -207,25 +207,27 @@ JobFollower::look(Connection &db) const
 	std::vector<std::string> states;
 
 	for (const std::string_view state : message_states)
-		if (state != "retained" && selection.has_state(state))
+		if (state != "retained" && (state != "waiting" || knows_waiting(db, following_.queue)) &&
+			selection.has_state(state))
 			states.emplace_back(state);
-	return db.run(Statement("SELECT message_id, state, attempts, ordinality = ")
-					  .value(watched_jobs)
-					  .sql(" AS is_cut FROM unnest(")
-					  .array(states)
-					  .sql("::text[]) s, queen.list_jobs(")
-					  .value(following_.queue)
-					  .sql(", s")
-					  .named("key", selection.key)
-					  .named("error", selection.error)
-					  .named("priority", selection.priority)
-					  .append(selection.content_arguments(db))
-					  .sql(", max_rows => CASE WHEN s IN ('scheduled', 'ready', 'running', 'retrying') THEN ")
-					  .value(watched_jobs)
-					  .sql(" ELSE ")
-					  .value(watched_ends)
-					  .sql(" END) WITH ORDINALITY j "
-						   "ORDER BY greatest(enqueued_at, started_at, finished_at) NULLS FIRST, message_id"));
+	return db.run(
+		Statement("SELECT message_id, state, attempts, ordinality = ")
+			.value(watched_jobs)
+			.sql(" AS is_cut FROM unnest(")
+			.array(states)
+			.sql("::text[]) s, queen.list_jobs(")
+			.value(following_.queue)
+			.sql(", s")
+			.named("key", selection.key)
+			.named("error", selection.error)
+			.named("priority", selection.priority)
+			.append(selection.content_arguments(db))
+			.sql(", max_rows => CASE WHEN s IN ('scheduled', 'ready', 'running', 'retrying', 'waiting') THEN ")
+			.value(watched_jobs)
+			.sql(" ELSE ")
+			.value(watched_ends)
+			.sql(" END) WITH ORDINALITY j "
+				 "ORDER BY greatest(enqueued_at, started_at, finished_at) NULLS FIRST, message_id"));
 }
 
 /* Returns false, and prints nothing, if so many do not fit into a page. */

@@ -91,7 +91,7 @@ with_selection_options(std::vector<Option> options, bool for_lists)
 		{substring_option,
 		 type_option,
 		 {"state", 0, "STATES",
-		  "in one of these states, separated by commas: scheduled, ready, running, retrying, dead, completed, "
+		  "in one of these states, separated by commas: scheduled, ready, running, retrying, waiting, dead, completed, "
 		  "cancelled, expired, replaced; in a log retained, dead, scheduled",
 		  true},
 		 {"key", 0, "KEY", "jobs with this key"},

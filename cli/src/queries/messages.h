@@ -13,8 +13,14 @@ namespace queen::cli::queries
 {
 
 /* Those of a job in the order of its life, and retained: the state of every message in a log. */
-inline constexpr const char *message_states[] = {"scheduled", "ready",	   "running", "retrying", "dead",
+inline constexpr const char *message_states[] = {"scheduled", "ready",	   "running", "retrying", "waiting", "dead",
 												 "completed", "cancelled", "expired", "replaced", "retained"};
+
+/* Do all servers know the state "waiting"? The nodes of a cluster can be asked only about a queue. */
+bool knows_waiting(Connection &db, const OptionalText &queue);
+
+/* A list of states, with "waiting" added if they do. */
+std::string with_waiting(Connection &db, const OptionalText &queue, const std::string &states);
 
 /* What is set must all be met. Most members are the arguments of queen.list_jobs. */
 struct MessageSelection

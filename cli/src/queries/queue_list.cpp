@@ -5,6 +5,7 @@
 
 #include <fmt/format.h>
 
+#include "queries/messages.h"
 #include "queries/statistics.h"
 
 namespace queen::cli::queries
@@ -35,6 +36,24 @@ describe_old_queues(Connection &db, const OptionalText &queue)
 	if (queue)
 		statement.sql(" WHERE q.queue = ").value(*queue);
 	return run_with_right(db, "admin", statement.sql(" ORDER BY 1"));
+}
+
+/* For a row d of collected counts. Only a queue with other jobs than ready ones and those in flight can have any. */
+Statement
+collected_waiting(const Connection &db, bool has_statistics)
+{
+	Statement count(
+		"CASE WHEN d.kind = 'log' THEN NULL::bigint WHEN d.messages <= d.ready + d.in_flight THEN 0 WHEN d.messages > 0 THEN ");
+
+	if (db.is_before_1_3())
+		count.sql("0");
+	else if (has_statistics)
+		count.sql("coalesce(((SELECT jsonb_object_agg(queue, waiting) FROM (")
+			.append(select_waiting(db))
+			.sql(") w) ->> d.queue)::bigint, 0)");
+	else
+		count.sql(db.spans_cluster() ? Sql("NULL") : Sql("(SELECT count FROM queen.count_jobs(d.queue, 'waiting'))"));
+	return count.sql(" END");
 }
 
 } // namespace
@@ -142,18 +161,23 @@ describe_queues(Connection &db, const OptionalText &queue)
 								"messages, blocked, partitions, consumers, oldest_ready_age, added_rate, "
 								"completed_rate, failed_rate, NULL::jsonb AS options, "
 								"NULL::timestamptz AS created_at, collected_at, "
-								"coalesce(running, in_flight) AS _running FROM ")
-						  .append(statistics));
+								"coalesce(running, in_flight) AS _running, ")
+						  .append(collected_waiting(db, true))
+						  .sql(" AS waiting FROM ")
+						  .append(statistics)
+						  .sql(" d"));
 
 	Statement statement(
 		"SELECT d.queue, d.kind, d.paused, coalesce(c.ready, d.ready) AS ready, "
 		"coalesce(c.running + c.retrying, d.in_flight) AS in_flight, coalesce(c.scheduled, d.scheduled) AS scheduled, "
 		"coalesce(c.running, d.running) AS running, coalesce(c.retrying, d.retrying) AS retrying, "
-		"coalesce(c.dead, d.dead) AS dead, coalesce(c.ready + c.running + c.retrying, d.messages) AS messages, "
+		"coalesce(c.dead, d.dead) AS dead, "
+		"coalesce(c.ready + c.running + c.retrying + coalesce(c.waiting, 0), d.messages) AS messages, "
 		"s.blocked, s.partitions, s.consumers, s.oldest_ready_age, s.added_rate, s.completed_rate, s.failed_rate, "
-		"d.options, d.created_at, d.collected_at, coalesce(c.running, d.running, d.in_flight) AS _running "
-		"FROM queen.describe_queues(");
+		"d.options, d.created_at, d.collected_at, coalesce(c.running, d.running, d.in_flight) AS _running, "
+		"coalesce(c.waiting, ");
 
+	statement.append(collected_waiting(db, has_statistics)).sql(") AS waiting FROM queen.describe_queues(");
 	statement.value_or_null(queue).sql(") d LEFT JOIN ");
 	if (has_statistics)
 		statement.append(statistics);
@@ -170,8 +194,11 @@ describe_queues(Connection &db, const OptionalText &queue)
 				 "max(count) FILTER (WHERE state = 'scheduled') AS scheduled, "
 				 "max(count) FILTER (WHERE state = 'running') AS running, "
 				 "max(count) FILTER (WHERE state = 'retrying') AS retrying, "
+				 "max(count) FILTER (WHERE state = 'waiting') AS waiting, "
 				 "max(count) FILTER (WHERE state = 'dead') AS dead "
-				 "FROM queen.count_jobs(d.queue, 'scheduled, ready, running, retrying, dead') WHERE d.kind = 'work'")
+				 "FROM queen.count_jobs(d.queue, ")
+			.value(with_waiting(db, queue, "scheduled, ready, running, retrying, dead"))
+			.sql(") WHERE d.kind = 'work'")
 			.sql(db.has_left_out_node ? Sql(" AND false") : Sql("")) /* counting needs all nodes */
 			.sql(queue ? Sql("") : Sql(" AND d.collected_at IS NULL"))
 			.sql(") c ORDER BY d.queue COLLATE \"C\""));

@@ -38,6 +38,34 @@ set_once(OptionalText &criterion, std::string value, const char *name)
 
 } // namespace
 
+bool
+knows_waiting(Connection &db, const OptionalText &queue)
+{
+	if (db.is_before_1_3() || !db.spans_cluster())
+		return !db.is_before_1_3();
+	try
+	{
+		if (queue)
+			db.run(Statement("SELECT FROM queen.list_jobs(")
+					   .value(*queue)
+					   .sql(", 'waiting', max_rows => 1, max_examined => 1)"));
+		return queue.has_value();
+	}
+	catch (const Error &error)
+	{
+		if (error.status != ExitStatus::failed)
+			throw;
+		/* any other error is left to the caller's own statement */
+		return error.sqlstate != "22023";
+	}
+}
+
+std::string
+with_waiting(Connection &db, const OptionalText &queue, const std::string &states)
+{
+	return knows_waiting(db, queue) ? states + ", waiting" : states;
+}
+
 void
 MessageSelection::add_states(std::string_view list)
 {

@@ -35,6 +35,46 @@ queue_stats(Connection &connection, const QueueSelection &selection)
 							  .sql(")"));
 }
 
+Statement
+select_waiting(const Connection &connection)
+{
+	return Statement("SELECT queue, sum(waiting)::bigint AS waiting FROM ")
+		.sql(connection.spans_cluster() ? Sql("queen_cluster") : Sql("queen"))
+		.sql(".pg_stat_queen_queues WHERE waiting > 0 AND tenant = ")
+		.sql(own_tenant)
+		.sql(" GROUP BY queue");
+}
+
+std::map<std::string, std::int64_t>
+waiting_jobs(Connection &connection)
+{
+	std::map<std::string, std::int64_t> counts;
+
+	try
+	{
+		if (!connection.is_before_1_3())
+			for (const Row row : connection.run(select_waiting(connection)))
+				counts[row["queue"].text()] = row["waiting"].integer();
+	}
+	catch (const Error &error)
+	{
+		/* also from a node that awaits its update */
+		if (!error.sqlstate.starts_with("42"))
+			throw;
+	}
+	return counts;
+}
+
+std::int64_t
+count_waiting(Connection &connection, const OptionalText &queue)
+{
+	std::int64_t sum = 0;
+
+	for (const auto &[name, count] : waiting_jobs(connection))
+		sum += !queue || name == queue ? count : 0;
+	return sum;
+}
+
 Result
 total_throughput(Connection &connection, const std::string &period, const std::string &step)
 {

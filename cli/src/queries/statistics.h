@@ -34,6 +34,15 @@ struct QueueSelection
 /* queen.list_queue_stats */
 Result queue_stats(Connection &connection, const QueueSelection &selection);
 
+/* Rows of queue and waiting, for the queues that had waiting jobs at the last collection. It reads the state of all. */
+Statement select_waiting(const Connection &connection);
+
+/* The same by queue; empty if the role may not see statistics. */
+std::map<std::string, std::int64_t> waiting_jobs(Connection &connection);
+
+/* Those of one queue, or of all. */
+std::int64_t count_waiting(Connection &connection, const OptionalText &queue);
+
 /* queen.throughput of all queues together. */
 Result total_throughput(Connection &connection, const std::string &period = "1 hour",
 						const std::string &step = "1 minute");

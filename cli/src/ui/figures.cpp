@@ -53,6 +53,7 @@ constexpr Remedy remedies[] = {
 	{"failing_jobs", "Jobs", "/messages", "&state=failed", "Fix the cause, then run or retry the jobs."},
 	{"retrying_jobs", "Jobs", "/messages", "&state=failed", "Fix the cause, then run or retry the jobs."},
 	{"postponed_jobs", "Jobs", "/messages", "&state=scheduled", "See what the jobs wait for."},
+	{"needs_dead_job", "Jobs", "/messages", "&state=waiting", "Retry the dead job, or cancel the one that waits."},
 	{"late_timers", "Schedules", "/schedules", ""},
 	{"failing_timers", "Schedules", "/schedules", "", "Look at their last errors."},
 };
@@ -309,6 +310,22 @@ queue_figures(Row queue)
 			{"collected", time_of(queue["collected_at"])}};
 }
 
+bool
+may_have_waiting(Row queue)
+{
+	return queue["kind"].view() == "work" &&
+		   queue["messages"].integer() > queue["ready"].integer() + queue["in_flight"].integer();
+}
+
+Data
+waiting_counter(const OptionalText &queue, std::int64_t count)
+{
+	return {{"count", human_count(count)},
+			{"label", "waiting"},
+			{"url", Url("/messages", {{"queue", queue}, {"state", "waiting"}})},
+			{"is_zero", count == 0}};
+}
+
 Data
 queue_table(Request &request, const Queues &queues, int max_rows, bool (*is_left_out)(Row))
 {
@@ -321,13 +338,24 @@ queue_table(Request &request, const Queues &queues, int max_rows, bool (*is_left
 			names.push_back(rows.emplace_back(row)["queue"].text());
 
 	std::vector<Samples> additions(names.size());
+	std::map<std::string, std::int64_t> waiting;
 	Data ignored;
+
+	if (!queues.handicap && std::ranges::any_of(rows, may_have_waiting))
+		waiting = queries::waiting_jobs(request.db());
+	table["has_waiting"] = !waiting.empty();
 
 	/* This fails if one of the queues has just been dropped; the table then has no sparklines. */
 	if (!queues.handicap)
 		request.part(ignored, [&](Data &) { additions = recent_additions(request.db(), names); });
 	for (size_t at = 0; at < names.size(); at++)
-		table["rows"].add(queue_figures(rows[at]))["sparkline"] = Data::html(sparkline_html(additions[at]));
+	{
+		Data &row = table["rows"].add(queue_figures(rows[at]));
+
+		row["sparkline"] = Data::html(sparkline_html(additions[at]));
+		if (rows[at]["kind"].view() == "work")
+			row["waiting"] = waiting_counter(names[at], waiting[names[at]]);
+	}
 	table["has_rows"] = !names.empty();
 	table["has_stats"] = !queues.handicap;
 	return table;

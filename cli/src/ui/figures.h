@@ -44,6 +44,10 @@ Queues find_queues(Connection &db, const queries::QueueSelection &selection);
 /* One of those rows, with its links. */
 Data queue_figures(Row queue);
 
+/* Such a row lacks the number of waiting jobs. This tells whether it is worth asking for. */
+bool may_have_waiting(Row queue);
+Data waiting_counter(const OptionalText &queue, std::int64_t count);
+
 /* For partials/queue_table.html: the first of those rows that are not left out, with sparklines. */
 Data queue_table(Request &request, const Queues &queues, int max_rows, bool (*is_left_out)(Row) = nullptr);
 

@@ -39,7 +39,19 @@ has_messages(Connection &connection, QueueKind kind, const Statement &queue, con
 		call.sql("queen.count_messages(").append(queue).sql(") WHERE ready + in_flight > 0)");
 	try
 	{
-		return kind != QueueKind::unknown && connection.run(call).value().boolean();
+		const auto has_any = [&] { return connection.run(call).value().boolean(); };
+
+		if (kind != QueueKind::work)
+			return kind == QueueKind::log && has_any();
+		if (has_any())
+			return true;
+		/* the last job may have ended another's wait: a take without a worker or slots makes that one ready */
+		connection.run(Statement("SELECT queen.worker_take(NULL, ARRAY[")
+						   .append(queue)
+						   .sql("], slots => 0) FROM queen.list_jobs(")
+						   .append(queue)
+						   .sql(", 'waiting', max_rows => 1)"));
+		return has_any();
 	}
 	catch (const Error &error)
 	{

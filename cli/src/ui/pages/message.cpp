@@ -12,6 +12,7 @@
 #include "queries/messages.h"
 #include "queries/waits.h"
 #include "ui/figures.h"
+#include "ui/flow_card.h"
 
 namespace queen::cli::ui
 {
@@ -177,6 +178,7 @@ fill_job(Request &request, Data &data, const Row &job)
 	const std::string_view state = job["state"].view();
 	const Explanation explanation = explain_job(job);
 	const bool is_dead = state == "dead";
+	const bool is_waiting = state == "waiting";
 	const bool can_run = state == "scheduled" || state == "retrying" || is_dead;
 	const bool can_change = can_run || state == "ready";
 	/* a worker may finish the job before its page is shown again, which must not look like a loss */
@@ -190,7 +192,7 @@ fill_job(Request &request, Data &data, const Row &job)
 	};
 
 	data["why"] = {
-		{"question", can_change},
+		{"question", can_change || is_waiting},
 		{"tone", is_dead				  ? "error"
 				 : explanation.is_trouble ? "warning"
 				 : state == "completed"	  ? "ok"
@@ -200,9 +202,10 @@ fill_job(Request &request, Data &data, const Row &job)
 		{"advice", explanation.advice},
 		{"remedy", remedy_of(request, explanation.remedy, job)}};
 	data["run"] = action(can_run, is_dead ? "retry-dead" : "run-job");
+	data["end_wait"] = action(is_waiting, "run-job");
 	data["later"] = action(can_change, "run-job", "10 minutes");
 	data["correct"] = action(can_change, "correct");
-	data["cancel"] = action(can_change || state == "running", is_dead ? "discard-dead" : "cancel-job");
+	data["cancel"] = action(can_change || is_waiting || state == "running", is_dead ? "discard-dead" : "cancel-job");
 	data["is_letter"] = is_dead;
 	if (is_retried_by_framework(job))
 		data["found"]["max_attempts"] = "";
@@ -211,6 +214,7 @@ fill_job(Request &request, Data &data, const Row &job)
 	data["took"] = duration_of(job["duration"]);
 	fill_timeline(request.db(), data["timeline"], job);
 	data["has_timeline"] = true;
+	add_flow(data, request, job);
 }
 
 void

@@ -43,7 +43,8 @@ using Counts = std::map<std::string, std::optional<std::int64_t>>;
 bool
 is_unfinished(std::string_view state)
 {
-	return state == "scheduled" || state == "ready" || state == "running" || state == "retrying" || state == "dead";
+	return state == "scheduled" || state == "ready" || state == "running" || state == "retrying" ||
+		   state == "waiting" || state == "dead";
 }
 
 /* One request's search. */
@@ -169,7 +170,8 @@ Search::collected_counts(Data &data)
 	const Result sums =
 		db_.run(Statement("SELECT sum(scheduled) AS scheduled, sum(ready) FILTER (WHERE kind = 'work') AS ready, "
 						  "sum(running) AS running, sum(retrying) AS retrying, sum(dead) AS dead, "
-						  "sum(messages) FILTER (WHERE kind = 'log') AS retained, max(collected_at) AS collected_at "
+						  "sum(messages) FILTER (WHERE kind = 'log') AS retained, max(collected_at) AS collected_at, "
+						  "bool_or(kind = 'work' AND (messages <= ready + in_flight) IS NOT TRUE) AS may_wait "
 						  "FROM queen.describe_queues(")
 					.value_or_null(queue_)
 					.sql(")"));
@@ -178,6 +180,10 @@ Search::collected_counts(Data &data)
 	for (const char *state : {"scheduled", "ready", "running", "retrying", "dead", "retained"})
 		if (!sums[0][state].is_null())
 			counts[state] = sums[0][state].integer();
+	if (db_.is_before_1_3() || !sums[0]["may_wait"].boolean())
+		counts["waiting"] = 0;
+	else if (counts.contains("ready") && request_.has_right("stat_queue_states", queue_))
+		counts["waiting"] = count_waiting(db_, queue_);
 	data["collected_at"] = sums[0]["collected_at"];
 	return counts;
 }
@@ -206,12 +212,12 @@ Search::fill_tabs(Data &data)
 	{
 		const std::optional<std::int64_t> count = counts[state];
 		const bool applies = state == "retained" ? has_logs : has_jobs || state == "dead" || state == "scheduled";
-		const bool is_rare = state == "expired" || state == "replaced";
+		const bool is_rare = state == "waiting" || state == "expired" || state == "replaced";
 		Data tab = {{"url", first_page().with("state", state)},
 					{"current", current == state},
 					{"count", count ? human_count(*count) : ""}};
 
-		if (current != state && (!applies || (is_rare && count == 0)))
+		if (current != state && (!applies || (is_rare && count == 0) || (state == "waiting" && db_.is_before_1_3())))
 			continue;
 		state[0] = static_cast<char>(std::toupper(state[0]));
 		tab["label"] = state;

@@ -83,6 +83,7 @@ add_statistics(Data &data, Request &request, const Result &busiest)
 		if (sum[0]["queues"].is_null())
 			return;
 		part["sum"] = totals_of(sum[0], internal);
+		part["sum"]["waiting"] = waiting_counter({}, queries::count_waiting(db, {}));
 		data["is_outdated"] = is_outdated(request, sum[0]["collected_at"]);
 		if (sum[0]["unattended"].integer() == 0)
 			return;

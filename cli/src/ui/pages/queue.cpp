@@ -11,6 +11,7 @@
 #include "output/shell.h"
 #include "output/units.h"
 #include "output/values.h"
+#include "queries/messages.h"
 #include "ui/figures.h"
 #include "ui/type_figures.h"
 #include "ui/worker_tables.h"
@@ -104,10 +105,14 @@ QueuePage::count_now(Data &data)
 				  .sql(")")
 			: Statement("SELECT * FROM queen.count_jobs(")
 				  .value(name_)
-				  .sql(", 'ready, running, scheduled, retrying, dead')"));
+				  .named("state", queries::with_waiting(db_, name_, "ready, running, scheduled, retrying, dead"))
+				  .sql(")"));
 
 	for (const Row row : counts)
-		data[row["state"].text()]["count"] = count_of(row["count"]);
+		if (row["state"].view() == "waiting")
+			data["waiting"] = waiting_counter(name_, row["count"].integer());
+		else
+			data[row["state"].text()]["count"] = count_of(row["count"]);
 }
 
 void
@@ -306,6 +311,8 @@ QueuePage::data(const Period &period)
 
 	if (!is_log_ && queue_["collected_at"].is_null())
 		request_.part(data["counting"], [&](Data &) { count_now(data); });
+	else if (has_statistics_ && may_have_waiting(queue_))
+		data["waiting"] = waiting_counter(name_, queries::count_waiting(db_, name_));
 	if (is_log_ && (has_statistics_ || db_.is_before_1_2()))
 	{
 		part("groups", &QueuePage::add_groups);

@@ -1,0 +1,194 @@
+/*
+ * flow_card.cpp: the drawing of a flow on a job's page. See flow_card.h.
+ */
+#include "ui/flow_card.h"
+
+#include <fmt/format.h>
+
+#include "output/units.h"
+#include "queries/flows.h"
+#include "queries/messages.h"
+#include "ui/figures.h"
+
+namespace queen::cli::ui
+{
+
+namespace
+{
+
+using queries::FlowJob;
+
+constexpr int nodes_per_page = 10;
+constexpr int steps_per_page = 20;
+
+/* Every field is set, since the page around it has some of the same names. */
+Data
+node_of(const FlowJob &job)
+{
+	return {{"label", !job.name.empty()	  ? job.name
+					  : !job.type.empty() ? job.type
+										  : "Job"},
+			{"type", job.name.empty() ? "" : job.type},
+			{"url", job.is_visible ? Data(Url("/message", {{"queue", job.queue}, {"id", job.id}})) : Data()},
+			{"queue", job.queue},
+			{"short_id", queries::short_id(job.id)},
+			{"state", job.state},
+			{"arguments", job.arguments},
+			{"result", ""}};
+}
+
+Data
+progress_of(const Row &step)
+{
+	const std::int64_t total = step["total"].integer();
+	const std::int64_t ended = step["ended"].integer();
+	const std::int64_t completed = step["completed"].integer();
+
+	return {{"total", total},
+			{"ended", ended},
+			{"completed", completed},
+			{"text", fmt::format("{} of {} completed{}", human_count(completed), counted(total, "job"),
+								 ended > completed ? ", " + human_count(ended - completed) + " ended otherwise" : "")}};
+}
+
+struct FlowCard
+{
+	Request &request;
+	const FlowJob job;
+
+	Result read_page(Data &column, const char *cursor, queries::StepSelection selection) const;
+	Data job_column(const char *cursor, const std::string &only, const OptionalText &step) const;
+	void add_step(Data &rows, const Row &step) const;
+	void fill(Data &flow) const;
+	void fill_holdup(Data &holdup) const;
+};
+
+/* Each column pages by a parameter of its own. If there is a next page, its first row is returned, too. */
+Result
+FlowCard::read_page(Data &column, const char *cursor, queries::StepSelection selection) const
+{
+	const int shown = selection.max_rows++;
+
+	selection.after = request.text(cursor);
+
+	const Result rows = request.db().run(queries::select_steps(request.db(), job, selection));
+
+	if (selection.after)
+		column["pages"]["first"] = request.url.with(cursor, {});
+	if (rows.size() > shown)
+		column["pages"]["next"] = request.url.with(cursor, rows[shown - 1]["_after"].text());
+	return rows;
+}
+
+Data
+FlowCard::job_column(const char *cursor, const std::string &only, const OptionalText &step) const
+{
+	Data column;
+	const Result rows = read_page(column, cursor, {only, nodes_per_page, step});
+	const std::vector<FlowJob> jobs = queries::linked_jobs(request.db(), rows);
+
+	for (int at = 0; at < std::min(rows.size(), nodes_per_page); at++)
+		column["rows"].add(node_of(jobs[at]))["result"] = rows[at]["result"];
+	return column;
+}
+
+void
+FlowCard::add_step(Data &rows, const Row &step) const
+{
+	const std::string_view state = step["state"].view();
+	const bool has_jobs = step["total"].integer() > 0;
+	const bool is_late = state == "timed_out" && step["kind"].view() != "sleep";
+	const bool has_losses = step["ended"].integer() > step["completed"].integer();
+
+	rows.add({{"step", step["step"]},
+			  {"kind", step["kind"].view() == state || step["kind"].view() == "needs" ? Data() : step["kind"]},
+			  {"state", is_late				   ? "timed out"
+						: state == "timed_out" ? "ended"
+											   : state},
+			  {"tone", state == "waiting" || state == "pending" ? state
+					   : is_late || has_losses					? "warning"
+																: "ok"},
+			  {"url", has_jobs ? Data(request.url.with("step", step["step"].text()).with("jobs_after", {})) : Data()},
+			  {"progress", has_jobs ? progress_of(step) : Data()},
+			  {"result", step["result"]},
+			  {"time", step["finished_at"]},
+			  {"until", step["wait_until"]}});
+}
+
+void
+FlowCard::fill(Data &flow) const
+{
+	Data steps;
+	const Result rows = read_page(steps, "steps_after", {"steps", steps_per_page});
+	const Data dependents = job_column("dependents_after", "dependents", {});
+
+	for (int at = 0; at < std::min(rows.size(), steps_per_page); at++)
+		add_step(steps["rows"], rows[at]);
+	if (steps.empty() && dependents.empty())
+		return;
+	flow = {{"steps", steps}, {"dependents", dependents}};
+
+	const OptionalText step = request.text("step") ? request.text("step") : queries::current_step(request.db(), job);
+	const std::string only = request.text("only").value_or("jobs");
+
+	if (only != "jobs" && only != "unfinished" && only != "dead")
+		throw UsageError(fmt::format("invalid value \"{}\" for parameter \"only\"", only),
+						 "It must be jobs, unfinished or dead.");
+	if (!step)
+		return;
+
+	Data &needs = flow["needs"] = job_column("jobs_after", only, step);
+
+	needs["of_step"] = step == "needs" ? Data() : step;
+	for (const auto &[label, value] : {std::pair("All", "jobs"), {"Unfinished", "unfinished"}, {"Dead", "dead"}})
+		needs["filters"].add({{"label", label},
+							  {"url", request.url.with("only", value).with("jobs_after", {})},
+							  {"current", only == value}});
+}
+
+void
+FlowCard::fill_holdup(Data &holdup) const
+{
+	const std::vector<FlowJob> way = queries::way_to_holdup(request.db(), job);
+
+	if (way.empty())
+		return;
+
+	const FlowJob &last = way.back();
+
+	holdup = node_of(last);
+	holdup["reason"] = last.why;
+	holdup["is_indirect"] = way.size() > 1;
+	for (size_t at = 0; at + 1 < way.size(); at++)
+		holdup["way"].add(node_of(way[at]));
+	if (last.state == "dead")
+		holdup["retry"] = request.action("retry-dead", {{"queue", last.queue}, {"id", last.id}});
+}
+
+} // namespace
+
+void
+add_flow(Data &data, Request &request, const Row &row)
+{
+	const FlowCard card = {request, queries::flow_job(row)};
+	const auto fill = [&](Data &flow) {
+		/* other jobs may well have no flow, so only a waiting one says what is missing */
+		const bool is_waiting = card.job.state == "waiting";
+
+		try
+		{
+			if (is_waiting || request.has_right("list_steps", card.job.queue))
+				queries::needing_right("reader", [&] { card.fill(flow); });
+		}
+		catch (const Error &error)
+		{
+			if (is_waiting || !queries::hides_steps(error))
+				throw;
+		}
+	};
+
+	if (!request.db().is_before_1_3() && request.part(data["flow"], fill))
+		request.part(data["holdup"], [&](Data &holdup) { card.fill_holdup(holdup); });
+}
+
+} // namespace queen::cli::ui
