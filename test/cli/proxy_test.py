@@ -377,10 +377,10 @@ def hung_proxy(_):
 
 @test
 def _(db):
-    """a flow is shown and counted through the proxy"""
+    """a flow is shown and counted through the proxy, and shown while another node is away"""
     jobs = [{"queue": "flow", "message": 1, "name": "first"}, {"queue": "flow", "message": 2, "needs": ["first"]}]
     proxy.sql("SELECT queen_cluster.create_queue('flow', 'work')")
-    [first], [last] = Member(nodes[1]).sql("SELECT message_id FROM queen.enqueue_flow(%s)", json.dumps(jobs))
+    [first], [last] = Member(nodes[0]).sql("SELECT message_id FROM queen.enqueue_flow(%s)", json.dumps(jobs))
     for node in nodes:
         Member(node).sql("SELECT queen.collect()")
     equal([row["waiting"] for row in proxy.rows("ls") if row["queue"] == "flow"], [1])
@@ -388,6 +388,8 @@ def _(db):
     with Site(proxy) as site:
         contains(site.visitor().get(address("/message", queue="flow", id=last)).text, "Held up by first")
         contains(site.visitor().get("/queue?name=flow").text, "Waiting1")
+    with without_node_1():
+        contains(proxy.text("show", "flow", last), f"queen show flow {first}")
 
 
 if not cluster.has_plproxy():

@@ -268,7 +268,7 @@ void
 add_flow_details(Connection &db, RowFormat format, const FlowJob &job, std::vector<Detail> &details)
 {
 	const auto read = [&](const char *only, int max_rows, const OptionalText &step = {}) {
-		return db.run(select_steps(db, job, {only, max_rows, step, {}, format == RowFormat::table}));
+		return read_steps(db, job, {only, max_rows, step, {}, format == RowFormat::table});
 	};
 	const auto add = [&](const char *name, const std::string &title, const std::vector<Column> &columns,
 						 const Result &rows, const std::string &ending = {}) {

@@ -35,6 +35,22 @@ from_steps(const FlowJob &job, const StepSelection &selection)
 	return from.sql("::text, 'max_rows', ").value(selection.max_rows).sql("::integer)) WITH ORDINALITY");
 }
 
+/* While a node is away, a proxy refuses to answer that there is nothing. But a flow is all on the node of its job. */
+Result
+run_in_flow(Connection &db, const Statement &statement)
+{
+	try
+	{
+		return db.run(statement);
+	}
+	catch (const Error &error)
+	{
+		if (!db.spans_cluster() || !db.is_alive() || !is_node_failure(error))
+			throw;
+		return Result();
+	}
+}
+
 std::vector<FlowJob>
 bare_jobs(const Result &rows)
 {
@@ -74,15 +90,15 @@ add_details(Connection &db, std::vector<FlowJob> &jobs)
 	for (const auto &[queue, ids] : ids_by_queue)
 		try
 		{
-			for (const Row row : db.run(Statement("SELECT message_id, wait_reason, wait_detail, last_error, ")
-											.append(brief_content(db))
-											.sql(" FROM unnest(")
-											.array(ids)
-											.sql("::uuid[]) id, queen.get_job(")
-											.value(queue)
-											.sql(", id) WHERE (SELECT queen.has_right('get_job', ")
-											.value(queue)
-											.sql("))")))
+			for (const Row row : run_in_flow(db, Statement("SELECT message_id, wait_reason, wait_detail, last_error, ")
+													 .append(brief_content(db))
+													 .sql(" FROM unnest(")
+													 .array(ids)
+													 .sql("::uuid[]) id, queen.get_job(")
+													 .value(queue)
+													 .sql(", id) WHERE (SELECT queen.has_right('get_job', ")
+													 .value(queue)
+													 .sql("))")))
 				take_details(*by_id.at(row["message_id"].view()), row);
 		}
 		catch (const Error &error)
@@ -134,7 +150,7 @@ HoldupSearch::open_needs(const FlowJob &job)
 	const StepSelection selection = job.wait_reason == "needs_dead_job"
 										? StepSelection{"dead", 1, step}
 										: StepSelection{"unfinished", std::max(needs_left, fewest_seen_needs), step};
-	std::vector<FlowJob> needs = bare_jobs(db.run(select_steps(db, job, selection)));
+	std::vector<FlowJob> needs = bare_jobs(read_steps(db, job, selection));
 	int others = 0;
 
 	needs_left -= static_cast<int>(needs.size());
@@ -189,6 +205,12 @@ select_steps(const Connection &db, const FlowJob &job, const StepSelection &sele
 	return select.sql("result").append(from_steps(job, selection));
 }
 
+Result
+read_steps(Connection &db, const FlowJob &job, const StepSelection &selection)
+{
+	return run_in_flow(db, select_steps(db, job, selection));
+}
+
 std::vector<FlowJob>
 linked_jobs(Connection &db, const Result &rows)
 {
@@ -202,9 +224,9 @@ OptionalText
 current_step(Connection &db, const FlowJob &job)
 {
 	const Result found =
-		db.run(Statement("SELECT step")
-				   .append(from_steps(job, {"steps", INT32_MAX}))
-				   .sql(" WHERE total IS NOT NULL ORDER BY state = 'waiting' DESC, ordinality DESC LIMIT 1"));
+		run_in_flow(db, Statement("SELECT step")
+							.append(from_steps(job, {"steps", INT32_MAX}))
+							.sql(" WHERE total IS NOT NULL ORDER BY state = 'waiting' DESC, ordinality DESC LIMIT 1"));
 
 	return found.empty() ? std::nullopt : found.value().optional();
 }

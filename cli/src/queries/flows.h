@@ -40,6 +40,9 @@ struct StepSelection
 /* The columns of queen.list_steps that apply to steps, or to jobs; _after is resume_after. */
 Statement select_steps(const Connection &db, const FlowJob &job, const StepSelection &selection);
 
+/* Those rows, for a job that has just been found. */
+Result read_steps(Connection &db, const FlowJob &job, const StepSelection &selection);
+
 /* The jobs of such rows, in their order. */
 std::vector<FlowJob> linked_jobs(Connection &db, const Result &rows);
 

@@ -71,7 +71,7 @@ FlowCard::read_page(Data &column, const char *cursor, queries::StepSelection sel
 
 	selection.after = request.text(cursor);
 
-	const Result rows = request.db().run(queries::select_steps(request.db(), job, selection));
+	const Result rows = queries::read_steps(request.db(), job, selection);
 
 	if (selection.after)
 		column["pages"]["first"] = request.url.with(cursor, {});

@@ -47,5 +47,5 @@ else:
         cursor.execute("SELECT 'stored:' || message_id FROM queen.list_jobs('stored')")
         for result in [note.get_result(id) for id, in cursor.fetchall()]:
             errors = [error.exception_class_path.rpartition(".")[2] for error in result.errors]
-            value = result.return_value if result.is_finished else None
+            value = result.return_value if result.status == "SUCCESSFUL" else None
             print("result", result.id, result.status, result.task.priority, value, errors)
