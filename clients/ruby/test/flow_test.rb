@@ -135,7 +135,7 @@ class FlowTest < QueenTest
     assert_equal "dead", Queen.wait_job(*address(doomed), timeout: PATIENCE)["state"]
     assert_equal ["discarded"], result_of(tolerant)
     eventually { look(patient)["wait_reason"] == "needs_dead_job" }
-    Note.create!(text: "mended")
+    Note.create!(text: "repaired")
     run_job(dead)
     assert_equal ["completed"], result_of(patient)
   end
