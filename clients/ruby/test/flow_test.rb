@@ -84,6 +84,26 @@ class FlowTest < QueenTest
     assert_equal [%w[first 2], [%w[a long]] * 2, nil], [notes, all_seen, result_of(job)]
   end
 
+  test "a step that is left by break commits nothing" do
+    script { queen.step(:left) { break if Note.create!(text: "left") } }
+    job = ScriptJob.perform_later
+    work_off
+    assert_equal [[], "dead"], [notes, look(job)["state"]]
+  end
+
+  test "a step that was told to stop is not saved" do
+    seen = @seen
+    script do
+      queen.step(:half, transaction: false) { queen.lease.signal }
+    ensure
+      seen << Queen.list_steps(queue_name, provider_job_id)
+      Queen.cancel_job(queue_name, provider_job_id)
+    end
+    ScriptJob.perform_later
+    work_off
+    assert_equal [[]], all_seen
+  end
+
   test "of a job or a mail that a step returns, only the id is saved" do
     mail = GreetingMailer.with(to: "ada@example.com").hello("Ada").message.tap { _1.attachments["a.pdf"] = "\0" }
     mail.message_id = "1@example.com"

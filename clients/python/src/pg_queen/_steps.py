@@ -5,11 +5,13 @@ All but a step with a connection run apart from the handler's transactions, so t
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 import json
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import AsyncExitStack, contextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from typing import Any, Literal, NoReturn, TypeAlias
 from uuid import UUID
@@ -72,6 +74,8 @@ class Framework:
 
 
 _PLAIN = Framework()
+_IN_STEP: ContextVar[Steps | None] = ContextVar("pg_queen_step", default=None)
+_PAUSE = 0.005
 
 
 def _call(sql: str, *params: str | None) -> Call[Any]:
@@ -96,13 +100,16 @@ class Steps:
     end: Literal["waiting", "lost"] | None = None
     """Decides the outcome, even if the handler catches Suspended."""
     waits_in_progress: int = 0
+    _steps_in_progress: int = 0
     _names: set[str] = field(default_factory=set)
     _uncommitted: tuple[str, int] | None = None  # a step that has joined a transaction, and the id of that
 
     async def step(self, name: str, function: Callable[[], Any], conn: Connection | None, is_async: bool) -> Any:
         if not callable(function):  # it was probably called already, and each retry would call it again
             raise Fail(f"step {name!r} needs a function, such as a lambda, not a {type(function).__name__}")
-        with self._claiming(name) as name:
+        while is_async and self.waits_in_progress:
+            await asyncio.sleep(_PAUSE)
+        with self._claiming(name) as name, self._stepping():
             if self.has_steps:
                 outcome, stored = await self._look(name, is_async, "saved", "absent")
                 if outcome == "saved":
@@ -171,12 +178,24 @@ class Steps:
             self._names.discard(name)  # the handler may try it again
             raise
 
+    @contextmanager
+    def _stepping(self) -> Iterator[None]:
+        self._steps_in_progress += 1
+        token = _IN_STEP.set(self)
+        try:
+            yield
+        finally:
+            self._steps_in_progress -= 1
+            _IN_STEP.reset(token)
+
     async def _do(self, name: str, function: Callable[[], Any], is_async: bool) -> str:
         value = function()
         if inspect.isawaitable(value):
             if not is_async:
                 raise TypeError(f"the function of step {name!r} is asynchronous: await job.step_async")
             value = await value
+        if self.cancelled and self.cancelled.is_set():  # it may have returned early
+            self._stop("was told to stop")
         try:
             return str(seal(self.codec, to_json(value))[0])
         except EncodeError as error:  # each retry would repeat the work
@@ -232,12 +251,16 @@ class Steps:
     async def _check_can_wait(self, name: str, is_async: bool) -> None:
         if self.is_in_batch:
             raise TypeError("a job cannot wait in the handler of a batch: use @app.work")
+        if _IN_STEP.get() is self:
+            raise Fail(f"the wait {name!r} is inside a step, whose work it would repeat: move it out")
         await self._check_unlocked(name, is_async)
 
     async def _wait(
         self, name: str, timeout: Duration | None, is_async: bool, expected: str, **options: object
     ) -> tuple[str, Any]:
         await self._check_can_wait(name, is_async)
+        while is_async and self._steps_in_progress:  # they could not be saved once the delivery has ended
+            await asyncio.sleep(_PAUSE)
         self.waits_in_progress += 1
         try:
             answer = await self._run(self.awaiting(name, timeout, **options), is_async)

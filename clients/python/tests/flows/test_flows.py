@@ -214,6 +214,42 @@ def test_a_handler_that_was_told_to_stop_begins_no_step(db, q, jobs, drain):
     assert ends.next() == "stopped"
 
 
+def test_a_step_that_was_told_to_stop_is_not_saved(db, q, jobs, drain):
+    ends = Reports()
+
+    @jobs.work(q.name)
+    def handler(job):
+        try:
+            job.step("half", job.cancelled.set)
+        except pg_queen.Suspended:
+            pg_queen.cancel_job(db, q.name, job.id)
+        finally:
+            ends.put(list_steps(db, q.name, job.id))
+
+    enqueue(db, q.name, 1)
+    drain()
+    assert ends.next() == []
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_step_beside_a_wait_runs_once(db, q, jobs, drain, order):
+    charges = []
+
+    async def charge():
+        charges.append(1)
+        await asyncio.sleep(0.1)
+
+    @jobs.work(q.name)
+    async def handler(job):
+        await asyncio.gather(*[job.step_async("charge", charge), job.wait_for_signal_async("go")][::order])
+
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    signal_job(db, q.name, job_id, "go")
+    drain()
+    assert (get_job(db, q.name, job_id).state, charges) == ("completed", [1])
+
+
 def wait_before_the_commit(job):
     with psycopg.connect() as conn, conn.transaction():
         job.step("a", int, conn)
@@ -227,6 +263,7 @@ def wait_before_the_commit(job):
         (lambda job: job.step("a", 1), "dead", "needs a function"),
         (lambda job: job.step("a", set), "dead", "cannot be saved"),
         (lambda job: job.children("a", [1]), "retrying", "NotAllowed"),
+        (lambda job: job.step("a", lambda: job.sleep("b", 1)), "dead", "inside a step"),
         (wait_before_the_commit, "dead", "is still open"),
     ],
 )

@@ -90,7 +90,19 @@ module Queen
       return stored if expect(name, outcome, %w[saved absent]) == "saved"
 
       save = -> { @delivery.lease ? calls.save(name, pool, &work) : Codec.parse(work.call || "null") }
-      transaction ? Database.transaction(pool) { save.call } : save.call
+      transaction ? Database.transaction(pool) { to_its_end(name, &save) } : save.call
+    end
+
+    # After return or break, Rails would commit the block's writes without the step.
+    def to_its_end(name)
+      ended = false
+      yield.tap { ended = true }
+    rescue Exception # rubocop:disable Lint/RescueException
+      ended = true
+      raise
+    ensure
+      ended ||= Thread.current.status == "aborting"
+      raise Fail, "step #{name.inspect} was left by return, break or throw, and rolled back: use next" unless ended
     end
 
     def waiting(name, &)

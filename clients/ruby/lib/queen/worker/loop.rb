@@ -156,8 +156,9 @@ module Queen
         report(wake: true) if wanted && waiter.claim_wake
       end
 
-      # An empty take does not prove that the queues are empty.
+      # An empty take does not prove that the queues are empty. A take without a worker lets flows catch up.
       def look_once
+        @session.query("SELECT queen.worker_take(NULL, '{}', NULL, 0)")
         @sources.discover(@session)
         note(@protocol.wait(@sources.list, 0))
         return if @taker.expecting?
