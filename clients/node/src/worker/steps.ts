@@ -1,6 +1,7 @@
+import { setTimeout as pause } from 'node:timers/promises';
 import { checked, checkFunction, kindOf } from '../checks';
 import { seal, sendSealed, unseal } from '../codec';
-import { interval, milliseconds, type Duration } from '../duration';
+import { interval, milliseconds, SECOND, type Duration } from '../duration';
 import { encode, toJson } from '../encoding';
 import { codeOf, ignore, Interruption, QueenError } from '../errors';
 import type { ChildJob, ChildrenOptions, JobEnd, StepOptions, WaitOptions } from '../flow-types';
@@ -10,7 +11,7 @@ import type { Execute } from '../sql/database';
 import { isDatabase, type Database } from '../sql/drivers';
 import { checkedFlow, ProducerCalls } from '../sql/producer';
 import { breaksConnection } from './connection';
-import type { JobHold } from './hold';
+import { leaseUsedAt, type JobHold } from './hold';
 import { callsIn } from './source';
 import { REQUEUE, verdictFor } from './verdicts';
 
@@ -20,6 +21,11 @@ interface Page {
 }
 
 const isWritten = ({ outcome }: Step) => outcome !== 'absent' && outcome !== 'pending';
+
+function isOutage(error: unknown): boolean {
+  const cause = error instanceof QueenError ? error.cause : error;
+  return cause !== undefined && !(cause instanceof TypeError || cause instanceof RangeError) && breaksConnection(error);
+}
 
 /**
  * The steps of one delivery. While the handler runs, a wait only looks. The server is told once the handler has
@@ -32,7 +38,7 @@ export class Steps {
   private readonly execute: Execute = (statement) => {
     const { execute, maybeCompleted } = this.hold;
     const mayBeLocked = this.hasUsedTransaction || (maybeCompleted && !this.exit);
-    return (mayBeLocked ? withLockTimeout(execute) : execute)(statement);
+    return this.repeating(() => (mayBeLocked ? withLockTimeout(execute) : execute)(statement));
   };
   private readonly calls = new ConsumerCalls(this.execute);
   /** Why the handler must unwind. It holds even if the handler catches the error. */
@@ -65,7 +71,11 @@ export class Steps {
       if (this.hold.abort.reason) throw this.hold.abort.reason;
       const json = value === undefined ? undefined : toJson(value, `the result of step "${name}"`);
       const stored = source.codec && json !== undefined ? (await seal(source.codec, { json })).json : json;
-      if (!await calls.saveStep(taken, name, stored)) this.lose();
+      if (!await calls.saveStep(taken, name, stored)) {
+        // A call that was repeated after its answer got lost finds its own step.
+        const found = begin ? undefined : await this.look(name, ['saved']);
+        return found && isWritten(found) ? unseal(source.codec, found.result) : this.lose();
+      }
       return json === undefined ? undefined : JSON.parse(json) as unknown;
     });
   }
@@ -98,7 +108,7 @@ export class Steps {
       if (isWritten(step)) return this.endsOf(name, step);
       await sendSealed(codec, own.map(({ message }) => encode(message)),
         () => node?.callsOnProxy?.() ?? new ProducerCalls(this.execute),
-        (calls, encoded) => calls.enqueueChildren(taken, name, encoded, own, onFailure),
+        (calls, encoded) => this.repeating(() => calls.enqueueChildren(taken, name, encoded, own, onFailure)),
       ).catch((error: unknown) => {
         if (codeOf(error) === 'QN001') this.lose();
         throw error;
@@ -135,6 +145,22 @@ export class Steps {
       hold.isWaiting = false;
       hold.verdict = verdictFor(breaksConnection(error) ? 'requeue' : 'retry', error);
       hold.thrown = { error };
+    }
+  }
+
+  /** Outlasts an outage for as long as the lease does, or a step's work would be done again. */
+  private async repeating<T>(call: () => Promise<T>): Promise<T> {
+    const { hold } = this;
+    for (let delay = 50; ; delay = Math.min(2 * delay, SECOND)) {
+      try {
+        return await call();
+      } catch (error) {
+        // A test helper renews no lease, and its connection does not come back.
+        if (hold.renewedAt === 0 || !isOutage(error)) throw error;
+        if (hold.abort.reason) throw hold.abort.reason;
+        if (hold.isLost || performance.now() > leaseUsedAt(hold, 1)) throw error;
+      }
+      await pause(delay);
     }
   }
 

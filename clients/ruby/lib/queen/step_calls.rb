@@ -9,6 +9,8 @@ module Queen
     CHILDREN = "SELECT message_id::text, duplicate " \
                "FROM queen.enqueue_children($1::uuid, $2::uuid, $3, $4::jsonb, $5::jsonb)"
     ANY = "SELECT true FROM queen.list_steps($1, $2::uuid) LIMIT 1"
+    # After these SQLSTATEs, a new connection may also find the new primary.
+    OUTAGE = /\A(08|57P|25006)/
 
     def initialize(delivery, lease)
       @delivery = delivery
@@ -17,16 +19,18 @@ module Queen
 
     # Returns the step's outcome and result.
     def look(name, pool: Pools.home, **options)
-      answer(query(AWAIT, name, nil, Codec.generate({ wait: false, **options }), pool:).first)
+      answer(repeating(pool) { query(AWAIT, name, nil, Codec.generate({ wait: false, **options }), pool:).first })
     end
 
     # The same, but "waiting" has ended the delivery, so a heartbeat that finds no lease is no alarm.
     def await(name, timeout, **options)
       row = nil
       look(name) if @lease.completing?
-      @lease.ending do
-        row = query(AWAIT, name, timeout && Codec.interval(timeout), Codec.generate(options)).first
-        row["outcome"] == "waiting"
+      repeating do
+        @lease.ending do
+          row = query(AWAIT, name, timeout && Codec.interval(timeout), Codec.generate(options)).first
+          row["outcome"] == "waiting"
+        end
       end
       answer(row)
     end
@@ -34,13 +38,17 @@ module Queen
     # Saves the JSON that the block returns, and returns its value.
     def save(name, pool)
       completed_before = @lease.completing?
-      row = query(SAVE, name, yield, pool:).first
-      lost unless row["saved"] || (@lease.completing? && !completed_before)
-      Codec.parse(row["result"] || "null")
+      json = yield
+      row = repeating(pool) { query(SAVE, name, json, pool:).first }
+      return Codec.parse(row["result"] || "null") if row["saved"] || (@lease.completing? && !completed_before)
+
+      # A call that was repeated after its answer got lost finds its own step.
+      outcome, stored = look(name, pool:) unless in_transaction?(pool)
+      outcome == "saved" ? stored : lost
     end
 
     def add_children(name, flow, **options)
-      flow.inserted(query(CHILDREN, name, flow.dump, Codec.generate(options.compact)))
+      flow.inserted(repeating { query(CHILDREN, name, flow.dump, Codec.generate(options.compact)) })
     rescue ActiveRecord::StatementInvalid => e
       Database.sqlstate(e.cause) == "QN001" ? lost : raise
     end
@@ -53,6 +61,33 @@ module Queen
     end
 
     private
+
+    # Outlasts an outage for as long as the lease does, or a step's work would be done again.
+    def repeating(pool = Pools.home)
+      return yield if in_transaction?(pool)
+
+      (0..).each do |failures|
+        pool.with_connection(&:reconnect!) if failures.positive?
+        return yield
+      rescue ActiveRecord::ActiveRecordError, PG::Error => e
+        raise unless outage?(e)
+
+        lost if @lease.doubtful?
+        sleep([0.1 * failures, 1].min)
+      end
+    end
+
+    def in_transaction?(pool) = pool.active_connection?&.transaction_open?
+
+    def outage?(error)
+      [error, error.cause].any? do |each|
+        case each
+        when ActiveRecord::ConnectionTimeoutError then false
+        when ActiveRecord::ConnectionNotEstablished, PG::ConnectionBad, PG::UnableToSend then true
+        else OUTAGE.match?(Database.sqlstate(each))
+        end
+      end
+    end
 
     def query(sql, *values, pool: Pools.home)
       Database.query(sql, @delivery.message_id, @lease.token, *values, pool:)

@@ -16,6 +16,8 @@ from ..errors import CannotConnect, translate
 from .connection import Connection, NoAnswer
 
 _SIZE = 4
+# A call that stays unanswered on connections that open well is slow or blocked, and each try leaves a backend behind.
+_MAX_SILENCES = 3
 
 
 class StepPool:
@@ -32,11 +34,13 @@ class StepPool:
         """Outlasts an outage for as long as the lease does, or a step's work would be done again."""
         if self._proxy and call.route[0] == "flow":  # it creates the children's queues on all nodes
             return await self._proxy.run(cancelled, call.on_proxy(), is_async)
+        silences = 0
         for failures in itertools.count(1):
             try:
                 return await asyncio.to_thread(self._run, call) if is_async else self._run(call)
-            except CannotConnect:
-                if cancelled.is_set():
+            except (CannotConnect, NoAnswer) as error:
+                silences += isinstance(error, NoAnswer)
+                if cancelled.is_set() or silences == _MAX_SILENCES:
                     raise
             if is_async:
                 await asyncio.sleep(backoff(failures, 1))
@@ -55,11 +59,14 @@ class StepPool:
             with self._lock:
                 home = self._idle
                 conn = home.pop() if home else Connection(self._conninfo)
+            has_opened = False
             try:
+                conn.open()
+                has_opened = True
                 return call.parse([[conn.run(call.numbered_sql(), params)]])
             except psycopg.Error as error:
                 # QN005 also refuses a child whose key belongs to another node.
-                if not (conn.is_open or isinstance(error, NoAnswer) or error.sqlstate == "QN005"):
+                if not (conn.is_open or (has_opened and isinstance(error, NoAnswer)) or error.sqlstate == "QN005"):
                     raise CannotConnect(str(error)) from error
                 if better := translate(error):
                     raise better from error
