@@ -99,6 +99,8 @@ sub fill_queues
 		SELECT queen.enqueue('work', '"low"', 'low', headers => '{"é": 1}'), queen.enqueue('work', '"first"'), queen.enqueue('work', '"second"');
 		SELECT queen.enqueue('work', '"later"', 'low', '3 h', deliver_at => '2200-01-01')});
 	$sql->(q{SELECT queen.declare_handler('handled', 'jsonb_typeof(jsonb)')});
+	$sql->(q{SELECT queen.create_queue('flow', 'work', '{"message_ttl": "20 days"}');
+		SELECT queen.enqueue_flow('[{"queue": "flow", "name": "é", "message": 1}, {"queue": "flow", "needs": ["é"], "message": 2}]')});
 	# a history, and a key that is held
 	$sql->(q{SELECT queen.create_queue('kept', 'work', '{"keep_finished": "20 days", "message_ttl": "20 days"}');
 		SELECT queen.configure_key('kept', 'é', '{"max_in_flight_per_key": 0}');
@@ -191,7 +193,8 @@ SQL
 	wait_for_sql($node, "SELECT count(*) > $sent FROM sent", 'the load to go on');
 	stop_load(@loads);
 	finish_load($_, 'load') foreach @loads;
-	is(join(' ', grep { /\|0\|/ } split /\n/, $seen->{dumped}), '', 'no table is empty');
+	# the pulse consumes news at once, also in a copy; 314_flow_copies dumps some
+	is(join(' ', grep { /\|0\|/ && !/job_news/ } split /\n/, $seen->{dumped}), '', 'no table is empty');
 	isnt($sql->($seen->{contents}), $seen->{dumped}, 'and the load has gone on since');
 	# a transaction that runs, in whatever database, is in every snapshot, and holds up what is cleaned up behind them
 	$sql->("ROLLBACK PREPARED 'later'");

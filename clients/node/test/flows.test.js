@@ -197,6 +197,14 @@ test("one job's wait costs the others of its batch no attempt", async (t) => {
   await reaches(queue, waiting, 'waiting');
 });
 
+test('a step whose result cannot be saved is not repeated', async (t) => {
+  const queue = await workQueue();
+  const id = await queen.enqueue(queue, 1);
+  await createWorker(t, { onError() {} }).work(queue, (job) => job.step('a', () => new Map())).start();
+  await until(async () => (await queen.getJob(queue, id)).state === 'dead');
+  assert.equal((await queen.getJob(queue, id)).attempts, 1);
+});
+
 test('slips are refused before the work is done', () => runOne(async (job) => {
   await assert.rejects(job.step('a', () => new Map()), /cannot be stored/);
   await job.step('a', () => 1);

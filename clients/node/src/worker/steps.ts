@@ -13,7 +13,7 @@ import { checkedFlow, ProducerCalls } from '../sql/producer';
 import { breaksConnection } from './connection';
 import { leaseUsedAt, type JobHold } from './hold';
 import { callsIn } from './source';
-import { REQUEUE, verdictFor } from './verdicts';
+import { REQUEUE, Unsaved, verdictFor } from './verdicts';
 
 interface Page {
   jobs: (Omit<JobEnd, 'id'> & { message_id: string })[];
@@ -21,6 +21,14 @@ interface Page {
 }
 
 const isWritten = ({ outcome }: Step) => outcome !== 'absent' && outcome !== 'pending';
+
+function resultJson(name: string, value: unknown): string {
+  try {
+    return toJson(value, `the result of step "${name}"`);
+  } catch (error) {
+    throw new Unsaved((error as Error).message, { cause: error });
+  }
+}
 
 function isOutage(error: unknown): boolean {
   const cause = error instanceof QueenError ? error.cause : error;
@@ -69,7 +77,7 @@ export class Steps {
       const value = await work();
       // Work that returns after its signal may be incomplete.
       if (this.hold.abort.reason) throw this.hold.abort.reason;
-      const json = value === undefined ? undefined : toJson(value, `the result of step "${name}"`);
+      const json = value === undefined ? undefined : resultJson(name, value);
       const stored = source.codec && json !== undefined ? (await seal(source.codec, { json })).json : json;
       if (!await calls.saveStep(taken, name, stored)) {
         // A call that was repeated after its answer got lost finds its own step.

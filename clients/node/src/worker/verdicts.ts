@@ -12,6 +12,9 @@ export const REQUEUE: Verdict = { outcome: 'requeue' };
 
 const LOST = 'Lost: the lease was not extended in time; the event loop was blocked, or the database did not answer';
 
+/** Work was done that each retry would repeat in vain. */
+export class Unsaved extends TypeError {}
+
 function secondsOf(delay: Duration): number {
   return Math.round(Math.min(Math.max(milliseconds(delay), 0), 365 * DAY)) / SECOND;
 }
@@ -22,6 +25,7 @@ export function verdictFor(outcome: Verdict['outcome'], cause: unknown, delay?: 
 }
 
 export function verdictOnThrow(error: unknown, otherwise: 'retry' | 'fail'): Verdict {
+  if (error instanceof Unsaved) return verdictFor('fail', error);
   if (error instanceof Postpone) return verdictFor('postpone', error.message, error.delay);
   return error instanceof Retry ? verdictFor('retry', error, error.delay) : verdictFor(otherwise, error);
 }

@@ -39,6 +39,8 @@ module Queen
     def save(name, pool)
       completed_before = @lease.completing?
       json = yield
+      # A block that was told to stop may have done only a part of its work.
+      lost if @lease.signalled? && !@lease.completing?
       row = repeating(pool) { query(SAVE, name, json, pool:).first }
       return Codec.parse(row["result"] || "null") if row["saved"] || (@lease.completing? && !completed_before)
 
