@@ -205,6 +205,13 @@ test('a step whose result cannot be saved is not repeated', async (t) => {
   assert.equal((await queen.getJob(queue, id)).attempts, 1);
 });
 
+test('a burst runs a flow to its end', async (t) => {
+  const [queue, seen] = [unique(), []];
+  await queen.enqueueFlow(range(10).map((n) => ({ queue, name: `${n}`, message: n, needs: n ? [`${n - 1}`] : [] })));
+  await createWorker(t).work(queue, (job) => { seen.push(job.message); }).run({ burst: true });
+  assert.deepEqual(seen, range(10));
+});
+
 test('slips are refused before the work is done', () => runOne(async (job) => {
   await assert.rejects(job.step('a', () => new Map()), /cannot be stored/);
   await job.step('a', () => 1);

@@ -56,6 +56,7 @@ export class Loop implements Owner {
   readonly scope: AsyncResource;
   readonly leases: Leases;
   isStopping = false;
+  hasEndedNeed = false;
   /** The loops of the other nodes. */
   peers: Loop[] = [];
 
@@ -246,6 +247,11 @@ export class Loop implements Owner {
     if (server.mustReport || leases.heartbeatAt <= performance.now()) await this.sendHeartbeats();
     if (this.declareAt <= performance.now()) await server.declare();
     if (server.lookedAt + LOOK_INTERVAL <= performance.now()) await this.look();
+    if (this.settings.burst && this.hasEndedNeed && this.isDone && !this.isStopping) {
+      await server.settleFlows();
+      this.hasEndedNeed = false;
+      this.runner.hasWorked = true;
+    }
 
     this.assistSoon();
     const isWaiting = this.waitAndTake();
@@ -336,6 +342,7 @@ export class Loop implements Owner {
     const sources = present.flatMap(({ settings }) => settings.sources);
     if (runner.slots.occupied > 0 || present.length === 0) return Infinity;
     if (sources.some(({ isReady }) => isReady) || !present.every(({ isDone }) => isDone)) return Infinity;
+    if (present.some(({ hasEndedNeed }) => hasEndedNeed)) return this.hasEndedNeed ? 0 : Infinity;
     if (performance.now() < runner.putOffUntil) return runner.putOffUntil;
     // Handlers may have added messages, so a burst ends only after a round that finds nothing in any queue.
     if (runner.hasWorked) for (const source of sources) source.isReady = true;

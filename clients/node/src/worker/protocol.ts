@@ -157,6 +157,11 @@ export class WorkerCalls extends Calls {
       ${await this.options({ ...options, ...FORM })})${this.column}`);
   }
 
+  /** A take without a worker lets flows catch up. */
+  settleFlows(): Promise<unknown> {
+    return this.result(sql`SELECT queen.worker_take(NULL, '{}', NULL, 0)${this.column}`);
+  }
+
   async wait(
     sources: readonly SourceName[], timeout: number, { slots, ...options }: Demand & CallOptions = { slots: 0 },
     reports: string[] = [],

@@ -12,14 +12,13 @@ import { Alarm } from './time';
 /** The turns of the event loop in which a loop reads an answer, and sends its next statement. */
 const TURNS_FOR_A_STATEMENT = 3;
 
-/** The server wakes a job in the background, about 20 ms after the last one that it needs has ended. */
-const WAKING = SECOND / 2;
-
 /** The loop that has taken a delivery. */
 export interface Owner extends RunContext {
   readonly leases: Leases;
   /** May others wait for its server? */
   readonly isResponsive: boolean;
+  /** The server has yet to wake the dependents of a job, for which a burst must wait. */
+  hasEndedNeed: boolean;
   wake(): void;
 }
 
@@ -33,7 +32,7 @@ export class Runner {
   readonly owners = new Set<Owner>();
   /** A handler has ended since a burst has last looked at all queues. */
   hasWorked = false;
-  /** When the last delivery comes back that was put off because it could not run alone, or for its needs. */
+  /** When the last delivery comes back that was put off because it could not run alone. */
   putOffUntil = 0;
   /** This includes those that are prefetched, and those that go on without a slot. */
   private readonly runs = new Map<Run, Owner>();
@@ -264,7 +263,7 @@ export class Runner {
     const { source, taken } = hold;
     owner.leases.end(hold);
     this.settings.failures.note(hold);
-    if ('is_needed' in taken) this.putOffUntil = Math.max(this.putOffUntil, performance.now() + WAKING);
+    if ('is_needed' in taken) owner.hasEndedNeed = true;
     if (!('partition' in taken)) return;
     if (source.partitions.get(taken.partition) === run) source.partitions.delete(taken.partition);
     // The partition's next message is free once this one is recorded.

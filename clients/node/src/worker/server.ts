@@ -158,6 +158,10 @@ export class Server {
     await this.markReady(this.calls.main, sources, 0);
   }
 
+  settleFlows(): Promise<unknown> {
+    return this.calls.main.settleFlows();
+  }
+
   take(on: 'main' | 'assisting', source: Source, demand: Demand & CallOptions): Promise<Haul> {
     return this.reportAndTake((take, reports) => this.calls[on].take(source, { ...demand, take }, reports));
   }
