@@ -21,6 +21,7 @@ struct FlowExport
 	};
 
 	const ExportSource *source;
+	bool is_open; /* the next three */
 	JobFinder finder;
 	IndexScan steps;
 	IndexScan links; /* of the current step */
@@ -142,6 +143,21 @@ take_step(FlowExport *flows)
 	return is_wanted;
 }
 
+/* Only at the first step, because an export can take hours, and VACUUM waits for the pages that scans keep pinned. */
+void
+open_scans(FlowExport *flows)
+{
+	const ExportSource *source = flows->source;
+	MemoryContext caller = MemoryContextSwitchTo(GetMemoryChunkContext(flows));
+
+	open_finder(&flows->finder, source->snapshot);
+	links_open_by_job(&flows->links, AccessShareLock, source->snapshot);
+	steps_open(&flows->steps, AccessShareLock, source->snapshot);
+	index_scan_start(&flows->steps, {source->queue.queue_id});
+	flows->is_open = true;
+	MemoryContextSwitchTo(caller);
+}
+
 } // namespace
 
 FlowExport *
@@ -165,9 +181,7 @@ flow_export_open(const ExportSource *source)
 			with_row_context(flows->per_step, [&] { check_link(flows, link_read(scan.slot)); });
 		index_scan_close(&scan);
 	}
-	links_open_by_job(&flows->links, AccessShareLock, source->snapshot);
-	steps_open(&flows->steps, AccessShareLock, source->snapshot);
-	index_scan_start(&flows->steps, {source->queue.queue_id});
+	job_finder_close(&flows->finder);
 	return flows;
 }
 
@@ -176,6 +190,8 @@ flow_export_next(FlowExport *flows, Line *line)
 {
 	if (flows == nullptr)
 		return false;
+	if (!flows->is_open)
+		open_scans(flows);
 	if (flows->has_links && next_link(flows, line))
 		return true;
 	while (index_scan_next(&flows->steps))
@@ -190,7 +206,7 @@ flow_export_next(FlowExport *flows, Line *line)
 void
 flow_export_close(FlowExport *flows)
 {
-	if (flows == nullptr)
+	if (flows == nullptr || !flows->is_open)
 		return;
 	index_scan_close(&flows->steps);
 	index_scan_close(&flows->links);
