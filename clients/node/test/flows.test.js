@@ -126,7 +126,7 @@ test('a step commits with its data, and a wait outlasts the rollback around it',
 
 test("a step that waits for its handler's own transaction fails, and says why", async (t) => {
   const queue = await workQueue({ max_delivery_attempts: 1 });
-  await createWorker(t, { connection: { options: '-c lock_timeout=1s' } })
+  await createWorker(t, { connection: { options: '-c queen.flush_timeout=1s' } })
     .work(queue, (job) => inTransaction(async (transaction) => {
       await job.step('first', () => 1, { transaction });
       await job.step('second', () => 2);

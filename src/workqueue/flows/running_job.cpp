@@ -1,7 +1,7 @@
 /*
  * running_job.cpp: the job of a call that has its receipt. See running_job.h.
  *
- * Raises. Locks: waits for the job's row, and for a step up to queen.flush_timeout. Runs in backends.
+ * Raises. Locks: waits for the job's row and for a step, up to queen.flush_timeout. Runs in backends.
  */
 #include "workqueue/flows/running_job.h"
 
@@ -48,8 +48,17 @@ running_job_find(RunningJob *running)
 bool
 running_job_lock(RunningJob *running)
 {
-	return receipt_lock(&running->reader, running->message_id, running->receipt) &&
-		   !delivery_end_if_cancelled(&running->reader) && found(running);
+	bool is_locked = false;
+
+	/* the server cannot see a deadlock between two connections of one handler */
+	if (!within_flush_timeout(
+			[&] { is_locked = receipt_lock(&running->reader, running->message_id, running->receipt); }))
+		ereport(ERROR,
+				(errcode(errcode_flush_timeout),
+				 errmsg("job %s is locked, probably by its handler's own transaction", uuid_text(running->message_id)),
+				 errdetail("It could not be locked within queen.flush_timeout."),
+				 errhint("Make this call in that transaction, or after it has ended.")));
+	return is_locked && !delivery_end_if_cancelled(&running->reader) && found(running);
 }
 
 void

@@ -1,4 +1,3 @@
-import { QueenError } from '../errors';
 import { Calls } from './calls';
 import { IS_PROXY, routed } from './cluster';
 import type { Execute } from './database';
@@ -21,17 +20,6 @@ export interface Wait {
 export interface Step {
   outcome: 'saved' | 'signalled' | 'ended' | 'timed_out' | 'waiting' | 'lost' | 'pending' | 'absent';
   result?: unknown;
-}
-
-/** For a job that its handler may have locked on another connection. The server could not see that deadlock. */
-export function withLockTimeout(execute: Execute): Execute {
-  return (statement) => execute(sql`SELECT value FROM (${statement}) call (value) WHERE (
-    SELECT set_config('lock_timeout', coalesce(nullif(current_setting('lock_timeout'), '0'), '30s'), true)) <> ''`,
-  ).catch((error: unknown) => {
-    if ((error as QueenError).code !== '55P03') throw error;
-    throw new QueenError("the job is locked, probably by its handler's own transaction; pass that to each step "
-      + 'within it, and add children outside of it', '55P03', error);
-  });
 }
 
 /** A consumer's statements besides the protocol of workers: for a new connection, and in a handler's transaction. */

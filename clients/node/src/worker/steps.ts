@@ -6,7 +6,7 @@ import { encode, toJson } from '../encoding';
 import { codeOf, ignore, Interruption, QueenError } from '../errors';
 import type { ChildJob, ChildrenOptions, JobEnd, StepOptions, WaitOptions } from '../flow-types';
 import { Waiting } from '../signals';
-import { ConsumerCalls, withLockTimeout, type Step, type Wait } from '../sql/consumer';
+import { ConsumerCalls, type Step, type Wait } from '../sql/consumer';
 import type { Execute } from '../sql/database';
 import { isDatabase, type Database } from '../sql/drivers';
 import { checkedFlow, ProducerCalls } from '../sql/producer';
@@ -42,12 +42,7 @@ function isOutage(error: unknown): boolean {
 export class Steps {
   private readonly names = new Set<string>();
   private readonly pending = new Set<Promise<unknown>>();
-  private hasUsedTransaction = false;
-  private readonly execute: Execute = (statement) => {
-    const { execute, maybeCompleted } = this.hold;
-    const mayBeLocked = this.hasUsedTransaction || (maybeCompleted && !this.exit);
-    return this.repeating(() => (mayBeLocked ? withLockTimeout(execute) : execute)(statement));
-  };
+  private readonly execute: Execute = (statement) => this.repeating(() => this.hold.execute(statement));
   private readonly calls = new ConsumerCalls(this.execute);
   /** Why the handler must unwind. It holds even if the handler catches the error. */
   private exit?: { error: Error; wait?: Wait };
@@ -69,7 +64,6 @@ export class Steps {
       if (isDatabase(options)) throw new TypeError('a step takes its transaction as { transaction }');
       const own = checked(options, ['transaction']);
       const begin = 'transaction' in own ? callsIn(own.transaction as Database, 'step()', source) : undefined;
-      if (begin) this.hasUsedTransaction = true;
       const calls = begin?.(true) ?? this.calls;
       const saved = await this.recall(name, ['saved'], calls);
       if (isWritten(saved)) return unseal(source.codec, saved.result);
