@@ -1,4 +1,4 @@
-# PostgreSQL's own image, with the extension and the program queen. See docs/installation.md.
+# PostgreSQL's own image, with the extension and the program queen. See docs/reference/installation.md.
 ARG PG_MAJOR=15
 ARG SUITE=bookworm
 

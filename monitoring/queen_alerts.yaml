@@ -1,4 +1,4 @@
-# Alerts for Prometheus on the metrics of queen_exporter.yaml: name this file in rule_files of prometheus.yml. docs/monitoring.md has the metrics.
+# Alerts for Prometheus on the metrics of queen_exporter.yaml: name this file in rule_files of prometheus.yml. docs/reference/monitoring.md has the metrics.
 groups:
   # The summaries look the cause up. As a label, it would end the alert and begin another whenever the error changes.
   - name: queen_failures

@@ -1,4 +1,4 @@
-# queen for prometheus-postgres-exporter: --extend.query-path=queen_exporter.yaml. docs/monitoring.md has the metrics, alerts, and how to run it.
+# queen for prometheus-postgres-exporter: --extend.query-path=queen_exporter.yaml. docs/reference/monitoring.md has the metrics, alerts, and how to run it.
 #
 # For a role in pg_monitor, one exporter a database with the extension. Views that are read here look at shared memory and PostgreSQL's statistics, never
 # at messages, so a scrape costs the same whatever is in the queues; they are of all tenants. Label sets are bounded by

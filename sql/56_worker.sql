@@ -1,4 +1,4 @@
--- The protocol of workers, for both kinds of queue. docs/writing-a-worker.md has its documents.
+-- The protocol of workers, for both kinds of queue. docs/reference/writing-a-worker.md has its documents.
 
 CREATE FUNCTION queen.worker_declare(worker uuid, declaration jsonb, options jsonb DEFAULT NULL)
 RETURNS json LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_worker_declare';

@@ -58,4 +58,4 @@ for v in "${versions[@]}"; do
 done
 say "and the program, on any machine:"
 for f in build/deb/queen-cli_*.deb; do say "  apt install ./$f"; done
-say "Then try it with \"queen dev\", or see docs/installation.md"
+say "Then try it with \"queen dev\", or see docs/reference/installation.md"

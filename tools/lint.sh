@@ -74,12 +74,12 @@ verdict "all files name the version of queen.control" "$(
 	has META.json "\"version\": \"$version."
 	has META.json "\"file\": \"queen--$version.sql\""
 	has debian/changelog "queen ($version."
-	has docs/reference.md "of queen, version $version."
-	has docs/installation.md "queen_$version."
+	has docs/reference/README.md "of queen, version $version."
+	has docs/reference/installation.md "queen_$version."
 	for f in package.json clients/node/package.json clients/python/{pyproject.toml,src/pg_queen/_version.py} clients/ruby/lib/queen/version.rb; do
 		has "$f" "\"$version."
 	done
-	for f in docs/node.md clients/node/README.md; do has "$f" "pg-queen-$version."; done
+	for f in docs/reference/node.md clients/node/README.md; do has "$f" "pg-queen-$version."; done
 )"
 
 perl tools/lint_sql.pl --self-test || failed=1

@@ -23,7 +23,7 @@ quick=$(
 	list_suites | awk '$2 == "quick" { print $1 }'
 )
 verdict "make check has a test for each guarantee" "$(
-	sed -nE 's/^## ([0-9]+)\. .*/\1/p' docs/guarantees.md | while read -r number; do
+	sed -nE 's/^## ([0-9]+)\. .*/\1/p' docs/reference/guarantees.md | while read -r number; do
 		grep -q "^| $number | " test/mechanisms.md || say "guarantee $number has no row in test/mechanisms.md"
 	done
 	grep -E '^\| [0-9]+ \| ' test/mechanisms.md | while IFS='|' read -r _ number promise tests _; do

@@ -10,7 +10,7 @@
 #   all          test, sanitizers, lint, network, and PL/Perl
 #   demo, bench, soak   build + Python with psycopg 2; demo and bench also cli, bench also PL/Proxy, PgQ, Redis and what the libraries need
 #   docs         test without Google Test, TAP and the exporter
-#   examples     drivers of the languages of examples/ beyond those of docs, and the frameworks of docs/frameworks.md
+#   examples     drivers of the languages of examples/ beyond those of docs, and the frameworks of docs/guide/other-frameworks.md
 #   gem          Ruby, Rails, Bundler and RuboCop, for clients/ruby
 #   python       build + what the tests of clients/python use: its drivers, pytest, and the tools that build a package
 #   celery       build + Celery, and what its tests use

@@ -1,33 +1,37 @@
 #!/usr/bin/env python3
-"""Writes the generated parts of docs/reference.md from the catalog of a fresh install; --check only says whether they
-are current.
+"""Writes the generated parts of docs/reference from the catalog of a fresh install.
 
-Runs inside tools/with_server.sh (make reference). The file is written by hand but for what stands between a line
+reference.py [--check] [PAGE...]      --check only says whether they are current
+
+Runs inside tools/with_server.sh (make reference). The pages are written by hand but for what stands between a line
 "<!-- generated: KIND ARGUMENTS -->" and the next "<!-- end -->". Kinds:
 
     functions NAME...   a section for each: signature, where it may run, who may call it, and its comment
-    summary NAME...     the same as one table; "*" stands for all functions that no other line names
+    summary NAME...     the same as one table
+    internals           the names of the functions that no page describes
     options KIND        options of a queue of a kind, with the defaults that a new queue has, from queue_options.inc
     settings            from pg_settings
     objects             views, types, tables with a comment; what is left is named
 
-In a comment, a paragraph that begins with the line "Arguments:" becomes a table. It must have a line "  NAME: MEANING"
+In a comment, a paragraph that begins with the line "Arguments:" becomes a list. It must have a line "  NAME: MEANING"
 for each argument, in order. Types and defaults come from the catalog.
 
 To find out where a function may run, the script calls it with nulls: functions in C check the transaction before their
-arguments. (One in PL/pgSQL may not, and then counts as one that writes.) The check also requires the file to list every
-SQLSTATE that the sources raise.
+arguments. (One in PL/pgSQL may not, and then counts as one that writes.) The check also requires errors.md to list
+every SQLSTATE that the sources raise.
 """
+import argparse
 import os
 import re
 import subprocess
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
+from pathlib import Path
 
 TOP = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-FILE = os.path.join(TOP, "docs", "reference.md")
-PART = re.compile(r"(<!-- generated: (\w+)((?: [\w*]+)*) -->\n)(.*?)(<!-- end -->)", re.S)
+PAGES = Path(TOP, "docs", "reference").resolve()
+PART = re.compile(r"(<!-- generated: (\w+)((?: \w+)*) -->\n)(.*?)(<!-- end -->)", re.S)
 # their states are the server's business, or name a fault of the library's
 UNTOLD = {"ERRCODE_INTERNAL_ERROR"}
 
@@ -88,9 +92,9 @@ class Function:
 
     def use(self) -> str:
         call = f"{'CALL' if self.kind == 'p' else 'SELECT * FROM'} queen.{self.name}({self.nulls})"
-        return f"{where(call, self.kind, self.language)} Right: {self.right}."
+        return f"{where(call, self.kind, self.language)} Privilege: {self.right}."
 
-    def argument_table(self, paragraph: str) -> str:
+    def argument_list(self, paragraph: str) -> str:
         meanings = dict(re.findall(r"(?m)^  (\w+): (.*)", paragraph))
         if list(meanings) != [a.split()[0] for a in self.arguments()]:
             sys.exit(f"the comment on queen.{self.name}() must list all its arguments, in order")
@@ -98,14 +102,15 @@ class Function:
         for argument in self.arguments():
             declaration, _, default = argument.partition(" DEFAULT ")
             name, _, type_name = declaration.partition(" ")
-            lines.append([f"`{name}`", type_name, f"`{default}`" if default else "required", marked(meanings[name])])
-        return table(["argument", "type", "default", "meaning"], lines).rstrip()
+            optional = {"": "", "NULL": ", optional"}.get(default, f", default `{default}`")
+            lines.append(f"- **`{name}`** ({type_name}{optional}): {marked(meanings[name])}")
+        return "\n".join(lines)
 
     def section(self) -> str:
         arguments, paragraphs = self.arguments(), []
         for paragraph in self.comment.split("\n\n"):
             if paragraph.startswith("Arguments:\n"):
-                paragraphs.append(self.argument_table(paragraph))
+                paragraphs.append(self.argument_list(paragraph))
                 arguments = [a.split()[0] for a in arguments]
             else:
                 paragraphs.append(marked(paragraph))
@@ -113,7 +118,7 @@ class Function:
             paragraphs[0] += " The options are listed [below](#options-of-a-queue)."
         columns = ", ".join(a[4:] for a in split_arguments(self.signature) if a.startswith("OUT "))
         head = self.head(arguments, self.result.replace("record", f"({columns})"))
-        return "\n\n".join([f"#### {self.name}\n{head} · *{self.use()}*", *paragraphs]) + "\n"
+        return "\n\n".join([f"### {self.name}\n{head} · *{self.use()}*", *paragraphs]) + "\n"
 
     def row(self) -> list[str]:
         return [self.head(self.arguments(), self.result), marked(self.comment), self.use()]
@@ -148,9 +153,9 @@ class Functions:
 
     def select(self, names: list[str]) -> list[Function]:
         try:
-            return [self.all[n] for name in names for n in (self.left if name == "*" else [name])]
+            return [self.all[name] for name in names]
         except KeyError as missing:
-            sys.exit(f"docs/reference.md names the function {missing}, which does not exist")
+            sys.exit(f"docs/reference names the function {missing}, which does not exist")
 
 
 def split_arguments(signature: str) -> list[str]:
@@ -227,7 +232,7 @@ def objects_text() -> str:
             ORDER BY position(relkind::text in 'cvr'), c.oid"""):
         if comment:
             what = {"c": "type", "v": "view", "r": "table"}[kind]
-            out.append(f"#### {name}\n`{what} queen.{name} ({shortened(columns)})`\n\n{marked(comment)}\n")
+            out.append(f"### {name}\n`{what} queen.{name} ({shortened(columns)})`\n\n{marked(comment)}\n")
         else:
             untold.append(f"`{name}`")
     untold += [f"`{name}()`" for name, in rows("""SELECT proname FROM pg_proc WHERE pronamespace = 'queen'::regnamespace
@@ -254,35 +259,35 @@ def states() -> set[str]:
 
 
 def main() -> None:
-    check = sys.argv[1:] == ["--check"]
-    if sys.argv[1:] and not check:
-        sys.exit("usage: reference.py [--check]")
+    parser = argparse.ArgumentParser(usage=__doc__)
+    parser.add_argument("--check", action="store_true")
+    parser.add_argument("pages", nargs="*", type=Path)
+    options = parser.parse_args()
     if "QUEEN_SERVER_DATA" not in os.environ:
         sys.exit("reference.py makes and drops a database: run it inside tools/with_server.sh")
-    old = open(FILE, encoding="utf-8").read()
     prepare()
-    named = {n for _, kind, names, _, _ in PART.findall(old) if kind in ("functions", "summary") for n in names.split()}
-    functions = Functions(named)
+    pages = sorted(PAGES.glob("*.md"))
+    parts = [(m[2], m[3].split()) for page in pages for m in PART.finditer(page.read_text("utf-8"))]
+    functions = Functions({name for kind, names in parts if kind in ("functions", "summary") for name in names})
     made: dict[str, Callable[[list[str]], str]] = {
         "functions": lambda names: "\n".join(f.section() for f in functions.select(names)),
         "summary": lambda names: table(["function", "description", "use"], [f.row() for f in functions.select(names)]),
+        "internals": lambda _: ", ".join(f"`{name}`" for name in sorted(functions.left)) + ".\n",
         "options": lambda kinds: options_text(kinds[0]),
         "settings": lambda _: settings_text(),
         "objects": lambda _: objects_text(),
     }
-    new = PART.sub(lambda m: m[1] + made[m[2]](m[3].split()) + m[5], old)
-    wrong = []
-    kinds = [kind for _, kind, _, _, _ in PART.findall(old)]
-    wrong += [f"nothing is generated for {kind}" for kind in made if kind not in kinds]
-    if functions.left and "*" not in named:
-        wrong.append(f"functions that are not in it: {' '.join(functions.left)}")
-    wrong += [f"SQLSTATE {state} is raised and not in it" for state in sorted(states()) if f"`{state}`" not in new]
-    if check and new != old:
-        wrong.append('it is not what the catalog says: "make reference" writes it')
-    elif not check:
-        with open(FILE, "w", encoding="utf-8") as out:
-            out.write(new)
-    print("not ok docs/reference.md is current" if wrong else "ok docs/reference.md is current", *wrong, sep="\n    ")
+    errors = (PAGES / "errors.md").read_text("utf-8")
+    wrong = [f"nothing is generated for {kind}" for kind in made if kind not in dict(parts)]
+    wrong += [f"errors.md lacks SQLSTATE {state}" for state in sorted(states()) if f"`{state}`" not in errors]
+    for page in options.pages or pages:
+        old = page.read_text("utf-8")
+        new = PART.sub(lambda m: m[1] + made[m[2]](m[3].split()) + m[5], old)
+        if new != old and options.check:
+            wrong.append(f'{page.name} is not what the catalog says: "make reference" writes it')
+        elif new != old:
+            page.write_text(new, "utf-8")
+    print(f"{'not ok' if wrong else 'ok'} docs/reference is current", *wrong, sep="\n    ")
     sys.exit(bool(wrong))
 
 

@@ -92,7 +92,7 @@ class Queen(Log):
 
 
 class SharedQueen(Queen):
-    """Customers share partitions, as docs/log-queues.md advises for high rates."""
+    """Customers share partitions, as docs/reference/log-queues.md advises for high rates."""
 
     def __init__(self, stack: ExitStack) -> None:
         super().__init__(stack, SHARED_PARTITIONS)

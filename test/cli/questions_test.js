@@ -1,4 +1,4 @@
-// Questions 1 to 15 of docs/on-call.md, for an admin who is no superuser: each takes one command, or at most three
+// Questions 1 to 15 of docs/guide/troubleshooting.md, for an admin who is no superuser: each takes one command, or at most three
 // clicks from the overview, the confirmation included. Running a worker and copying a queue are only for commands.
 // tier: more
 'use strict';

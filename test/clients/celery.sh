@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # celery.sh [test|package]: the transport for Celery. Runs inside tools/with_server.sh.
 #
-#   test      clients/python/tests/celery_broker with conda-forge's Celery and, where the version matters, Debian's; docs/celery.md
+#   test      clients/python/tests/celery_broker with conda-forge's Celery and, where the version matters, Debian's; docs/reference/celery.md
 #   package   the package from its wheel: queen:// needs no import, and a worker runs a task
 #
 # python.sh lints the transport with the rest of the package.
@@ -53,7 +53,7 @@ run_tests() {
 	)
 	cat "$scratch"/*.verdicts
 	! grep -q '^not ok' "$scratch"/*.verdicts || failed=1
-	DOCS_PYTHON=${conda:-/usr/bin/python3} test/docs/examples.py --suite celery docs/celery.md || failed=1
+	DOCS_PYTHON=${conda:-/usr/bin/python3} test/docs/examples.py --suite celery || failed=1
 }
 
 use_package() {

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# codecs.sh [test]: docs/encryption.md, with whose codecs each library reads what the others wrote. Runs inside
+# codecs.sh [test]: docs/reference/encryption.md, with whose codecs each library reads what the others wrote. Runs inside
 # tools/with_server.sh.
 # tier: more
 . "$(dirname "$0")/../../tools/env.sh"
@@ -25,4 +25,4 @@ if [ "$status" = 3 ] && [ -z "${CI:-}" ]; then skip "the packages of npm"; fi
 bin=$(tools/need_conda.sh)
 
 QUEUE_KEYS=$(printf '%064d,%064d' 1 2) DOCS_PYTHON=$bin/python LC_ALL=C.UTF-8 \
-	test/docs/examples.py --suite codecs docs/encryption.md
+	test/docs/examples.py --suite codecs

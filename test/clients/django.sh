@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # django.sh [test|package]: the backend for Django's tasks, with conda-forge's Django 6. Runs inside tools/with_server.sh.
 #
-#   test      clients/python/tests/django_project, and the project that docs/django.md makes
+#   test      clients/python/tests/django_project, and the project that docs/reference/django.md makes
 #   package   the package from its wheel, in a new project outside the checkout
 #
 # python.sh lints the backend with the rest of the package.
@@ -49,11 +49,11 @@ use_package() {
 }
 
 # manual_block COMMENT: the first block after that comment
-manual_block() { awk -v mark="<!-- $1 -->" '$0 == mark { found = 1 } found && /^```/ { if (fences++) exit; next } fences' "$TOP/docs/django.md"; }
+manual_block() { awk -v mark="<!-- $1 -->" '$0 == mark { found = 1 } found && /^```/ { if (fences++) exit; next } fences' "$TOP/docs/reference/django.md"; }
 
 if [ "$action" = test ]; then
 	(cd clients/python/tests/django_project && PYTHONPATH=$TOP/clients/python/src "$bin/python" manage.py test --noinput -v 0) || failed=1
-	DOCS_PYTHON=$bin/python test/docs/examples.py --suite django docs/django.md || failed=1
+	DOCS_PYTHON=$bin/python test/docs/examples.py --suite django || failed=1
 else
 	scratch=$(mktemp -d)
 	trap 'rm -rf "$scratch"' EXIT

@@ -1,4 +1,4 @@
-"""Types the commands of docs/several-servers.md, and then uses that cluster: every route, rights, waiting, outbox."""
+"""Types the commands of docs/reference/clusters.md, and then uses that cluster: every route, rights, waiting, outbox."""
 import os
 import re
 import subprocess
@@ -9,7 +9,7 @@ from slips import slips
 from steering import steering, updated_cluster
 from workers import workers
 
-PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../docs/several-servers.md")
+PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../docs/reference/clusters.md")
 TENANT = "6f1c9a52-31c8-4f4e-9c1d-2b7a0e4f8d10"
 
 

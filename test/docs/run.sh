@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # run.sh [--pooled]: what the documents say, on the server of tools/with_server.sh; prints "ok …" and "not ok …".
 #
-# docs/reference.md is what tools/reference.py makes of the catalog; links lead somewhere; the examples of the manual do what is
+# docs/reference is what tools/reference.py makes of the catalog; links lead somewhere; the examples of the manual do what is
 # written, and examples that are wrong are found to be (wrong.md). --pooled runs the examples through a pooler in transaction mode.
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP"

@@ -144,7 +144,7 @@ wait_for_sql($node, "SELECT count(*) = 20 $starts AND tenant = '$tenant{tb}'", '
 cmp_ok($sql->("SELECT count(*) $starts AND age(s.xmin) >= (SELECT min(age(s.xmin)) $starts AND tenant = '$tenant{tb}')"),
 	'<', 100, "B's 20 partitions take turns with A's many older ones");
 
-# ---- channels after an update from 1.0, as docs/security.md describes ----
+# ---- channels after an update from 1.0, as docs/reference/security.md describes ----
 
 my $channel = sub { return $node->safe_psql('old', "SELECT queen.notify_channel('q')") };
 $sql->('CREATE DATABASE old');

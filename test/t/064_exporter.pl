@@ -63,7 +63,7 @@ $sql->('SELECT queen.collect()');
 
 my ($port, $out, $exporter);
 
-# newer ones query the sizes of all tables themselves, and wait if one is locked: docs/monitoring.md
+# newer ones query the sizes of all tables themselves, and wait if one is locked: docs/reference/monitoring.md
 my ($help, $also) = run_command([ $program, '--help' ]);
 my @no_sizes = "$help$also" =~ /collector\.stat_user_tables/ ? '--no-collector.stat_user_tables' : ();
 # older ones ask for columns that PostgreSQL 17 has moved

@@ -11,7 +11,7 @@ use Queen;
 use Test::More;
 
 my $node = new_node('row_changes');
-my ($recipe) = slurp_file("$FindBin::RealBin/../../docs/log-queues.md") =~ /^(CREATE TABLE customers.*?)^```/ms;
+my ($recipe) = slurp_file("$FindBin::RealBin/../../docs/reference/log-queues.md") =~ /^(CREATE TABLE customers.*?)^```/ms;
 
 sub last_messages_after
 {

@@ -1,4 +1,4 @@
-"""Passes messages from each library to each other one. Runs in the project of docs/encryption.md.
+"""Passes messages from each library to each other one. Runs in the project of docs/reference/encryption.md.
 
 exchange.mjs and exchange.rb take a queue and ids of its jobs, and enqueue each message again inside an array.
 Node reverses bytes instead, and Ruby, which cannot send any, passes them on as text.

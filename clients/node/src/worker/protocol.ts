@@ -1,4 +1,4 @@
-/** The server's calls for workers. docs/writing-a-worker.md specifies them. */
+/** The server's calls for workers. docs/reference/writing-a-worker.md specifies them. */
 import { interval } from '../duration';
 import { escapeCharacters, translate } from '../errors';
 import { Calls, type Extension } from '../sql/calls';

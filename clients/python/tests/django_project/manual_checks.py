@@ -1,4 +1,4 @@
-"""Copied into the project that docs/django.md makes, to run the tasks that the page only defines."""
+"""Copied into the project that docs/reference/django.md makes, to run the tasks that the page only defines."""
 
 from django.contrib.auth.models import User
 from django.test import TestCase

@@ -1,4 +1,4 @@
-"""The worker of docs/writing-a-worker.md. One thread runs `loop`, which decides everything and never blocks.
+"""The worker of docs/reference/writing-a-worker.md. One thread runs `loop`, which decides everything and never blocks.
 
 worker                         the public class: signals, asyncio, and the thread that writes the log
 loop, inbox                    what to take and when to stop; how other threads reach it

@@ -1,4 +1,4 @@
-"""The calls of docs/writing-a-worker.md, for pg_queen's worker and the Celery transport.
+"""The calls of docs/reference/writing-a-worker.md, for pg_queen's worker and the Celery transport.
 
 Reports, options and results are the JSON objects that the page describes.
 """

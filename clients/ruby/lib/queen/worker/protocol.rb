@@ -2,7 +2,7 @@
 
 module Queen
   class Worker
-    # The server's calls for workers, as docs/writing-a-worker.md describes them. Each returns a hash.
+    # The server's calls for workers, as docs/reference/writing-a-worker.md describes them. Each returns a hash.
     #
     # The session is one of the worker's own, or Database for the application's transaction, which has no worker id.
     # A source is a queue and its consumer group, which is nil for a work queue.
