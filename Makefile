@@ -15,6 +15,7 @@
 #   make deb dist              Debian packages for each PostgreSQL that is here, and for the program; an archive for PGXN
 #   make bench-core            what the calls of src/core/hotlist cost, in pairs of taking and releasing a lock; no server
 #   make lint tidy format unit the parts
+#   make docs                  the manual as a site, in build/site; SERVE=1 also serves it on this machine
 #   make reference             write the generated parts of docs/reference from the catalog of a fresh install
 #
 # Variables: PG_CONFIG or PG_MAJOR (which server), CXX (g++ or clang++), WERROR=1 (warnings are errors: CI),
@@ -25,7 +26,7 @@
 # for soak: MINUTES=5 or SECONDS=300, SEED=1, KILL_EVERY=60 (see tools/soak.sh),
 # and for bench: BENCHES="lives push hotlist wake idle timers workqueue state keys rights peers", PGMQ=dir with pgmq's sources, REPS, SECONDS_EACH, SYNC, … (see bench/*.sh).
 
-script_goals := cli install-cli demo psql check check-all check-assert check-cross check-release check-versions deb dist bench bench-core soak lint tidy format unit reference help
+script_goals := cli install-cli demo psql check check-all check-assert check-cross check-release check-versions deb dist bench bench-core soak lint tidy format unit docs reference help
 
 ifneq ($(filter $(script_goals),$(MAKECMDGOALS)),)
 
@@ -96,6 +97,10 @@ format:
 unit:
 	@tools/need.sh test
 	+@$(MAKE) --no-print-directory -C test/unit check
+
+docs:
+	@tools/need.sh site
+	@tools/site.sh $(if $(filter-out 0,$(SERVE)),--serve)
 
 reference:
 	@tools/need.sh docs

@@ -10,6 +10,7 @@
 #   all          test, sanitizers, lint, network, and PL/Perl
 #   demo, bench, soak   build + Python with psycopg 2; demo and bench also cli, bench also PL/Proxy, PgQ, Redis and what the libraries need
 #   docs         test without Google Test, TAP and the exporter
+#   site         MkDocs with the theme Material
 #   examples     drivers of the languages of examples/ beyond those of docs, and the frameworks of docs/guide/other-frameworks.md
 #   gem          Ruby, Rails, Bundler and RuboCop, for clients/ruby
 #   python       build + what the tests of clients/python use: its drivers, pytest, and the tools that build a package
@@ -29,7 +30,7 @@
 # cluster is made for a server that is installed, and none that is there is touched.
 . "$(dirname "$0")/env.sh"
 
-usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|bench|soak|docs|examples|python|celery|gem|bench-core|server-sources|versions|cross|lintian|network …"
+usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|bench|soak|docs|site|examples|python|celery|gem|bench-core|server-sources|versions|cross|lintian|network …"
 [ $# -gt 0 ] || die "$usage"
 
 build=(make compiler server client headers zstd xxhash libpq)
@@ -52,6 +53,7 @@ for set in "$@"; do
 		demo) parts+=("${build[@]}" "${cli[@]}" psycopg2) ;;
 		soak) parts+=("${build[@]}" psycopg2) ;;
 		docs) parts+=("${build[@]}" "${cli[@]}" psycopg2 psycopg3 node-pg pgbouncer) ;;
+		site) parts+=(mkdocs-material) ;;
 		examples) parts+=(ruby php go java laravel spring) ;;
 		gem) parts+=(railties fugit rubocop bundler git) ;;
 		python) parts+=("${build[@]}" psycopg2 psycopg3 python-tests python-packaging git) ;;
@@ -147,6 +149,7 @@ works() {
 		binutils) runs nm objdump ;;
 		psycopg2 | psycopg3) /usr/bin/python3 -c "import ${1%3}" ;; # Debian's, whichever comes first in PATH
 		python-tests) /usr/bin/python3 -c 'import asyncpg, django, greenlet, pytest, sqlalchemy, xxhash' ;;
+		mkdocs-material) /usr/bin/python3 -I -c 'import mkdocs.utils, pymdownx; mkdocs.utils.get_theme_dir("material")' ;;
 		celery) /usr/bin/python3 -c 'import celery' && [ -x /usr/bin/celery ] ;;
 		redis) /usr/bin/python3 -c 'import hiredis, redis' && runs redis-cli ;;
 		python-packaging) /usr/bin/python3 -I -c 'import setuptools, build.env, ensurepip, pip, wheel' ;;

@@ -77,7 +77,7 @@ if [ -n "$build" ]; then
 	parts_optional=1 # CI may run where the headers cannot be fetched
 	for v in "${versions[@]}"; do part "PostgreSQL $v, build" compile "$v"; done
 else
-	export WITHOUT="lint python javascript clients_lint clang tidy model asan tsan fuzz ${WITHOUT:-}"
+	export WITHOUT="lint python javascript clients_lint site clang tidy model asan tsan fuzz ${WITHOUT:-}"
 	if [ -z "${QUEEN_DUMPS:-}" ]; then export QUEEN_DUMPS=build/versions/dumps && rm -rf "$QUEEN_DUMPS"; fi
 	mkdir -p build/versions "$QUEEN_DUMPS"
 	logged() { check "$1" 2>&1 | tee "build/versions/$1.log"; }

@@ -163,4 +163,4 @@ async function main() {
   await browser.close();
 }
 
-module.exports = { assert, literal, main, test, until };
+module.exports = { assert, launch, literal, main, test, until };
