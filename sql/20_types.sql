@@ -31,4 +31,4 @@ CREATE TYPE queen.delivery AS (
 	visible_until   timestamptz
 );
 COMMENT ON TYPE queen.delivery IS
-'A message of a work queue. Pass message_id and receipt to queen.acknowledge, queen.change_visibility or queen.reject before visible_until. JSON is returned in "message" and bytes in "payload"; the other column is null. attempt counts the deliveries, this one included.';
+'A message of a work queue. Pass message_id and receipt to queen.complete, queen.retry or queen.change_visibility before visible_until. JSON is returned in "message" and bytes in "payload"; the other column is null. attempt counts the deliveries, this one included.';

@@ -3,12 +3,14 @@
 CREATE FUNCTION queen.complete(message_id uuid, receipt uuid, result jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_complete';
 COMMENT ON FUNCTION queen.complete(uuid, uuid, jsonb) IS
-'Like queen.acknowledge, and records the job''s result, which queen.get_job returns for as long as the queue''s keep_finished says. If that option is off, the job is completed all the same and the result is discarded, with one WARNING for each session and queue. Jobs that need this one get its result in any case; it may then have 16 MB (54000).';
+'Completes a job when the transaction commits. Returns false if the receipt is no longer valid: then roll back your work.
+
+queen.get_job returns the result for as long as keep_finished says. If that is off, the result is discarded, with one WARNING per session and queue. Jobs that need this one always get its result, which is then limited to 16 MB (54000).';
 
 CREATE FUNCTION queen.complete_batch(message_ids uuid[], receipts uuid[], results jsonb[] DEFAULT NULL)
 RETURNS SETOF boolean LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_complete_batch';
 COMMENT ON FUNCTION queen.complete_batch(uuid[], uuid[], jsonb[]) IS
-'Calls queen.complete for several jobs, and returns for each, in their order, whether it was completed. Raises 22023 if the arrays have different lengths.';
+'Calls queen.complete for each job, and returns the outcomes in order. The arrays must have the same length (22023).';
 
 CREATE FUNCTION queen.dequeue_many(queue text, max_messages integer DEFAULT 100, visibility interval DEFAULT NULL,
 	wait interval DEFAULT '0', message_ids uuid[] DEFAULT NULL, receipts uuid[] DEFAULT NULL, results jsonb[] DEFAULT NULL,
@@ -16,41 +18,24 @@ CREATE FUNCTION queen.dequeue_many(queue text, max_messages integer DEFAULT 100,
 	OUT attempt integer, OUT enqueued_at timestamptz, OUT expires_at timestamptz, OUT visible_until timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_dequeue_many';
 COMMENT ON FUNCTION queen.dequeue_many(text, integer, interval, interval, uuid[], uuid[], jsonb[]) IS
-'The fastest way to work through a work queue: completes the previous jobs and takes the next ones, in one call and one commit. It takes the same messages as queen.dequeue, and fails in the same ways. The columns are those of queen.delivery without "queue", but "message" has the type json, so a message that is stored as text is returned without being parsed.
+'Like queen.dequeue, but faster, and returns "message" as json. To save a commit, it first completes the jobs in message_ids, of any queue, as queen.complete_batch does. If there are any, it ignores "wait".
 
-Arguments:
-  queue: the work queue; an unknown queue delivers nothing
-  max_messages: the maximum number of messages, 1 to 10000
-  visibility: how long you have to acknowledge a message before it is redelivered, 1 s to 6 h; null means the queue''s visibility_timeout
-  wait: how long to sleep if there is no message, up to 1 day; the call keeps its snapshot meanwhile
-  message_ids: jobs to complete first, of any queue, as queen.complete_batch does. If there are any, the argument "wait" is ignored
-  receipts: their receipts
-  results: their results, if any
-
-For each job that could not be completed, because its receipt was no longer valid, the result begins with a row that has only message_id. Such rows have no receipt, and do not count towards max_messages.';
+For each invalid receipt, the result begins with a row that has only message_id; that job may run twice. Such rows do not count towards max_messages.';
 
 CREATE FUNCTION queen.retry(message_id uuid, receipt uuid, delay interval DEFAULT NULL, error text DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_retry';
 COMMENT ON FUNCTION queen.retry(uuid, uuid, interval, text) IS
-'Reports that an attempt failed, and says when to make the next. Meanwhile the job does not count towards the queue''s limits. After its last attempt it becomes a dead letter instead. Returns false, and does nothing, where queen.acknowledge would.
-
-Arguments:
-  message_id: the job
-  receipt: from its delivery
-  delay: 0 to 1 year; null means the queue''s retry_delay
-  error: why it failed
-
-The default time to live starts again at the end of the delay. A ttl or message_ttl that you have set is kept: if it ends during the delay, the job expires then, and on_expiry applies.';
+'Reports a failed attempt. The job runs again after "delay" (0 to 1 year; by default, the queue''s retry_delay), or becomes a dead letter if it has no attempts left. Returns false for an invalid receipt.';
 
 CREATE FUNCTION queen.postpone(message_id uuid, receipt uuid, delay interval)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_postpone';
 COMMENT ON FUNCTION queen.postpone(uuid, uuid, interval) IS
-'Gives a delivered job back without counting the attempt, and schedules it for after the delay (0 to 1 year). A job can be postponed any number of times. Its time to live, the queue''s limits and the return value are as for queen.retry.';
+'Schedules a running job for after "delay" (0 to 1 year), without counting the attempt. Returns false for an invalid receipt. A job can be postponed forever, unless you set a time to live.';
 
 CREATE FUNCTION queen.fail(message_id uuid, receipt uuid, error text DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_fail';
 COMMENT ON FUNCTION queen.fail(uuid, uuid, text) IS
-'Makes a delivered job a dead letter with this error, however many attempts it has left. A job that was cancelled or replaced while it ran ends as such, without a dead letter. Returns false, and does nothing, where queen.acknowledge would.';
+'Makes a running job a dead letter at once, unless it was cancelled or replaced meanwhile. Returns false for an invalid receipt.';
 
 -- The history of queues that have keep_finished: src/workqueue/end/README.md. Rows are inserted and deleted, never updated. They belong
 -- to the queue and not to its log, so a purge keeps them.

@@ -21,14 +21,14 @@ ALTER TABLE queen.key_limits ENABLE ALWAYS TRIGGER loaded;
 CREATE FUNCTION queen.configure_key(queue text, key text, options jsonb)
 RETURNS jsonb LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_configure_key';
 COMMENT ON FUNCTION queen.configure_key(text, text, jsonb) IS
-'Gives one key of a work queue its own max_in_flight_per_key, rate_limit_per_key or rate_interval_per_key, and returns the three as they now apply to the key. They may be higher or lower than the queue''s, or "off". A max_in_flight_per_key of 0 holds the key''s jobs; those that are running go on. The queue''s max_in_flight and rate_limit still apply.
+'Overrides max_in_flight_per_key, rate_limit_per_key or rate_interval_per_key for one key from the commit on, and returns all three. A limit may be "off", but max_in_flight and rate_limit still apply. A max_in_flight_per_key of 0 holds the key''s waiting jobs.
 
-Options are merged into those that the key has. A null value restores the queue''s option, and the JSON value ''null'' restores all three. Changes take effect at the commit. They survive a purge; queen.drop_queue removes them, and so does queen.erase if the key is its only criterion.
+A null value restores the queue''s option, and the JSON value ''null'' restores all three. Overrides survive a purge; queen.drop_queue removes them, as does queen.erase with the key as its only criterion.
 
-A call that changes something waits for a transaction that changes the same queue or any of its keys. Errors: 42704 for an unknown queue, 42809 for a log queue, 22023 for an unknown option or a value out of range, 55000 if queen is not preloaded.';
+A change waits for a transaction that changes the queue or any of its keys. Errors: 42704 for an unknown queue, 42809 for a log queue, 22023 for an invalid option, 55000 if queen is not preloaded.';
 
 CREATE FUNCTION queen.list_key_limits(queue text, key text DEFAULT NULL, after text DEFAULT NULL, max_rows integer DEFAULT 100,
 	OUT key text, OUT options jsonb, OUT changed_at timestamptz, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_key_limits';
 COMMENT ON FUNCTION queen.list_key_limits(text, text, text, integer) IS
-'Returns the keys that queen.configure_key has given limits, in the order of their bytes, or only the given key. options has what was set for the key. For the next page, pass the last row''s resume_after as after.';
+'Returns the overrides of queen.configure_key, in the byte order of their keys. For the next page, pass the last resume_after as "after".';

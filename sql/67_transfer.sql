@@ -3,15 +3,15 @@
 CREATE FUNCTION queen.export_queue(queue text)
 RETURNS SETOF text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_export_queue';
 COMMENT ON FUNCTION queen.export_queue(text) IS
-'Returns all that a queue holds as lines of JSON, as the statement''s snapshot sees it. The command "queen export" calls it. It takes nothing and blocks nobody, and works on a standby. Handlers are not exported.
+'Returns a queue''s content, without handlers, as JSON lines from the statement''s snapshot. It blocks nobody. Call it in the select list to stream the lines; in FROM, the server first stores them all.
 
-Call it in the select list, where it returns each line at once; in FROM, the server first stores all lines. An unknown queue is an error (42704). If one of its tables was rewritten after the snapshot, as by pg_repack, it takes a new snapshot; at REPEATABLE READ or SERIALIZABLE that is an error (40001).';
+An unknown queue raises 42704. If a table was rewritten after the snapshot, as by pg_repack, the call takes a new snapshot, or raises 40001 above READ COMMITTED.';
 
 CREATE FUNCTION queen.import_queue(queue text, lines text, append boolean DEFAULT false, new_ids boolean DEFAULT false)
 RETURNS jsonb LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_import_queue';
 COMMENT ON FUNCTION queen.import_queue(text, text, boolean, boolean) IS
-'Loads the lines of queen.export_queue into a queue, which it creates if necessary. The command "queen import" calls it. Pass any number of whole lines in each call, and make all calls in one transaction, with no savepoint between them. The call that gets the last line returns the number of lines of each type, and the others return null. Without the last line, the commit fails (22023).
+'Loads the lines of queen.export_queue into a queue, creating it if necessary. Pass whole lines in any number of calls, in one transaction with no savepoint between them. The call with the last line returns the number of lines of each type; the others return null. Without the last line, the commit fails (22023).
 
-A queue that has content is refused (55000), unless "append" is true. With new_ids, or if the exported queue is another one of this database, jobs and timers get new ids. A WARNING names each setting of an existing queue that differs from the exported one.
+A queue with content requires "append" (55000). Jobs and timers get new ids with new_ids, or if they come from another queue of this database. A WARNING names each existing setting that differs from the export.
 
-Waits for a transaction that changes the same queue. Errors name the line: class 22 for a damaged line, 23505 for an export or a message that the queue already has and for an id that another queue uses, 42809 for a queue of the other kind.';
+Waits for a transaction that changes the same queue. Errors name the line: class 22 if it is damaged, 23505 for an export, message or id that is already present, 42809 for the wrong kind of queue.';
