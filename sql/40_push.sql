@@ -4,18 +4,16 @@ CREATE FUNCTION queen.push(queue text, message jsonb, partition text DEFAULT 'De
 	dedup_key text DEFAULT NULL, delay interval DEFAULT NULL, deliver_at timestamptz DEFAULT NULL)
 RETURNS uuid LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_push';
 COMMENT ON FUNCTION queen.push(text, jsonb, text, jsonb, text, interval, timestamptz) IS
-'Appends a message to a partition of a log queue when the transaction commits, and returns its id (UUIDv7). Messages of a partition are delivered in the order of their commits, and those of one transaction in the order of the calls.
+'Appends a message to a log queue when the transaction commits, and returns its id (UUIDv7).
 
 Arguments:
-  queue: the log queue, which the first push creates
-  message: any JSON value, of at most 256 MB together with its headers
-  partition: the name of what must stay in order, such as a customer; the first push creates the partition
+  queue: the log queue, created if necessary
+  message: any JSON value, up to 256 MB with its headers
+  partition: what must stay in order, such as a customer
   headers: a JSON object that is delivered with the message
-  dedup_key: drops the message if the partition received the same key within the queue''s dedup_window
-  delay: keeps the message as a timer for this long (see queen.schedule)
-  deliver_at: keeps the message as a timer until this time
-
-For a duplicate, the call returns the id of the earlier message, or raises 23505 if the option "dedup" is "error". If another transaction commits the same key between your call and your commit, your message is dropped at the commit, and the returned id belongs to no message.
+  dedup_key: drops the message if the partition received this key within dedup_window
+  delay: keeps the message as a timer for this long
+  deliver_at: keeps it until this time
 
 The commit fails with QN002 if it waits longer than queen.flush_timeout for a lock, and with 42704 if the queue does not exist and queen.auto_create is off.';
 
@@ -23,7 +21,7 @@ CREATE FUNCTION queen.push_batch(queue text, messages jsonb, partition text DEFA
 	dedup_keys jsonb DEFAULT NULL)
 RETURNS SETOF uuid LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_push_batch';
 COMMENT ON FUNCTION queen.push_batch(text, jsonb, text, jsonb, jsonb) IS
-'Pushes each element of a JSON array as a message, in order, and returns their ids in that order. headers is an object for all of them, or an array with an object or null for each. dedup_keys is an array with a string or null for each message.';
+'Pushes the elements of a JSON array, and returns their ids in order. headers is one object for all, or an array. That array and dedup_keys have a value or null for each message.';
 
 CREATE FUNCTION queen.push_bytes(queue text, payload bytea, partition text DEFAULT 'Default', headers jsonb DEFAULT NULL,
 	dedup_key text DEFAULT NULL, delay interval DEFAULT NULL, deliver_at timestamptz DEFAULT NULL)
@@ -43,8 +41,8 @@ Arguments:
   partitions: the partition of each message
   headers: a JSON object as text, or null, for each message
   dedup_keys: a dedup_key or null for each message, as in queen.push
-  payloads: messages of any bytes. If messages is given too, one of the two elements must be null for each message
-  partition: the partition where partitions or its element is null
+  payloads: messages of any bytes. If "messages" is given too, one of the two elements must be null for each message
+  partition: the partition of messages for which "partitions" names none
 
 An invalid element raises an error that names it, such as messages[3], and nothing is pushed. Consumers get the same JSON value, but must not rely on its spacing or the order of its keys.';
 

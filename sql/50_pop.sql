@@ -5,20 +5,18 @@ CREATE FUNCTION queen.pop(queue text, consumer_group text DEFAULT 'default', max
 	auto_ack boolean DEFAULT false, wait interval DEFAULT '0', ack uuid[] DEFAULT NULL)
 RETURNS SETOF queen.message LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_pop';
 COMMENT ON FUNCTION queen.pop(text, text, integer, text, integer, interval, boolean, interval, uuid[]) IS
-'Leases messages of a log queue to a consumer. It deletes nothing: they are redelivered unless you call queen.ack. By default they all come from one partition, however large max_messages is. Until the lease ends, the group gets nothing else from that partition.
+'Leases messages of a log queue to a consumer. By default they all come from one partition, however large max_messages is. The call skips locked partitions, and returns fewer messages if the queue''s limits require it. An unknown queue or partition returns no rows.
 
 Arguments:
-  queue: the log queue; an unknown queue returns no rows
-  consumer_group: a new name creates a group, which starts at the earliest message and remains even if you roll back
-  max_messages: the maximum number of messages in all, 1 to 100000. Do not use LIMIT instead: it only hides rows, and queen.ack completes their messages, too
-  partition: the partition to read, or null for any that has work; an unknown partition returns no rows
-  max_partitions: the maximum number of partitions, 1 to 1000; each gets its own lease
-  lease_time: how long each lease lasts, 1 s to 12 h; null means the queue''s lease_time
-  auto_ack: completes the messages when this transaction commits, without a lease
-  wait: how long to sleep if there is no message, up to 1 day. The call keeps its snapshot, which holds back vacuum, so prefer queen.wait
-  ack: leases to complete first, as queen.ack_all does; this saves a commit. If it completes any, the argument "wait" is ignored
-
-The call never waits for a locked partition, and returns fewer messages when the queue''s limits require it. A message that was delivered before and not completed is delivered alone. Errors: 25000 outside READ COMMITTED, 22023 for lease_time together with auto_ack, XX001 for a damaged message.';
+  queue: the log queue
+  consumer_group: a new name creates a group at the earliest message, even if you roll back
+  max_messages: the maximum in all, up to 100000. Do not use LIMIT instead: queen.ack also completes the rows that it hides
+  partition: reads only this partition
+  max_partitions: how many partitions to read, up to 1000; each gets its own lease
+  lease_time: overrides the queue''s option, 1 s to 12 h
+  auto_ack: completes the messages at commit, without a lease; cannot be combined with lease_time
+  wait: how long to sleep for a message, up to 1 day. This holds back vacuum, so prefer queen.wait
+  ack: leases to complete first, which saves a commit. If any are completed, "wait" is ignored';
 
 CREATE TYPE queen.message_batch AS (
 	queue             text,
@@ -44,12 +42,10 @@ CREATE FUNCTION queen.pop_many(queue text, consumer_group text DEFAULT 'default'
 	auto_ack boolean DEFAULT false, wait interval DEFAULT '0', ack uuid[] DEFAULT NULL)
 RETURNS SETOF queen.message_batch LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1 AS 'MODULE_PATHNAME', 'queen_pop_many';
 COMMENT ON FUNCTION queen.pop_many(text, text, integer, text, integer, interval, boolean, interval, uuid[]) IS
-'Like queen.pop, but returns one row for each lease, with its messages in arrays. For batches this is several times faster. The arguments, leases, retries and errors are those of queen.pop, and a group may use both. JSON is returned as json: usually the text that queen.push_many was given, or else what jsonb prints.
-
-A lease ends early at about 32 MB, and before a gap in the offsets, which an erased message or a rolled-back push leaves. So fewer messages than max_messages do not mean that the partition is empty.';
+'Like queen.pop, but faster for batches: returns one row per lease, with its messages in arrays, and JSON as json rather than jsonb. A group may use both functions. A batch ends at about 32 MB and at a gap in the offsets, so a short one does not mean that the partition is empty.';
 
 CREATE FUNCTION queen.peek(queue text, partition text DEFAULT 'Default', from_offset bigint DEFAULT NULL,
 	max_messages integer DEFAULT 10)
 RETURNS SETOF queen.message LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_peek';
 COMMENT ON FUNCTION queen.peek(text, text, bigint, integer) IS
-'Reads one partition only, which is ''Default'' unless you name another. Returns up to max_messages (1 to 100000) messages, starting at from_offset, without taking them. It stops at the first offset that a running transaction may still fill. An unknown queue is an error (42704); an unknown partition returns no rows.';
+'Returns up to max_messages (at most 100000) messages of one partition, without taking them. It stops at the first offset that a running transaction may still fill.';

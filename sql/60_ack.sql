@@ -4,9 +4,7 @@
 CREATE FUNCTION queen.ack(lease uuid, up_to bigint DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_ack';
 COMMENT ON FUNCTION queen.ack(uuid, bigint) IS
-'Completes the messages of a lease and returns their number, or 0 if the lease was already completed. If the lease is lost, it raises QN001, whereas queen.acknowledge returns false. An expired lease still works until another consumer takes the messages.
-
-With up_to, only the messages up to that offset are completed, and the rest stay leased. The call waits for any transaction that is using the lease, such as a queen.extend in another session. It raises 22023 if the value is not a lease, or if up_to is beyond the leased messages.';
+'Completes the messages of a lease and returns their number, or 0 if repeated. With up_to, which must not exceed the leased offsets, later messages stay leased. Waits for any transaction that is using the lease, and raises QN001 if the lease is lost, or 22023 if the value is not a lease.';
 
 CREATE FUNCTION queen.ack_all(leases uuid[])
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_ack_all';
@@ -20,7 +18,7 @@ COMMENT ON FUNCTION queen.nack(uuid, bigint, interval, text, boolean) IS
 'Completes the messages of a lease that precede msg_offset, and reports that the message at msg_offset failed. Call it in the transaction that did the work for the earlier messages. Later messages are released, and the lease ends.
 
 Arguments:
-  lease: the lease; if it is lost or completed, the call raises QN001, whereas queen.reject returns false
+  lease: the lease; if it is lost or completed, the call raises QN001
   msg_offset: the failed message, which must belong to the lease (22023); null means its first message
   delay: the time until the retry, 0 to 365 days; null means the queue''s retry_delay
   error: a description of the failure
@@ -31,19 +29,19 @@ Returns "retry" if the message will be redelivered; until then the group gets no
 CREATE FUNCTION queen.extend(lease uuid, lease_time interval DEFAULT NULL)
 RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_extend';
 COMMENT ON FUNCTION queen.extend(uuid, interval) IS
-'Extends a lease to lease_time (1 s to 12 h; default: the queue''s) from now, and returns its new end. It never becomes shorter. Raises QN001 if the lease is lost or completed.';
+'Extends a lease to at least lease_time (as in queen.pop) from now, and returns its end. Raises QN001 if it is lost or completed.';
 
 CREATE FUNCTION queen.extend_all(leases uuid[], lease_time interval DEFAULT NULL)
 RETURNS uuid[] LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_extend_all';
 COMMENT ON FUNCTION queen.extend_all(uuid[], interval) IS
-'Extends several leases and returns those that are still held, in their order. One that is lost or completed is left out and raises no error. You cannot lose the returned leases before your transaction ends. To acknowledge only those that you still hold, pass the result to queen.ack_all. Raises 22023 if a value is not a lease.';
+'Extends several leases, ignoring lost and completed ones, and returns the rest in order. These stay yours until your transaction ends, so you can safely pass them to queen.ack_all.';
 
 CREATE FUNCTION queen.release(lease uuid)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_release';
 COMMENT ON FUNCTION queen.release(uuid) IS
-'Gives a lease back: its messages can be taken at once, and the delivery does not count. Returns false if the lease was completed before. Raises QN001 if it is lost.';
+'Gives a lease back at once, without using an attempt. Returns false if it is completed, and raises QN001 if it is lost.';
 
 CREATE FUNCTION queen.release_all(leases uuid[])
 RETURNS integer LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_release_all';
 COMMENT ON FUNCTION queen.release_all(uuid[]) IS
-'Gives several leases back and returns how many were released. One that is lost or completed is left out and raises no error. Raises 22023 if a value is not a lease.';
+'Releases several leases, ignoring lost and completed ones, and returns how many it released.';
