@@ -5,22 +5,20 @@ CREATE FUNCTION queen.schedule(queue text, timer_key text, message jsonb, delive
 	headers jsonb DEFAULT NULL, mode text DEFAULT 'replace', key text DEFAULT NULL, OUT verdict text, OUT message_id uuid)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_schedule';
 COMMENT ON FUNCTION queen.schedule(text, text, jsonb, timestamptz, interval, text, text, interval, jsonb, text, text) IS
-'Creates a timer, which delivers a message later. Returns a verdict and the id that the message will have.
+'Creates a timer, and returns the id that its message will have. The verdict is "scheduled" for a new timer_key, and "rescheduled" or "kept" for an existing one, or too_late if that one is firing.
 
 Arguments:
-  queue: a queue of either kind. A missing one is created as a log queue, or as a work queue if you pass priority, ttl or key
+  queue: a queue of either kind. An argument for the other kind raises 42809
   timer_key: a name by which you can replace or cancel the timer
   message: any JSON value
   deliver_at: when the message is due
-  delay: how long from now the message is due; pass exactly one of deliver_at and delay (22023)
-  partition: for a log queue; cannot be combined with priority, ttl or key (22023)
+  delay: the time until then; pass either this or deliver_at (22023)
+  partition: for a log queue; cannot be combined with "priority", "ttl" or "key" (22023)
   priority: for a work queue: high, medium or low
-  ttl: for a work queue: how long after entering the queue the message expires, 1 s to 3650 days
+  ttl: for a work queue: the time to live after the timer fires, 1 s to 3650 days
   headers: a JSON object that is delivered with the message
-  mode: what to do if a timer has this timer_key already: replace or keep (otherwise 22023)
-  key: for a work queue: the key of the message, as in queen.enqueue
-
-The verdict is "scheduled" for a new timer_key, and "rescheduled" or "kept" for an existing one. It is "too_late" if the existing timer is being delivered at this moment; then nothing is changed. The call waits for any other transaction that changes the same timer. It raises 42809 if the arguments are for the other kind of queue.';
+  mode: "replace" gives an existing timer a new message, time, partition and id; "keep" leaves it alone and returns its id. Other values raise 22023
+  key: for a work queue: as in queen.enqueue';
 
 CREATE FUNCTION queen.schedule_bytes(queue text, timer_key text, payload bytea, deliver_at timestamptz DEFAULT NULL,
 	delay interval DEFAULT NULL, partition text DEFAULT 'Default', priority text DEFAULT NULL, ttl interval DEFAULT NULL,
@@ -32,16 +30,12 @@ COMMENT ON FUNCTION queen.schedule_bytes(text, text, bytea, timestamptz, interva
 CREATE FUNCTION queen.cancel(queue text, timer_key text)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_cancel';
 COMMENT ON FUNCTION queen.cancel(text, text) IS
-'Cancels a timer. Waits for any other transaction that changes the same timer. Returns one of these:
-
-- "cancelled": once this transaction commits, the message will never be delivered.
-- "too_late": the message is being delivered at this moment.
-- "absent": no timer has that key. It may have been delivered or cancelled, or may never have existed. A WARNING tells you if the key is the id of a job that is still there, or names a cron rule.';
+'Cancels a timer, as part of your transaction. Returns "cancelled", too_late if the timer is firing, or "absent". An absent timer may have fired already. A WARNING tells you if the key is an existing job''s id, or names a cron rule.';
 
 CREATE FUNCTION queen.cancel_prefix(queue text, prefix text)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_cancel_prefix';
 COMMENT ON FUNCTION queen.cancel_prefix(text, text) IS
-'Cancels all timers of the queue whose keys begin with prefix, and returns their number. Timers that are being delivered at this moment are left out.';
+'Cancels the timers whose keys begin with "prefix", except those that are firing, and returns their number.';
 
 CREATE FUNCTION queen.peek_timer(queue text, timer_key text,
 	OUT timer_key text, OUT partition text, OUT deliver_at timestamptz, OUT retry_at timestamptz, OUT message_id uuid,
@@ -49,64 +43,62 @@ CREATE FUNCTION queen.peek_timer(queue text, timer_key text,
 	OUT message jsonb, OUT payload bytea, OUT headers jsonb)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1 AS 'MODULE_PATHNAME', 'queen_peek_timer';
 COMMENT ON FUNCTION queen.peek_timer(text, text) IS
-'Returns a waiting timer with its message. If its delivery has failed, last_error says why and retry_at is the time of the next attempt. attempts counts the failures, except temporary ones such as a locked queue. After the fifth the message becomes a dead letter.';
+'Returns a pending timer with its message. "attempts", last_error and retry_at describe its failures to fire.';
 
 CREATE FUNCTION queen.list_timers(queue text, after_key text DEFAULT NULL, max_rows integer DEFAULT 100,
 	OUT timer_key text, OUT partition text, OUT deliver_at timestamptz, OUT retry_at timestamptz, OUT message_id uuid,
 	OUT attempts integer, OUT last_error text, OUT created_at timestamptz, OUT updated_at timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_timers';
 COMMENT ON FUNCTION queen.list_timers(text, text, integer) IS
-'Returns up to max_rows (1 to 100000) timers of a queue in the order of their keys, starting after after_key.';
+'Returns up to max_rows (at most 100000) timers in key order, starting after after_key.';
 
 CREATE FUNCTION queen.count_timers(queue text, prefix text DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_count_timers';
 COMMENT ON FUNCTION queen.count_timers(text, text) IS
-'Returns the number of waiting timers of a queue, or of those whose keys begin with prefix.';
+'Counts a queue''s pending timers, or those whose keys begin with "prefix".';
 
 CREATE FUNCTION queen.next_timer(queue text)
 RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_next_timer';
 COMMENT ON FUNCTION queen.next_timer(text) IS
-'Returns the time at which the next timer or cron rule of a queue is due; null if there is none.';
+'Returns when the queue''s next timer or cron rule is due, or null.';
 
 CREATE FUNCTION queen.schedule_cron(queue text, timer_key text, cron text, message jsonb, timezone text DEFAULT 'UTC',
 	misfire text DEFAULT 'once', partition text DEFAULT 'Default', headers jsonb DEFAULT NULL, key text DEFAULT NULL,
 	OUT verdict text, OUT next_at timestamptz)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_schedule_cron';
 COMMENT ON FUNCTION queen.schedule_cron(text, text, text, jsonb, text, text, text, jsonb, text) IS
-'Creates a cron rule, which delivers a message repeatedly. Returns a verdict and the time when the rule is next due.
-
-Arguments:
-  queue: a queue of either kind; dropping it deletes the rule
-  timer_key: the name of the rule; an existing rule of this name is replaced, but keeps the options that queen.declare_cron gave it
-  cron: five fields (minute, hour, day of month, month, day of week) with *, values, ranges, steps, lists, names such as jan and sun, L for the last day, and fri#2 or fri#L for the second or last Friday; or @hourly, @daily, @weekly, @monthly, @yearly; or @every with an interval such as 90s or 1h30m, counted from this call
-  message: any JSON value. A message that cannot be pushed becomes a dead letter, and the rule continues
-  timezone: the time zone of the fields. If the clocks skip the rule''s time, it fires right after the change. If the time occurs twice, it fires only the first time. Hourly rules follow elapsed time
-  misfire: after an outage, "once" sends one message for all that were missed, and "skip" sends none that would be more than a minute late
-  partition: for a log queue
-  headers: a JSON object; queen adds queen_cron, with timer_key, "at" (when the message was due) and "next" (when the next one is due)
-  key: for a work queue, which must exist: the key of the messages, as in queen.enqueue
-
-The verdict is "scheduled" for a new timer_key and "rescheduled" for an existing one, which keeps its next time if cron and timezone are unchanged. It is "too_late" if a message of the rule is being delivered at this moment; nothing is changed, so try again.
-
-Waits for any other transaction that changes the same rule. Raises 22023 if cron is invalid or never matches, or if timezone or misfire is unknown.';
+'Like queen.declare_cron, without options or bytes. An existing rule keeps its options. "key" requires an existing work queue.';
 
 CREATE FUNCTION queen.declare_cron(queue text, timer_key text, cron text, message jsonb DEFAULT NULL, timezone text DEFAULT 'UTC',
 	misfire text DEFAULT 'once', partition text DEFAULT 'Default', headers jsonb DEFAULT NULL, key text DEFAULT NULL,
 	options jsonb DEFAULT NULL, payload bytea DEFAULT NULL, OUT verdict text, OUT next_at timestamptz)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_schedule_cron';
 COMMENT ON FUNCTION queen.declare_cron(text, text, text, jsonb, text, text, text, jsonb, text, jsonb, bytea) IS
-'Like queen.schedule_cron, with options for the rule''s jobs, and with either JSON in "message" or bytes in "payload". The call describes the whole rule: an option that it leaves out is removed. Repeating it changes neither the rule''s next time nor what it skips.
+'Creates or replaces a cron rule, and returns when it is next due. The verdict is "scheduled" for a new rule and "rescheduled" for an existing one, or too_late if that one is firing, in which case try again. If "cron" and "timezone" are unchanged, the rule keeps its next time, and remembers its previous job.
 
-"options" is a JSON object. Options and "key" are for a work queue, which the call creates if it is missing; with a log queue they raise 42809.
+Arguments:
+  queue: a queue of either kind. A missing one becomes a log, unless you pass "key" or "options"
+  timer_key: the name of the rule
+  cron: the schedule, which must be valid and match some time (22023)
+  message: any JSON value
+  timezone: the time zone of the schedule; an unknown one raises 22023
+  misfire: what to do after an outage: "once" or "skip" (22023)
+  partition: for a log queue
+  headers: a JSON object that is delivered with each message
+  key: for a work queue (42809): as in queen.enqueue
+  options: for a work queue (42809). Options that you omit are removed from an existing rule
+  payload: bytes to send instead of "message"
 
-- "type", "priority", "ttl" and max_attempts: as in queen.enqueue_many.
-- skip_while: with "waiting", the rule adds no job while its last one waits for a worker, for a retry, or because it was postponed. With "unfinished", it also adds none while that one is running. A job that is dead, cancelled, expired or purged holds nothing back. Skipped times are not made up for; queen.list_cron_rules counts them.
-- dedup_key: as for queen.enqueue, with on_duplicate "drop". A dropped job counts as skipped.';
+The options are:
+
+- "type", "priority", "ttl" and max_attempts, as in queen.enqueue_many.
+- skip_while, which skips a run while the previous job is "waiting" (ready, retrying or postponed) or "unfinished" (also running, or waiting in a flow). A dead, cancelled, expired or purged job blocks nothing. Skipped runs are not made up.
+- dedup_key, which skips a run that would be a duplicate, even of a job that somebody else has enqueued.';
 
 CREATE FUNCTION queen.unschedule_cron(queue text, timer_key text)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_unschedule_cron';
 COMMENT ON FUNCTION queen.unschedule_cron(text, text) IS
-'Deletes a cron rule and returns "cancelled", or "absent" if the queue has no rule with that key. Returns "too_late" if a message of the rule is being delivered at this moment; nothing is changed, so try again. Waits for any other transaction that changes the same rule.';
+'Deletes a cron rule. Returns "cancelled", "absent" if there is no such rule, or too_late if it is firing, in which case try again.';
 
 CREATE FUNCTION queen.list_crons(queue text, after_key text DEFAULT NULL, max_rows integer DEFAULT 100,
 	OUT timer_key text, OUT cron text, OUT timezone text, OUT misfire text, OUT partition text, OUT next_at timestamptz, OUT last_at timestamptz,
@@ -114,7 +106,7 @@ CREATE FUNCTION queen.list_crons(queue text, after_key text DEFAULT NULL, max_ro
 	OUT message jsonb, OUT headers jsonb)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_crons';
 COMMENT ON FUNCTION queen.list_crons(text, text, integer) IS
-'Returns up to max_rows (1 to 100000) cron rules of a queue in the order of their keys, starting after after_key. next_at is when the next message is due. message_id, retry_at, attempts and last_error describe that message. last_at is when the last delivered one was due. For a rule with bytes, "message" is null: see queen.list_cron_rules.';
+'Like queen.list_cron_rules, with fewer columns. For a rule with bytes, "message" is null.';
 
 CREATE FUNCTION queen.list_cron_rules(queue text, after_key text DEFAULT NULL, max_rows integer DEFAULT 100,
 	OUT timer_key text, OUT cron text, OUT timezone text, OUT misfire text, OUT partition text, OUT next_at timestamptz, OUT last_at timestamptz,
@@ -123,12 +115,12 @@ CREATE FUNCTION queen.list_cron_rules(queue text, after_key text DEFAULT NULL, m
 	OUT last_skipped_at timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_crons';
 COMMENT ON FUNCTION queen.list_cron_rules(text, text, integer) IS
-'Like queen.list_crons, with further columns. "payload" and "options" are as for queen.declare_cron, with "ttl" in seconds. last_message_id is the id of the last delivered message. "skipped" counts the times at which skip_while or dedup_key kept the rule from adding a job, and last_skipped_at is the latest of them.';
+'Lists cron rules as queen.list_timers lists timers. last_at (when it was due) and last_message_id describe the last message sent; message_id, retry_at, "attempts" and last_error describe the next. "skipped" counts the runs that skip_while or dedup_key prevented. "options" shows "ttl" in seconds.';
 
 CREATE FUNCTION queen.fire_timers(max_rows integer DEFAULT 1000)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_fire_timers';
 COMMENT ON FUNCTION queen.fire_timers(integer) IS
-'Delivers up to max_rows timers that are due, of all tenants, and returns their number. Also wakes the jobs whose needs have ended. For servers without queen''s background workers (see queen.status()). Call it in a transaction of its own: until that ends, queen.cancel and queen.schedule return too_late for these timers. Raises 25000 if the transaction has already pushed a message.';
+'Fires up to max_rows due timers of all tenants, and returns their number. Call it regularly if queen is not preloaded or its background workers do not run. Use a transaction of its own: the timers count as firing until it ends, and an earlier push in it raises 25000.';
 
 CREATE FUNCTION queen.stat_timers(OUT tenant uuid, OUT queue text, OUT fired bigint, OUT failed bigint, OUT dead bigint, OUT dropped bigint,
 	OUT late_p50 double precision, OUT late_p99 double precision, OUT late_max double precision, OUT since timestamptz, OUT evicted bigint)

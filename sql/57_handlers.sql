@@ -25,24 +25,24 @@ ALTER TABLE queen.handlers ENABLE ALWAYS TRIGGER loaded, ENABLE ALWAYS TRIGGER l
 CREATE FUNCTION queen.declare_handler(queue text, handler regprocedure, consumer_group text DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_declare_handler';
 COMMENT ON FUNCTION queen.declare_handler(text, regprocedure, text, jsonb) IS
-'Makes the server call a function for the messages of a queue, as the current role. What it writes commits with their completion, and an error is a failed attempt. Replaces the handler that the queue or group had, creates a missing queue or group, and returns whether the handler has changed. A function that cannot be a handler is an error (42P13).
+'Makes the server call a function for a queue''s messages, and returns whether the handler changed. It replaces the previous handler of the queue or group, with all its options, and creates a missing queue or group. Without consumer_group, a new queue is a work queue, and an existing log uses the group "default". An unsuitable function raises 42P13. The options are:
 
-Arguments:
-  queue: a work queue or a log
-  handler: a function that takes jsonb, queen.delivery, queen.message, an array of one of these, or nothing
-  consumer_group: the group of a log, by default "default". Null for a work queue
-  options: "workers", the most calls at a time (1); max_messages, of an array (100); "timeout" of a call (the queue''s time_limit, or else the role''s statement_timeout, or else 5 minutes); "role", another one to which you can SET ROLE; "start" of a new group, as in queen.subscribe ("earliest")';
+- "workers": the most concurrent calls, by default 1. Partitions stay in order, but jobs may overtake each other.
+- max_messages: the largest array, by default 100 and at most 10,000.
+- "timeout": the time limit of a call, at most queen.max_handler_timeout. It defaults to the queue''s time_limit, then the role''s statement_timeout, then 5 minutes.
+- "role": the role to run as, instead of the current one. You must be able to SET ROLE to it.
+- "start": where a new group begins, as in queen.subscribe; by default "earliest".';
 
 CREATE FUNCTION queen.drop_handler(queue text, consumer_group text DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_drop_handler';
 COMMENT ON FUNCTION queen.drop_handler(text, text, jsonb) IS
-'Removes a handler, and returns whether there was one. A running call ends as usual. The function, the messages and the consumer group stay. Only the handler''s role, or an admin of the queue, may do that (42501).';
+'Removes a handler, and returns whether there was one. A running call finishes, and the function, messages and consumer group remain. Only the handler''s role or an admin of the queue may call it (42501).';
 
 CREATE PROCEDURE queen.run_handlers(queue text DEFAULT NULL, consumer_group text DEFAULT NULL, options jsonb DEFAULT NULL,
 	INOUT handled bigint DEFAULT NULL, INOUT failed bigint DEFAULT NULL)
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_run_handlers';
 COMMENT ON PROCEDURE queen.run_handlers(text, text, jsonb, bigint, bigint) IS
-'Runs the handlers of the role that has logged in, or those of one queue or group, in this session, until none has a message that is ready, or the option max_time has passed. Returns the numbers of handled messages and of failed attempts. It also waits for these handlers'' background processes, unless they need its locks, but does not count their messages. On its own, it commits after each call. In a transaction block, the calls are part of that transaction. A queue without a handler that can run is an error (42704).';
+'Runs the login role''s handlers in this session, until no message is ready or the option max_time has passed. Returns the numbers of handled messages and failed attempts. It also waits for the handlers'' background processes, unless they need its locks, but does not count their messages. Outside a transaction block, it commits after each call. A queue without a runnable handler raises 42704.';
 
 CREATE FUNCTION queen.stat_handlers(options jsonb DEFAULT NULL, OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT handler text,
 	OUT role_name text, OUT state text, OUT wait_reason text, OUT pids integer[], OUT running_since timestamptz, OUT workers integer,

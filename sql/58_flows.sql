@@ -61,47 +61,45 @@ SELECT pg_catalog.pg_extension_config_dump('queen.job_news', '');
 CREATE FUNCTION queen.enqueue_flow(jobs jsonb, options jsonb DEFAULT NULL, OUT name text, OUT message_id uuid, OUT queue text, OUT duplicate boolean)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_enqueue_flow';
 COMMENT ON FUNCTION queen.enqueue_flow(jsonb, jsonb) IS
-'Enqueues jobs that need each other, and returns a row for each, in their order. "jobs" is an array of objects with the fields of queen.enqueue_many, and these:
+'Enqueues jobs that depend on each other, and returns a row for each, in order. "jobs" is an array of objects with the fields of queen.enqueue_many, and these:
 
-- "queue", for which the caller needs the producer right.
-- "name", which is unique within the call. Only a job that is needed must have one.
-- "needs", an array of names. The job is waiting until these have completed, and has their results in its step "needs".
-- on_failure, of a job with needs. With "wait", the default, it waits for a dead job to be retried, and becomes a dead letter if one ends in any other way than by completing. With "run", it starts once all have ended or are dead.
+- "queue", on which you need the producer privilege.
+- "name", by which other jobs of this call refer to it.
+- "needs", the names of the jobs to wait for. Their results are in the step "needs".
+- on_failure, which is "wait" (the default) or "run".
 
-A cycle, an unknown or repeated name, and a dedup_key on a job that is needed are errors (22023). So are more than 1,000,000 jobs or 2,000,000 needs (54000). If a job is dropped as a duplicate, those that it needs are still enqueued.';
+A cycle, an unknown or repeated name, or a dedup_key on a needed job raises 22023. The limits are 1,000,000 jobs and 2,000,000 needs (54000). If a job is dropped as a duplicate, those that it needs are still enqueued.';
 
 CREATE FUNCTION queen.enqueue_children(message_id uuid, receipt uuid, step text, jobs jsonb, options jsonb DEFAULT NULL,
 	OUT name text, OUT message_id uuid, OUT queue text, OUT duplicate boolean)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_enqueue_children';
 COMMENT ON FUNCTION queen.enqueue_children(uuid, uuid, text, jsonb, jsonb) IS
-'Like queen.enqueue_flow, for a running job. Its step is written once all these jobs have ended, and queen.await_step waits for that. "queue" defaults to that of the running job. The option on_failure is "run" by default. If the step exists, nothing is added, and its children are returned as duplicates. A receipt that is not valid is an error (QN001).';
+'Like queen.enqueue_flow, but adds children to a running job, by default in its queue. "step" is written once they have all ended; wait for it with queen.await_step. The option on_failure defaults to "run". If the step exists, nothing is added, and its children are returned as duplicates. An invalid receipt raises QN001.';
 
 CREATE FUNCTION queen.save_step(message_id uuid, receipt uuid, step text, result jsonb DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_save_step';
 COMMENT ON FUNCTION queen.save_step(uuid, uuid, text, jsonb, jsonb) IS
-'Writes a step of a running job, as part of the caller''s transaction. Returns false if the step was saved before, the receipt is not valid, or the job was cancelled: then skip the step''s work, or roll it back.
+'Saves a step of a running job, as part of your transaction. Returns false if the step is already saved, the receipt is invalid, or the job was cancelled: skip the step''s work then, or roll it back.
 
-A job can have 10,000 steps, each with a result of 16 MB (54000). A name that a step of another kind has, or "needs", is an error (42809).';
+A job can have 10,000 steps, each with a result of 16 MB (54000). The name "needs", or that of another kind of step, raises 42809.';
 
 CREATE FUNCTION queen.await_step(message_id uuid, receipt uuid, step text, timeout interval DEFAULT NULL, options jsonb DEFAULT NULL,
 	OUT outcome text, OUT result jsonb)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_await_step';
 COMMENT ON FUNCTION queen.await_step(uuid, uuid, text, interval, jsonb) IS
-'Returns a step of a running job. Its outcome is "saved", "signalled", "ended" for children and needs, or timed_out. If the step is not written yet, the outcome is "waiting": the delivery has ended without using an attempt, and the job is delivered again once the step is written. "lost" means that the receipt is not valid, or the job was cancelled.
+'Returns a step of a running job, with the outcome "saved", "signalled", "ended" (children and needs) or timed_out. With two other outcomes, your code must return:
 
-Arguments:
-  message_id: the job
-  receipt: of its delivery
-  step: any name, which queen.signal_job can then write; that of some children; or "needs"
-  timeout: counts from the first call for this step, and is at most ten years. Null: none
-  options: "wait": false never waits, but answers "pending" for a step that is not written, or "absent" for an unknown one; "sleep": true says that no signal is expected; "after", see below
+- "waiting": the delivery has ended, and the job runs again once the step is written.
+- "lost": the receipt is invalid, or the job was cancelled.
 
-For children and needs, the result has the numbers "total", "ended" and "completed", and "jobs": an array of objects with name, queue, message_id, state and result, in the order of their enqueue. The state is completed, dead, cancelled, replaced, expired, discarded, deleted, erased, purged or dropped; after a timeout, also unfinished. The array ends after 10,000 jobs or 16 MB. The result then has resume_after; pass that as the option "after".';
+"timeout" counts from the first call for this step, and is at most ten years; null waits forever. The option "sleep" says that no signal is expected. With the option "wait" set to false, an unwritten step is "pending", and an unknown one "absent".
+
+For children and needs, the result has the counts "total", "ended" and "completed", and the array "jobs", with each job''s "name", "queue", message_id, "state" and "result", in enqueue order. The state is completed, dead, cancelled, replaced, expired, discarded, deleted, erased, purged, dropped or, after a timeout, unfinished. Beyond 10,000 jobs or 16 MB, the result has resume_after; pass that as the option "after".';
 
 CREATE FUNCTION queen.signal_job(queue text, message_id uuid, step text, result jsonb DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_signal_job';
 COMMENT ON FUNCTION queen.signal_job(text, uuid, text, jsonb, jsonb) IS
-'Writes a step of a job, as part of the caller''s transaction, and makes the job ready if it waits for that step. The signal is kept for a job that is not waiting yet, or is dead. Returns "signalled"; too_late if the step has been signalled before or has timed out; or "finished" or "absent" as queen.cancel_job does. Waits up to queen.flush_timeout (QN002) for a transaction that is adding the job or writing the step. Limits and errors are those of queen.save_step.';
+'Writes a job''s step, as part of your transaction, and wakes the job if it waits for that step. The signal is kept if the job is not waiting yet, or is dead. Returns "signalled", too_late (already signalled or timed out), "finished" or "absent". Waits up to queen.flush_timeout (QN002) for a transaction that is adding the job or writing the step. Limits and errors are those of queen.save_step.';
 
 CREATE FUNCTION queen.list_steps(queue text, message_id uuid, options jsonb DEFAULT NULL,
 	OUT step text, OUT kind text, OUT state text, OUT result jsonb, OUT total integer, OUT ended integer, OUT completed integer,
@@ -109,16 +107,12 @@ CREATE FUNCTION queen.list_steps(queue text, message_id uuid, options jsonb DEFA
 	OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_steps';
 COMMENT ON FUNCTION queen.list_steps(text, uuid, jsonb) IS
-'Lists a job''s steps, oldest first, then the jobs that they need, and then its dependents. Steps last as long as queen.get_job finds their job. Works on a standby.
+'Lists a job''s steps, oldest first, then its children and needs (of the kind "job"), then the jobs that need it ("dependent"). A step''s kind is "saved", "signal", "sleep", "children" or "needs", and its state is an outcome of queen.await_step. Steps last as long as their job.
 
-- A step has the kind "saved", "signal", "sleep", "children" or "needs". Its state is its outcome, as in queen.await_step; "waiting" while the job waits for it; or "pending". The last two kinds count their jobs in total, ended and completed.
-- The kind "job" is a child or a need of that step, with its name, queue, message_id, state and result.
-- The kind "dependent" is a job whose step needs this one, with its queue, message_id and state.
-
-Options: "step" selects one step and its jobs. "only" is "steps", "jobs", "unfinished" or "dead" for such jobs, or "dependents". max_rows is 1,000 by default, and "after" is the resume_after of the previous call''s last row.';
+The option "step" selects one step and its jobs. "only" selects "steps", "jobs", "unfinished" jobs, "dead" jobs or "dependents". max_rows (1,000) and "after" work as in queen.list_jobs.';
 
 CREATE PROCEDURE queen.wait_job(queue text, message_id uuid, timeout interval DEFAULT '30 seconds', options jsonb DEFAULT NULL,
 	INOUT state text DEFAULT NULL, INOUT result jsonb DEFAULT NULL, INOUT last_error text DEFAULT NULL)
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_wait_job';
 COMMENT ON PROCEDURE queen.wait_job(text, uuid, interval, jsonb, text, jsonb, text) IS
-'Sleeps until a job has finished or is dead, or for the timeout of at most a day, and returns its state as queen.get_job does. It holds no snapshot meanwhile, and so cannot be called in a transaction block (2D000). Without keep_finished, a job that has finished is "absent" like an unknown one, and a NOTICE says so.';
+'Sleeps until a job has finished or died, or until the timeout (at most a day), and returns its state and result. It holds no snapshot, so it cannot run in a transaction block (2D000). Without keep_finished, a finished job is "absent", with a NOTICE.';

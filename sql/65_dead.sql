@@ -7,9 +7,7 @@ CREATE FUNCTION queen.list_dead(queue text, consumer_group text DEFAULT NULL, af
 	OUT enqueued_at timestamptz, OUT dead_at timestamptz, OUT timer_key text, OUT priority text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_dead';
 COMMENT ON FUNCTION queen.list_dead(text, text, bigint, integer) IS
-'Returns up to max_rows (1 to 100000) dead letters of a queue, or of one group, in the order of dead_id, starting after after_id. attempts counts the deliveries, "error" is the last reported error, and enqueued_at is when the message was pushed. The dead letter of a timer has a timer_key and no group or offset. Ids are assigned before the commit, so a dead letter with a lower id than the last one you saw may still appear.
-
-An unknown queue is an error (42704), unless it has dead letters of timers. An unknown group causes a NOTICE, and so does a result that the default of max_rows has cut off.';
+'Returns up to max_rows (1 to 100000) dead letters of a queue, or of one group, in the order of dead_id, starting after after_id. Columns and errors are as in queen.search_dead. An unknown group causes a NOTICE, and so does a result that the default of max_rows has cut off.';
 
 CREATE FUNCTION queen.purge_dead(queue text, consumer_group text DEFAULT NULL, dead_ids bigint[] DEFAULT NULL,
 	before timestamptz DEFAULT NULL)
@@ -44,11 +42,7 @@ CREATE FUNCTION queen.list_dead_causes(queue text, cause text DEFAULT NULL, erro
 	OUT example_dead_id bigint, OUT example_message_id uuid, OUT example_error text, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_dead_causes';
 COMMENT ON FUNCTION queen.list_dead_causes(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, text, integer, integer) IS
-'Groups the dead letters of a queue by their cause, the most frequent first. The example is the latest letter of each. Takes the criteria of queen.search_dead; the sum of "count" is how many letters queen.retry_dead or queen.delete_dead would select by them.
-
-A cause is the first line of the error, or the exception of a Python traceback, with "?" in place of numbers, ids, times, addresses and quoted values. Status codes, and the names of columns, constraints and methods, stay. A quoted text that is the whole message, as in Python''s repr of an exception, is reduced in the same way, not dropped. Java''s last "Caused by" is added. Only the first 64 kB of an error are read. Later versions may group differently, so do not store causes.
-
-Causes beyond max_rows share one more row, whose "cause" is null. After max_examined letters, the call ends with a NOTICE and a row that has only resume_after; pass that as "after" to count the rest.';
+'Groups the dead letters that match the filters of queen.search_dead by cause, most frequent first, with the latest as an example. Causes beyond max_rows share a row whose "cause" is null.';
 
 CREATE FUNCTION queen.search_dead(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
 	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
@@ -59,26 +53,26 @@ CREATE FUNCTION queen.search_dead(queue text, cause text DEFAULT NULL, error tex
 	OUT enqueued_at timestamptz, OUT dead_at timestamptz, OUT timer_key text, OUT priority text, OUT cause text, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_search_dead';
 COMMENT ON FUNCTION queen.search_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, text, integer, integer) IS
-'Returns the dead letters of a queue that meet all given criteria, the oldest first, with the columns of queen.list_dead and their cause.
+'Returns the dead letters that match all given filters, oldest first. A filter for the other kind of queue raises 42809.
 
 Arguments:
-  queue: an unknown queue is an error (42704), unless it has dead letters of timers
-  cause: selects those of this cause, exactly as queen.list_dead_causes shows it
-  error: selects those whose error contains this text
-  consumer_group: selects the dead letters of this group of a log queue
-  partition: selects those of this partition of a log queue
-  key: selects the jobs with this key in a work queue
-  containing: selects JSON messages that contain this value, like the operator @>
-  headers: selects messages whose headers contain this object, with the computed members of queen.list_jobs
-  matching: selects JSON messages for which this predicate is true, like the operator @@
-  vars: an object with the values of the variables in the predicate
-  since: selects those that became dead letters at this time or later
-  before: selects those that did so before this time
-  after: the resume_after of the last row of the previous call
-  max_rows: the maximum number of dead letters that are returned
-  max_examined: after examining so many, the call ends with a NOTICE and a row that has only resume_after
+  queue: an unknown one raises 42704, unless timers have left dead letters for it
+  cause: the cause, exactly as queen.list_dead_causes shows it
+  error: a substring of the error
+  consumer_group: for a log queue: the group in which the message failed
+  partition: for a log queue: the message''s partition
+  key: for a work queue: the job''s key
+  containing: a value that the JSON message contains, as with @>
+  headers: an object that the headers contain
+  matching: a predicate on the JSON message, as with @@
+  vars: the predicate''s variables
+  since: those that died at this time or later
+  before: those that died before this time
+  after: the resume_after of the previous page
+  max_rows: the page size
+  max_examined: the most dead letters to examine
 
-A criterion for the other kind of queue is an error (42809).';
+In the result, "attempts" counts the deliveries, "error" is the last one reported, and enqueued_at is when the message was sent. A timer''s dead letter has a timer_key, and no group or offset. A dead_id is assigned before the commit, so a lower one can appear later.';
 
 CREATE FUNCTION queen.retry_dead(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
 	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
@@ -86,9 +80,7 @@ CREATE FUNCTION queen.retry_dead(queue text, cause text DEFAULT NULL, error text
 	max_rows integer DEFAULT NULL, to_group_only boolean DEFAULT true, delay interval DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_retry_dead';
 COMMENT ON FUNCTION queen.retry_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, integer, boolean, interval) IS
-'Sends the dead letters that meet the criteria of queen.search_dead again, deletes them in the same transaction, and returns their number. max_rows limits this to the oldest ones. At least one criterion is required (22023), and one that a subquery, column or aggregate left null is an error (22004). But a parameter or variable that is null counts as not given, so that the call selects more: check it first. To select all, pass before => ''infinity''. A call that selects nothing causes a NOTICE.
-
-Jobs that have no attempt left are made dead letters first, so the call may select more than queen.search_dead has shown. Jobs become ready as by queen.run_job, at once or after "delay" (up to a year; 42809 for a log queue). They keep their ids, priorities and keys, and get fresh attempts. Messages of a log queue are pushed as by queen.redrive, with new ids, but by default only for the groups in which they failed. Waits for a transaction that is changing the same dead letters.';
+'Sends the dead letters that match the filters of queen.search_dead again, deletes them in the same transaction, and returns their number. Jobs keep their ids, priorities and keys, and become ready as with queen.run_job. Events get new ids, cannot have a "delay" (42809), and go to the end of their partitions, by default only for the groups in which they failed.';
 
 CREATE FUNCTION queen.delete_dead(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
 	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
@@ -96,12 +88,12 @@ CREATE FUNCTION queen.delete_dead(queue text, cause text DEFAULT NULL, error tex
 	max_rows integer DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_delete_dead';
 COMMENT ON FUNCTION queen.delete_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, integer) IS
-'Deletes the dead letters that meet the criteria of queen.search_dead, and returns their number. Like queen.retry_dead, it first makes dead letters of jobs that have no attempt left. max_rows limits this to the oldest ones. At least one criterion is required (22023), and one that a subquery, column or aggregate left null is an error (22004). But a parameter or variable that is null counts as not given, so that the call selects more: check it first. A call that selects nothing causes a NOTICE. Waits for a transaction that is changing the same dead letters.';
+'Deletes the dead letters that match the filters of queen.search_dead, and returns their number.';
 
 CREATE FUNCTION queen.idempotency_key(message_id uuid, headers jsonb)
 RETURNS uuid LANGUAGE C IMMUTABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_idempotency_key';
 COMMENT ON FUNCTION queen.idempotency_key(uuid, jsonb) IS
-'Returns the id that a message or job had when it was first sent. It is the same in every delivery and after any number of redrives, whereas queen.redrive changes message_id. Pass the columns message_id and headers of queen.pop, queen.dequeue or queen.list_dead. A new message that is sent with the headers of a redriven one has a key of its own.';
+'Returns the id that a message had when it was first sent, which stays the same even when a dead letter is sent again under a new id. Pass the columns of queen.pop, queen.dequeue or queen.search_dead. A new message with copied headers has its own key.';
 
 CREATE FUNCTION queen.skip(queue text, consumer_group text, partition text, msg_offset bigint DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_skip';
@@ -115,6 +107,6 @@ CREATE FUNCTION queen.find(queue text, message_id uuid, partition text DEFAULT N
 	OUT enqueued_at timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1 AS 'MODULE_PATHNAME', 'queen_find';
 COMMENT ON FUNCTION queen.find(text, uuid, text) IS
-'Returns where a message is. place is "log" (with partition and msg_offset, consumed or not), "dead" (once for each group in which it failed), "work", "timer", or "finished" (a job in the history). Returns no rows if the message is uncommitted, or was rolled back, dropped as a duplicate, or deleted.
+'Returns where a message is: "log" (consumed or not), "dead" (once for each group in which it failed), "work", "timer" or "finished". There is no row if it is uncommitted, rolled back, dropped as a duplicate, or deleted.
 
-A message id contains the time of its push. In a log queue, the search starts 10 minutes before that time and reads forward. For an old id that no longer exists, it reads everything pushed since then, so name the partition if you know it. Errors: 42704 for an unknown queue, 22023 for what is not a message id, XX001 for a damaged message on the way.';
+A log is searched forward from 10 minutes before the time in the id. For a deleted message, that reads everything pushed since, so name the partition if you can. An unknown queue raises 42704, an invalid id 22023, and a damaged message XX001.';
