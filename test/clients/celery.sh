@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # celery.sh [test|package]: the transport for Celery. Runs inside tools/with_server.sh.
 #
-#   test      clients/python/tests/celery_broker with conda-forge's Celery and, where the version matters, Debian's; docs/reference/celery.md
+#   test      clients/python/tests/celery_broker with conda-forge's Celery and, where the version matters, Debian's; the manual's examples
 #   package   the package from its wheel: queen:// needs no import, and a worker runs a task
 #
 # python.sh lints the transport with the rest of the package.

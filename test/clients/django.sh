@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # django.sh [test|package]: the backend for Django's tasks, with conda-forge's Django 6. Runs inside tools/with_server.sh.
 #
-#   test      clients/python/tests/django_project, and the project that docs/reference/django.md makes
+#   test      clients/python/tests/django_project, and the projects that the manual's pages on Django make
 #   package   the package from its wheel, in a new project outside the checkout
 #
 # python.sh lints the backend with the rest of the package.
@@ -36,20 +36,16 @@ use_package() {
 	"$python" manage.py startapp shop
 	manual_block 'append: mysite/settings.py' >>mysite/settings.py
 	manual_block 'file: shop/tasks.py' >shop/tasks.py
-	cat >>mysite/settings.py <<-'END'
-		INSTALLED_APPS += ["shop"]
-		DATABASES = {"default": {"ENGINE": "django.db.backends.postgresql", "NAME": "site"}}
-		EMAIL_BACKEND = "django.core.mail.backends.locmem.EmailBackend"
-	END
+	say 'DATABASES["default"]["NAME"] = "site"' >>mysite/settings.py
 	createdb site
 	"$python" manage.py migrate
-	"$python" manage.py shell -c 'from shop.tasks import *; welcome.enqueue(User.objects.create(email="a@example.com").pk)'
+	"$python" manage.py shell -c 'from shop.tasks import *; welcome.enqueue(User.objects.create(username="ann").pk)'
 	"$python" manage.py queen_worker --burst
 	[ "$(psql -XAt site -c "SELECT state FROM queen.list_jobs('default')")" = completed ]
 }
 
 # manual_block COMMENT: the first block after that comment
-manual_block() { awk -v mark="<!-- $1 -->" '$0 == mark { found = 1 } found && /^```/ { if (fences++) exit; next } fences' "$TOP/docs/reference/django.md"; }
+manual_block() { awk -v mark="<!-- $1 -->" '$0 == mark { found = 1 } found && /^```/ { if (fences++) exit; next } fences' "$TOP/docs/guide/django.md"; }
 
 if [ "$action" = test ]; then
 	(cd clients/python/tests/django_project && PYTHONPATH=$TOP/clients/python/src "$bin/python" manage.py test --noinput -v 0) || failed=1

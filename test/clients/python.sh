@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # python.sh [test|test-current|cluster|lint|package]: checks clients/python. Runs inside tools/with_server.sh.
 #
-#   test          its tests and docs/reference/python.md, with Debian's Python and psycopg
+#   test          its tests and the manual's examples, with Debian's Python and psycopg
 #   test-current  the same with conda-forge's, and the current SQLAlchemy, Django and OpenTelemetry, and tests/current
 #                 and tests/speed and tests/flows
 #   cluster       its tests with several servers, which they start; further arguments are for pytest
