@@ -1,4 +1,4 @@
-"""run.py Worker|Beat OPTIONS: like the command celery, which takes twice as long to load. docs/guide/celery.md tests that."""
+"""run.py Worker|Beat OPTIONS: like the command celery, which takes twice as long to load. The guide tests that."""
 
 import gc
 import json
