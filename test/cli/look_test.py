@@ -21,7 +21,7 @@ TENANT = "6f1c9a52-31c8-4f4e-9c1d-2b7a0e4f8d10"
 
 
 def shop(db):
-    """The queues of docs/guide/troubleshooting.md. Returns the ids of the jobs by their orders."""
+    """The queues of an incident. Returns the ids of the jobs by their orders."""
     db.sql("""SELECT queen.create_queue('mail', 'work', '{"keep_finished": "1 day", "max_in_flight_per_key": 1}'),
                      queen.create_queue('orders', 'log', '{"retry_delay": "10 minutes"}')""")
     db.sql("""SELECT queen.enqueue('mail', '{"order": 4711, "to": ["Ann@example.com"]}')""")

@@ -7,7 +7,7 @@ const fs = require('node:fs');
 const { assert, literal, main, test } = require('./browser');
 const { succeed } = require('./looks');
 
-// The queues of docs/guide/troubleshooting.md.
+// The queues of an incident.
 function shop(t) {
   t.sql(`
     SELECT queen.create_queue('mail', 'work', '{"keep_finished": "1 day", "max_in_flight_per_key": 1}');

@@ -1,5 +1,10 @@
-// Questions 1 to 15 of docs/guide/troubleshooting.md, for an admin who is no superuser: each takes one command, or at most three
+// The questions of someone on call, for an admin who is no superuser: each takes one command, or at most three
 // clicks from the overview, the confirmation included. Running a worker and copying a queue are only for commands.
+//    1 which jobs wait?           6 retry all with this error     11 what was the throughput?
+//    2 where is this order?       7 correct a job and retry it    12 skip a poison message
+//    3 cancel a job               8 the last messages of a log    13 one worker for five queues
+//    4 run it now                 9 follow a log                  14 a higher limit for a customer
+//    5 run it in ten minutes     10 which workers are there?      15 copy a queue
 // tier: more
 'use strict';
 
