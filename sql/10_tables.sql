@@ -207,7 +207,7 @@ CREATE TABLE queen.dead_letters (
 	flow            smallint
 );
 COMMENT ON TABLE queen.dead_letters IS
-'The dead letters of all tenants: messages that failed too often or that queen.nack or queen.skip set aside, expired jobs, and timers that could not be delivered. attempts counts the deliveries, "error" is the last reported error, and enqueued_at is when the message was pushed. JSON is stored in "message" and bytes in "payload". For work queues, "priority" is 3 (high), 2 (medium) or 1 (low). Rows may be deleted.';
+'The dead letters of all tenants: failed or skipped messages, expired jobs, and undeliverable timers. Rows may be deleted. JSON is in "message", and bytes in "payload". "attempts" counts deliveries, "error" is the last one reported, and "priority" is 3 (high), 2 (medium) or 1 (low).';
 CREATE INDEX dead_letters_queue_id_dead_id_idx ON queen.dead_letters (queue_id, dead_id);
 CREATE INDEX dead_letters_message_id_idx ON queen.dead_letters (message_id);
 

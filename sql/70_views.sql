@@ -13,7 +13,7 @@ COMMENT ON FUNCTION queen.stat_aborted() IS 'The row of pg_stat_queen_aborted; n
 CREATE VIEW queen.pg_stat_queen_aborted AS
 	SELECT s.* FROM queen.stat_aborted() s WHERE s.places IS NOT NULL;
 COMMENT ON VIEW queen.pg_stat_queen_aborted IS
-'Usage of the memory that tracks rolled-back deliveries, shared by all databases. No row if queen is not preloaded.';
+'The memory that tracks rolled-back deliveries, in all databases.';
 COMMENT ON COLUMN queen.pg_stat_queen_aborted.places IS 'How many partitions of groups, and messages of work queues, can be counted at a time.';
 COMMENT ON COLUMN queen.pg_stat_queen_aborted.used IS 'How many of these places are in use.';
 COMMENT ON COLUMN queen.pg_stat_queen_aborted.evicted IS 'Counts that were given up for others: these messages are delivered more often than max_deliveries.';
@@ -27,7 +27,14 @@ CREATE VIEW queen.pg_stat_queen_blocked AS
 	LEFT JOIN pg_catalog.pg_stat_activity a ON a.pid OPERATOR(pg_catalog.=) l.pid
 	LEFT JOIN pg_catalog.pg_prepared_xacts p ON p.transaction OPERATOR(pg_catalog.=) b.blocking_xid;
 COMMENT ON VIEW queen.pg_stat_queen_blocked IS
-'Partitions that have a message for a group and cannot deliver it now. The reason "retry delay" means that the next message has failed and is waiting for its retry. "open transaction" means that a consumer has taken or completed messages in a transaction that is still running. "behind a push" means that the next message belongs to a running transaction. "append lock" means that a commit has waited over 100 ms for another that is writing to the partition; consumer_group is then null. In a work queue, each transaction that holds messages has one row with the reason "open transaction", and no partition or consumer_group. blocking_pid is the process of that transaction, blocking_gid its name if it is prepared, and blocking_since when it began or was prepared. Read from the tables.';
+'Partitions that cannot deliver their next message to a group, for one of these reasons:
+
+- "retry delay": the message at msg_offset has failed with "error".
+- "open transaction": a consumer has taken or completed messages, and has not committed. A work queue has one row for each such transaction.
+- "behind a push": the next message is not committed yet.
+- "append lock", without a group: a commit, drop or cleanup has waited over 100 ms for a process that is writing to the partition.
+
+The last four columns identify the blocking transaction; blocking_gid is its name if it is prepared.';
 
 CREATE FUNCTION queen.stat_limits(OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT key text, OUT at_limit text,
 	OUT in_flight bigint, OUT delivered bigint, OUT waiting_since timestamptz)
@@ -37,7 +44,7 @@ COMMENT ON FUNCTION queen.stat_limits() IS 'Rows of pg_stat_queen_limits, of all
 CREATE FUNCTION queen.stat_dedup(OUT bytes bigint, OUT bytes_used bigint, OUT partitions bigint, OUT overflowing boolean)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_stat_dedup';
 COMMENT ON FUNCTION queen.stat_dedup() IS
-'The memory of queen.dedup_size, which all databases share: its size, how much is in use and for how many partitions, and whether keys did not fit in the last five minutes.';
+'Returns the usage of queen.dedup_size by all databases, and whether it overflowed in the last five minutes.';
 
 CREATE FUNCTION queen.stat_limit_overflows()
 RETURNS integer LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_stat_limit_overflows';
@@ -55,7 +62,7 @@ FROM queen.stat_limits() s
 		coalesce(k.rate_limit, (q.more_options ->> ('rate_limit' || o.suffix))::integer) AS rate_limit,
 		coalesce(k.rate_interval, (q.more_options ->> ('rate_interval' || o.suffix))::bigint) AS rate_interval) l;
 COMMENT ON VIEW queen.pg_stat_queen_limits IS
-'One row for each work queue or consumer group that has limits, and one for each key whose messages are held back by a per-key limit. The counts are null on a standby, and while the queue has no consumers.';
+'One row for each work queue or consumer group with limits, and for each key that a per-key limit holds back. The counts are null while the queue has no consumers.';
 COMMENT ON COLUMN queen.pg_stat_queen_limits.key IS 'Null in the row of the whole queue or group.';
 COMMENT ON COLUMN queen.pg_stat_queen_limits.at_limit IS 'The option or setting that prevents the next delivery, or null.';
 COMMENT ON COLUMN queen.pg_stat_queen_limits.in_flight IS 'Messages or partitions that consumers have, including those in open transactions. Null without a limit on them.';

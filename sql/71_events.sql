@@ -15,7 +15,7 @@ COMMENT ON FUNCTION queen.stat_events_memory() IS 'The row of pg_stat_queen_even
 CREATE VIEW queen.pg_stat_queen_events AS
 	SELECT s.* FROM queen.stat_events_memory() s WHERE s.places IS NOT NULL;
 COMMENT ON VIEW queen.pg_stat_queen_events IS
-'The memory for event counters, shared by all databases. No row if queen is not preloaded.';
+'The memory for event counters, in all databases.';
 COMMENT ON COLUMN queen.pg_stat_queen_events.places IS 'How many objects can be counted (queen.state_queues, queen.state_groups). A log queue, a consumer group, and a priority of a work queue are one each.';
 COMMENT ON COLUMN queen.pg_stat_queen_events.used IS 'How many of these places are in use.';
 COMMENT ON COLUMN queen.pg_stat_queen_events.evicted IS 'Objects whose counters were given up for others, and began again at 0; the least recently used first.';
@@ -26,4 +26,4 @@ COMMENT ON COLUMN queen.pg_stat_queen_events.since IS 'When the server started.'
 CREATE FUNCTION queen.reset_state_stats(queue text DEFAULT NULL)
 RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_reset_state_stats';
 COMMENT ON FUNCTION queen.reset_state_stats(text) IS
-'Resets the event counters of a queue and its groups, and the statistics of its job types. If queue is null, it resets those of all queues of all tenants. A rollback does not undo the reset. Returns the time; null if queen is not preloaded. An unknown queue is an error (42704).';
+'Resets the counters of a queue (42704 if unknown), its groups and its job types; by default, those of all tenants. A rollback does not undo this. Returns the time, or null without preloading.';

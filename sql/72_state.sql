@@ -3,9 +3,7 @@
 CREATE FUNCTION queen.rollup_rebuild(queue text DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_rollup_rebuild';
 COMMENT ON FUNCTION queen.rollup_rebuild(text) IS
-'Corrects the message counts of a work queue, or of all if it is null, when this transaction commits. Returns how many counts were wrong. Reads all messages of the queue and blocks nobody who uses it.
-
-Waits up to queen.flush_timeout for another session that does the same (QN002). Errors: 42704 for an unknown queue, 42809 for a log queue.';
+'Recounts the messages of a work queue, or of all, without blocking its users. Returns how many counts were wrong, and corrects them at commit. Waits up to queen.flush_timeout for a concurrent rebuild (QN002). Errors: 42704 for an unknown queue, 42809 for a log queue.';
 
 CREATE FUNCTION queen.rollup_drift(OUT log_id bigint, OUT priority smallint, OUT shard smallint, OUT ready bigint, OUT in_flight bigint)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_rollup_drift';
@@ -27,7 +25,7 @@ COMMENT ON FUNCTION queen.stat_rollup() IS 'The row of pg_stat_queen_rollup; nul
 CREATE VIEW queen.pg_stat_queen_rollup AS
 	SELECT s.* FROM queen.stat_rollup() s WHERE s.failures IS NOT NULL;
 COMMENT ON VIEW queen.pg_stat_queen_rollup IS
-'Shows how often the message counts of work queues were found to be wrong, in all databases, since the server started. All zero unless somebody changes queen''s tables or disables their triggers. No row if queen is not preloaded.';
+'How often message counts were wrong since the server started, in all databases. All zero unless somebody changes queen''s tables or disables their triggers.';
 COMMENT ON COLUMN queen.pg_stat_queen_rollup.failures IS 'Transactions that failed because a count would have fallen below zero (QN003).';
 COMMENT ON COLUMN queen.pg_stat_queen_rollup.rebuilds IS 'Queues whose messages were counted again because of that.';
 COMMENT ON COLUMN queen.pg_stat_queen_rollup.mended IS 'Counts that were corrected, each of one queue, priority and shard.';
@@ -35,9 +33,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_rollup.mended IS 'Counts that were correct
 CREATE FUNCTION queen.collect()
 RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_collect';
 COMMENT ON FUNCTION queen.collect() IS
-'Collects the state of all queues of this database now, as a background worker does every queen.collect_interval, and returns the time. The result is in pg_stat_queen_queues and pg_stat_queen_groups, for this session only if queen is not preloaded.
-
-Errors: 25001 if the transaction has modified data, QN004 if message counts are wrong, which a background worker repairs.';
+'Collects the state of this database''s queues now, and returns the time. Without preloading, only this session sees the result. Errors: 25001 if the transaction has modified data, QN004 if message counts are wrong.';
 
 CREATE FUNCTION queen.stat_queues(OUT tenant uuid, OUT queue text, OUT queue_id bigint, OUT kind text, OUT paused boolean, OUT priority text, OUT ready bigint,
 	OUT in_flight bigint, OUT blocked bigint, OUT exhausted bigint, OUT expired bigint, OUT oldest_ready_age double precision,
@@ -68,7 +64,7 @@ CREATE FUNCTION queen.stat_group_states(queue text DEFAULT NULL,
 	OUT delivered bigint, OUT redelivered bigint, OUT completed bigint, OUT rejected bigint, OUT dead_lettered bigint, OUT stats_reset timestamptz, OUT unused boolean,
 	OUT consumers bigint)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_groups';
-COMMENT ON FUNCTION queen.stat_group_states(text) IS 'The rows of pg_stat_queen_groups, read from shared memory; with a queue, only those of that queue of the session''s tenant (42704 if it is unknown), and with their current pauses. It needs the right to call queen.stat_groups().';
+COMMENT ON FUNCTION queen.stat_group_states(text) IS 'Returns pg_stat_queen_groups. With a queue, "paused" is current. The caller must be allowed to call queen.stat_groups().';
 
 CREATE FUNCTION queen.stat_collector(OUT attempts bigint, OUT failures bigint, OUT last_attempt timestamptz, OUT collected_at timestamptz,
 	OUT snapshot_age double precision, OUT last_time double precision, OUT longest_time double precision, OUT total_time double precision,
@@ -80,12 +76,12 @@ COMMENT ON FUNCTION queen.stat_collector() IS 'The row of pg_stat_queen_collecto
 CREATE FUNCTION queen.reset_collector_stats()
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_reset_collector';
 COMMENT ON FUNCTION queen.reset_collector_stats() IS
-'Resets the counters of pg_stat_queen_collector of this database. The collected state stays.';
+'Resets the counters of pg_stat_queen_collector.';
 
 CREATE VIEW queen.pg_stat_queen_queues AS
 SELECT s.*, CASE WHEN s.priority IS NOT NULL THEN s.messages - s.ready - s.in_flight - s.exhausted - s.expired END AS waiting FROM queen.stat_queue_states() s;
 COMMENT ON VIEW queen.pg_stat_queen_queues IS
-'The state of each queue when it was last collected (queen.collect_interval): one row for a log queue, and one for each priority of a work queue. Read from shared memory, at no cost. A new queue has no row before the next collection. Queues for which queen.state_queues leaves no room are missing (see pg_stat_queen_collector). If queen is not preloaded, it shows the result of this session''s queen.collect().';
+'One row for each log queue, and for each priority of a work queue, as of the last collection (queen.collect_interval). It is read from shared memory.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.paused IS 'Whether deliveries are stopped (queen.pause).';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.priority IS 'high, medium or low; null for a log queue.';
 COMMENT ON COLUMN queen.pg_stat_queen_queues.ready IS 'Messages that wait for a consumer, even if the queue is paused or one of its options delays them. Exact for a work queue. For a log queue an estimate for the consumer group that has most to do; without a group, all retained messages.';
@@ -122,7 +118,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_queues.consumers IS 'Sessions that wait fo
 
 CREATE VIEW queen.pg_stat_queen_groups AS SELECT s.* FROM queen.stat_group_states() s;
 COMMENT ON VIEW queen.pg_stat_queen_groups IS
-'The state of each consumer group when it was last collected (queen.collect_interval). See pg_stat_queen_queues.';
+'Like pg_stat_queen_queues, for each consumer group.';
 COMMENT ON COLUMN queen.pg_stat_queen_groups.paused IS 'Whether deliveries to the group, or from its queue, are stopped (queen.pause).';
 COMMENT ON COLUMN queen.pg_stat_queen_groups.ready IS 'Messages that the group has not completed and that are neither in_flight nor blocked; an estimate.';
 COMMENT ON COLUMN queen.pg_stat_queen_groups.in_flight IS 'Messages under a lease of the group.';
@@ -141,7 +137,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_groups.consumers IS 'Sessions that consume
 
 CREATE VIEW queen.pg_stat_queen_collector AS SELECT s.* FROM queen.stat_collector() s;
 COMMENT ON VIEW queen.pg_stat_queen_collector IS
-'One row with the status of the collector of queue statistics in this database.';
+'The status of this database''s statistics collector.';
 COMMENT ON COLUMN queen.pg_stat_queen_collector.attempts IS 'Collections since the server started, failed ones included.';
 COMMENT ON COLUMN queen.pg_stat_queen_collector.failures IS 'Failed collections of the background worker. The views keep the last state.';
 COMMENT ON COLUMN queen.pg_stat_queen_collector.collected_at IS 'The time of the state that the views show; null if there is none.';

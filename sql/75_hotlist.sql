@@ -19,22 +19,18 @@ COMMENT ON FUNCTION queen.stat_hotlist_pool() IS 'The row of pg_stat_queen_hotli
 CREATE FUNCTION queen.reset_hotlist_stats()
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_reset_hotlist';
 COMMENT ON FUNCTION queen.reset_hotlist_stats() IS
-'Resets the counters of pg_stat_queen_hotlist of this database and those of pg_stat_queen_hotlist_pool.';
+'Resets the counters of pg_stat_queen_hotlist_pool and of this database''s pg_stat_queen_hotlist.';
 
 CREATE FUNCTION queen.hotlist_candidates(queue text, consumer_group text, k integer DEFAULT 100,
 	OUT partition_id bigint, OUT partition text, OUT ready_age double precision)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_hotlist_candidates';
 COMMENT ON FUNCTION queen.hotlist_candidates(text, text, integer) IS
-'Returns up to k (1 to 10000) partitions in the order in which the group''s next pop would try them, and for how many seconds each has been ready. It takes nothing, and does not change that order; each pop does. A pop of more than 64 partitions may reorder the later ones. Returns no rows until the group has popped without naming a partition.
-
-Errors: 42704 for an unknown queue or group, 55000 if there is no hot-list.';
+'Returns up to k (1 to 10000) partitions in the order in which the group''s next pop would try them, and how many seconds each has been ready. A pop may reorder those beyond the 64th. Returns no rows until the group has popped without naming a partition. Errors: 42704 for an unknown queue or group, 55000 without a hot-list.';
 
 CREATE FUNCTION queen.hotlist_reseed(queue text, consumer_group text)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_hotlist_reseed';
 COMMENT ON FUNCTION queen.hotlist_reseed(text, text) IS
-'Reads all partitions of the queue and tells the hot-list which of them have work for the group, which also happens automatically every queen.hotlist_reseed_interval. queen.hotlist_candidates then returns them. Returns false if another session is doing that, or there is no room for the group.
-
-Errors: 42704 for an unknown queue or group, 55000 if there is no hot-list.';
+'Scans the queue for partitions with work for the group, as happens every queen.hotlist_reseed_interval. Returns false if another session is doing so, or the hot-list has no room. Errors are as in queen.hotlist_candidates.';
 
 CREATE VIEW queen.pg_stat_queen_hotlist AS
 	SELECT d.datname AS database, s.database AS database_id, q.tenant, q.name AS queue, g.name AS consumer_group,
@@ -47,7 +43,7 @@ CREATE VIEW queen.pg_stat_queen_hotlist AS
 	LEFT JOIN queen.queues q ON s.is_ours AND q.queue_id OPERATOR(pg_catalog.=) s.queue_id
 	LEFT JOIN queen.log_groups g ON s.is_ours AND g.group_id OPERATOR(pg_catalog.=) s.group_id;
 COMMENT ON VIEW queen.pg_stat_queen_hotlist IS
-'One row for each consumer group, in any database, that has called queen.pop without naming a partition. The hot-list remembers in shared memory which partitions have work for it. queue and consumer_group are null for other databases.';
+'One row for each consumer group that has popped without naming a partition. Names are null for other databases.';
 COMMENT ON COLUMN queen.pg_stat_queen_hotlist.ready IS 'Partitions that the next pops will try.';
 COMMENT ON COLUMN queen.pg_stat_queen_hotlist.parked IS 'Partitions that are tried at a later time: leased, delayed, locked, or waiting for a running transaction.';
 COMMENT ON COLUMN queen.pg_stat_queen_hotlist.checked_out IS 'Partitions that a running transaction has taken.';
@@ -77,7 +73,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_hotlist.wakes IS 'How often one of them wa
 CREATE VIEW queen.pg_stat_queen_hotlist_pool AS
 	SELECT s.* FROM queen.stat_hotlist_pool() s WHERE s.bytes IS NOT NULL;
 COMMENT ON VIEW queen.pg_stat_queen_hotlist_pool IS
-'The memory of the hot-list, shared by all databases. No row if there is none.';
+'The memory of the hot-list, in all databases.';
 COMMENT ON COLUMN queen.pg_stat_queen_hotlist_pool.candidates IS 'How many partitions with work fit, each counted once for a group.';
 COMMENT ON COLUMN queen.pg_stat_queen_hotlist_pool.candidates_used IS 'How many places are taken.';
 COMMENT ON COLUMN queen.pg_stat_queen_hotlist_pool.evicted_rings IS 'Groups that were given up for others.';
@@ -99,7 +95,7 @@ CREATE VIEW queen.pg_stat_queen_tenants AS
 	FULL JOIN (SELECT s.tenant, pg_catalog.sum(s.ready + s.parked + s.checked_out)::bigint AS hotlist_partitions, pg_catalog.sum(s.waiting)::bigint AS waiting
 		FROM queen.pg_stat_queen_hotlist s WHERE s.tenant IS NOT NULL GROUP BY s.tenant) h USING (tenant);
 COMMENT ON VIEW queen.pg_stat_queen_tenants IS
-'Each tenant''s use of shared resources, summed from pg_stat_queen_queues, pg_stat_queen_groups and pg_stat_queen_hotlist.';
+'Each tenant''s use of shared resources.';
 COMMENT ON COLUMN queen.pg_stat_queen_tenants.bytes IS 'Disk space of the messages.';
 COMMENT ON COLUMN queen.pg_stat_queen_tenants.hotlist_partitions IS 'Places in the hot-list: partitions with work, each counted once for a consumer group.';
 COMMENT ON COLUMN queen.pg_stat_queen_tenants.waiting IS 'Consumers that wait for messages.';

@@ -11,11 +11,11 @@ CREATE FUNCTION queen.stat_job_types(queue text DEFAULT NULL, options jsonb DEFA
 	OUT wait_total double precision, OUT run_total double precision, OUT stats_reset timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_job_types';
 COMMENT ON FUNCTION queen.stat_job_types(text, jsonb) IS
-'The rows of pg_stat_queen_job_types. With a queue, it returns only those of that queue of the session''s tenant (42704 if it is unknown). With the option {"troubled": true}, it leaves out those whose state is "ok".';
+'Returns pg_stat_queen_job_types. Set the option "troubled" to true to omit types whose state is "ok".';
 
 CREATE VIEW queen.pg_stat_queen_job_types AS SELECT * FROM queen.stat_job_types();
 COMMENT ON VIEW queen.pg_stat_queen_job_types IS
-'One row for each work queue and each type of job that it has delivered. It is read from shared memory, and is current as of the last commit. No rows on a standby, or if queen is not preloaded. Admins and readers see their own queues and tenant.';
+'One row for each type of job that a work queue has delivered, current as of the last commit.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.type IS 'As queen.job_type returns it; null for jobs without a type. Of a job of more than about 2 kB, only the header queen_type is read. "other" is the sum of the types that queen.state_job_types has no room for.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.state IS '"failing" while most attempts fail, "postponed" while jobs are only ever postponed, and otherwise "ok".';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.state_since IS 'The first of those failures or postponements; null if the state is "ok".';

@@ -37,6 +37,4 @@ It also makes dead letters of jobs that have no attempt left. Works in short ste
 CREATE PROCEDURE queen.maintain()
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_maintain';
 COMMENT ON PROCEDURE queen.maintain() IS
-'Cleans up the queues of all tenants according to their options. It deletes old messages, dedup_keys, dead letters, finished jobs, expired messages of work queues, partitions that have been empty for queen.partition_expiry, groups that have expired, and what is left of dropped queues and groups. Works in short steps with a commit after each, while the queues stay in use. A background worker does the same if queen is preloaded.
-
-Must not be called in a transaction block (2D000).';
+'Deletes what has expired or was dropped, for all tenants, as the background cleanup does. It commits in short steps while the queues stay in use.';

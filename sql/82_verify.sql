@@ -370,4 +370,4 @@ FROM (
 WHERE s.used > s.last_value - (NOT s.is_called)::int
 $$;
 COMMENT ON FUNCTION queen.verify(boolean) IS
-'Checks the tables of all tenants against each other and returns a row for each problem; none if all is well. It reads every message. With "repair", it also corrects, in this transaction, the problems that can be corrected without losing a message, and marks them as repaired. Objects are identified by their ids in the tables.';
+'Reads all messages of all tenants, and returns a row for each inconsistency, with the object''s internal id. With "repair", it corrects what it can without losing a message.';

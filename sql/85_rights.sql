@@ -187,17 +187,17 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('revoke_handlers', 'owner')
 $$;
 COMMENT ON FUNCTION queen.list_rights() IS
-'Returns every routine of the extension with the right that it needs: producer, consumer, admin or handlers (see queen.grant_producer, queen.grant_consumer, queen.grant_admin, queen.grant_handlers). owner marks the routines that affect all tenants or grant rights. If another role needs one of them, grant it EXECUTE by hand. public marks those that need only USAGE on the schema. queen.list_reader_rights names the routines that readers may call, too. Admins may also call queen.drop_handler.';
+'Returns the privilege that each routine needs, apart from access to statistics. "public" needs only USAGE on the schema. To let another role call an "owner" routine, grant it EXECUTE.';
 
 CREATE FUNCTION queen.list_reader_rights(options jsonb DEFAULT NULL)
 RETURNS SETOF text LANGUAGE C STABLE PARALLEL SAFE ROWS 40 AS 'MODULE_PATHNAME', 'queen_list_reader_rights';
 COMMENT ON FUNCTION queen.list_reader_rights(jsonb) IS
-'Returns the names of the functions that queen.grant_reader lets a role call.';
+'Returns the functions that readers may call.';
 
 CREATE FUNCTION queen.has_right(right_of text, queue text DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_has_right';
 COMMENT ON FUNCTION queen.has_right(text, text, jsonb) IS
-'Returns whether the current role may call a function for a queue, or for some queue if that is null. right_of is the name of the function, such as run_job, or reader, producer, consumer, admin or handlers for all functions of that right; anything else is an error (22023). The queue need not exist. A grant for one consumer group counts as one for its queue. The right to handlers holds for the queues that the role may consume.';
+'Returns whether the current role may call a function, such as run_job, or has a whole privilege, such as "admin" (22023 for other names). The queue need not exist, and null means any. A grant for one consumer group counts for its queue.';
 
 -- Rights for single queues (src/server/rights/rights.cpp). The server ties a privilege to its role through dumps, renames and DROP OWNED, so each
 -- limited role has a function of its own here, whose body lists its grants and whose ACL alone says whose they are. The role holds it WITH
@@ -232,7 +232,7 @@ CREATE TYPE queen.queue_grant AS (
 	consumer_group  text
 );
 COMMENT ON TYPE queen.queue_grant IS
-'A right that a role has been granted. If the role has only a part of a right, each function has a row, with its name in right_of. A null in queue, queue_prefix or consumer_group means no restriction. To record that a role is limited to some queues, queen grants it USAGE on this type. Such a role may use only the queues that queen.list_grants() shows.';
+'A privilege of a role. A null means no restriction. A partial privilege has a row for each function, named in right_of. USAGE on this type marks a role as limited to some queues.';
 
 CREATE TYPE queen.own_statistics AS ();
 COMMENT ON TYPE queen.own_statistics IS
@@ -591,52 +591,52 @@ COMMENT ON FUNCTION queen.change_rights(text, text, boolean, text, text, text) I
 CREATE FUNCTION queen.grant_producer(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.grant_producer(text, text, text) IS
-'Lets a role push and enqueue: to all queues, to one, or to those whose names begin with queue_prefix. The role''s name is taken literally: no quotes, and case matters. Only the extension''s owner or a superuser may do that (42501). An unknown role is an error (42704), and so is a limit that a query has left null (22004).';
+'Lets a role send messages to all queues, to one, or to those whose names begin with queue_prefix. Pass the role''s exact name, without double quotes (42704 if unknown).';
 
 CREATE FUNCTION queen.grant_consumer(role text, queue text DEFAULT NULL, consumer_group text DEFAULT NULL, queue_prefix text DEFAULT NULL)
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.grant_consumer(text, text, text, text) IS
-'Lets a role take and complete messages. queue and queue_prefix limit the right as in queen.grant_producer. consumer_group limits it to one group, and so to log queues. A consumer can complete the messages of other queues of its tenant, too, if it knows their lease or receipt.';
+'Lets a role take and complete messages. The arguments are those of queen.grant_producer, and consumer_group limits the privilege to one group.';
 
 CREATE FUNCTION queen.grant_admin(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.grant_admin(text, text, text) IS
-'Lets a role do everything within its tenant, read the statistics of its queues, and call queen.maintain(). Declaring handlers needs queen.grant_handlers, too. With queue or queue_prefix, the right covers only the matching queues.';
+'Lets a role do everything with the queues of its tenant, except declare handlers.';
 
 CREATE FUNCTION queen.grant_reader(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.grant_reader(text, text, text) IS
-'Lets a role list, search and export messages, jobs, dead letters and timers, and read the options, statistics and problems of their queues. It can change and take nothing. queue and queue_prefix limit the right as in queen.grant_producer.';
+'Lets a role list, search and export messages, jobs, dead letters and timers, and read the options and statistics of their queues.';
 
 CREATE FUNCTION queen.grant_handlers(role text, options jsonb DEFAULT NULL)
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.grant_handlers(text, jsonb) IS
-'Lets a role declare, run and drop handlers for the queues that it may consume, and see its own in queen.pg_stat_queen_handlers. They run in background processes of the server, so no other right includes this one.';
+'Lets a role declare, run, see and drop its handlers, for the queues that it may consume.';
 
 CREATE FUNCTION queen.revoke_producer(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.revoke_producer(text, text, text) IS
-'Revokes the producer right, even if it came from queen.grant_admin for all queues. To revoke a grant for some queues, pass the same queue or queue_prefix: a part of a grant cannot be revoked (55000). The role keeps the rights that it has as a member of other roles.';
+'Revokes the producer privilege, even if it came from queen.grant_admin for all queues. To revoke a limited grant, pass the same arguments. Privileges inherited from other roles stay.';
 
 CREATE FUNCTION queen.revoke_consumer(role text, queue text DEFAULT NULL, consumer_group text DEFAULT NULL, queue_prefix text DEFAULT NULL)
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.revoke_consumer(text, text, text, text) IS
-'Like queen.revoke_producer, but revokes the consumer right.';
+'Like queen.revoke_producer, for consumers.';
 
 CREATE FUNCTION queen.revoke_admin(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.revoke_admin(text, text, text) IS
-'Revokes what queen.grant_admin grants, the rights of readers, producers and consumers included.';
+'Revokes the admin, reader, producer and consumer privileges.';
 
 CREATE FUNCTION queen.revoke_reader(role text, queue text DEFAULT NULL, queue_prefix text DEFAULT NULL)
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.revoke_reader(text, text, text) IS
-'Like queen.revoke_producer, but revokes the reader right. The role keeps what it may read as a producer or consumer. The right cannot be taken from an admin of the same queues (55000).';
+'Revokes the reader privilege. The role keeps what it may read as a producer or consumer. Fails for an admin of the same queues (55000).';
 
 CREATE FUNCTION queen.revoke_handlers(role text, options jsonb DEFAULT NULL)
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_change_right';
 COMMENT ON FUNCTION queen.revoke_handlers(text, jsonb) IS
-'Revokes what queen.grant_handlers grants. The role''s handlers stay declared, but are blocked, and their messages wait.';
+'Revokes the handlers privilege. The role''s handlers stay declared, but are blocked.';
 
 CREATE FUNCTION queen.list_grants() RETURNS SETOF queen.queue_grant LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 10
 	SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
@@ -644,7 +644,7 @@ CREATE FUNCTION queen.list_grants() RETURNS SETOF queen.queue_grant LANGUAGE sql
 	ORDER BY role COLLATE "C", right_of COLLATE "C", queue COLLATE "C", queue_prefix COLLATE "C", consumer_group COLLATE "C"
 $$;
 COMMENT ON FUNCTION queen.list_grants() IS
-'Returns the rights that roles have been granted themselves, not those that they have as members of other roles.';
+'Returns the privileges granted directly to each role.';
 
 CREATE FUNCTION queen.update_grants()
 RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET jit = off AS $$
@@ -679,4 +679,4 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION queen.update_grants() IS
-'Gives producers, consumers and admins what later versions have added to their rights. ALTER EXTENSION UPDATE does this by itself; call it after restoring a dump of an older version. A role that lacks a part of a right gets no more of it.';
+'Grants the functions that later versions have added to a privilege, to roles that have all the rest of it. ALTER EXTENSION UPDATE does this automatically.';

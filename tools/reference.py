@@ -11,7 +11,7 @@ Runs inside tools/with_server.sh (make reference). The pages are written by hand
     internals           the names of the functions that no page describes
     options KIND        options of a queue of a kind, with the defaults that a new queue has, from queue_options.inc
     settings            from pg_settings
-    objects             views, types, tables with a comment; what is left is named
+    objects             types, tables and views that have a comment
 
 In a comment, a paragraph that begins with the line "Arguments:" becomes a list. It must have a line "  NAME: MEANING"
 for each argument, in order. Types and defaults come from the catalog.
@@ -34,6 +34,10 @@ PAGES = Path(TOP, "docs", "reference").resolve()
 PART = re.compile(r"(<!-- generated: (\w+)((?: \w+)*) -->\n)(.*?)(<!-- end -->)", re.S)
 # their states are the server's business, or name a fault of the library's
 UNTOLD = {"ERRCODE_INTERNAL_ERROR"}
+# maximums of settings that only keep an int from overflowing
+UNBOUNDED = {str(2**31 - 1), str(2**31 // 1000)}
+# described without their columns
+DIAGNOSTIC_VIEWS = {f"pg_stat_queen_{name}" for name in ("aborted", "events", "hotlist", "hotlist_pool", "rollup")}
 
 
 def rows(query: str) -> list[list[str]]:
@@ -177,7 +181,8 @@ def marked(comment: str) -> str:
 
 def table(head: list[str], lines: list[list[str]]) -> str:
     escaped = [[cell.replace("|", "\\|").replace("\n", " ") for cell in line] for line in lines]
-    return "\n".join(f"| {' | '.join(line)} |" for line in [head, ["---"] * len(head), *escaped]) + "\n"
+    first, *others = (f"| {' | '.join(line)} |" for line in [head, *escaped])
+    return "\n".join(["", first, "|---" * len(head) + "|", *others, "", ""])
 
 
 def duration(microseconds: int) -> str:
@@ -197,7 +202,7 @@ def values_of(option_type: str, low: int, high: int) -> str:
 
 def options_text(kind: str) -> str:
     rows(f"SELECT queen.create_queue('{kind}', '{kind}')")
-    return table(["option", "default", "values", "meaning"], [
+    return table(["Option", "Default", "Values", "Meaning"], [
         [f"`{name}`", f"`{default}`", values_of(option_type, int(low), int(high)), meaning]
         for name, default, option_type, low, high, meaning in rows(f"""
             SELECT name, options ->> name, type, minimum, maximum, meaning
@@ -205,40 +210,51 @@ def options_text(kind: str) -> str:
             WHERE queue = '{kind}' AND options ? name ORDER BY ordinality""")])
 
 
+def amount(value: str, unit: str) -> str:
+    """A setting's value as postgresql.conf would have it, in the largest unit that divides it."""
+    if not unit or int(value) <= 0:
+        return value or "''"
+    number = int(value)
+    for small, factor, large in (("ms", 1000, "s"), ("s", 60, "min"), ("min", 60, "h"), ("h", 24, "d"),
+                                 ("kB", 1024, "MB"), ("MB", 1024, "GB")):
+        if unit == small and number % factor == 0:
+            number, unit = number // factor, large
+    return f"{number}{unit}"
+
+
 def settings_text() -> str:
-    who = {"user": "everybody", "superuser": "superusers", "sighup": "configuration file, reload",
-           "postmaster": "configuration file, restart"}
-    lines = []
-    for name, value, unit, low, high, context, short, extra, kind in rows("""
-            SELECT name, boot_val, coalesce(unit, ''), coalesce(min_val, ''), coalesce(max_val, ''), context,
-              short_desc, coalesce(extra_desc, ''), vartype
-            FROM pg_settings WHERE name LIKE 'queen.%' ORDER BY name"""):
-        span = f"{low} to {high} {unit}" if kind == "integer" else ""
-        unit = "" if value == "-1" else unit
-        lines.append([f"`{name}`", f"{value} {unit}".strip() if value else "empty", span, who[context],
-                      f"{short} {extra}".strip()])
-    return table(["setting", "default", "range", "set by", "meaning"], lines)
+    out = []
+    for context, title in (("user", "Set by any session"), ("superuser", "Set by superusers"),
+                           ("sighup", "Changed by a reload"), ("postmaster", "Changed by a restart")):
+        out.append(f"## {title}\n")
+        for name, value, unit, low, high, meaning in rows(f"""
+                SELECT name, boot_val, unit, coalesce(min_val, '0'), max_val, concat_ws(' ', short_desc, extra_desc)
+                FROM pg_settings WHERE name LIKE 'queen.%' AND context = '{context}' ORDER BY name"""):
+            bounds = [f"at least {amount(low, unit)}"] if int(low) > 0 else []
+            if high and high not in UNBOUNDED:
+                bounds = [f"{amount(low, unit) if bounds else 'up'} to {amount(high, unit)}"]
+            values = "; ".join([f"`{amount(value, unit)}`", *bounds, *([f"unit: {unit}"] if unit else [])])
+            out.append(f"- **`{name}`** ({values}): {marked(meaning)}")
+        out.append("")
+    return "\n".join(out)
 
 
 def objects_text() -> str:
-    out, untold = [], []
-    for name, kind, comment, columns in rows("""
-            SELECT relname, relkind,
-              coalesce(obj_description(c.oid, 'pg_class'), obj_description(c.reltype, 'pg_type'), ''),
-              (SELECT string_agg(attname || ' ' || format_type(atttypid, atttypmod), ', ' ORDER BY attnum)
-               FROM pg_attribute
-               WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped)
-            FROM pg_class c WHERE relnamespace = 'queen'::regnamespace AND relkind IN ('r', 'v', 'S', 'c', 'm', 'p')
-            ORDER BY position(relkind::text in 'cvr'), c.oid"""):
-        if comment:
-            what = {"c": "type", "v": "view", "r": "table"}[kind]
-            out.append(f"### {name}\n`{what} queen.{name} ({shortened(columns)})`\n\n{marked(comment)}\n")
-        else:
-            untold.append(f"`{name}`")
-    untold += [f"`{name}()`" for name, in rows("""SELECT proname FROM pg_proc WHERE pronamespace = 'queen'::regnamespace
-            AND prorettype IN ('trigger'::regtype, 'event_trigger'::regtype) ORDER BY oid""")]
-    out.append(f"The remaining sequences, tables and trigger functions are internal: {', '.join(untold)}.\n")
-    return "\n".join(out)
+    out, diagnostic = [], []
+    for kind, title in (("c", "Types"), ("r", "Tables"), ("v", "Views")):
+        out.append(f"## {title}\n")
+        for name, comment, columns in rows(f"""
+                SELECT relname, coalesce(obj_description(c.oid, 'pg_class'), obj_description(c.reltype, 'pg_type')),
+                  (SELECT string_agg(concat_ws(' ', attname,
+                     CASE relkind WHEN 'c' THEN format_type(atttypid, atttypmod) END), ', ' ORDER BY attnum)
+                   FROM pg_attribute
+                   WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped)
+                FROM pg_class c WHERE relnamespace = 'queen'::regnamespace AND relkind = '{kind}' ORDER BY relname"""):
+            if name in DIAGNOSTIC_VIEWS:
+                diagnostic.append(f"- `{name}`: {marked(comment)}")
+            elif comment and columns:  # the others are internal
+                out.append(f"### {name}\n`{shortened(columns)}`\n\n{marked(comment)}\n")
+    return "\n".join([*out, "## Diagnostic views\n", *diagnostic, ""])
 
 
 def states() -> set[str]:
@@ -271,7 +287,7 @@ def main() -> None:
     functions = Functions({name for kind, names in parts if kind in ("functions", "summary") for name in names})
     made: dict[str, Callable[[list[str]], str]] = {
         "functions": lambda names: "\n".join(f.section() for f in functions.select(names)),
-        "summary": lambda names: table(["function", "description", "use"], [f.row() for f in functions.select(names)]),
+        "summary": lambda names: table(["Function", "Description", "Use"], [f.row() for f in functions.select(names)]),
         "internals": lambda _: ", ".join(f"`{name}`" for name in sorted(functions.left)) + ".\n",
         "options": lambda kinds: options_text(kinds[0]),
         "settings": lambda _: settings_text(),
