@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # node.sh [test|lint|package]: the library for Node. test and package run inside tools/with_server.sh.
 #
-#   test      clients/node/test, and the examples of docs/reference/node.md. TESTS="jobs logs" runs only these files
+#   test      clients/node/test, and the examples of docs/*/node.md. TESTS="jobs logs" runs only these files
 #   lint      ESLint, and the compiler on test/*types.*, where wrong payloads must not compile
 #   package   the package from its file and from a git URL, each in an empty project outside the checkout
 # tier: more

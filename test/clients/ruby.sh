@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # ruby.sh [test|lint|package]: the gem activejob-queen. All but lint run inside tools/with_server.sh.
 #
-#   test      clients/ruby/test with the machine's Ruby and Rails, on Debian 12 also with Debian 13's; and docs/reference/rails.md.
+#   test      clients/ruby/test with the machine's Ruby and Rails, on Debian 12 also with Debian 13's; and docs/*/rails.md.
 #             The first run checks each call against the signatures in clients/ruby/sig
 #   lint      RuboCop, and rbs validate
 #   package   the gem from its file and from a git URL, in a new application outside the checkout

@@ -84,7 +84,13 @@ export class Queen<Queues = AnyQueues> {
     }
   }
 
-  /** Returns a client whose calls are part of this transaction. By default it has the same codec. */
+  /**
+   * Returns a client whose calls are part of this transaction. By default it has the same codec. A call after its end
+   * throws (25P01; with Prisma, P2028). That check costs one statement for each transaction of Drizzle, Kysely or
+   * postgres.js, and for each call with TypeORM. Drizzle on node-postgres, postgres.js 3 and Kysely 0.27 let an ended
+   * transaction object run in its connection's next transaction, which is reliably detected only if queen has used that
+   * object before.
+   */
   using(transaction: Database, options: QueenOptions = {}): Queen<Queues> {
     const begin = callsOn(transaction, 'using()');
     const client = new Queen<Queues>(transaction, { codec: codecOf(options, { codec: this.ownCodec() }) });
@@ -92,7 +98,12 @@ export class Queen<Queues = AnyQueues> {
     return client;
   }
 
-  /** Adds a job to a work queue, and returns its id. A Buffer is sent as bytes, and anything else as JSON. */
+  /**
+   * Adds a job to a work queue, and returns its id. A Buffer is sent as bytes, and anything else as JSON. So a Date
+   * arrives as a string, a nested Buffer as `{ type, data }`, and an undefined property not at all. Throws a TypeError
+   * for an undefined message, a BigInt, NaN, an invalid Date, a Map, Set or plain Error, a cycle, and a string with a
+   * NUL or an unpaired surrogate.
+   */
   async enqueue<Name extends QueueName<Queues>>(
     queue: Name, message: Queues[Name], options: EnqueueOptions = {},
   ): Promise<string> {

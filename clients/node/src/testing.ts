@@ -132,6 +132,7 @@ export interface JobReport {
 /**
  * Runs the worker's handlers and middleware on the jobs that are ready, and on those that the handlers enqueue in the
  * transaction. Each job runs once, and again after each wait that ends. The worker need not be started.
+ * `job.node.transaction` is a savepoint here, in which a handler sends with `new Queen(tx)`.
  */
 export async function runJobs<Queues>(
   transaction: Database, worker: Worker<Queues>, options: RunJobsOptions = {},

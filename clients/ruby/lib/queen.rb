@@ -48,6 +48,8 @@ module Queen
     end
 
     # Enqueues plain JSON, for a worker that is not Active Job. Returns the job's id, or nil if it waits for a commit.
+    # The message is stored by as_json, so a record with all its columns. The options are type, key, dedup_key,
+    # on_duplicate, ttl, max_attempts, headers, delay, deliver_at, and priority (:high, :medium or :low).
     def enqueue(queue, message, **options)
       job = NewJob.build(queue, { message: Codec.plain(message) }, **options)
       NewJob.insert([job]) { |rows| rows.first.fetch("message_id") }
@@ -66,12 +68,14 @@ module Queen
     end
 
     # Returns the columns of queen.job as a hash, or nil if the queue has no such job. Follows the retries of retry_on.
+    # That works within the queue, needs the consumer privilege, and reads the whole queue if the first job is gone.
+    # Raises ArgumentError for anything but a provider_job_id, and fails if the queue does not exist.
     def get_job(queue, id)
       job = Transactions.reading { |pool| Successors.latest(Codec.name(queue), Codec.id(id), pool) }
       job && Envelope.peek_job(job)
     end
 
-    # Returns "cancelled", "cancelling", "finished" or "absent". Follows the retries of retry_on.
+    # Returns "cancelled", "cancelling", "finished" or "absent". Finds the job as get_job does.
     def cancel_job(queue, id, force: false)
       Transactions.cancelling { |pool| Successors.cancel(Codec.name(queue), Codec.id(id), force, pool) }
     end
@@ -102,6 +106,7 @@ module Queen
     end
 
     # Blocks until the job has ended, or for the timeout. Returns a hash with "state", "result" and "last_error".
+    # A result needs the job's keep_result and the queue's keep_finished. In a transactional test, it returns at once.
     def wait_job(queue, id, timeout: 30)
       values = [Codec.name(queue), Codec.id(id), Codec.interval(timeout)]
       raise TransactionError, "Queen.wait_job cannot wait inside a transaction" if Pools.in_transaction.any?

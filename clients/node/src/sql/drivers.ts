@@ -4,7 +4,10 @@ import { transactionEnded } from '../errors';
 
 /** Connects any other library. */
 export interface Adapter {
-  /** Runs a statement with the parameters `$1`, `$2` and so on, and returns its rows. All values are text. */
+  /**
+   * Runs a statement with the parameters `$1`, `$2` and so on, and returns its rows. All values are text. A value may
+   * also be null. Errors should have the SQLSTATE in `code`.
+   */
   executeSql(
     text: string, values: (string | null)[]): PromiseLike<readonly unknown[] | { rows: readonly unknown[] }>;
   /** If true, it stands for one transaction, and a statement that would run outside of that is refused. */

@@ -121,7 +121,10 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
     return this.#useSteps().step(name, work, options) as Promise<Stored<Awaited<Result>>>;
   }
 
-  /** Like all waits, it unwinds the handler by throwing `Waiting`. The handler later runs again from its start. */
+  /**
+   * Like all waits, it unwinds the handler by throwing `Waiting`. The handler later runs again from its start. If it
+   * swallows that error, the job still waits, and starts no further step.
+   */
   sleep(name: string, time: Duration | Date): Promise<void> {
     return this.#useSteps().sleep(name, time);
   }

@@ -29,15 +29,27 @@ export interface WorkerOptions {
   cluster?: boolean;
   /** How many handlers run at once, of all queues together. The default is 10. */
   concurrency?: number;
-  /** How many messages it takes beyond those that it can start at once, up to 10,000. The default is 0. */
+  /**
+   * How many messages it takes beyond those that it can start at once, up to 10,000. The default is 0. All queues share
+   * the number, which in a log is rounded up to what is taken of a partition at once. Jobs on their last attempt gain
+   * no speed.
+   */
   prefetch?: number;
   /** How long handlers may go on after a request to stop. The default is 25 seconds. */
   stopTimeout?: Duration;
   /** The default writes to standard error. */
   logger?: Logger;
-  /** Called for each failed attempt, from the first one on. It is meant for an error tracker. */
+  /**
+   * Called for each failed attempt, from the first one on. It is meant for an error tracker. That includes timeouts,
+   * `retry`, `fail`, and errors of `parse` and of a codec, whose own error is the `cause`; the dead letter has only its
+   * class. A batch that is split reports only the message that fails alone, and logs its first error. A stopping worker
+   * waits up to two seconds for a returned promise.
+   */
   onError?: (error: Error, failure: Failure) => unknown;
-  /** Decodes messages, and encodes results and the messages of cron rules. */
+  /**
+   * Decodes messages, and encodes results and the messages of cron rules. A result that cannot be encoded is logged and
+   * left out, or makes a dead letter if other jobs need it.
+   */
   codec?: Codec;
 }
 

@@ -11,7 +11,8 @@ module Queen
   #     def consume(message) = Invoice.create!(order_id: message["id"])
   #   end
   #
-  # With batch_size or max_partitions, the worker calls consume_batch instead.
+  # With batch_size or max_partitions, the worker calls consume_batch instead, in one thread. If that fails, it calls
+  # it with each half, once the failed call has ended and the database answers.
   class Consumer
     extend ActiveSupport::DescendantsTracker
 

@@ -52,6 +52,7 @@ module Queen
 
     # Runs the jobs that are due and those that they enqueue, and returns their number. An error that would be retried
     # or make a dead letter is recorded, and then raised.
+    # It also raises if a job runs 100 times. Time limits do not apply. After travel, jobs past their ttl are cancelled.
     def perform_queen_jobs(queue: nil, scheduled: false)
       queen_hasten(queue) if scheduled
       queen_catch_up(queue)
