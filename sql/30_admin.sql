@@ -10,12 +10,12 @@ RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_de
 COMMENT ON FUNCTION queen.declare_queue(text, text, jsonb) IS
 'Like queen.create_queue, for an application to call at every start: a call that changes nothing neither writes nor waits. Options are merged into earlier declarations, and null withdraws one. Passing options also requires the consumer privilege on the whole queue. A missing queue raises 42704 if queen.auto_create is off.
 
-Options set by an admin prevail, with a notice. Only admins and the role whose declaration created the queue can change options that delete data: message_ttl, on_expiry, "retention", completed_retention, group_expiry, dead_retention, and, once they are on, keep_finished and record_producer. Other roles get a warning (01007).';
+An option that an admin has set keeps its value, with a notice, until queen.configure sets it to null. Only admins and the role whose declaration created the queue can change options that delete data: message_ttl, on_expiry, "retention", completed_retention, group_expiry, dead_retention, and, once they are on, keep_finished and record_producer. For other roles they stay unchanged, with a warning (01007).';
 
 CREATE FUNCTION queen.configure(queue text, options jsonb)
 RETURNS jsonb LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_configure';
 COMMENT ON FUNCTION queen.configure(text, jsonb) IS
-'Changes options of a queue, and returns all options in force. Null restores the declared value or the default. If you write back all options, only those that differ count as set.
+'Changes options of a queue, and returns all options in force. A null value restores what queen.declare_queue declared, or else the default. If you pass all options, as when you write back what you have read, only those that differ count as set by you.
 
 Waits for a transaction that changes the same queue. An unknown queue raises 42704.';
 
@@ -23,7 +23,7 @@ CREATE FUNCTION queen.list_options(queue text, consumer_group text DEFAULT NULL,
 	OUT name text, OUT value jsonb, OUT source text, OUT application_value jsonb, OUT library_value jsonb, OUT server_value jsonb)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 25 AS 'MODULE_PATHNAME', 'queen_list_options';
 COMMENT ON FUNCTION queen.list_options(text, text, jsonb) IS
-'Returns each option''s value and its "source", the first of these that sets it: "admin" (queen.configure, queen.create_queue), "application" (queen.declare_queue, or a worker''s code), "library" (its retry defaults) and "server". In a log queue, name a consumer group to see its library''s defaults. "options" is reserved.';
+'Returns each option''s value and its "source", the first of these that sets it: "admin" (queen.configure, queen.create_queue), "application" (queen.declare_queue, or a worker''s code), "library" (its retry defaults) and "server". The last three columns show the values of the lower layers. In a log queue, name a consumer group to see its library''s defaults. "options" is reserved.';
 
 CREATE FUNCTION queen.list_queues(
 	OUT queue text, OUT kind text, OUT partitions bigint, OUT options jsonb, OUT created_at timestamptz)
@@ -37,7 +37,7 @@ CREATE FUNCTION queen.describe_queues(queue text DEFAULT NULL,
 	OUT dead bigint, OUT collected_at timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_describe_queues';
 COMMENT ON FUNCTION queen.describe_queues(text) IS
-'Returns the queues that you may consume from, by name, or the given one if it exists. "options" are those in force, and "declared" those from queen.declare_queue.
+'Returns the queues that you may consume from, sorted by name, or the given one if it exists. "options" are those in force, and "declared" those from queen.declare_queue.
 
 The counts come from pg_stat_queen_queues, and are null until the first collection after the queue was created or purged. "scheduled", "running" and "retrying" are null for a log queue. For current counts, use queen.count_jobs or queen.lag.';
 

@@ -3,7 +3,7 @@
 CREATE FUNCTION queen.subscribe(queue text, consumer_group text, start text DEFAULT 'earliest', expires interval DEFAULT NULL)
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_subscribe';
 COMMENT ON FUNCTION queen.subscribe(text, text, text, interval) IS
-'Creates a consumer group, and its log queue if necessary. start is "earliest", "latest", or a timestamp in the past. An existing group keeps its position and expiry. Waits up to queen.flush_timeout for a transaction that is creating the same group (QN002).
+'Creates a consumer group, and its log queue as a first push would. "start" is "earliest", "latest", or a timestamp in the past. An existing group keeps its position and expiry; to move it, use queen.seek. Waits up to queen.flush_timeout for a transaction that is creating the same group (QN002).
 
 With "expires" (1 minute to 10 years), the group is unsubscribed after being idle for that long. A later pop recreates it at the earliest message, so let each worker subscribe when it starts.';
 
@@ -15,7 +15,7 @@ COMMENT ON FUNCTION queen.unsubscribe(text, text) IS
 CREATE FUNCTION queen.seek(queue text, consumer_group text, msg_offset bigint, partition text DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_seek';
 COMMENT ON FUNCTION queen.seek(text, text, bigint, text) IS
-'Moves a group to msg_offset, or the nearest retained position, and returns the number of partitions. Without a partition it moves all, and warns if that skips messages. A negative offset raises 22023. Attempts are reset, and retry delays and leases end.';
+'Makes msg_offset the next message that a group gets, and returns the number of partitions. An offset that is no longer retained means the oldest message, and one past the end means the end. Without "partition", it moves the group in every partition, and warns if that skips messages. A negative offset raises 22023. Attempts are reset, and retry delays and leases end.';
 
 CREATE FUNCTION queen.seek_to_time(queue text, consumer_group text, at timestamptz, partition text DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_seek_to_time';
@@ -46,7 +46,7 @@ COMMENT ON FUNCTION queen.list_groups(text) IS
 'Returns the consumer groups of a queue, summarizing queen.lag over every partition.
 
 - start_at is where the group starts in partitions that it has not used; null means the beginning.
-- active_at is the minute of its last pop, or its creation.
+- active_at is the time of its last pop, wait or subscription, to the minute.
 - partitions, "leased" and "blocked" count the partitions where it has a position, a lease, and a pending retry.';
 
 CREATE FUNCTION queen.lag(queue text, consumer_group text,

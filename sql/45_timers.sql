@@ -92,7 +92,7 @@ Arguments:
 The options are:
 
 - "type", "priority", "ttl" and max_attempts, as in queen.enqueue_many.
-- skip_while, which skips a run while the previous job is "waiting" (ready, retrying or postponed) or "unfinished" (also running, or waiting in a flow). A dead, cancelled, expired or purged job blocks nothing. Skipped runs are not made up.
+- skip_while, which skips a run while the previous job is "waiting" (ready, retrying, postponed, or waiting in a flow) or "unfinished" (also running). A dead, cancelled, expired or purged job blocks nothing. Skipped runs are not made up.
 - dedup_key, which skips a run that would be a duplicate, even of a job that somebody else has enqueued.';
 
 CREATE FUNCTION queen.unschedule_cron(queue text, timer_key text)
@@ -115,7 +115,7 @@ CREATE FUNCTION queen.list_cron_rules(queue text, after_key text DEFAULT NULL, m
 	OUT last_skipped_at timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_crons';
 COMMENT ON FUNCTION queen.list_cron_rules(text, text, integer) IS
-'Lists cron rules as queen.list_timers lists timers. last_at (when it was due) and last_message_id describe the last message sent; message_id, retry_at, "attempts" and last_error describe the next. "skipped" counts the runs that skip_while or dedup_key prevented. "options" shows "ttl" in seconds.';
+'Lists cron rules as queen.list_timers lists timers. last_at (when it was due) and last_message_id describe the last message sent; message_id, retry_at, "attempts" and last_error describe the next. "skipped" counts the runs that skip_while or dedup_key prevented, and last_skipped_at is the latest of them. "options" shows "ttl" in seconds.';
 
 CREATE FUNCTION queen.fire_timers(max_rows integer DEFAULT 1000)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_fire_timers';
@@ -141,7 +141,7 @@ CREATE VIEW queen.pg_stat_queen_timers AS
 		FROM queen.log_timers l GROUP BY l.tenant, l.queue) t
 	FULL JOIN queen.stat_timers() s ON s.tenant OPERATOR(pg_catalog.=) t.tenant AND s.queue OPERATOR(pg_catalog.=) t.queue;
 COMMENT ON VIEW queen.pg_stat_queen_timers IS
-'One row for each queue, of all tenants, that has timers or has had some since the server started. The numbers of waiting timers are read from the table and are exact. The other counters are kept in shared memory for the 500 or so queues whose timers fired most recently. They are null for other queues, or if queen is not preloaded.';
+'One row for each queue, of all tenants, that has timers or has had some since the server started. The numbers of waiting timers are read from the table and are exact. The other counters are kept in shared memory for the queues whose timers fired most recently: up to 2,048 on a small server, and 8,192 on a large one. They are null for other queues, or if queen is not preloaded.';
 COMMENT ON COLUMN queen.pg_stat_queen_timers.pending IS 'Timers that wait, those that are due included.';
 COMMENT ON COLUMN queen.pg_stat_queen_timers.due IS 'Pending timers that are due.';
 COMMENT ON COLUMN queen.pg_stat_queen_timers.backing_off IS 'Pending timers that failed and will be tried again (see last_error of queen.list_timers).';

@@ -37,7 +37,7 @@ COMMENT ON FUNCTION queen.enqueue_bytes(text, bytea, text, interval, jsonb, inte
 CREATE FUNCTION queen.enqueue_many(queue text, jobs jsonb, OUT message_id uuid, OUT duplicate boolean)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_enqueue_many';
 COMMENT ON FUNCTION queen.enqueue_many(text, jsonb) IS
-'Enqueues jobs with individual options, and returns a row for each, in order. "duplicate" is true if the job was dropped or has replaced another. "jobs" is a JSON array of objects with these fields:
+'Enqueues jobs with individual options, and returns a row for each, in order. "duplicate" is true if the job has replaced another, or was dropped, in which case message_id is that of the earlier job. "jobs" is a JSON array of objects with these fields:
 
 - Either "message", any JSON value, or "payload", a string in base64 or the hex format of bytea.
 - "type": what the job does, such as its class. The first 200 bytes become the header queen_type.
@@ -54,7 +54,7 @@ RETURNS uuid[] LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_
 COMMENT ON FUNCTION queen.enqueue_array(text, text[], text[], text[], text[], bytea[], text, text, interval, interval, timestamptz, text, integer) IS
 'Enqueues a job for each array element, and returns the ids in order. This is the fastest way to enqueue: JSON must be valid as jsonb, but is stored as text, without the white space between tokens.
 
-Each job needs an element in either "messages" or "payloads"; other elements may be null, and "key" is the default for "keys". The remaining arguments apply to all jobs, as in queen.enqueue_bytes. The arrays must have the same length (22023). If an element is invalid, nothing is added, and the error names it, counting from 1.';
+Each job needs an element in either "messages" or "payloads". "keys", dedup_keys and "headers" (JSON objects as text) have a value or null for each job, and "key" is the default for "keys". The remaining arguments apply to all jobs, as in queen.enqueue_bytes. The arrays must have the same length (22023). If an element is invalid, nothing is added, and the error names it, counting from 1.';
 
 CREATE FUNCTION queen.dequeue(queue text, max_messages integer DEFAULT 1, visibility interval DEFAULT NULL, wait interval DEFAULT '0')
 RETURNS SETOF queen.delivery LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_dequeue';

@@ -48,4 +48,4 @@ CREATE FUNCTION queen.peek(queue text, partition text DEFAULT 'Default', from_of
 	max_messages integer DEFAULT 10)
 RETURNS SETOF queen.message LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_peek';
 COMMENT ON FUNCTION queen.peek(text, text, bigint, integer) IS
-'Returns up to max_messages (at most 100000) messages of one partition, without taking them. It stops at the first offset that a running transaction may still fill.';
+'Returns up to max_messages (at most 100000) messages of one partition, starting at from_offset, without taking them. It stops at the first offset that a running transaction may still fill.';

@@ -36,9 +36,9 @@ RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PAT
 COMMENT ON FUNCTION queen.follow(text, text, jsonb, jsonb, jsonpath, jsonb, text, integer, integer) IS
 'Returns the messages added since the previous call, each once and in its partition''s order. The first call returns none. It does not wait; in psql, use \watch. The criteria are those of queen.list_messages. If a call stops at max_rows or max_examined, the next one continues.
 
-Without "after", the session remembers a position for each set of criteria, even across rollbacks. Programs pass "now" first. Each call then ends with a row that has only "missed" and resume_after, which is the next call''s "after", on any connection. The call flushes the WAL, so positions survive a crash. A standby rejects a position that it has not reached (55000).
+Without "after", the session remembers a position for each set of criteria, even across rollbacks. A program, or any client behind a pooler, passes "now" as "after" in its first call. Each call then ends with a row that has only "missed" and resume_after, which is the next call''s "after", on any connection. The call flushes the WAL, so positions survive a crash. A standby rejects a position that it has not reached (55000).
 
-A WARNING and "missed" report that messages may have been missed: through retention, a purge, lost commits, a restore, damage, or rows erased or moved during a long absence.';
+A WARNING and "missed" report that messages may have been missed: through retention, a purge, commits lost in a failover, a restore, damage, or rows erased or moved during a long absence.';
 
 CREATE FUNCTION queen.list_partitions(queue text, max_rows integer DEFAULT 100, prefix text DEFAULT NULL,
 	consumer_group text DEFAULT NULL, after text DEFAULT NULL,

@@ -81,7 +81,7 @@ RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen
 COMMENT ON FUNCTION queen.save_step(uuid, uuid, text, jsonb, jsonb) IS
 'Saves a step of a running job, as part of your transaction. Returns false if the step is already saved, the receipt is invalid, or the job was cancelled: skip the step''s work then, or roll it back.
 
-A job can have 10,000 steps, each with a result of 16 MB (54000). The name "needs", or that of another kind of step, raises 42809.';
+A job can have 10,000 steps, each with a result of up to 16 MB (54000). The name "needs", or that of another kind of step, raises 42809.';
 
 CREATE FUNCTION queen.await_step(message_id uuid, receipt uuid, step text, timeout interval DEFAULT NULL, options jsonb DEFAULT NULL,
 	OUT outcome text, OUT result jsonb)
@@ -92,7 +92,7 @@ COMMENT ON FUNCTION queen.await_step(uuid, uuid, text, interval, jsonb) IS
 - "waiting": the delivery has ended, and the job runs again once the step is written.
 - "lost": the receipt is invalid, or the job was cancelled.
 
-"timeout" counts from the first call for this step, and is at most ten years; null waits forever. The option "sleep" says that no signal is expected. With the option "wait" set to false, an unwritten step is "pending", and an unknown one "absent".
+"timeout" counts from the first call for this step, and is at most ten years; null waits forever. The option "sleep" says that no signal is expected. With the option "wait" set to false, the job keeps running, and the outcome is "pending" for an unwritten step, or "absent" for an unknown one.
 
 For children and needs, the result has the counts "total", "ended" and "completed", and the array "jobs", with each job''s "name", "queue", message_id, "state" and "result", in enqueue order. The state is completed, dead, cancelled, replaced, expired, discarded, deleted, erased, purged, dropped or, after a timeout, unfinished. Beyond 10,000 jobs or 16 MB, the result has resume_after; pass that as the option "after".';
 
@@ -107,9 +107,9 @@ CREATE FUNCTION queen.list_steps(queue text, message_id uuid, options jsonb DEFA
 	OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_steps';
 COMMENT ON FUNCTION queen.list_steps(text, uuid, jsonb) IS
-'Lists a job''s steps, oldest first, then its children and needs (of the kind "job"), then the jobs that need it ("dependent"). A step''s kind is "saved", "signal", "sleep", "children" or "needs", and its state is an outcome of queen.await_step. Steps last as long as their job.
+'Lists a job''s steps, oldest first, then its children and needs (of the kind "job"), then the jobs that need it ("dependent"). A step''s kind is "saved", "signal", "sleep", "children" or "needs", and its state is an outcome of queen.await_step. For children and needs, "total", "ended" and "completed" count the step''s jobs. Steps last as long as their job.
 
-The option "step" selects one step and its jobs. "only" selects "steps", "jobs", "unfinished" jobs, "dead" jobs or "dependents". max_rows (1,000) and "after" work as in queen.list_jobs.';
+The option "step" selects one step and its jobs. "only" selects "steps", "jobs", "unfinished" jobs, "dead" jobs or "dependents". max_rows (1,000 by default) and "after" work as in queen.list_jobs.';
 
 CREATE PROCEDURE queen.wait_job(queue text, message_id uuid, timeout interval DEFAULT '30 seconds', options jsonb DEFAULT NULL,
 	INOUT state text DEFAULT NULL, INOUT result jsonb DEFAULT NULL, INOUT last_error text DEFAULT NULL)

@@ -4,7 +4,7 @@
 CREATE FUNCTION queen.ack(lease uuid, up_to bigint DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_ack';
 COMMENT ON FUNCTION queen.ack(uuid, bigint) IS
-'Completes the messages of a lease and returns their number, or 0 if repeated. With up_to, which must not exceed the leased offsets, later messages stay leased. Waits for any transaction that is using the lease, and raises QN001 if the lease is lost, or 22023 if the value is not a lease.';
+'Completes the messages of a lease and returns their number, or 0 if it is already completed. With up_to, only the messages up to that offset are completed, and the rest stay leased. Waits for any transaction that is using the lease, and raises QN001 if the lease is lost, or 22023 if the value is not a lease or up_to is beyond it.';
 
 CREATE FUNCTION queen.ack_all(leases uuid[])
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_ack_all';

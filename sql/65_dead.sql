@@ -30,7 +30,7 @@ Arguments:
   max_rows: the maximum number of dead letters, 1 to 100000; the oldest are selected first
   to_group_only: delivers each message only to the groups in which it failed, which must still exist (42704)
 
-The messages are added at the end of their partitions or of the work queue, in their original order, with new ids and no dedup_key. Only a job with steps or links keeps both, as with queen.retry_dead. Both leave a job dead, with a WARNING, if it has died because one that it needs is gone. The header queen_redriven has message_id, msg_offset and consumer_groups of the dead letter, first_message_id, which queen.idempotency_key reads, and new_message_id. A message that failed in several groups is pushed once. One that would exceed the size limit with that header stays a dead letter, with a WARNING. A filter that a query left null is an error (22004).
+The messages are added at the end of their partitions or of the work queue, in their original order, with new ids and no dedup_key. Only a job with steps or dependencies keeps its id and dedup_key, as with queen.retry_dead. Both functions leave a job dead, with a WARNING, if it has died because one that it needs is gone. The header queen_redriven has message_id, msg_offset and consumer_groups of the dead letter, first_message_id, which queen.idempotency_key reads, and new_message_id. A message that failed in several groups is pushed once. One that would exceed the size limit with that header stays a dead letter, with a WARNING. A filter that a query left null is an error (22004).
 
 Messages of work queues keep their priority and live for the queue''s message_ttl. Waits for a transaction that redrives or purges the same dead letters.';
 
@@ -80,7 +80,7 @@ CREATE FUNCTION queen.retry_dead(queue text, cause text DEFAULT NULL, error text
 	max_rows integer DEFAULT NULL, to_group_only boolean DEFAULT true, delay interval DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_retry_dead';
 COMMENT ON FUNCTION queen.retry_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, integer, boolean, interval) IS
-'Sends the dead letters that match the filters of queen.search_dead again, deletes them in the same transaction, and returns their number. Jobs keep their ids, priorities and keys, and become ready as with queen.run_job. Events get new ids, cannot have a "delay" (42809), and go to the end of their partitions, by default only for the groups in which they failed.';
+'Sends the dead letters that match the filters of queen.search_dead again, deletes them in the same transaction, and returns their number. Jobs keep their ids, priorities and keys, and become ready as with queen.run_job, at once or after "delay" (up to a year). Events get new ids, cannot have a "delay" (42809), and go to the end of their partitions, by default only for the groups in which they failed.';
 
 CREATE FUNCTION queen.delete_dead(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
 	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,

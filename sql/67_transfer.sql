@@ -14,4 +14,4 @@ COMMENT ON FUNCTION queen.import_queue(text, text, boolean, boolean) IS
 
 A queue with content requires "append" (55000). Jobs and timers get new ids with new_ids, or if they come from another queue of this database. A WARNING names each existing setting that differs from the export.
 
-Waits for a transaction that changes the same queue. Errors name the line: class 22 if it is damaged, 23505 for an export, message or id that is already present, 42809 for the wrong kind of queue.';
+Waits for a transaction that changes the same queue. Errors name the line: class 22 if it is damaged, 23505 if the queue already has this export or message, or another queue uses the id, 42809 for the wrong kind of queue.';
