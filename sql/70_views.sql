@@ -34,7 +34,7 @@ COMMENT ON VIEW queen.pg_stat_queen_blocked IS
 - "behind a push": the next message is not committed yet.
 - "append lock", without a group: a commit, drop or cleanup has waited over 100 ms for a process that is writing to the partition.
 
-The last four columns identify the blocking transaction; blocking_gid is its name if it is prepared.';
+The last four columns identify the blocking transaction; blocking_gid is its name if it is prepared, and blocking_since is when it began or was prepared.';
 
 CREATE FUNCTION queen.stat_limits(OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT key text, OUT at_limit text,
 	OUT in_flight bigint, OUT delivered bigint, OUT waiting_since timestamptz)
