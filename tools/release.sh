@@ -31,7 +31,7 @@ mkdir -p build
 [ "$(id -u)" != 0 ] || tools/need.sh versions all python lintian cross || true # now, so that the parts do not compete for apt
 
 # These take long and hardly depend on the server. They run on Debian 12, in CI or as repeats, and on Debian 13, which has PostgreSQL 17.
-once="unit pages clients_more clients_package conformance_more conformance_pooled conformance_all bad_day compatibility_more compatibility_all monitoring failing_type"
+once="unit pages clients_more clients_package conformance_more conformance_pooled conformance_all bad_day upgrade_day compatibility_more compatibility_all monitoring failing_type"
 
 on_version() {
 	local scope

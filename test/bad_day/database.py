@@ -51,6 +51,12 @@ class Database:
         if not until(lambda: query(self.primary.port, "SELECT sync_state FROM pg_stat_replication") == "sync", pause=1):
             raise RuntimeError("the standby does not become synchronous")
 
+    def restart(self) -> None:
+        for server in (self.standby, self.primary):
+            server.stop()
+            server.start()
+            self.await_standby()
+
     def go_away(self) -> None:
         self.primary.stop()
         time.sleep(OUTAGE)

@@ -58,11 +58,13 @@ def key_of(name: str) -> str:
     return name if name.endswith("-next") or "-child" in name else f"customer{int(name.split('-')[1]) % KEYS}"
 
 
-def draw(count: int, seed: str) -> list[str]:
+def draw(count: int, seed: str, harmless: bool) -> list[str]:
     """Jobs that crash or block come in the first two thirds, so that the day need not wait for their leases."""
     chance, kinds = random.Random(seed), ["plain"] * count
     for label, kind in KINDS.items():
         early = kind.crashes or label == "blocking"
+        if early and harmless:
+            continue
         free = [n for n in range(count * 2 // 3 if early else count) if kinds[n] == "plain"]
         for n in chance.sample(free, kind.count if early else kind.count * count // 10_000):
             kinds[n] = label

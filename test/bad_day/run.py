@@ -22,13 +22,17 @@ from database import Database  # noqa: E402
 from fleet import Fleet  # noqa: E402
 from servers import until  # noqa: E402
 from subjects import SUBJECTS, available  # noqa: E402
+from upgrade import Package, deploy_current, update_extension  # noqa: E402
 from verdict import judge  # noqa: E402
 from versions import CURRENT, RELEASED  # noqa: E402
 
-USUAL = ["program", "python", "django", "celery", "node", "activejob", "go", "java", "php"]
-LENGTH = 450    # seconds in which jobs arrive
+SHIPPED = ["program", "python", "django", "celery", "node", "activejob"]
+USUAL = [*SHIPPED, "go", "java", "php"]
+LENGTH, UPGRADE_LENGTH = 450, 240   # seconds in which jobs arrive
 CALM = 25       # between two events
 STANDSTILL = 360    # the jobs of a worker that dies unnoticed come back after five minutes
+
+Event = tuple[str, Callable[[], None]]
 
 
 class Day:
@@ -52,16 +56,25 @@ class Day:
             fault()
             self.each(Fleet.await_pooler)
 
-    def live(self, count: int, seed: str) -> None:
-        events = [("a rolling deployment", lambda: self.each(Fleet.deploy)),
-                  ("the server is away", lambda: self.without_producers(self.database.go_away)),
-                  ("a failover", lambda: self.without_producers(self.database.fail_over)),
-                  ("the pooler is paused", lambda: self.without_producers(self.database.pause_pooler)),
-                  ("a rolling deployment", lambda: self.each(Fleet.deploy))]
+    def faults(self) -> list[Event]:
+        return [("a rolling deployment", lambda: self.each(Fleet.deploy)),
+                ("the server is away", lambda: self.without_producers(self.database.go_away)),
+                ("a failover", lambda: self.without_producers(self.database.fail_over)),
+                ("the pooler is paused", lambda: self.without_producers(self.database.pause_pooler)),
+                ("a rolling deployment", lambda: self.each(Fleet.deploy))]
+
+    def upgrade(self, package: Package) -> list[Event]:
+        return [("the new version is installed", package.install),
+                ("the servers restart", lambda: self.without_producers(self.database.restart)),
+                ("ALTER EXTENSION queen UPDATE", lambda: self.each(update_extension)),
+                ("the old workers go on", lambda: None),
+                ("a rolling deployment of the new workers", lambda: self.each(deploy_current))]
+
+    def live(self, events: list[Event], length: int, count: int, seed: str, harmless: bool) -> None:
         witnesses = [jobs.witnesses(count + 10 * n) for n in range(len(events))]
-        stream = jobs.draw(count - sum(map(len, witnesses)), seed)
+        stream = jobs.draw(count - sum(map(len, witnesses)), seed, harmless)
         supervisors = [self.threads.submit(fleet.supervise) for fleet in self.fleets]
-        producers = [self.threads.submit(fleet.produce, stream, LENGTH) for fleet in self.fleets]
+        producers = [self.threads.submit(fleet.produce, stream, length) for fleet in self.fleets]
         for n, ((title, event), names) in enumerate(zip(events, witnesses)):
             time.sleep(CALM)
             # on a slow machine, most jobs would otherwise run after the last event
@@ -99,8 +112,9 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--jobs", type=int, default=10_000, help="for each subject")
     parser.add_argument("--seed", default=os.environ.get("SEED") or "1", help="decides which jobs do what")
     parser.add_argument("--released", action="store_true", help=f"with the workers of {RELEASED.number}")
+    parser.add_argument("--upgrade", action="store_true", help=f"from {RELEASED.number}, instead of the faults")
     parser.add_argument("--keep", type=Path, metavar="DIRECTORY", help="leaves the journals and logs there")
-    parser.add_argument("subjects", nargs="*", default=USUAL, help=f"of {', '.join(SUBJECTS)}")
+    parser.add_argument("subjects", nargs="*", help=f"of {', '.join(SUBJECTS)}")
     arguments = parser.parse_args()
     if unknown := {*arguments.subjects} - {*SUBJECTS}:
         parser.error(f"unknown: {' '.join(unknown)}")
@@ -111,21 +125,26 @@ def parse_arguments() -> argparse.Namespace:
 
 def main() -> None:
     arguments = parse_arguments()
-    if not (subjects := available(arguments.subjects)):
+    version = RELEASED if arguments.released or arguments.upgrade else CURRENT
+    if version is RELEASED and not RELEASED.is_in_history():
+        print(f"ok a day with the released workers # SKIP not available: the commit of release {RELEASED.number}")
+        return
+    if not (subjects := available(arguments.subjects or (USUAL if version is CURRENT else SHIPPED))):
         return
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("interrupted"))
     print(f"# SEED={arguments.seed}", flush=True)
     with tempfile.TemporaryDirectory(prefix="queen.") as directory, contextlib.ExitStack() as cleanup:
         threads = cleanup.enter_context(ThreadPoolExecutor(3 * len(subjects)))
+        package = Package() if arguments.upgrade else None
         database = Database(directory, len(subjects), cleanup)
-        fleets = [Fleet(subject, RELEASED if arguments.released else CURRENT, database, Path(directory))
-                  for subject in subjects]
+        fleets = [Fleet(subject, version, database, Path(directory)) for subject in subjects]
         for fleet in fleets:
             cleanup.callback(fleet.close)
         day = Day(fleets, database, threads)
         if arguments.keep:
             cleanup.callback(day.keep, arguments.keep)
-        day.live(arguments.jobs, arguments.seed)
+        events, length = (day.upgrade(package), UPGRADE_LENGTH) if package else (day.faults(), LENGTH)
+        day.live(events, length, arguments.jobs, arguments.seed, harmless=arguments.upgrade)
         rows = [{"worker": fleet.t.subject.title, **judge(fleet, day.dawn)} for fleet in fleets]
     for cells in (rows[0], ["---"] * len(rows[0]), *(row.values() for row in rows)):
         print("|", " | ".join(map(str, cells)), "|")

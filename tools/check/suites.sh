@@ -17,6 +17,7 @@ define lint               more  lines   lint       "rules of the sources' text"
 define python             more  lines   lint       "linter and type checker of the Python files"
 define javascript         more  lines   npm        "linter of the pages' script and tests"
 define clients_lint       more  lines   gem,npm    "linters and type checkers of the libraries"
+define site               more  lines   site,browser "the manual as a site, in Chromium"
 define symbols            more  lines   build      "what the library exports and needs"
 define clang              more  lines   sanitizers "the extension built by clang++"
 define model              long  gtest   test       "the hot-list and dedup keys against their models"
@@ -30,6 +31,7 @@ servers=yes libraries=test,python,celery,gem,npm
 define conformance_all    long  lines   $libraries,examples "all workers in all scenarios"
 define conformance_pooled long  lines   $libraries,examples "the same, through a pooler"
 define bad_day            long  lines   $libraries,examples "workers with default settings, through deployments, outages and a failover"
+define upgrade_day        long  lines   $libraries "the workers of the last release, while their server is upgraded"
 define tap_long           long  prove   test,network "load, clusters, updates, and what else takes its time"
 define clients_more       more  lines   $libraries "the libraries for Node and Rails, Celery, Django, and the newest Python"
 define tap_more           more  prove   test       "what tap tests, in more detail"
@@ -55,7 +57,7 @@ define conformance        quick lines   docs       "queen work and Python's work
 define compatibility      quick lines   test       "commands, output, addresses and exports of the released program"
 
 # These only repeat other suites in another setting, so CI leaves them to "make check-release".
-repeated_suites="clang asan tsan conformance_all conformance_pooled bad_day compatibility_all"
+repeated_suites="clang asan tsan conformance_all conformance_pooled bad_day upgrade_day compatibility_all"
 
 has_servers() { [ "${suite_servers[$1]}" = yes ]; }
 list_suites() { for suite in "${all_suites[@]}"; do printf '%-20s %-6s %s\n' "$suite" "${suite_tier[$suite]}" "${suite_about[$suite]}"; done; }
@@ -69,6 +71,7 @@ suite_build() { mk -s && say "ok $(head -c 60 build/flags | cut -d' ' -f1) build
 suite_lint() { tools/lint.sh; }
 suite_python() { tools/lint_python.sh; }
 suite_javascript() { tools/lint_javascript.sh; }
+suite_site() { tools/site.sh >&2 && tools/need_pages.sh && NODE_PATH=build/npm-pages/node_modules node test/docs/site.js; }
 suite_symbols() { tools/symbols.sh; }
 suite_tidy() { tools/tidy.sh; }
 # in a folder of its own, because other suites use the usual objects meanwhile
@@ -114,6 +117,7 @@ suite_conformance_more() { served test/conformance/run.py --sample 2; }
 suite_conformance_all() { served test/conformance/run.py; }
 suite_conformance_pooled() { served test/conformance/run.py --pooled; }
 suite_bad_day() { served test/bad_day/run.py --keep "$out/bad_day"; }
+suite_upgrade_day() { served test/bad_day/run.py --upgrade --jobs 4000 --keep "$out/upgrade_day"; }
 
 suite_compatibility() { served test/compatibility/run.sh program; }
 suite_compatibility_more() { served test/compatibility/run.sh libraries; }

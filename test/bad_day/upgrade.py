@@ -1,0 +1,43 @@
+"""The steps of an upgrade from the last release, as docs/guide/upgrading.md has them."""
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+from fleet import Fleet
+from versions import CURRENT, RELEASED, scratch_directory
+
+
+def files_of(pg_config: str) -> list[Path]:
+    """The two files that decide which version a server runs and creates."""
+    library, share = subprocess.check_output([pg_config, "--pkglibdir", "--sharedir"], text=True).splitlines()
+    return [Path(library, "queen.so"), Path(share, "extension", "queen.control")]
+
+
+class Package:
+    """Puts the release in the place of this checkout's version, in the private server, until `install`."""
+
+    def __init__(self) -> None:
+        programs = subprocess.check_output([f"{RELEASED.tree()}/tools/tree.sh", scratch_directory()], text=True)
+        self.files = files_of("pg_config")
+        for file, released in zip(self.files, files_of(f"{programs.strip()}/pg_config")):
+            file.rename(f"{file}.new")
+            shutil.copy(released, file)
+
+    def install(self) -> None:
+        for file in self.files:
+            os.replace(f"{file}.new", file)
+
+
+def update_extension(fleet: Fleet) -> None:
+    def is_old() -> bool:
+        return fleet.t.sql("SELECT extversion FROM pg_extension WHERE extname = 'queen'")[0][0] == RELEASED.number
+
+    assert is_old()
+    fleet.t.sql("ALTER EXTENSION queen UPDATE")
+    assert not is_old()
+
+
+def deploy_current(fleet: Fleet) -> None:
+    fleet.version = CURRENT
+    fleet.deploy()
