@@ -15,7 +15,7 @@
 #   make deb dist              Debian packages for each PostgreSQL that is here, and for the program; an archive for PGXN
 #   make bench-core            what the calls of src/core/hotlist cost, in pairs of taking and releasing a lock; no server
 #   make lint tidy format unit the parts
-#   make docs                  the manual as a site, in build/site; SERVE=1 also serves it on this machine
+#   make docs                  the manual as a site, in build/site; SERVE=1 serves it on this machine instead
 #   make reference             write the generated parts of docs/reference from the catalog of a fresh install
 #
 # Variables: PG_CONFIG or PG_MAJOR (which server), CXX (g++ or clang++), WERROR=1 (warnings are errors: CI),

@@ -82,6 +82,8 @@ verdict "all files name the version of queen.control" "$(
 	for f in docs/reference/node.md clients/node/README.md; do has "$f" "pg-queen-$version."; done
 )"
 
+verdict "the guide has at most 18,000 words" "$(cat docs/guide/*.md | LC_ALL=C.UTF-8 wc -w | awk '$1 > 18000')"
+
 perl tools/lint_sql.pl --self-test || failed=1
 
 # ---- every header compiles alone; those of the core where no header of the server can be found ----

@@ -119,7 +119,7 @@ class Function:
             else:
                 paragraphs.append(marked(paragraph))
         if self.name == "configure":
-            paragraphs[0] += " The options are listed [below](#options-of-a-queue)."
+            paragraphs[0] += " The options are listed [above](#options-of-a-queue)."
         columns = ", ".join(a[4:] for a in split_arguments(self.signature) if a.startswith("OUT "))
         head = self.head(arguments, self.result.replace("record", f"({columns})"))
         return "\n\n".join([f"### {self.name}\n{head} · *{self.use()}*", *paragraphs]) + "\n"
