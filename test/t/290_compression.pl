@@ -89,13 +89,18 @@ foreach ([ 'COMPRESSION pglz', 'pglz' ], [ 'STORAGE EXTERNAL', 'none' ])
 	is(sql("ALTER EXTENSION queen UPDATE; $enqueue $methods"), "none none $method", "a column keeps $choice");
 }
 
-new_database('proxy', q{
-	CREATE EXTENSION queen VERSION '1.2';
-	CREATE EXTENSION queen_cluster VERSION '1.2' CASCADE;
-	ALTER TABLE queen_cluster.outbox ADD payload integer;
-	ALTER EXTENSION queen UPDATE;
-	ALTER EXTENSION queen_cluster UPDATE});
-is(sql("$with_lz4 AND attrelid = 'queen_cluster.outbox'::regclass"), $has_lz4 ? 3 : 0, "an update compresses the outbox, and skips a user's column");
+SKIP:
+{
+	skip 'not available: PL/Proxy', 1 unless sql("SELECT count(*) FROM pg_available_extensions WHERE name = 'plproxy'");
+
+	new_database('proxy', q{
+		CREATE EXTENSION queen VERSION '1.2';
+		CREATE EXTENSION queen_cluster VERSION '1.2' CASCADE;
+		ALTER TABLE queen_cluster.outbox ADD payload integer;
+		ALTER EXTENSION queen UPDATE;
+		ALTER EXTENSION queen_cluster UPDATE});
+	is(sql("$with_lz4 AND attrelid = 'queen_cluster.outbox'::regclass"), $has_lz4 ? 3 : 0, "an update compresses the outbox, and skips a user's column");
+}
 
 $node->stop;
 done_testing();

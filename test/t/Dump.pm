@@ -164,6 +164,7 @@ SQL
 			AND relname NOT IN ('queue_priority_shards', 'queue_priority_state_shard')});
 	my $sequences = $sql->(q{SELECT string_agg(oid::regclass::text, ' ' ORDER BY relname COLLATE "C") FROM pg_class WHERE relkind = 'S' AND relnamespace = 'queen'::regnamespace});
 	$seen->{contents} = join(' UNION ALL ', map { qq{SELECT '$_', count(*), md5(string_agg(t::text, ' ' ORDER BY t::text COLLATE "C")) FROM $_ t} } split / /, $seen->{tables});
+	$seen->{contents} = qq{SELECT * FROM ($seen->{contents}) t (name) ORDER BY name COLLATE "C"};
 	$seen->{positions} = join(' UNION ALL ', map { "SELECT '$_', last_value FROM $_" } split / /, $sequences);
 	$seen->{views} = join('', map { "$_;\n" }
 		map({ ("$_ SELECT queue, kind, partitions, options, created_at FROM queen.list_queues()", "$_ SELECT * FROM queen.list_groups('all')") } $second, $first),
