@@ -19,6 +19,7 @@
 #   make reference             write the generated parts of docs/reference from the catalog of a fresh install
 #
 # Variables: PG_CONFIG or PG_MAJOR (which server), CXX (g++ or clang++), WERROR=1 (warnings are errors: CI),
+# UNITY= (compile file by file, not folder by folder),
 # CLI=yes or no (whether make and make install include the program; by default they do if its libraries are there),
 # PREFIX (/usr/local, or where the server is if you cannot write there),
 # for check: SUITES="regress tap", TESTS="names", KEEP=1 (see tools/check.sh), for check-versions: VERSIONS="17 18" too,
@@ -185,7 +186,12 @@ DATA_built = $(install_script) $(update_script)
 DATA = $(patsubst $(here)/%,%,$(released) $(wildcard $(here)/monitoring/*))
 
 sources := $(patsubst $(here)/src/%,%,$(wildcard $(here)/src/*.cpp $(here)/src/*/*.cpp $(here)/src/*/*/*.cpp))
-OBJS = $(sources:%.cpp=build/obj/%.o)
+# Each folder is compiled as one file, which takes half the time. The core has its own flags, and queen_cluster shares some objects.
+UNITY = 1
+shared_sources = server/calls/call_site.cpp server/calls/errors.cpp server/processes/client.cpp server/catalog_version.cpp
+united := $(if $(UNITY),$(filter-out core/% module.cpp $(shared_sources),$(sources)))
+unities := $(patsubst %/,build/obj/%.unity.cpp,$(sort $(dir $(united))))
+OBJS = $(unities:.cpp=.o) $(patsubst %.cpp,build/obj/%.o,$(filter-out $(united),$(sources)))
 SHLIB_LINK += -lzstd
 
 REGRESS = $(basename $(notdir $(sort $(wildcard $(here)/test/sql/*.sql))))
@@ -249,6 +255,15 @@ build/obj/%.o: $(here)/src/%.cpp $(pch_inputs) | $(pch).gch
 	@mkdir -p $(@D)
 	$(compile_server) -include $(pch) -MMD -MP -c -o $@ $<
 
+# Rewritten only when a file comes or goes.
+$(unities): build/obj/%.unity.cpp: FORCE
+	@mkdir -p $(@D)
+	@text=$$(printf '#include "%s"\n' $(foreach file,$(sort $(united)),$(if $(filter $*/,$(dir $(file))),$(file)))); \
+		printf '%s\n' "$$text" | cmp -s - $@ || printf '%s\n' "$$text" >$@
+
+$(unities:.cpp=.o): %.o: %.cpp $(pch_inputs) | $(pch).gch
+	$(compile_server) -include $(pch) -MMD -MP -c -o $@ $<
+
 # Only one file knows the version, so that raising it recompiles nothing else.
 version_flag = -DQUEEN_VERSION=$(version)
 version_object = build/obj/server/catalog_version.o
@@ -267,7 +282,7 @@ build/obj/cluster/%.o: $(here)/cluster/src/%.cpp $(pch_inputs) | $(pch).gch
 -include $(cluster_objs:.o=.d)
 
 # BE_DLLLIBS: on macOS, the linker must be shown the server.
-$(cluster_library): $(cluster_objs) build/obj/server/calls/call_site.o build/obj/server/processes/client.o build/obj/server/calls/errors.o $(version_object)
+$(cluster_library): $(cluster_objs) $(shared_sources:%.cpp=build/obj/%.o)
 	$(LINK.shared) -o $@ $^ $(LDFLAGS) $(LDFLAGS_SL) $(libpq) $(BE_DLLLIBS)
 
 $(cluster_script): $(cluster_sql)

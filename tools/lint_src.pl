@@ -14,6 +14,7 @@ my @rules = (
 	'one file registers transaction callbacks',
 	'banned words',
 	'ending.cpp: the one place that records the end of a job',
+	'no two files of a folder define functions of one name',
 );
 sub found { my ($rule, @where) = @_; push @{ $findings{ $rules[$rule] } }, join(': ', @where); }
 
@@ -62,7 +63,7 @@ my @banned = (
 my $standard = qr/^(?:[a-z_0-9]+|zstd\.h|zstd_errors\.h|xxhash\.h)$/;
 
 my $wall = qr{^src/server/(?:pg|compat)\.h$}; # compat.h is a part of pg.h
-my @callback_files;
+my (@callback_files, %defined_in);
 foreach my $file (@ARGV)
 {
 	open my $in, '<', $file or die "$file: $!";
@@ -107,6 +108,12 @@ foreach my $file (@ARGV)
 		found(3, "$file:$n") if $line =~ /\bPG_VERSION_NUM\b/ && $file ne 'src/server/compat.h';
 		found(6, "$file:$n")
 			if $line =~ /\bhistory_add_(?:message|delayed|letter)\b|\bjob_note_add\b.*JobNote::lost/ && $file !~ m{^src/workqueue/end/(?:ending|history)\.};
+		# A folder is compiled as one file, in which one file's function could overload another's unnoticed.
+		if ($file =~ /\.cpp$/ && $folder !~ /^(?:core|cluster)$/ && $line =~ /^(?!static_assert)([a-z]\w*)\(/)
+		{
+			my $first = $defined_in{"$folder $1"} //= $file;
+			found(7, "$file:$n", "$1() is also in $first") if $first ne $file;
+		}
 		$registers = 1 if $line =~ /\bRegister(?:(?:Sub)?Xact|ResourceRelease)Callback\s*\(/;
 		next if $line =~ /^\s*#\s*include/; # <new> is a header, too
 		foreach my $ban (@banned)

@@ -77,7 +77,7 @@ put_letter(FunctionCallInfo fcinfo, TupleTableSlot *slot, Cell cause = nullptr, 
 struct Search
 {
 	DeadSelection selection;
-	Page page;
+	ListPage page;
 	DeadScan scan;
 	int64 examined_to; /* a dead_id */
 	bool stopped;	   /* by max_examined */

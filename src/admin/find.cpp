@@ -27,7 +27,7 @@ namespace
 constexpr int64 clock_slack = 10 * USECS_PER_MINUTE;
 
 /* What is sought, and what it is read from. */
-struct Search
+struct MessageSearch
 {
 	FunctionCallInfo fcinfo;
 	Name name; /* the queue's */
@@ -48,7 +48,7 @@ time_of(const core::Uuid &id)
 
 /* Ids ascend within a transaction, so the first usually decides. Segments written by timers are read to the end. */
 bool
-find_in_segment(const LogReader *segment, const Search *search, const char *partition, int64 *offset)
+find_in_segment(const LogReader *segment, const MessageSearch *search, const char *partition, int64 *offset)
 {
 	SegmentFrames frames;
 	core::Frame frame;
@@ -68,7 +68,7 @@ find_in_segment(const LogReader *segment, const Search *search, const char *part
 
 /* Read from the id's time to the end, because the commit may have come any time after the push. */
 bool
-find_in_partition(const LogPositions *positions, const Search *search, const PartitionRow *partition)
+find_in_partition(const LogPositions *positions, const MessageSearch *search, const PartitionRow *partition)
 {
 	SegmentTable *segments = positions->segments;
 	PartitionEnds ends;
@@ -96,7 +96,7 @@ find_in_partition(const LogPositions *positions, const Search *search, const Par
 }
 
 void
-find_in_log(const Search *search)
+find_in_log(const MessageSearch *search)
 {
 	SegmentTable segments;
 	LogPositions positions;
@@ -122,7 +122,7 @@ find_in_log(const Search *search)
 }
 
 bool
-is_wanted(const Search *search, Cell partition)
+is_wanted(const MessageSearch *search, Cell partition)
 {
 	return !search->one_partition ||
 		   (!partition.null && strcmp(TextDatumGetCString(partition.datum), name_to_cstring(search->partition)) == 0);
@@ -130,7 +130,7 @@ is_wanted(const Search *search, Cell partition)
 
 /* A letter for each group that gave the message up. */
 void
-find_in_dead_letters(const Search *search)
+find_in_dead_letters(const MessageSearch *search)
 {
 	IndexScan scan;
 
@@ -152,7 +152,7 @@ find_in_dead_letters(const Search *search)
 
 /* Timers are stored under the queue's name, which need not exist. */
 bool
-find_in_timers(const Search *search)
+find_in_timers(const MessageSearch *search)
 {
 	TimerTable timers;
 	TimerRow row;
@@ -169,7 +169,7 @@ find_in_timers(const Search *search)
 
 /* Returns false unless it is in the work queue or its history. A work queue has no partitions. */
 bool
-find_among_jobs(const Search *search)
+find_among_jobs(const MessageSearch *search)
 {
 	JobReader reader;
 	Job job;
@@ -199,7 +199,7 @@ QUEEN_FUNCTION(queen_find)
 Datum
 queen_find(PG_FUNCTION_ARGS)
 {
-	Search search = {};
+	MessageSearch search = {};
 	bool has_queue;
 
 	search.name = queue_argument(fcinfo, Right::admin);

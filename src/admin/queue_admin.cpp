@@ -69,7 +69,7 @@ is_empty(const Jsonb *options)
 
 /* consumer is the role through which the caller may consume from the queue. Returns false if the queue has gone. */
 bool
-declare(QueueTable *queues, Name name, QueueKind kind, Jsonb *options, Oid consumer)
+declare_one_queue(QueueTable *queues, Name name, QueueKind kind, Jsonb *options, Oid consumer)
 {
 	QueueRow row;
 	const bool existed = queue_find(queues, setting_tenant(), name, &row);
@@ -143,7 +143,7 @@ queen_declare_queue(PG_FUNCTION_ARGS)
 						errmsg("permission denied to declare options of queue \"%s\"", name_to_cstring(name)),
 						errdetail("That needs the rights of a producer and of a consumer, for all consumer groups.")));
 	queue_table_open(&queues, RowExclusiveLock);
-	while (!declare(&queues, name, kind, options, consumer))
+	while (!declare_one_queue(&queues, name, kind, options, consumer))
 		CHECK_FOR_INTERRUPTS();
 	queue_table_close(&queues);
 	PG_RETURN_VOID();

@@ -29,10 +29,10 @@ namespace
 enum Argument : int
 {
 	arg_delay = 2,
-	arg_message,
-	arg_payload,
-	arg_headers,
-	arg_priority,
+	arg_new_message,
+	arg_new_payload,
+	arg_new_headers,
+	arg_new_priority,
 };
 
 /* The state of a call. */
@@ -50,15 +50,15 @@ correction_arguments(FunctionCallInfo fcinfo)
 {
 	WorkMessage correction = {};
 
-	if (!PG_ARGISNULL(arg_message) && !PG_ARGISNULL(arg_payload))
+	if (!PG_ARGISNULL(arg_new_message) && !PG_ARGISNULL(arg_new_payload))
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("both message and payload are given"),
 						errhint("A job holds either JSON or bytes.")));
-	correction.raw = !PG_ARGISNULL(arg_payload);
-	if (!PG_ARGISNULL(arg_message) || correction.raw)
-		correction.content = PointerGetDatum(PG_GETARG_VARLENA_P(correction.raw ? arg_payload : arg_message));
-	correction.headers = headers_argument(fcinfo, arg_headers);
-	if (!PG_ARGISNULL(arg_priority))
-		correction.priority = priority_argument(fcinfo, arg_priority);
+	correction.raw = !PG_ARGISNULL(arg_new_payload);
+	if (!PG_ARGISNULL(arg_new_message) || correction.raw)
+		correction.content = PointerGetDatum(PG_GETARG_VARLENA_P(correction.raw ? arg_new_payload : arg_new_message));
+	correction.headers = headers_argument(fcinfo, arg_new_headers);
+	if (!PG_ARGISNULL(arg_new_priority))
+		correction.priority = priority_argument(fcinfo, arg_new_priority);
 	return correction;
 }
 

@@ -45,7 +45,7 @@ struct RuleSet
 };
 
 std::string_view
-view_of(Name name)
+name_view(Name name)
 {
 	return {name.data, (Size) name.size};
 }
@@ -61,7 +61,7 @@ hash_of(NullableDatum field, uint64 seed)
 bool
 is_own(const RuleSet *set, Name name, NullableDatum headers)
 {
-	return view_of(name).starts_with(set->prefix) &&
+	return name_view(name).starts_with(set->prefix) &&
 		   (set->headers == nullptr ||
 			(!headers.isnull &&
 			 DatumGetBool(DirectFunctionCall2(jsonb_contains, headers.value, JsonbPGetDatum(set->headers)))));
@@ -155,8 +155,8 @@ obsolete_rules(const RuleSet *set, Name queue)
 	{
 		const Name name = keyed_row_key(scan.slot);
 		const auto is_this = [&](const Rule &rule) {
-			return rule.bucket != BucketState::foreign && view_of(rule.queue) == view_of(queue) &&
-				   view_of(rule.name) == view_of(name);
+			return rule.bucket != BucketState::foreign && name_view(rule.queue) == name_view(queue) &&
+				   name_view(rule.name) == name_view(name);
 		};
 
 		if (is_own(set, name,

@@ -36,7 +36,7 @@ reclaim(core::Micros)
 	return core::never;
 }
 
-constexpr Task tasks[] = {
+constexpr Task compactor_tasks[] = {
 	{"reclaim", TaskNeeds::nothing, true, nullptr, reclaim},
 };
 
@@ -73,5 +73,5 @@ compactor_plan(core::Micros now)
 void
 queen_compactor_main(Datum)
 {
-	queen::worker_main(queen::WorkerKind::compactor, queen::tasks);
+	queen::worker_main(queen::WorkerKind::compactor, queen::compactor_tasks);
 }

@@ -26,32 +26,33 @@ struct Events
 	Oid database;		   /* the last one that changed */
 };
 
-constinit Events events = {};
+constinit Events process_events = {};
 constinit ProcessUtility_hook_type next_utility_hook = nullptr;
 constinit ExecutorEnd_hook_type next_executor_end_hook = nullptr;
 
 void
 note_database(Oid database)
 {
-	if (OidIsValid(events.database) && events.database != database)
-		events.databases = true;
-	events.database = database;
+	if (OidIsValid(process_events.database) && process_events.database != database)
+		process_events.databases = true;
+	process_events.database = database;
 }
 
 /* Was the new extension queen? Its row is not yet visible in the hook, so this is checked later. */
 void
 resolve()
 {
-	if (OidIsValid(events.created_extension) && get_extension_oid("queen", true) == events.created_extension)
-		events.extension = true;
-	events.created_extension = InvalidOid;
+	if (OidIsValid(process_events.created_extension) &&
+		get_extension_oid("queen", true) == process_events.created_extension)
+		process_events.extension = true;
+	process_events.created_extension = InvalidOid;
 }
 
 void
 prepare()
 {
 	resolve();
-	if (events.extension)
+	if (process_events.extension)
 		ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 						errmsg("cannot PREPARE a transaction that has created or dropped extension queen"),
 						errhint("Commit it in one phase.")));
@@ -60,11 +61,11 @@ prepare()
 void
 released()
 {
-	const Events done = events;
+	const Events done = process_events;
 
 	if (!done.extension && !done.databases && !OidIsValid(done.database))
 		return;
-	events = {};
+	process_events = {};
 	if (done.extension)
 	{
 		registry_look(MyDatabaseId);
@@ -80,7 +81,7 @@ released()
 void
 ended(bool)
 {
-	events.created_extension = InvalidOid;
+	process_events.created_extension = InvalidOid;
 }
 
 /* ---- statements about databases ---- */
@@ -220,7 +221,7 @@ note_object(ObjectAccessType access, Oid class_id, Oid object_id)
 	else if (class_id == ExtensionRelationId && access == OAT_POST_CREATE)
 	{
 		resolve(); /* an earlier one of this transaction */
-		events.created_extension = object_id;
+		process_events.created_extension = object_id;
 	}
 	else if (class_id == ExtensionRelationId && access == OAT_DROP)
 	{
@@ -228,7 +229,7 @@ note_object(ObjectAccessType access, Oid class_id, Oid object_id)
 
 		if (name != nullptr && strcmp(name, "queen") == 0)
 		{
-			events.extension = true;
+			process_events.extension = true;
 			key_memory_forget_all(); /* harmless if the drop is rolled back */
 		}
 	}

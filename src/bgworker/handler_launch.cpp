@@ -20,15 +20,15 @@ namespace
 {
 
 /* for a launch of the previous launcher, whose handle was lost */
-constexpr core::Micros launch_timeout = 10 * USECS_PER_SEC;
+constexpr core::Micros handler_launch_timeout = 10 * USECS_PER_SEC;
 
-struct Child
+struct HandlerChild
 {
 	uint64 key;
 	BackgroundWorkerHandle *handle;
 };
 
-constinit LocalArray<Child> children = {};
+constinit LocalArray<HandlerChild> handler_children = {};
 
 bool
 may_run_handlers(Oid database)
@@ -48,12 +48,12 @@ count_processes(const LocalArray<HandlerSlot> &slots, Oid database, int64 handle
 
 /* Forget the processes that are gone, and add those that have only freed their slots. */
 void
-reap_children(const LocalArray<HandlerSlot> &slots, LocalArray<core::HandlerProcess> *processes, core::Micros now)
+reap_handlers(const LocalArray<HandlerSlot> &slots, LocalArray<core::HandlerProcess> *processes, core::Micros now)
 {
 	int kept = 0;
 	pid_t pid;
 
-	for (const Child &child : children)
+	for (const HandlerChild &child : handler_children)
 	{
 		if (GetBackgroundWorkerPid(child.handle, &pid) == BGWH_STOPPED)
 		{
@@ -63,9 +63,9 @@ reap_children(const LocalArray<HandlerSlot> &slots, LocalArray<core::HandlerProc
 		}
 		if (std::ranges::count(slots, child.key, &HandlerSlot::key) == 0)
 			processes->append({core::Activity::leaving, now});
-		children.items[kept++] = child;
+		handler_children.items[kept++] = child;
 	}
-	children.count = kept;
+	handler_children.count = kept;
 }
 
 /* The longest wait of a handler without a process comes first. */
@@ -111,14 +111,14 @@ handler_launch_plan(std::span<const core::TurnDatabase> databases, int room, int
 	{
 		if (!may_run_handlers(slot.database))
 			(void) handler_slots_break_off(slot.database);
-		if (slot.pid == 0 && now >= slot.since + launch_timeout)
+		if (slot.pid == 0 && now >= slot.since + handler_launch_timeout)
 			handler_slot_abandon(slot.key);
 		processes.append({slot.order != HandlerOrder::none ? leaving
 						  : slot.is_resting				   ? resting
 														   : busy,
 						  slot.since, count_processes(slots, slot.database, slot.handler) > 1});
 	}
-	reap_children(slots, &processes, now);
+	reap_handlers(slots, &processes, now);
 
 	const core::HandlerNeed need = find_need(slots, &next);
 
@@ -137,9 +137,9 @@ handler_launch_plan(std::span<const core::TurnDatabase> databases, int room, int
 bool
 handler_launch(Agenda *agenda, BackgroundWorker worker)
 {
-	children.reserve(children.count + 1, TopMemoryContext);
+	handler_children.reserve(handler_children.count + 1, TopMemoryContext);
 
-	Child child = {handler_slot_reserve(agenda)};
+	HandlerChild child = {handler_slot_reserve(agenda)};
 
 	if (child.key == 0)
 		return true;
@@ -150,7 +150,7 @@ handler_launch(Agenda *agenda, BackgroundWorker worker)
 
 	MemoryContextSwitchTo(caller);
 	if (registered)
-		children.append(child);
+		handler_children.append(child);
 	else
 		handler_slot_abandon(child.key);
 	return registered;

@@ -23,14 +23,14 @@ namespace queen
 namespace
 {
 
-constinit Agenda *agenda = nullptr;
+constinit Agenda *own_agenda = nullptr;
 constinit WorkerKind my_kind = WorkerKind::launcher;
 constinit bool has_ended = false;
 
 void
-attend()
+attend_agenda()
 {
-	agenda->due[(int) WorkerKind::pulse] = DT_NOEND;
+	own_agenda->due[(int) WorkerKind::pulse] = DT_NOEND;
 	gates_attend();
 	/* another process has heard of the timers since we last did */
 	due_from_bottom();
@@ -43,7 +43,7 @@ stop_attending()
 	int32 me = my_proc_number() + 1;
 
 	gates_stop_attending();
-	return agenda->attendant.compare_exchange_strong(me, 0);
+	return own_agenda->attendant.compare_exchange_strong(me, 0);
 }
 
 void
@@ -51,24 +51,24 @@ at_exit(int, Datum)
 {
 	if (my_kind == WorkerKind::keeper)
 	{
-		agenda->standing_in = false;
-		agenda->keeper = 0;
+		own_agenda->standing_in = false;
+		own_agenda->keeper = 0;
 	}
 	if (stop_attending())
-		agenda_request(agenda, WorkerKind::pulse);
+		agenda_request(own_agenda, WorkerKind::pulse);
 	/* the keeper decides whether another is needed */
 	if (my_kind == WorkerKind::compactor)
-		agenda_request(agenda, WorkerKind::keeper);
+		agenda_request(own_agenda, WorkerKind::keeper);
 	else if (!has_ended)
-		agenda_request(agenda, my_kind);
+		agenda_request(own_agenda, my_kind);
 }
 
 /* Two processes that fired at once could reorder the timers of a partition. */
 void
 relieve_keeper()
 {
-	agenda->attendant = my_proc_number() + 1;
-	while (agenda->standing_in)
+	own_agenda->attendant = my_proc_number() + 1;
+	while (own_agenda->standing_in)
 	{
 		if (registry_must_leave() || registry_turn_is_over())
 			proc_exit(0);
@@ -76,7 +76,7 @@ relieve_keeper()
 		QueryCancelPending = false;
 		CHECK_FOR_INTERRUPTS();
 	}
-	attend();
+	attend_agenda();
 }
 
 /* If nothing was written since this keeper started, it has seen everything that time alone will bring. */
@@ -84,24 +84,24 @@ void
 plan_next_keeper()
 {
 	const TimestampTz now = GetCurrentTimestamp();
-	const TimestampTz visit = agenda_next_visit(agenda);
-	const TimestampTz was_quiet_until = agenda->quiet_until;
+	const TimestampTz visit = agenda_next_visit(own_agenda);
+	const TimestampTz was_quiet_until = own_agenda->quiet_until;
 	const auto foreseen = [](Chore chore) { return agenda_foreseen[(int) chore]; };
 	/* the jitter keeps databases that fell asleep together from waking together */
 	const TimestampTz due = std::min<TimestampTz>(
 		{now + (int64) pg_prng_uint64_range(&pg_global_prng_state, longest_sleep / 2, longest_sleep),
-		 std::max<TimestampTz>(foreseen(Chore::punctual), now + USECS_PER_SEC + agenda->round_cost),
+		 std::max<TimestampTz>(foreseen(Chore::punctual), now + USECS_PER_SEC + own_agenda->round_cost),
 		 std::max(foreseen(Chore::statistics), visit),
 		 std::max<TimestampTz>({foreseen(Chore::clean_up), visit, now + setting_maintain_interval * USECS_PER_SEC})});
 
-	agenda_request(agenda, WorkerKind::keeper, due);
-	if (!agenda->changed && setting_collect_interval > 0)
-		agenda->quiet_until = std::min(due, foreseen(Chore::statistics));
+	agenda_request(own_agenda, WorkerKind::keeper, due);
+	if (!own_agenda->changed && setting_collect_interval > 0)
+		own_agenda->quiet_until = std::min(due, foreseen(Chore::statistics));
 	/* a commit sets the flag and then lowers the time, so one of us undoes the line above */
-	if (agenda->changed)
+	if (own_agenda->changed)
 	{
-		(void) agenda_lower(&agenda->quiet_until, was_quiet_until);
-		agenda_request(agenda, WorkerKind::keeper, visit);
+		(void) agenda_lower(&own_agenda->quiet_until, was_quiet_until);
+		agenda_request(own_agenda, WorkerKind::keeper, visit);
 	}
 }
 
@@ -110,17 +110,17 @@ plan_next_keeper()
 void
 handover_begin(WorkerKind kind)
 {
-	agenda = agenda_here();
+	own_agenda = agenda_here();
 	my_kind = kind;
 	before_shmem_exit(at_exit, (Datum) 0);
-	agenda->due[(int) kind] = DT_NOEND;
+	own_agenda->due[(int) kind] = DT_NOEND;
 	if (kind == WorkerKind::pulse)
 		relieve_keeper();
 	if (kind != WorkerKind::keeper)
 		return;
-	agenda->keeper = my_proc_number() + 1;
-	(void) agenda_lower(&agenda->quiet_until, GetCurrentTimestamp());
-	agenda->changed = false;
+	own_agenda->keeper = my_proc_number() + 1;
+	(void) agenda_lower(&own_agenda->quiet_until, GetCurrentTimestamp());
+	own_agenda->changed = false;
 }
 
 bool
@@ -130,15 +130,15 @@ handover_stand_in()
 
 	if (my_kind != WorkerKind::keeper)
 		return false;
-	agenda->standing_in = true;
+	own_agenda->standing_in = true;
 
-	const bool begins = agenda->attendant.compare_exchange_strong(nobody, my_proc_number() + 1);
+	const bool begins = own_agenda->attendant.compare_exchange_strong(nobody, my_proc_number() + 1);
 
 	if (begins)
-		attend();
+		attend_agenda();
 	else if (!agenda_attends())
 		board_stop();
-	agenda->standing_in = false;
+	own_agenda->standing_in = false;
 	return begins;
 }
 
@@ -148,7 +148,7 @@ handover_enter_task()
 	if (my_kind != WorkerKind::keeper)
 		return true;
 	/* We write standing_in and then read attendant; a new pulse does the reverse, so one of us sees the other. */
-	agenda->standing_in = true;
+	own_agenda->standing_in = true;
 	return agenda_attends();
 }
 
@@ -156,7 +156,7 @@ void
 handover_leave_task()
 {
 	if (my_kind == WorkerKind::keeper)
-		agenda->standing_in = false;
+		own_agenda->standing_in = false;
 }
 
 bool
@@ -177,14 +177,14 @@ handover_end(Leftovers left)
 			left.pulse_is_troubled || notify_pending() ? now : std::min(work_notify_due(), fan_in_due());
 
 		if (due != core::never)
-			agenda_request(agenda, WorkerKind::pulse, GetCurrentTimestamp() + Min(due - now, longest_sleep));
+			agenda_request(own_agenda, WorkerKind::pulse, GetCurrentTimestamp() + Min(due - now, longest_sleep));
 		if (left.pulse_is_troubled)
 			registry_pause(WorkerKind::pulse, now + core::min_back_off);
 	}
 	if (left.is_troubled)
 		registry_pause(my_kind, now + core::min_back_off);
 	if (my_kind == WorkerKind::keeper && left.is_busy)
-		agenda_request(agenda, WorkerKind::keeper);
+		agenda_request(own_agenda, WorkerKind::keeper);
 	else if (my_kind == WorkerKind::keeper)
 		plan_next_keeper();
 }

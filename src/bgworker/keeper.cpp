@@ -226,7 +226,7 @@ name_ring(const core::hotlist::RingKey &key, StringInfo out)
 	MemoryContextSwitchTo(caller);
 }
 
-constexpr Task tasks[] = {
+constexpr Task keeper_tasks[] = {
 	{"stand-in: wake", TaskNeeds::nothing, false, [] { return true; }, pulse_tick, true},
 	{"stand-in", TaskNeeds::tables, false, timer_wakeup_exists, pulse_fire, true},
 	{"stand-in: flows", TaskNeeds::tables, false, fan_in_has_news, fan_in_task, true},
@@ -247,7 +247,7 @@ constexpr Task tasks[] = {
 	{"space", TaskNeeds::tables, false, compactor_has_news, compactor_plan},
 	{"clock", TaskNeeds::tables, false, nullptr, [](core::Micros) { return after(deadlines_follow_clock()); }},
 };
-static_assert(std::size(tasks) <= max_tasks);
+static_assert(std::size(keeper_tasks) <= max_tasks);
 
 } // namespace
 
@@ -256,5 +256,5 @@ static_assert(std::size(tasks) <= max_tasks);
 void
 queen_keeper_main(Datum)
 {
-	queen::worker_main(queen::WorkerKind::keeper, queen::tasks);
+	queen::worker_main(queen::WorkerKind::keeper, queen::keeper_tasks);
 }

@@ -257,7 +257,7 @@ save_timers(core::Micros now)
 	return now + clock_look_interval;
 }
 
-constexpr Task tasks[] = {
+constexpr Task launcher_tasks[] = {
 	{"databases", TaskNeeds::transaction, false, registry_needs_scan, databases_scan},
 	{"turns", TaskNeeds::nothing, false, [] { return true; }, take_turns},
 	{"system clock", TaskNeeds::nothing, false, nullptr, watch_clock},
@@ -293,5 +293,5 @@ queen_launcher_main(Datum)
 	pgstat_report_appname(MyBgworkerEntry->bgw_type);
 	loop_pin_settings();
 	before_shmem_exit([](int, Datum) { timer_file_save(); }, (Datum) 0);
-	loop_run(WorkerKind::launcher, tasks, 0);
+	loop_run(WorkerKind::launcher, launcher_tasks, 0);
 }

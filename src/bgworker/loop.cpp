@@ -61,7 +61,7 @@ struct TaskResult
 };
 
 [[noreturn]] void
-leave()
+leave_loop()
 {
 	registry_set_state(WorkerState::leaving);
 	proc_exit(0);
@@ -71,7 +71,7 @@ leave()
 leave_without_extension(uint64 looks)
 {
 	registry_say_no_extension(looks);
-	leave();
+	leave_loop();
 }
 
 core::Micros
@@ -342,7 +342,7 @@ handle_messages()
 {
 	loop.rung = registry_rung();
 	if (registry_must_leave())
-		leave();
+		leave_loop();
 	look_for_extension();
 	ring_tasks(false);
 	if (!registry_turn_is_over())
@@ -351,7 +351,7 @@ handle_messages()
 	if (!is_troubled(true))
 		attend();
 	handover_end({is_busy(), is_troubled(loop.kind == WorkerKind::pulse), is_troubled(true)});
-	leave();
+	leave_loop();
 }
 
 /* Sleep until a task is due or the latch is set, then handle signals and messages. */

@@ -75,7 +75,7 @@ pulse_fire(core::Micros)
 	return until <= now ? 0 : monotonic_now() + (until - now);
 }
 
-static constexpr Task tasks[] = {
+static constexpr Task pulse_tasks[] = {
 	{"wake", TaskNeeds::nothing, false, [] { return true; }, pulse_tick, true},
 	{"timers", TaskNeeds::tables, false, timer_wakeup_exists, pulse_fire, true},
 	{"flows", TaskNeeds::tables, false, fan_in_has_news, fan_in_task, true},
@@ -87,5 +87,5 @@ static constexpr Task tasks[] = {
 void
 queen_pulse_main(Datum)
 {
-	queen::worker_main(queen::WorkerKind::pulse, queen::tasks);
+	queen::worker_main(queen::WorkerKind::pulse, queen::pulse_tasks);
 }

@@ -53,7 +53,7 @@ find_contenders(DequeueAny *call)
 }
 
 bool
-take_from(Laps *laps, SetMember *member, int64 share)
+dequeue_from(Laps *laps, SetMember *member, int64 share)
 {
 	const auto *call = static_cast<DequeueAny *>(laps);
 	const TakeMode mode = call->count > 0 ? TakeMode::after_others : TakeMode::plain;
@@ -69,7 +69,7 @@ take_from(Laps *laps, SetMember *member, int64 share)
 }
 
 WaitLook
-look(void *arg)
+look_for_jobs(void *arg)
 {
 	DequeueAny *call = (DequeueAny *) arg;
 	MemoryContext caller = MemoryContextSwitchTo(call->per_take);
@@ -92,7 +92,7 @@ QUEEN_FUNCTION(queen_dequeue_any)
 Datum
 queen_dequeue_any(PG_FUNCTION_ARGS)
 {
-	DequeueAny call = {{.take = take_from}, fcinfo};
+	DequeueAny call = {{.take = dequeue_from}, fcinfo};
 	QueueList *list = nullptr;
 	int64 wait = 0;
 
@@ -118,7 +118,7 @@ queen_dequeue_any(PG_FUNCTION_ARGS)
 	call.per_take = AllocSetContextCreate(CurrentMemoryContext, "queen dequeue", ALLOCSET_DEFAULT_SIZES);
 	call.contenders.reserve(1);
 
-	const WaitCalls calls = {look, &call, false, {}, wait > 0};
+	const WaitCalls calls = {look_for_jobs, &call, false, {}, wait > 0};
 
 	(void) queue_set_wait(call.set, &calls, wait);
 	/* it was woken for one queue, and has taken from others */

@@ -227,7 +227,7 @@ commit(Waiting *wait)
 
 /* Returns false if the extension has been created again, so that the set has to start over. */
 bool
-begin(Waiting *wait)
+begin_list_wait(Waiting *wait)
 {
 	if (!wait->must_commit)
 		transaction_clock_start();
@@ -237,7 +237,7 @@ begin(Waiting *wait)
 }
 
 WaitLook
-look(void *arg)
+look_at_list(void *arg)
 {
 	Waiting *wait = (Waiting *) arg;
 	QueueSet *set = wait->set;
@@ -245,14 +245,14 @@ look(void *arg)
 
 	/* the loop calls us without news to check on the extension */
 	if (!queue_set_has_pending(set))
-		(void) begin(wait);
+		(void) begin_list_wait(wait);
 	for (int i = 0; i < set->pending.count; i++)
 	{
 		SetMember *member = set->pending.items[i];
 		const RingNews news = member_news_from_memory(wait, member);
 		bool ready = news == RingNews::ready;
 
-		if (news == RingNews::look && !wait->must_commit && !begin(wait))
+		if (news == RingNews::look && !wait->must_commit && !begin_list_wait(wait))
 		{
 			wait->ready.count = 0;
 			i = -1;
@@ -283,7 +283,7 @@ LocalArray<const SetMember *>
 list_wait(const ListWait *request)
 {
 	Waiting wait = {*request, true};
-	const WaitCalls calls = {.look = look, .arg = &wait, .is_called_off = request->is_called_off};
+	const WaitCalls calls = {.look = look_at_list, .arg = &wait, .is_called_off = request->is_called_off};
 
 	wait.per_look = AllocSetContextCreate(CurrentMemoryContext, "queen wait", ALLOCSET_DEFAULT_SIZES);
 	wait.ready.reserve(1);

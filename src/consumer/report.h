@@ -1,5 +1,5 @@
 /*
- * report.h: a worker's reports on its deliveries, of both kinds of queue. docs/writing-a-worker.md has their fields.
+ * report.h: a worker's reports on its deliveries, of both kinds of queue. docs/reference/writing-a-worker.md has their fields.
  */
 #ifndef QUEEN_CONSUMER_REPORT_H
 #define QUEEN_CONSUMER_REPORT_H

@@ -48,7 +48,7 @@ struct Caller
 	bool is_direct; /* no pooler hands the session to others */
 };
 
-constinit Caller caller = {};
+constinit Caller roster_caller = {};
 
 /* Each worker waits on a connection most of the time, and those that have ended are kept for a while. */
 int
@@ -129,9 +129,9 @@ at_session_end(int, Datum)
 	const bool has_broken = ClientConnectionLost || pgStatSessionEndCause == DISCONNECT_CLIENT_EOF;
 
 	roster_wait_end();
-	if (!has_broken || (!caller.is_direct && caller.statement != GetCurrentStatementStartTimestamp()))
+	if (!has_broken || (!roster_caller.is_direct && roster_caller.statement != GetCurrentStatementStartTimestamp()))
 		return;
-	roster_change(caller.key, [&](RosterEntry *entry) {
+	roster_change(roster_caller.key, [&](RosterEntry *entry) {
 		/* a session that waits for it will know better */
 		if (entry->waiter != 0)
 			return;
@@ -146,19 +146,19 @@ at_session_end(int, Datum)
 void
 identify(const pg_uuid_t *id)
 {
-	const decltype(caller.of) of = {*id, *setting_tenant(), GetUserId()};
+	const decltype(roster_caller.of) of = {*id, *setting_tenant(), GetUserId()};
 
-	if (caller.key != 0 && memcmp(&of, &caller.of, sizeof(of)) == 0)
+	if (roster_caller.key != 0 && memcmp(&of, &roster_caller.of, sizeof(of)) == 0)
 		return;
 
 	const Datum digest =
 		DirectFunctionCall1(sha256_bytea, PointerGetDatum(cstring_to_text_with_len((const char *) &of, sizeof(of))));
 
-	if (caller.key == 0)
+	if (roster_caller.key == 0)
 		before_shmem_exit(at_session_end, (Datum) 0);
-	caller = {of};
-	memcpy(&caller.key, VARDATA(DatumGetPointer(digest)), sizeof(caller.key));
-	caller.key = Max(caller.key, 1);
+	roster_caller = {of};
+	memcpy(&roster_caller.key, VARDATA(DatumGetPointer(digest)), sizeof(roster_caller.key));
+	roster_caller.key = Max(roster_caller.key, 1);
 }
 
 /* Returns whether the keeper has something to do. */
@@ -172,7 +172,7 @@ note_news(RosterEntry *entry, const WorkerNews *news, TimestampTz now)
 	entry->stage = Max(entry->stage, news->stage);
 	entry->gone_at = entry->stage == WorkerStage::stopped ? now : 0;
 	if (news->backend_pid != 0)
-		entry->pooled = !caller.is_direct;
+		entry->pooled = !roster_caller.is_direct;
 	for (const uint32 take : news->unanswered)
 		if (std::ranges::find(entry->unanswered, take) == std::end(entry->unanswered))
 		{
@@ -227,20 +227,21 @@ roster_enter(const WorkerNews *news, bool *is_new)
 	const Oid install_id = own_install_id();
 
 	identify(news->id);
-	caller.statement = GetCurrentStatementStartTimestamp();
+	roster_caller.statement = GetCurrentStatementStartTimestamp();
 	/* a pooler makes up the process id that it announces */
-	caller.is_direct |= news->backend_pid == MyProcPid;
+	roster_caller.is_direct |= news->backend_pid == MyProcPid;
 	*is_new = false;
 	if (roster == nullptr)
-		return {.key = caller.key, .stage = news->stage};
+		return {.key = roster_caller.key, .stage = news->stage};
 	LWLockAcquire(&roster->lock.lock, LW_EXCLUSIVE);
 
-	RosterEntry *entry = find(caller.key);
+	RosterEntry *entry = find(roster_caller.key);
 
 	if (entry == nullptr || entry->install_id != install_id)
 	{
-		entry = entry != nullptr ? entry : least_needed(caller.key);
-		*entry = {caller.key, MyDatabaseId, install_id, caller.of.role, caller.of.id, caller.of.tenant};
+		entry = entry != nullptr ? entry : least_needed(roster_caller.key);
+		*entry = {roster_caller.key,	 MyDatabaseId,		  install_id,
+				  roster_caller.of.role, roster_caller.of.id, roster_caller.of.tenant};
 		entry->first_call = entry->declare_at = now;
 		*is_new = true;
 	}
@@ -270,7 +271,7 @@ roster_change(uint64 key, void (*change)(RosterEntry *entry, void *arg), void *a
 void
 roster_wait_begin()
 {
-	roster_change(caller.key, [](RosterEntry *entry) {
+	roster_change(roster_caller.key, [](RosterEntry *entry) {
 		if (entry->waiter != 0)
 			ProcSendSignal(entry->waiter - 1);
 		entry->waiter = my_proc_number() + 1;
@@ -282,7 +283,7 @@ roster_wait_is_called_off()
 {
 	bool called_off = roster != nullptr;
 
-	roster_change(caller.key, [&](const RosterEntry *entry) {
+	roster_change(roster_caller.key, [&](const RosterEntry *entry) {
 		called_off = entry->woken || entry->waiter != my_proc_number() + 1;
 	});
 	return called_off;
@@ -291,7 +292,7 @@ roster_wait_is_called_off()
 void
 roster_wait_end()
 {
-	roster_change(caller.key, [](RosterEntry *entry) {
+	roster_change(roster_caller.key, [](RosterEntry *entry) {
 		if (entry->waiter != my_proc_number() + 1)
 			return;
 		entry->waiter = 0;

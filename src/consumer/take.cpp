@@ -104,7 +104,7 @@ may_have_work(WorkerTake *take, SetMember *member)
 }
 
 WaitLook
-look(void *arg)
+look_for_deliveries(void *arg)
 {
 	auto *take = (WorkerTake *) arg;
 	MemoryContext per_take = AllocSetContextCreate(CurrentMemoryContext, "queen worker take", ALLOCSET_DEFAULT_SIZES);
@@ -138,7 +138,7 @@ commits_first(const WorkerTake *take)
 void
 worker_take(WorkerTake *take)
 {
-	const WaitCalls calls = {look, take};
+	const WaitCalls calls = {look_for_deliveries, take};
 
 	take->take = take_from;
 	take->contenders.reserve(1);

@@ -42,7 +42,7 @@ look_at_work_queue(const QueueRow *queue)
 }
 
 WaitLook
-look(void *arg)
+look_at_queue(void *arg)
 {
 	Wait *wait = (Wait *) arg;
 	WaitLook found = {false, hot::never, {}};
@@ -82,7 +82,7 @@ look_and_commit(void *arg)
 	WaitLook found;
 
 	transaction_clock_start();
-	found = look(arg);
+	found = look_at_queue(arg);
 	SPI_commit();
 	/* SPI_commit has started a new transaction, which is idle while we sleep */
 	Assert(!ActiveSnapshotSet() && !TransactionIdIsValid(GetTopTransactionIdIfAny()));
@@ -172,7 +172,7 @@ Datum
 queen_node_has_work(PG_FUNCTION_ARGS)
 {
 	Wait wait = {};
-	WaitCalls calls = {look, &wait, true, {}, false, ring_news};
+	WaitCalls calls = {look_at_queue, &wait, true, {}, false, ring_news};
 	Name partition;
 	bool ready;
 

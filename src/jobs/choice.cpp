@@ -107,14 +107,15 @@ job_choice_arguments(FunctionCallInfo fcinfo, const char *everything_hint)
 }
 
 const char *
-job_position_text(const Page *page, const JobChoice *choice, const WalkPosition &at)
+job_position_text(const ListPage *page, const JobChoice *choice, const WalkPosition &at)
 {
 	return position_text(position_kind(choice),
 						 {page->selection, at.stretch, at.split, at.skipped, at.key, at.tie[0], at.tie[1]});
 }
 
 bool
-job_position_argument(FunctionCallInfo fcinfo, int argno, const Page *page, const JobChoice *choice, WalkPosition *at)
+job_position_argument(FunctionCallInfo fcinfo, int argno, const ListPage *page, const JobChoice *choice,
+					  WalkPosition *at)
 {
 	int64 numbers[7];
 

@@ -21,8 +21,8 @@ JobChoice job_choice_arguments(FunctionCallInfo fcinfo, const char *everything_h
 JobStates job_states_argument(FunctionCallInfo fcinfo, int argno);
 
 /* A value of resume_after, and reading it back (22023). The latter returns false if the argument is null. */
-const char *job_position_text(const Page *page, const JobChoice *choice, const WalkPosition &at);
-bool job_position_argument(FunctionCallInfo fcinfo, int argno, const Page *page, const JobChoice *choice,
+const char *job_position_text(const ListPage *page, const JobChoice *choice, const WalkPosition &at);
+bool job_position_argument(FunctionCallInfo fcinfo, int argno, const ListPage *page, const JobChoice *choice,
 						   WalkPosition *at);
 
 } // namespace queen

@@ -17,12 +17,12 @@ namespace queen
 namespace
 {
 
-enum Argument : int
+enum CausesArgument : int
 {
-	arg_state = 1,
-	arg_type,
-	arg_max_rows,
-	arg_options,
+	causes_arg_state = 1,
+	causes_arg_type,
+	causes_arg_max_rows,
+	causes_arg_options,
 };
 
 enum Option : int
@@ -90,9 +90,9 @@ Datum
 queen_list_job_causes(PG_FUNCTION_ARGS)
 {
 	const Name queue = queue_argument(fcinfo, Right::consumer);
-	const JobChoice choice = {.states = job_states_argument(fcinfo, arg_state)};
-	const Name type = type_argument(fcinfo->args[arg_type]);
-	Page page = {count_argument(fcinfo, arg_max_rows, "max_rows", 1, PG_INT32_MAX), default_max_examined};
+	const JobChoice choice = {.states = job_states_argument(fcinfo, causes_arg_state)};
+	const Name type = type_argument(fcinfo->args[causes_arg_type]);
+	ListPage page = {count_argument(fcinfo, causes_arg_max_rows, "max_rows", 1, PG_INT32_MAX), default_max_examined};
 	LOCAL_FCINFO(options, option_count);
 	CauseCounts counts = {};
 	WalkPosition position;
@@ -100,10 +100,11 @@ queen_list_job_causes(PG_FUNCTION_ARGS)
 	JobWalk walk;
 
 	InitFunctionCallInfoData(*options, fcinfo->flinfo, option_count, InvalidOid, nullptr, nullptr);
-	json_object_read(json_field_jsonb(fcinfo->args[arg_options]), "options", option_fields, options->args, "option");
+	json_object_read(json_field_jsonb(fcinfo->args[causes_arg_options]), "options", option_fields, options->args,
+					 "option");
 	if (has_argument(options, opt_max_examined))
 		page.max_examined = count_argument(options, opt_max_examined, "max_examined", 1, PG_INT32_MAX);
-	page.selection = selection_hash(fcinfo, arg_max_rows);
+	page.selection = selection_hash(fcinfo, causes_arg_max_rows);
 
 	const bool resumes = job_position_argument(options, opt_after, &page, &choice, &position);
 

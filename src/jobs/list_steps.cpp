@@ -21,16 +21,16 @@ namespace queen
 namespace
 {
 
-enum Option : int
+enum StepsOption : int
 {
-	opt_step,
-	opt_only,
-	opt_max_rows,
-	opt_after,
-	option_count,
+	steps_opt_step,
+	steps_opt_only,
+	steps_opt_max_rows,
+	steps_opt_after,
+	steps_option_count,
 };
 
-constexpr JsonField option_fields[option_count] = {
+constexpr JsonField steps_option_fields[steps_option_count] = {
 	{"step", TEXTOID}, {"only", TEXTOID}, {"max_rows", INT4OID}, {"after", TEXTOID}};
 
 /* The first three are the parts of the list, in their order. */
@@ -73,19 +73,19 @@ struct StepList
 void
 read_options(StepList *list)
 {
-	LOCAL_FCINFO(options, option_count);
+	LOCAL_FCINFO(options, steps_option_count);
 
-	InitFunctionCallInfoData(*options, list->fcinfo->flinfo, option_count, InvalidOid, nullptr, nullptr);
-	json_object_read(json_field_jsonb(list->fcinfo->args[2]), "options", option_fields, options->args, "option");
-	if (has_argument(options, opt_step))
-		list->step = name_to_cstring(name_argument(options, opt_step, "step"));
-	list->rows_left = json_option_count(options->args[opt_max_rows], "max_rows", PG_INT32_MAX, 1000);
-	(void) position_argument(options, opt_after, 'f', list->after, &list->after_step);
+	InitFunctionCallInfoData(*options, list->fcinfo->flinfo, steps_option_count, InvalidOid, nullptr, nullptr);
+	json_object_read(json_field_jsonb(list->fcinfo->args[2]), "options", steps_option_fields, options->args, "option");
+	if (has_argument(options, steps_opt_step))
+		list->step = name_to_cstring(name_argument(options, steps_opt_step, "step"));
+	list->rows_left = json_option_count(options->args[steps_opt_max_rows], "max_rows", PG_INT32_MAX, 1000);
+	(void) position_argument(options, steps_opt_after, 'f', list->after, &list->after_step);
 	list->only = only_all;
-	if (!has_argument(options, opt_only))
+	if (!has_argument(options, steps_opt_only))
 		return;
 
-	const char *word = name_to_cstring(name_argument(options, opt_only, "only"));
+	const char *word = name_to_cstring(name_argument(options, steps_opt_only, "only"));
 
 	list->only = (Only) (std::ranges::find(only_words, word) - only_words);
 	if (list->only == only_all)
@@ -95,7 +95,7 @@ read_options(StepList *list)
 }
 
 Cell
-time_cell(TimestampTz at)
+step_time_cell(TimestampTz at)
 {
 	return null_if(at == DT_NOEND, at);
 }
@@ -108,11 +108,12 @@ put_step(StepList *list, const JobStep &step, int number)
 																: "pending";
 	const auto count = [&](int32 value) { return null_if(!step.has_links(), value); };
 
-	put_row(list->fcinfo, {step.name, step_kind_name(step.kind), state, datum_cell(step.result, step.result == 0),
-						   count(step.total), count(step.ended), count(step.completed), nullptr, nullptr, nullptr,
-						   step.created_at, time_cell(step.written_at),
-						   null_if(step.kind == StepKind::needs || step.outcome != nullptr, time_cell(step.deadline)),
-						   position_text('f', {only_steps, number, 0}, step.name)});
+	put_row(list->fcinfo,
+			{step.name, step_kind_name(step.kind), state, datum_cell(step.result, step.result == 0), count(step.total),
+			 count(step.ended), count(step.completed), nullptr, nullptr, nullptr, step.created_at,
+			 step_time_cell(step.written_at),
+			 null_if(step.kind == StepKind::needs || step.outcome != nullptr, step_time_cell(step.deadline)),
+			 position_text('f', {only_steps, number, 0}, step.name)});
 	list->rows_left--;
 }
 
@@ -154,7 +155,7 @@ put_linked(StepList *list, const JobLink &link, Only part, const char *state, co
 			{link.step, part == only_jobs ? "job" : "dependent", state, datum_cell(end.result, end.result == 0),
 			 nullptr, nullptr, nullptr, null_if(part != only_jobs, link.need_name),
 			 job_finder_queue_name(&list->finder, job.queue_id), (const pg_uuid_t *) job.id.bytes, nullptr,
-			 time_cell(end.written_at), nullptr, position_text('f', {part, id[0], id[1]}, link.step)});
+			 step_time_cell(end.written_at), nullptr, position_text('f', {part, id[0], id[1]}, link.step)});
 	list->rows_left--;
 }
 

@@ -27,7 +27,7 @@ namespace
 {
 
 /* The further arguments of list_jobs. */
-enum Argument : int
+enum ListArgument : int
 {
 	arg_message_ids = arg_after_job_choice,
 	arg_dedup_key,
@@ -45,7 +45,7 @@ struct Showing
 	FunctionCallInfo fcinfo;
 	JobReader reader;
 	Sessions sessions;
-	WaitLook waits;
+	WaitSurvey waits;
 	IndexScan attempts; /* open if there is a queue */
 };
 
@@ -225,7 +225,7 @@ ids_of_dedup_key(const JobReader *reader, Name dedup_key)
 
 /* A page of the jobs with these ids. Its positions have the number of ids that have been examined. */
 void
-put_page_of_ids(Showing *showing, const JobChoice *choice, Page *page, const WalkPosition *after, const Ids &ids)
+put_page_of_ids(Showing *showing, const JobChoice *choice, ListPage *page, const WalkPosition *after, const Ids &ids)
 {
 	MemoryContext per_job = AllocSetContextCreate(CurrentMemoryContext, "queen job", ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(per_job);
@@ -252,7 +252,7 @@ put_page_of_ids(Showing *showing, const JobChoice *choice, Page *page, const Wal
 }
 
 void
-put_page(Showing *showing, const JobChoice *choice, Page *page, const WalkPosition *after)
+put_page(Showing *showing, const JobChoice *choice, ListPage *page, const WalkPosition *after)
 {
 	JobWalk walk;
 	Job job;
@@ -312,7 +312,7 @@ queen_list_jobs(PG_FUNCTION_ARGS)
 {
 	const Name queue = queue_argument(fcinfo, Right::consumer);
 	const Name dedup_key = PG_ARGISNULL(arg_dedup_key) ? Name{} : name_argument(fcinfo, arg_dedup_key, "dedup_key");
-	Page page = page_arguments(fcinfo, arg_max_rows, arg_max_examined);
+	ListPage page = page_arguments(fcinfo, arg_max_rows, arg_max_examined);
 	JobChoice choice = job_choice_arguments(fcinfo);
 	WalkPosition position;
 	Showing showing;

@@ -144,12 +144,12 @@ wait_for_consumer(const QueueRow *queue)
 }
 
 void
-look_at_queue(WaitLook *look)
+look_at_queue(WaitSurvey *look)
 {
 	MemoryContext caller = MemoryContextSwitchTo(look->context);
 	const JobChoice choice = {.states = state_bit(JobState::ready), .may_skip = true};
 	JobReader *reader = look->reader;
-	Page page = {1, max_rows_examined};
+	ListPage page = {1, max_rows_examined};
 	JobWalk walk;
 	Job job;
 
@@ -169,7 +169,7 @@ look_at_queue(WaitLook *look)
 }
 
 JobWait
-wait_of_ready(WaitLook *look, const Job *job, const Session *holder)
+wait_of_ready(WaitSurvey *look, const Job *job, const Session *holder)
 {
 	if (job->held)
 		return wait_for_transaction(holder);
@@ -198,7 +198,7 @@ wait_of_ready(WaitLook *look, const Job *job, const Session *holder)
 } // namespace
 
 JobWait
-job_wait(WaitLook *look, const Job *job, const Session *holder)
+job_wait(WaitSurvey *look, const Job *job, const Session *holder)
 {
 	if (job->place == JobPlace::timer)
 		return wait_of_timer(look->reader, job, holder);

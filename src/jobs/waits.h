@@ -18,7 +18,7 @@ struct JobWait
 };
 
 /* What the reasons of a queue's jobs have in common. It is looked up when the first ready job needs it. */
-struct WaitLook
+struct WaitSurvey
 {
 	JobReader *reader;
 	MemoryContext context;
@@ -31,7 +31,7 @@ struct WaitLook
 };
 
 /* holder is from session_holding. The texts are in the current memory context. */
-JobWait job_wait(WaitLook *look, const Job *job, const Session *holder);
+JobWait job_wait(WaitSurvey *look, const Job *job, const Session *holder);
 
 } // namespace queen
 

@@ -496,7 +496,7 @@ job_walk_can_resume(const WalkPosition &after)
 }
 
 void
-job_walk_open(JobWalk *walk, JobReader *reader, const JobChoice *choice, Page *page, const WalkPosition *after)
+job_walk_open(JobWalk *walk, JobReader *reader, const JobChoice *choice, ListPage *page, const WalkPosition *after)
 {
 	Assert(after == nullptr || job_walk_can_resume(*after));
 	*walk = {reader, choice, page, after != nullptr ? *after : WalkPosition{-1, reader->now}};

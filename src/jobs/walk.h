@@ -57,7 +57,7 @@ struct JobWalk
 {
 	JobReader *reader;
 	const JobChoice *choice;
-	Page *page; /* counts the rows that are examined; null: no limit */
+	ListPage *page; /* counts the rows that are examined; null: no limit */
 	WalkPosition at;
 	bool stopped_early;
 	MemoryContext per_job; /* reset by each step */
@@ -80,7 +80,7 @@ struct JobWalk
 bool job_walk_can_resume(const WalkPosition &after);
 
 /* Start at the beginning, or after a position. */
-void job_walk_open(JobWalk *walk, JobReader *reader, const JobChoice *choice, Page *page = nullptr,
+void job_walk_open(JobWalk *walk, JobReader *reader, const JobChoice *choice, ListPage *page = nullptr,
 				   const WalkPosition *after = nullptr);
 
 /* The next chosen job, valid until the next call. Returns false at the end, or with stopped_early set. */

@@ -30,7 +30,7 @@ struct ChangeNote
 };
 
 constexpr uint32 max_key_notes = 1024;
-constinit KeptArray<ChangeNote, 4> notes = {};
+constinit KeptArray<ChangeNote, 4> change_notes = {};
 
 void
 report(const ChangeNote &note)
@@ -49,13 +49,13 @@ report(const ChangeNote &note)
 void
 note_change(int64 queue_id, int64 key)
 {
-	const ChangeNote note = {scope_id(own_install_id(), queue_id), notes.count < max_key_notes ? key : no_key};
+	const ChangeNote note = {scope_id(own_install_id(), queue_id), change_notes.count < max_key_notes ? key : no_key};
 
-	if (notes.count > 0 && notes.items[notes.count - 1].scope == note.scope &&
-		notes.items[notes.count - 1].key == note.key)
+	if (change_notes.count > 0 && change_notes.items[change_notes.count - 1].scope == note.scope &&
+		change_notes.items[change_notes.count - 1].key == note.key)
 		return;
-	kept_array_reserve(&notes, 1);
-	notes.items[notes.count++] = note;
+	kept_array_reserve(&change_notes, 1);
+	change_notes.items[change_notes.count++] = note;
 }
 
 void
@@ -239,15 +239,15 @@ overrides_note_all()
 bool
 overrides_are_changed()
 {
-	return notes.count > 0;
+	return change_notes.count > 0;
 }
 
 void
 overrides_ended(bool committed)
 {
-	for (uint32 i = 0; committed && i < notes.count; i++)
-		report(notes.items[i]);
-	kept_array_clear(&notes);
+	for (uint32 i = 0; committed && i < change_notes.count; i++)
+		report(change_notes.items[i]);
+	kept_array_clear(&change_notes);
 }
 
 } // namespace queen

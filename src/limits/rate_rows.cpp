@@ -53,16 +53,16 @@ struct RowNote
 	StoredDelivery row;
 };
 
-constinit KeptArray<RowNote, 16> notes = {};
+constinit KeptArray<RowNote, 16> row_notes = {};
 constinit uint64 stores_seen = 0; /* of SharedLedger::stores_wanted, by the keeper */
 
 void
-ended(bool committed)
+rate_rows_ended(bool committed)
 {
-	for (uint32 i = 0; committed && i < notes.count; i++)
-		find_scope(notes.items[i].scope,
-				   [&](Ledger &data, Scope &scope) { ledger::stored(data, scope, notes.items[i].row); });
-	kept_array_clear(&notes);
+	for (uint32 i = 0; committed && i < row_notes.count; i++)
+		find_scope(row_notes.items[i].scope,
+				   [&](Ledger &data, Scope &scope) { ledger::stored(data, scope, row_notes.items[i].row); });
+	kept_array_clear(&row_notes);
 }
 
 void
@@ -73,9 +73,9 @@ insert(const ledger::ScopeId &scope, const Deliveries &deliveries, int64 interva
 	const TimestampTz now = GetCurrentTimestamp();
 	TableWriter writer;
 
-	kept_array_reserve(&notes, (uint32) deliveries.count);
+	kept_array_reserve(&row_notes, (uint32) deliveries.count);
 	for (const StoredDelivery &delivery : deliveries)
-		notes.items[notes.count++] = {scope, GetCurrentSubTransactionId(), delivery};
+		row_notes.items[row_notes.count++] = {scope, GetCurrentSubTransactionId(), delivery};
 	table_writer_open(&writer, table, cols, copies);
 	for (const StoredDelivery &delivery : deliveries)
 	{
@@ -92,7 +92,7 @@ insert(const ledger::ScopeId &scope, const Deliveries &deliveries, int64 interva
 			table_writer_insert(&writer, values, nulls);
 		/* another transaction is storing the same copy, and only its commit may free the entry */
 		else if (delivery.at + interval > now && !table_writer_insert_unless_exists(&writer, values, nulls))
-			notes.items[notes.count - (uint32) (deliveries.end() - &delivery)].row.messages = 0;
+			row_notes.items[row_notes.count - (uint32) (deliveries.end() - &delivery)].row.messages = 0;
 	}
 	table_writer_close(&writer);
 	table_close(table, NoLock);
@@ -189,7 +189,7 @@ drop_copies(Deliveries *rows)
 } // namespace
 
 const TransactionParticipant rate_rows_participant = {
-	nullptr, nullptr, ended, nullptr, kept_array_sub_committed<notes>, kept_array_sub_aborted<notes>};
+	nullptr, nullptr, rate_rows_ended, nullptr, kept_array_sub_committed<row_notes>, kept_array_sub_aborted<row_notes>};
 
 bool
 has_key_indexes()

@@ -54,7 +54,7 @@ struct DeliveryNote
 };
 
 /* How many work queue messages one rollback may add, so that a large batch does not evict everything else. */
-constexpr uint32 max_messages = 1000;
+constexpr uint32 max_noted_messages = 1000;
 
 constexpr uint32 kept_notes = 64;
 constinit KeptArray<DeliveryNote, kept_notes> notes = {};
@@ -295,10 +295,10 @@ note_delivery(const Key &key, int64 head, int64 delivered_to, int32 written, int
 			note.counted = Max(note.counted, entry.value.aborted);
 	});
 	note.excused = excused_sub != InvalidSubTransactionId && SubTransactionIsActive(excused_sub);
-	note.spare = is_new_message(&note) && new_messages == max_messages;
+	note.spare = is_new_message(&note) && new_messages == max_noted_messages;
 	new_messages += is_new_message(&note);
 	burials += is_burial(&note);
-	Assert(new_messages <= max_messages);
+	Assert(new_messages <= max_noted_messages);
 	/* a rollback takes its notes from the end */
 	Assert(notes.count == 0 || notes.items[notes.count - 1].sub <= note.sub);
 	notes.items[notes.count++] = note;

@@ -12,7 +12,7 @@
 namespace queen
 {
 
-Page
+ListPage
 page_arguments(FunctionCallInfo fcinfo, int max_rows_argno, int max_examined_argno)
 {
 	return {count_argument(fcinfo, max_rows_argno, "max_rows", 1, PG_INT32_MAX),
@@ -20,7 +20,7 @@ page_arguments(FunctionCallInfo fcinfo, int max_rows_argno, int max_examined_arg
 }
 
 Datum
-page_stop_early(FunctionCallInfo fcinfo, const Page *page, const char *resume_after, const char *passed_as)
+page_stop_early(FunctionCallInfo fcinfo, const ListPage *page, const char *resume_after, const char *passed_as)
 {
 	const ReturnSetInfo *set = (ReturnSetInfo *) fcinfo->resultinfo;
 	const int columns = set->setDesc->natts;

@@ -23,7 +23,7 @@
 namespace queen
 {
 
-struct Page
+struct ListPage
 {
 	int64 max_rows;
 	int64 max_examined;
@@ -50,10 +50,10 @@ struct Page
 };
 
 /* Both arguments are of type integer, and at least 1 (22004, 22023). */
-Page page_arguments(FunctionCallInfo fcinfo, int max_rows_argno, int max_examined_argno);
+ListPage page_arguments(FunctionCallInfo fcinfo, int max_rows_argno, int max_examined_argno);
 
 /* End the result with a row that has only the column resume_after, and say how to go on. Returns a null datum. */
-Datum page_stop_early(FunctionCallInfo fcinfo, const Page *page, const char *resume_after,
+Datum page_stop_early(FunctionCallInfo fcinfo, const ListPage *page, const char *resume_after,
 					  const char *passed_as = "argument");
 
 /*

@@ -23,8 +23,8 @@ static_assert(max_printed_message > 2 * core::frame_max_payload);
 static_assert(max_printed_message + Max(max_printed_result, 2 * max_error) < MaxAllocSize);
 
 /* The server's parser manages a little more with the default max_stack_depth. */
-constexpr int max_depth = 10000;
-static_assert(surely_printable / (sizeof(uint32) + sizeof(JEntry)) < max_depth);
+constexpr int max_printable_depth = 10000;
+static_assert(surely_printable / (sizeof(uint32) + sizeof(JEntry)) < max_printable_depth);
 
 /* COPY doubles the backslash of an escape. */
 constexpr Size long_escape = sizeof(R"(\\u0001)") - 1;
@@ -173,10 +173,10 @@ check_new(const char *what, std::initializer_list<StoredValue> values, Size limi
 								  "character takes up to %zu bytes.",
 								  limit >> 20, long_escape),
 						errhint("Send very large numbers as strings, and binary data as bytes.")));
-	if (printed.depth > max_depth)
+	if (printed.depth > max_printable_depth)
 		ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
 						errmsg("a %s with %d levels is nested too deeply", what, printed.depth),
-						errdetail("The limit is %d levels, so that a dump can be restored.", max_depth),
+						errdetail("The limit is %d levels, so that a dump can be restored.", max_printable_depth),
 						errhint("Flatten it, or send it as a string.")));
 }
 
@@ -254,7 +254,7 @@ unprintable_reason(std::initializer_list<StoredValue> values)
 
 	if (printed.size > MaxAllocSize)
 		return psprintf("has about %zu MB as text, which cannot be printed", printed.size >> 20);
-	if (printed.depth > max_depth)
+	if (printed.depth > max_printable_depth)
 		return psprintf("is nested %d levels deep, which may be too deep to be read back", printed.depth);
 	return nullptr;
 }

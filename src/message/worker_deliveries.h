@@ -1,7 +1,7 @@
 /*
  * worker_deliveries.h: the deliveries of a call of the workers' protocol, for both kinds of queue.
  *
- * docs/writing-a-worker.md has their fields. All functions raise.
+ * docs/reference/writing-a-worker.md has their fields. All functions raise.
  */
 #ifndef QUEEN_MESSAGE_WORKER_DELIVERIES_H
 #define QUEEN_MESSAGE_WORKER_DELIVERIES_H

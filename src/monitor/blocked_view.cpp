@@ -26,7 +26,7 @@ namespace
 {
 
 /* Why a partition delivers nothing although it has messages. */
-struct Block
+struct Blockage
 {
 	const char *reason; /* null if it is not blocked */
 	int64 offset;
@@ -54,11 +54,11 @@ holder_of(TupleTableSlot *slot)
 }
 
 /* Also adds deliveries that rolled back to *cursor. */
-Block
+Blockage
 find_block(SegmentTable *segments, int64 partition_id, int64 group_id, TransactionId holder, Cursor *cursor,
 		   TimestampTz now)
 {
-	Block block = {};
+	Blockage block = {};
 	LogReader reader;
 
 	if (cursor_awaits_retry(cursor, partition_id, now))
@@ -120,7 +120,7 @@ admit_row(BlockedReport *report, const QueueRow *queue)
 void
 report_cursor(BlockedReport *report, int64 partition_id, int64 group_id, TransactionId holder, Cursor *cursor)
 {
-	const Block block = find_block(&report->segments, partition_id, group_id, holder, cursor, report->now);
+	const Blockage block = find_block(&report->segments, partition_id, group_id, holder, cursor, report->now);
 	const bool has_xid = TransactionIdIsValid(block.xid);
 	PartitionRow partition;
 	GroupRow group;
@@ -140,7 +140,7 @@ report_cursor(BlockedReport *report, int64 partition_id, int64 group_id, Transac
 /* Like table_each, in a memory context that is reset after each row. */
 template <typename Visit>
 void
-scan_table(Table which, Snapshot snapshot, Visit visit)
+scan_for_blocked(Table which, Snapshot snapshot, Visit visit)
 {
 	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen blocked", ALLOCSET_DEFAULT_SIZES);
 
@@ -203,7 +203,7 @@ report_jobs(BlockedReport *report)
 	LocalHash<JobHolderEntry, JobHolder> reported = {};
 
 	reported.create("queen job holders");
-	scan_table(Table::messages, report->snapshot, [&](TupleTableSlot *slot) {
+	scan_for_blocked(Table::messages, report->snapshot, [&](TupleTableSlot *slot) {
 		TransactionId holder = holder_of(slot);
 		JobHolder key;
 		QueueRow queue;
@@ -223,7 +223,7 @@ report_jobs(BlockedReport *report)
 }
 
 void
-report_open(BlockedReport *report)
+blocked_report_open(BlockedReport *report)
 {
 	report->now = GetCurrentTimestamp();
 	queue_table_open(&report->queues, AccessShareLock);
@@ -235,7 +235,7 @@ report_open(BlockedReport *report)
 
 /* Adds the rows that need no cursor. */
 void
-report_close(BlockedReport *report)
+blocked_report_close(BlockedReport *report)
 {
 	failed_delivery_each(own_install_id(), report_failed, report);
 	era_close(&report->cursors);
@@ -262,8 +262,8 @@ queen_stat_blocked(PG_FUNCTION_ARGS)
 	SnapshotData dirty;
 
 	InitMaterializedSRF(fcinfo, 0);
-	report_open(&report);
-	scan_table(Table::log_cursors, report.snapshot, [&](TupleTableSlot *slot) {
+	blocked_report_open(&report);
+	scan_for_blocked(Table::log_cursors, report.snapshot, [&](TupleTableSlot *slot) {
 		int64 keys[2];
 		Cursor cursor;
 
@@ -273,13 +273,13 @@ queen_stat_blocked(PG_FUNCTION_ARGS)
 	report_jobs(&report);
 	InitDirtySnapshot(dirty);
 	/* cursors that running transactions are creating */
-	scan_table(Table::log_consumers, &dirty, [&](TupleTableSlot *slot) {
+	scan_for_blocked(Table::log_consumers, &dirty, [&](TupleTableSlot *slot) {
 		Cursor cursor;
 
 		if (TransactionIdIsValid(dirty.xmin))
 			report_cursor(&report, slot_int8(slot, 0), slot_int8(slot, 1), dirty.xmin, &cursor);
 	});
-	report_close(&report);
+	blocked_report_close(&report);
 	return keep_visible_statistics(fcinfo);
 }
 
@@ -298,7 +298,7 @@ queen_list_blocked(PG_FUNCTION_ARGS)
 	if (queue.kind != QueueKind::log)
 		return (Datum) 0;
 	report.queue_id = queue.queue_id;
-	report_open(&report);
+	blocked_report_open(&report);
 	if (!few_cursors_list(&queue, report.snapshot, &keys))
 		keys = few_cursors_blocked(&queue);
 	for (const CursorKey &key : keys)
@@ -311,7 +311,7 @@ queen_list_blocked(PG_FUNCTION_ARGS)
 		cursor_read(&report.cursors, &cursor);
 		report_cursor(&report, key.partition_id, key.group_id, holder_of(report.cursors.scan.slot), &cursor);
 	}
-	report_close(&report);
+	blocked_report_close(&report);
 	return (Datum) 0;
 }
 

@@ -120,7 +120,7 @@ group_of(ConsumerPass *pass, int64 group_id)
 /* ---- work queues: a receipt has some bits of its consumer's pid ---- */
 
 void
-add_shard(const ShardCounts *counts, void *pass)
+add_held_shard(const ShardCounts *counts, void *pass)
 {
 	if (counts->in_flight > 0 && counts->priority >= priority_low && counts->priority <= priority_high)
 		((ConsumerPass *) pass)->logs.enter(counts->log_id)->priorities[counts->priority - priority_low] = true;
@@ -149,7 +149,7 @@ count_jobs(ConsumerPass *pass)
 	IndexScan scan;
 
 	if (pass->only == nullptr)
-		shard_rows_each(pass->snapshot, add_shard, pass);
+		shard_rows_each(pass->snapshot, add_held_shard, pass);
 	else if (pass->only->kind == QueueKind::work)
 		for (bool &is_busy : pass->logs.enter(pass->only->log_id)->priorities)
 			is_busy = true;
@@ -179,7 +179,7 @@ count_jobs(ConsumerPass *pass)
 /* ---- log queues: a lease has no bits to spare, so each session remembers its last ones ---- */
 
 void
-add_cursor(const Datum *values, const bool *nulls, void *arg)
+add_held_cursor(const Datum *values, const bool *nulls, void *arg)
 {
 	ConsumerPass *pass = (ConsumerPass *) arg;
 	core::LeaseToken token;
@@ -207,12 +207,12 @@ count_leases(ConsumerPass *pass)
 
 	era_open_to_read(&cursors, &cursor_table);
 	if (pass->only == nullptr)
-		era_each(&cursors, pass->snapshot, add_cursor, pass);
+		era_each(&cursors, pass->snapshot, add_held_cursor, pass);
 	else if (pass->only->kind == QueueKind::log)
 		pass->leases_unknown = !few_cursors_list(pass->only, pass->snapshot, &keys);
 	for (const CursorKey &key : keys)
 		if (era_seek(&cursors, {key.partition_id, key.group_id}, pass->snapshot) == EraSeek::found)
-			add_cursor(cursors.values, cursors.nulls, pass);
+			add_held_cursor(cursors.values, cursors.nulls, pass);
 	era_close(&cursors);
 	if (hash_get_num_entries(pass->leases.table) > 0)
 		consumers_each_lease(name_holder, pass);

@@ -65,7 +65,7 @@ is_held_up(JobFinder *finder, const JobLink &link)
 }
 
 void
-examine_queue(JobFinder *finder, IndexScan *scan, const QueueRow *queue, LocalArray<Problem> *problems)
+examine_flows(JobFinder *finder, IndexScan *scan, const QueueRow *queue, LocalArray<Problem> *problems)
 {
 	JobLink oldest = {};
 	core::Uuid last = {};
@@ -117,7 +117,7 @@ flow_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, int64 queue
 		if (const QueueRow *queue = job_finder_queue(&finder, id);
 			queue != nullptr && (tenant == nullptr || memcmp(tenant, &queue->tenant, UUID_LEN) == 0) &&
 			may_use_queue(fcinfo, Right::admin, name_from_cstring(queue->name)))
-			examine_queue(&finder, &scan, queue, problems);
+			examine_flows(&finder, &scan, queue, problems);
 	}
 	index_scan_close(&scan);
 	job_finder_close(&finder);

@@ -50,7 +50,7 @@ struct PublishedShared
 
 constexpr int reserved_slots = 64;
 
-constinit PublishedShared *memory = nullptr;
+constinit PublishedShared *published_memory = nullptr;
 constinit bool is_private = false; /* it is this session's own, and needs no lock */
 constinit GrowingArray<PublishedSlot> slots = {};
 constinit GrowingArray<QueueState> queue_rows = {};
@@ -64,7 +64,7 @@ rows_for(int setting)
 }
 
 Size
-measure()
+measure_published()
 {
 	return sizeof(PublishedShared) + sizeof(PublishedSlot) * reserved_slots +
 		   sizeof(QueueState) * (Size) rows_for(size_reserved(&setting_state_queues)) +
@@ -73,7 +73,7 @@ measure()
 
 /* Does not touch the rows, so unused ones take no physical memory. */
 void
-lay_out(void *at)
+lay_out_published(void *at)
 {
 	auto *shared = (PublishedShared *) memset(at, 0, sizeof(PublishedShared));
 	char *next = shared->slots.lay_out((char *) (shared + 1), sizeof(PublishedSlot), reserved_slots, PG_INT32_MAX);
@@ -89,17 +89,17 @@ lay_out(void *at)
 void
 attach(void *at)
 {
-	memory = (PublishedShared *) at;
-	slots.attach(&memory->slots);
-	queue_rows.attach(&memory->queues);
-	group_rows.attach(&memory->groups);
+	published_memory = (PublishedShared *) at;
+	slots.attach(&published_memory->slots);
+	queue_rows.attach(&published_memory->queues);
+	group_rows.attach(&published_memory->groups);
 }
 
 void
 unlock()
 {
 	if (!is_private)
-		LWLockRelease(&memory->lock.lock);
+		LWLockRelease(&published_memory->lock.lock);
 }
 
 /* Afterwards, all slots and rows in use are mapped. */
@@ -108,7 +108,7 @@ lock(LWLockMode mode)
 {
 	while (!is_private)
 	{
-		(void) LWLockAcquire(&memory->lock.lock, mode);
+		(void) LWLockAcquire(&published_memory->lock.lock, mode);
 		if (!slots.is_behind() && !queue_rows.is_behind() && !group_rows.is_behind())
 			return;
 		unlock();
@@ -124,8 +124,8 @@ find(Oid database)
 {
 	static constinit int at = 0;
 
-	Assert(is_private || LWLockHeldByMe(&memory->lock.lock));
-	for (int left = memory->slot_count; left > 0; left--, at = (at + 1) % memory->slot_count)
+	Assert(is_private || LWLockHeldByMe(&published_memory->lock.lock));
+	for (int left = published_memory->slot_count; left > 0; left--, at = (at + 1) % published_memory->slot_count)
 		if (slots[at].database == database)
 			return &slots[at];
 	return nullptr;
@@ -136,7 +136,7 @@ template <typename Use>
 void
 with_slot(Oid database, LWLockMode mode, Use use)
 {
-	if (memory == nullptr)
+	if (published_memory == nullptr)
 		return;
 	lock(mode);
 	if (PublishedSlot *slot = find(database))
@@ -155,14 +155,14 @@ replace_rows(const GrowingArray<Row> &rows, int *used, PublishedSlot *slot, RowR
 {
 	const RowRange old = slot->*member;
 
-	Assert(is_private || LWLockHeldByMeInMode(&memory->lock.lock, LW_EXCLUSIVE));
+	Assert(is_private || LWLockHeldByMeInMode(&published_memory->lock.lock, LW_EXCLUSIVE));
 	count = Min(count, rows.capacity - *used + old.count);
 	if (count != old.count)
 	{
 		*used -= old.count;
 		for (int i = old.first; old.count > 0 && i < *used; i++)
 			rows[i] = rows[i + old.count];
-		for (int i = 0; i < memory->slot_count; i++)
+		for (int i = 0; i < published_memory->slot_count; i++)
 			if ((slots[i].*member).first > old.first)
 				(slots[i].*member).first -= old.count;
 		slot->*member = {*used, count};
@@ -175,8 +175,8 @@ replace_rows(const GrowingArray<Row> &rows, int *used, PublishedSlot *slot, RowR
 void
 free_slot(PublishedSlot *slot)
 {
-	replace_rows(queue_rows, &memory->queue_count, slot, &PublishedSlot::queues);
-	replace_rows(group_rows, &memory->group_count, slot, &PublishedSlot::groups);
+	replace_rows(queue_rows, &published_memory->queue_count, slot, &PublishedSlot::queues);
+	replace_rows(group_rows, &published_memory->group_count, slot, &PublishedSlot::groups);
 	*slot = {};
 }
 
@@ -186,20 +186,20 @@ lock_and_enter(Oid install_id)
 {
 	PublishedSlot *slot;
 
-	if (memory == nullptr)
+	if (published_memory == nullptr)
 	{
-		void *own = MemoryContextAllocHuge(TopMemoryContext, measure());
+		void *own = MemoryContextAllocHuge(TopMemoryContext, measure_published());
 
 		is_private = true;
-		lay_out(own);
+		lay_out_published(own);
 		attach(own);
 	}
 	lock(LW_EXCLUSIVE);
 	slot = find(MyDatabaseId);
 	if (slot == nullptr)
 		slot = find(InvalidOid);
-	if (slot == nullptr && memory->slot_count < slots.capacity)
-		*(slot = &slots[memory->slot_count++]) = {};
+	if (slot == nullptr && published_memory->slot_count < slots.capacity)
+		*(slot = &slots[published_memory->slot_count++]) = {};
 	/* it is free, or the extension was recreated */
 	if (slot != nullptr && slot->install_id != install_id)
 	{
@@ -219,9 +219,9 @@ lock_with_room(Oid install_id, const Collection *collection)
 	{
 		PublishedSlot *slot = lock_and_enter(install_id);
 		const PublishedSlot own = slot != nullptr ? *slot : PublishedSlot{};
-		const int needed[] = {memory->slot_count + (slot == nullptr),
-							  memory->queue_count - own.queues.count + collection->queues.count,
-							  memory->group_count - own.groups.count + collection->groups.count};
+		const int needed[] = {published_memory->slot_count + (slot == nullptr),
+							  published_memory->queue_count - own.queues.count + collection->queues.count,
+							  published_memory->group_count - own.groups.count + collection->groups.count};
 		Size i = 0;
 
 		while (i < lengthof(needed) && (growable[i] == nullptr || needed[i] <= growable[i]->capacity))
@@ -288,7 +288,8 @@ time_slept(const CollectorRecord &record)
 void
 published_init()
 {
-	static constinit SharedPart part = {"queen state", 0, lay_out, attach, published_forget, measure};
+	static constinit SharedPart part = {"queen state",	  0, lay_out_published, attach, published_forget,
+										measure_published};
 
 	shared_memory_join(&part);
 }
@@ -302,12 +303,12 @@ publish_collection(const CollectorAttempt &attempt, const Collection *collection
 	{
 		int group_count = collection->groups.count;
 
-		replace_rows(queue_rows, &memory->queue_count, slot, &PublishedSlot::queues, collection->queues.items,
+		replace_rows(queue_rows, &published_memory->queue_count, slot, &PublishedSlot::queues, collection->queues.items,
 					 collection->queues.count);
 		/* the groups of queues that were left out come last */
 		while (group_count > 0 && collection->groups.items[group_count - 1].queue >= slot->queues.count)
 			group_count--;
-		replace_rows(group_rows, &memory->group_count, slot, &PublishedSlot::groups, collection->groups.items,
+		replace_rows(group_rows, &published_memory->group_count, slot, &PublishedSlot::groups, collection->groups.items,
 					 group_count);
 		slot->record.collected = collected;
 		slot->record.collected_at = collection->now;
@@ -359,7 +360,7 @@ published_open(Oid install_id)
 {
 	PublishedRows rows = {};
 
-	if (memory == nullptr)
+	if (published_memory == nullptr)
 		return rows;
 	lock(LW_SHARED);
 
@@ -379,7 +380,7 @@ published_open(Oid install_id)
 void
 published_close(PublishedRows *rows)
 {
-	if (memory != nullptr)
+	if (published_memory != nullptr)
 		unlock();
 	*rows = {};
 }
@@ -437,10 +438,11 @@ published_has_slot()
 {
 	bool found;
 
-	if (memory == nullptr)
+	if (published_memory == nullptr)
 		return true;
 	lock(LW_SHARED);
-	found = memory->slot_count < slots.capacity || find(MyDatabaseId) != nullptr || find(InvalidOid) != nullptr;
+	found =
+		published_memory->slot_count < slots.capacity || find(MyDatabaseId) != nullptr || find(InvalidOid) != nullptr;
 	unlock();
 	return found || slots.grow();
 }

@@ -177,7 +177,7 @@ advance(Counter *counter, Snapshot snapshot, bool whole)
 }
 
 void
-add_to_queue(QueueState *queue, const SideCountsKey &key)
+add_side_count(QueueState *queue, const SideCountsKey &key)
 {
 	for (const Counter &counter : counters)
 		if (const SideCounts *counts = counter.counted.find(key))
@@ -217,9 +217,9 @@ side_counts_collect(Collection *collection, Snapshot snapshot, bool whole)
 	collection->dead_counted_at = counters[0].counted_from;
 	for (QueueState &queue : collection->queues)
 	{
-		add_to_queue(&queue, {queue.queue_id});
+		add_side_count(&queue, {queue.queue_id});
 		/* timers, and the dead letters of timers that found no queue, belong to the queue that has the name now */
-		add_to_queue(&queue, key_of_name(&queue.tenant, name_from_cstring(queue.name)));
+		add_side_count(&queue, key_of_name(&queue.tenant, name_from_cstring(queue.name)));
 	}
 }
 

@@ -20,7 +20,7 @@ namespace
 
 enum ThroughputArgument : int
 {
-	arg_queue,
+	arg_queue_name,
 	arg_group,
 	arg_period,
 	arg_step,
@@ -223,7 +223,7 @@ end_sample(void *arg)
 }
 
 void
-add_sample(Throughput *call, const Sample &sample)
+add_whole_sample(Throughput *call, const Sample &sample)
 {
 	begin_sample(sample.mark, call);
 	sample.series.each([&](const Series *series) { add_record(series->record, call); });
@@ -249,8 +249,8 @@ read_samples(Throughput *call)
 		open = first.mark.is_quiet ? sample_gather(first.mark, scope) : first;
 	} while (!minutes_read(install_id, newest, call->first, call->first + call->count - 1, call->queue_id, visitor));
 	if (first.mark.is_quiet)
-		add_sample(call, first);
-	add_sample(call, open);
+		add_whole_sample(call, first);
+	add_whole_sample(call, open);
 	/* the keeper is about to close the last minute, and will count what has happened since for that one */
 	if (open.mark.next_minute == open.mark.minute + 1)
 	{
@@ -298,7 +298,7 @@ queen_throughput(PG_FUNCTION_ARGS)
 	call.first = until_argument(fcinfo) + 1 - call.count;
 	call.minutes = (Totals *) palloc0(sizeof(Totals) * (Size) call.count);
 	call.queues.create("queen summands");
-	if (has_filter(fcinfo, arg_queue, "queue"))
+	if (has_filter(fcinfo, arg_queue_name, "queue"))
 		choose_queue(&call);
 	else
 		choose_all_queues(&call);

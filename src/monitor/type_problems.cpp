@@ -84,7 +84,7 @@ failures_in_words(uint64 failed, uint64 completed)
 
 /* A problem with what the types say; the worst are named. */
 Problem
-describe(const QueueTypes *queue, const TroubledTypes &types, bool are_failing, TimestampTz now)
+describe_type(const QueueTypes *queue, const TroubledTypes &types, bool are_failing, TimestampTz now)
 {
 	Problem problem = {.since = DT_NOEND, .tenant = &queue->tenant, .queue = queue->name};
 	const char *which = "";
@@ -126,7 +126,7 @@ add_failing(const QueueTypes *queue, TimestampTz now, LocalArray<Problem> *probl
 	Problem problem = {.since = all.since, .tenant = &queue->tenant, .queue = queue->name};
 
 	if (queue->failing.count > 0)
-		problem = describe(queue, queue->failing, true, now);
+		problem = describe_type(queue, queue->failing, true, now);
 	else if (mostly)
 	{
 		problem.message = psprintf("Queue \"%s\" has failing jobs", queue->name);
@@ -147,7 +147,7 @@ add_postponed(const QueueTypes *queue, TimestampTz now, LocalArray<Problem> *pro
 	if (queue->postponed.count == 0)
 		return;
 
-	Problem *problem = problems->append(describe(queue, queue->postponed, false, now));
+	Problem *problem = problems->append(describe_type(queue, queue->postponed, false, now));
 
 	problem->severity = now - problem->since >= long_postponed ? Severity::warning : Severity::notice;
 	problem->code = "postponed_jobs";

@@ -67,7 +67,7 @@ percentile_cell(const core::Durations &durations, double fraction)
 
 /* Unlike keep_visible_statistics, this spares building the rows of others. */
 bool
-may_see(FunctionCallInfo fcinfo, const TypeName &name)
+may_see_type(FunctionCallInfo fcinfo, const TypeName &name)
 {
 	return sees_all_statistics(fcinfo) || (memcmp(&name.tenant, setting_tenant(), UUID_LEN) == 0 &&
 										   may_use_queue(fcinfo, Right::admin, name_from_cstring(name.queue)));
@@ -135,7 +135,7 @@ queen_stat_job_types(PG_FUNCTION_ARGS)
 	{
 		const core::JobHealth health = stats.figures.health(setting_failing_after * USECS_PER_SEC, now);
 
-		if ((health != core::JobHealth::ok || !DatumGetBool(troubled.value)) && may_see(fcinfo, stats.name))
+		if ((health != core::JobHealth::ok || !DatumGetBool(troubled.value)) && may_see_type(fcinfo, stats.name))
 			with_row_context(per_row, [&] { put_type(fcinfo, stats, health, now); });
 	}
 	return (Datum) 0;

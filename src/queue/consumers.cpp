@@ -62,7 +62,7 @@ struct ConsumersShared
 	Session *sessions; /* all processes map the memory at the same address */
 };
 
-constinit ConsumersShared *memory = nullptr;
+constinit ConsumersShared *consumers_memory = nullptr;
 constinit GrowingArray<Chunk> chunks = {};
 
 struct PlaceKey
@@ -110,14 +110,14 @@ chunks_for(int entries)
 }
 
 Size
-measure()
+measure_consumers()
 {
 	return CACHELINEALIGN(sizeof(ConsumersShared)) +
 		   sizeof(Chunk) * chunks_for(size_reserved(&setting_state_consumers)) + sizeof(Session) * MaxBackends;
 }
 
 void
-lay_out(void *at)
+lay_out_consumers(void *at)
 {
 	ConsumersShared *shared = (ConsumersShared *) memset(at, 0, sizeof(ConsumersShared));
 	char *start = (char *) at + CACHELINEALIGN(sizeof(ConsumersShared));
@@ -138,8 +138,8 @@ lay_out(void *at)
 void
 attach(void *at)
 {
-	memory = (ConsumersShared *) at;
-	chunks.attach(&memory->chunks);
+	consumers_memory = (ConsumersShared *) at;
+	chunks.attach(&consumers_memory->chunks);
 }
 
 template <typename Use>
@@ -155,7 +155,7 @@ Session *
 own_session()
 {
 	Assert(my_proc_number() < MaxBackends);
-	return &memory->sessions[my_proc_number()];
+	return &consumers_memory->sessions[my_proc_number()];
 }
 
 void
@@ -174,19 +174,19 @@ take_chunk()
 {
 	Chunk *chunk = nullptr;
 
-	SpinLockAcquire(&memory->lock);
-	if (memory->free != 0 && memory->free < chunks.capacity)
+	SpinLockAcquire(&consumers_memory->lock);
+	if (consumers_memory->free != 0 && consumers_memory->free < chunks.capacity)
 	{
-		chunk = &chunks[memory->free];
-		memory->free = chunk->next_free;
+		chunk = &chunks[consumers_memory->free];
+		consumers_memory->free = chunk->next_free;
 	}
-	else if (memory->touched < chunks.capacity)
+	else if (consumers_memory->touched < chunks.capacity)
 	{
-		chunk = (Chunk *) memset(&chunks[memory->touched], 0, offsetof(Chunk, entries));
-		chunk->number = memory->touched++;
+		chunk = (Chunk *) memset(&chunks[consumers_memory->touched], 0, offsetof(Chunk, entries));
+		chunk->number = consumers_memory->touched++;
 		SpinLockInit(&chunk->lock);
 	}
-	SpinLockRelease(&memory->lock);
+	SpinLockRelease(&consumers_memory->lock);
 	return chunk;
 }
 
@@ -206,7 +206,7 @@ grow(bool may_enlarge)
 }
 
 void
-ended(bool committed)
+consumers_ended(bool committed)
 {
 	for (uint32 i = 0; i < takes.count; i++)
 		with_chunk(takes.items[i].place->chunk, [&] { takes.items[i].place->entry->uncommitted = 0; });
@@ -217,7 +217,7 @@ ended(bool committed)
 }
 
 void
-sub_aborted(SubTransactionId self)
+consumers_sub_aborted(SubTransactionId self)
 {
 	while (const Taken *taken = kept_array_take(&takes, self))
 		with_chunk(taken->place->chunk, [&] { taken->place->entry->uncommitted -= taken->count; });
@@ -239,10 +239,10 @@ leave()
 		});
 		if (chunk == own.chunks.items[0])
 			continue;
-		SpinLockAcquire(&memory->lock);
-		chunk->next_free = memory->free;
-		memory->free = chunk->number;
-		SpinLockRelease(&memory->lock);
+		SpinLockAcquire(&consumers_memory->lock);
+		chunk->next_free = consumers_memory->free;
+		consumers_memory->free = chunk->number;
+		SpinLockRelease(&consumers_memory->lock);
 	}
 	own.chunks.count = own.hand = 0;
 	own.install_id = InvalidOid;
@@ -253,7 +253,7 @@ bool
 enter()
 {
 	/* the pulse looks at the queues of handlers */
-	if (memory == nullptr || is_own_background_worker())
+	if (consumers_memory == nullptr || is_own_background_worker())
 		return false;
 
 	const Oid install_id = own_install_id();
@@ -359,12 +359,12 @@ note_call(Place *place, int64 taken, TimestampTz now)
 } // namespace
 
 const TransactionParticipant consumers_participant = {
-	nullptr, nullptr, ended, nullptr, kept_array_sub_committed<takes>, sub_aborted};
+	nullptr, nullptr, consumers_ended, nullptr, kept_array_sub_committed<takes>, consumers_sub_aborted};
 
 void
 consumers_init()
 {
-	static constinit SharedPart part = {"queen consumers", 0, lay_out, attach, nullptr, measure};
+	static constinit SharedPart part = {"queen consumers", 0, lay_out_consumers, attach, nullptr, measure_consumers};
 
 	shared_memory_join(&part);
 }
@@ -432,7 +432,7 @@ consumer_note_worker(uint64 worker)
 void
 consumer_note_lease(uint64 nonce)
 {
-	if (memory == nullptr)
+	if (consumers_memory == nullptr)
 		return;
 
 	Session *session = own_session();
@@ -476,7 +476,7 @@ consumer_wait_end()
 Consumers
 consumers_read(int64 queue_id)
 {
-	Consumers found = {memory != nullptr && !RecoveryInProgress()};
+	Consumers found = {consumers_memory != nullptr && !RecoveryInProgress()};
 
 	if (!found.known)
 		return found;
@@ -485,9 +485,9 @@ consumers_read(int64 queue_id)
 	const TimestampTz now = GetCurrentTimestamp();
 	int touched;
 
-	SpinLockAcquire(&memory->lock);
-	touched = queue_id == consumers_of_no_queue ? MaxBackends : memory->touched;
-	SpinLockRelease(&memory->lock);
+	SpinLockAcquire(&consumers_memory->lock);
+	touched = queue_id == consumers_of_no_queue ? MaxBackends : consumers_memory->touched;
+	SpinLockRelease(&consumers_memory->lock);
 	chunks.catch_up();
 	found.lack_memory = chunks.was_refused();
 	for (int number = 0; number < touched; number++)
@@ -505,8 +505,8 @@ consumers_read(int64 queue_id)
 			memcpy(entries, chunk->entries, sizeof(ConsumerEntry) * (Size) used);
 			if (number >= MaxBackends)
 				return;
-			missing = memory->sessions[number].missing;
-			found.incomplete += memory->sessions[number].overflowed_at > now - consumer_patience;
+			missing = consumers_memory->sessions[number].missing;
+			found.incomplete += consumers_memory->sessions[number].overflowed_at > now - consumer_patience;
 		});
 		for (const ConsumerEntry &entry : std::span(entries, (Size) used))
 			if (entry.pid != 0 && (queue_id == 0 || entry.queue_id == queue_id))
@@ -532,9 +532,9 @@ consumers_absent(int64 queue_id)
 void
 consumers_each_lease(void (*visit)(uint64 key, int32 pid, void *arg), void *arg)
 {
-	for (int number = 0; memory != nullptr && number < MaxBackends; number++)
+	for (int number = 0; consumers_memory != nullptr && number < MaxBackends; number++)
 	{
-		const Session *session = &memory->sessions[number];
+		const Session *session = &consumers_memory->sessions[number];
 		const uint32 count = session->lease_count.load(std::memory_order_acquire);
 
 		for (uint32 i = 0; i < Min(count, remembered_leases); i++)

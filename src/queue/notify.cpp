@@ -25,7 +25,7 @@ namespace
 
 constinit hot::Micros last_sent = 0;
 
-/* Chosen by CREATE EXTENSION. After an upgrade from 1.0 it is 0 until the DBA sets one (docs/security.md). */
+/* Chosen by CREATE EXTENSION. After an upgrade from 1.0 it is 0 until the DBA sets one (docs/reference/security.md). */
 int64
 channel_secret()
 {

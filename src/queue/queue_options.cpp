@@ -135,7 +135,7 @@ raise_option_type(const char *option, const JsonbValue *value, const char *expec
 }
 
 double
-number_of(const JsonbValue *value)
+option_number(const JsonbValue *value)
 {
 	return DatumGetFloat8(DirectFunctionCall1(numeric_float8, NumericGetDatum(value->val.numeric)));
 }
@@ -158,7 +158,7 @@ duration_option(const char *option, const JsonbValue *value, int64 least, int64 
 {
 	if (value->type == jbvNumeric)
 	{
-		double seconds = number_of(value);
+		double seconds = option_number(value);
 
 		if (!(seconds * USECS_PER_SEC >= (double) least && seconds * USECS_PER_SEC <= (double) most))
 			ereport(ERROR,
@@ -190,7 +190,7 @@ integer_option(const char *option, const JsonbValue *value, int32 least, int32 m
 
 	if (value->type != jbvNumeric)
 		raise_option_type(option, value, "an integer");
-	number = number_of(value);
+	number = option_number(value);
 	if (!(number >= least && number <= most) || number != (double) (int32) number)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						errmsg("option \"%s\" value %.15g is out of range", option, number),

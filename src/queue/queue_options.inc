@@ -1,6 +1,6 @@
 /*
  * queue_options.inc: the options of queues. A row here is all that a new option needs: the member of QueueOptions,
- * parsing, errors, storage, output and the table in docs/reference.md ("make reference") are made from it.
+ * parsing, errors, storage, output and the table in docs/reference ("make reference") are made from it.
  *
  * OPTION(name, kind of queue, type, default, minimum, maximum, storage, meaning)
  *

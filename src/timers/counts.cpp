@@ -131,7 +131,7 @@ lateness(const core::TimerCounts &counts, uint64 microseconds)
 }
 
 bool
-same_queue(const DueTimer &a, const DueTimer &b)
+counts_same_queue(const DueTimer &a, const DueTimer &b)
 {
 	return memcmp(&a.tenant, &b.tenant, UUID_LEN) == 0 && a.queue.size == b.queue.size &&
 		   memcmp(a.queue.data, b.queue.data, (Size) a.queue.size) == 0;
@@ -162,7 +162,7 @@ timer_counts_note(const DueTimer *timers, int count, TimerEnd end)
 		TimerEndNote *note;
 
 		last = first + 1;
-		while (last < count && same_queue(timers[first], timers[last]))
+		while (last < count && counts_same_queue(timers[first], timers[last]))
 			last++;
 		if (timers[first].queue.size > (int) core::max_queue_name)
 			continue;

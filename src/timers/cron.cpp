@@ -245,8 +245,8 @@ pair_write(CronRows *pair, RuleRow *row, bool exists, TimestampTz next)
 }
 
 TimerVerdict
-schedule(CronRows *pair, RuleRow *row, bool keep_options, const Recurrence *recurrence, TimestampTz first,
-		 TimestampTz *next)
+schedule_rule(CronRows *pair, RuleRow *row, bool keep_options, const Recurrence *recurrence, TimestampTz first,
+			  TimestampTz *next)
 {
 	const RuleRow fresh = *row;
 
@@ -320,7 +320,7 @@ queen_schedule_cron(PG_FUNCTION_ARGS)
 	check_size(&row, first);
 	reserve_queue(name.tenant, name.queue, QueueKind::log);
 	pair_open(&pair, &name);
-	verdict = schedule(&pair, &row, !takes_options(fcinfo), &recurrence, first, &next);
+	verdict = schedule_rule(&pair, &row, !takes_options(fcinfo), &recurrence, first, &next);
 	pair_close(&pair);
 	return timer_verdict_record(fcinfo, verdict, TimestampTzGetDatum(next));
 }

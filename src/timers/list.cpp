@@ -15,7 +15,7 @@ namespace queen
 namespace
 {
 
-constexpr int64 max_rows = 100000;
+constexpr int64 max_listed_timers = 100000;
 
 /* A row of peek_timer, or of list_timers, which lacks the columns of the message. */
 void
@@ -80,7 +80,7 @@ queen_list_timers(PG_FUNCTION_ARGS)
 	const Name queue = queue_argument(fcinfo, Right::admin);
 	const IndexKey start = PG_ARGISNULL(1) ? IndexKey{key_from, first_timer_key}
 										   : IndexKey{key_above, name_argument(fcinfo, 1, "after_key")};
-	int64 left = count_argument(fcinfo, 2, "max_rows", 1, max_rows);
+	int64 left = count_argument(fcinfo, 2, "max_rows", 1, max_listed_timers);
 
 	InitMaterializedSRF(fcinfo, 0);
 	read_timers([&](const TimerTable *timers, Snapshot snapshot) {

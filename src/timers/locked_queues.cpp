@@ -14,7 +14,7 @@ namespace
 {
 
 /* A queue is retried after 1, 2 and 4 seconds, then every 8 seconds. */
-constexpr core::Micros first_delay = 1'000'000;
+constexpr core::Micros first_lock_delay = 1'000'000;
 constexpr int max_doublings = 3;
 /* Queues that a step tries: each may cost it a wait for a lock. */
 constexpr int max_tries = 8;
@@ -126,7 +126,7 @@ locked_queue_hold(const TimerQueueKey *queue, TimestampTz earliest, bool known, 
 		held->doublings = Min(held->doublings + 1, max_doublings);
 	held->earliest = Min(held->earliest, earliest);
 	held->trying = false;
-	held->until = known ? now + (first_delay << held->doublings) : now;
+	held->until = known ? now + (first_lock_delay << held->doublings) : now;
 	return known && !found;
 }
 

@@ -44,7 +44,7 @@ is_missed(const Occurrence *occurrence, TimestampTz now)
 
 /* Does it exceed queen.overdue_limit? If so, log that it is dropped. */
 bool
-is_overdue(const DueTimer *timer, TimestampTz now)
+is_overdue_occurrence(const DueTimer *timer, TimestampTz now)
 {
 	if (setting_overdue_limit == 0 || now - timer->deliver_at <= (int64) setting_overdue_limit * USECS_PER_SEC)
 		return false;
@@ -263,7 +263,7 @@ occurrence_take(TimerTable *timers, const DueTimer *timer, Snapshot snapshot, Ti
 	occurrence_message(&occurrence, uuid_from_datum(UUIDPGetDatum(&timer->mark.id)), message);
 	if (lock_row(timers->table, &tid, snapshot, false) != TM_Ok)
 		end = OccurrenceEnd::held;
-	else if (is_overdue(timer, now) || is_missed(&occurrence, now))
+	else if (is_overdue_occurrence(timer, now) || is_missed(&occurrence, now))
 		end = OccurrenceEnd::drop;
 	else if (last_job_remains(rule, timer, snapshot, now))
 		end = OccurrenceEnd::skip;

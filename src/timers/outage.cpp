@@ -44,7 +44,7 @@ log_recovery()
 }
 
 void
-ended(bool committed)
+outage_ended(bool committed)
 {
 	if (!OidIsValid(watched))
 		return;
@@ -65,7 +65,7 @@ ended(bool committed)
 	watched = InvalidOid;
 }
 
-constexpr TransactionParticipant participant = {log_recovery, nullptr, ended};
+constexpr TransactionParticipant participant = {log_recovery, nullptr, outage_ended};
 
 } // namespace
 

@@ -13,7 +13,8 @@
 namespace queen
 {
 
-namespace
+/* A namespace of their own, because the kind "text" would hide the server's type from the rest of the folder. */
+namespace line_format
 {
 
 using enum FieldKind;
@@ -248,27 +249,27 @@ constexpr Field dead_letter_fields[] = {
 
 constexpr Field end_fields[] = {{"counts", end_line_counts, object, required}};
 
-} // namespace
+} // namespace line_format
 
 constinit const LineFields line_fields[] = {
-	{"queue", queue_fields},
-	{"group", group_fields},
-	{"key_limit", key_limit_fields},
-	{"partition", partition_fields},
-	{"message", message_fields},
-	{"erased", std::span(message_fields).first(message_line_enqueued_at + 1)},
-	{"position", position_fields},
-	{"dedup_key", dedup_key_fields},
-	{"job", job_fields},
-	{"job_note", job_note_fields},
-	{"finished_job", finished_job_fields},
-	{"attempt", attempt_fields},
-	{"step", step_fields},
-	{"link", link_fields},
-	{"timer", timer_fields},
-	{"cron", cron_fields},
-	{"dead_letter", dead_letter_fields},
-	{"end", end_fields},
+	{"queue", line_format::queue_fields},
+	{"group", line_format::group_fields},
+	{"key_limit", line_format::key_limit_fields},
+	{"partition", line_format::partition_fields},
+	{"message", line_format::message_fields},
+	{"erased", std::span(line_format::message_fields).first(message_line_enqueued_at + 1)},
+	{"position", line_format::position_fields},
+	{"dedup_key", line_format::dedup_key_fields},
+	{"job", line_format::job_fields},
+	{"job_note", line_format::job_note_fields},
+	{"finished_job", line_format::finished_job_fields},
+	{"attempt", line_format::attempt_fields},
+	{"step", line_format::step_fields},
+	{"link", line_format::link_fields},
+	{"timer", line_format::timer_fields},
+	{"cron", line_format::cron_fields},
+	{"dead_letter", line_format::dead_letter_fields},
+	{"end", line_format::end_fields},
 };
 
 } // namespace queen

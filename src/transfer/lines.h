@@ -1,5 +1,5 @@
 /*
- * lines.h: the lines of an export, which docs/export.md describes. One table of fields serves the writer and the reader.
+ * lines.h: the lines of an export, which docs/reference/export.md describes. One table of fields serves the writer and the reader.
  *
  * All functions raise. No locks.
  */

@@ -28,7 +28,7 @@ constexpr int64 pass_share = 100;
 constexpr int64 heartbeat_grace = 10 * USECS_PER_MINUTE;
 
 constinit ClockHistory history = {};
-constexpr const ClockStep &step = history.step;
+constexpr const ClockStep &last_step = history.step;
 constexpr const ClockLook &last_look = history.last_look;
 constexpr const ClockLook &before_jump = history.before_jump;
 
@@ -47,7 +47,7 @@ constexpr int64 not_stranded = -1;
 bool
 precedes_step(TupleTableSlot *slot)
 {
-	return TransactionIdPrecedes(row_inserter(slot), step.next_xid);
+	return TransactionIdPrecedes(row_inserter(slot), last_step.next_xid);
 }
 
 /* If a row's deadline is by the old clock, which had reached `anchor`, the most that was left of it. */
@@ -57,7 +57,7 @@ stranded_rest(const Pass *pass, TupleTableSlot *slot, TimestampTz deadline, Time
 	/* a jump that has been undone says nothing about the rows from before it */
 	if (before_jump.monotonic == 0 || before_jump.undisturbed() > pass->now + clock_large_step ||
 		!TransactionIdPrecedes(row_inserter(slot), before_jump.next_xid))
-		anchor = Max(anchor, step.before);
+		anchor = Max(anchor, last_step.before);
 	if (!is_from_future(anchor, pass->now) || deadline <= pass->now / 2 + anchor / 2)
 		return not_stranded;
 	return Max(deadline, anchor) - anchor;
@@ -79,9 +79,9 @@ delay_end(Pass *pass, TimestampTz deadline, int64 rest)
 {
 	if (rest == not_stranded || rest > max_message_delay)
 		return deadline;
-	if (monotonic_now() >= step.noticed + rest)
+	if (monotonic_now() >= last_step.noticed + rest)
 		return Min(deadline, pass->now);
-	pass->again = Min(pass->again, step.noticed + rest);
+	pass->again = Min(pass->again, last_step.noticed + rest);
 	return deadline;
 }
 
@@ -246,7 +246,7 @@ follow_start(Pass *pass, const GroupRow *group)
 	if (!group->has_start || group->start_at > group->created_at || !is_from_future(group->start_at, pass->now) ||
 		pass->now < cluster_created_at())
 		return;
-	if (group_move_start(group, step.earliest - (group->created_at - group->start_at)))
+	if (group_move_start(group, last_step.earliest - (group->created_at - group->start_at)))
 	{
 		xact_notes_owe_queue(own_install_id(), group->queue_id);
 		pass->changes++;
@@ -283,10 +283,10 @@ until_next_look()
 int64
 deadlines_follow_clock()
 {
-	const int64 noticed = step.noticed;
+	const int64 noticed = last_step.noticed;
 
 	history = clock_history_update();
-	if (step.noticed != noticed)
+	if (last_step.noticed != noticed)
 		next_pass = 0;
 	if (last_look.monotonic < next_pass)
 		return until_next_look();

@@ -19,8 +19,8 @@ namespace
 {
 
 /* A step's limits. Visiting a queue, or a job that stays, counts as a row. */
-constexpr int step_rows = 1000;
-constexpr int64 step_time = 50 * 1000; /* microseconds */
+constexpr int history_step_rows = 1000;
+constexpr int64 history_step_time = 50 * 1000; /* microseconds */
 
 /*
  * Up to where the keeper has deleted a queue's finished jobs. While an old snapshot keeps those rows, its passes start
@@ -119,7 +119,7 @@ has_row(Table which, int column, const core::Uuid &id, Snapshot snapshot)
 bool
 finished_expire_step(HistoryPosition *at, TimestampTz now)
 {
-	StepBudget budget = {step_rows, GetCurrentTimestamp() + step_time};
+	StepBudget budget = {history_step_rows, GetCurrentTimestamp() + history_step_time};
 	IndexScan attempts;
 	IndexScan jobs;
 	int kept = 0;
@@ -165,7 +165,7 @@ finished_expire_step(HistoryPosition *at, TimestampTz now)
 bool
 attempts_expire_step(HistoryPosition *at)
 {
-	StepBudget budget = {step_rows, GetCurrentTimestamp() + step_time};
+	StepBudget budget = {history_step_rows, GetCurrentTimestamp() + history_step_time};
 	IndexScan attempts;
 	int kept = 0;
 

@@ -48,7 +48,7 @@ struct Watch
 	NamingPermit filled; /* at the beginning of the last one that did */
 };
 
-constinit Watch watch = {};
+constinit Watch own_watch = {};
 constinit uint64 changes = 0;
 
 /*
@@ -107,22 +107,22 @@ read_partitions(EndsWalk *walk, int64 queue_id, int64 log_id, int most, NamingPe
 {
 	int count = 0;
 
-	ends_walk_move(walk, log_id, watch.next_partition);
+	ends_walk_move(walk, log_id, own_watch.next_partition);
 	while (count < most && ends_walk_next(walk, most - count))
 	{
 		tails_load(walk, queue_id, permit);
 		for (Size i = 0; i < walk->page.size(); i++, count++)
 		{
 			const PageEnds *ends = &walk->page[i];
-			WatchedPartition *entry = watch.partitions.enter(ends->partition_id);
+			WatchedPartition *entry = own_watch.partitions.enter(ends->partition_id);
 
-			entry->seen = watch.round;
+			entry->seen = own_watch.round;
 			entry->queue_id = queue_id;
 			entry->log_id = log_id;
 			set_ends(entry, ends);
-			if (watch.walking && watch.listener != nullptr)
-				watch.listener->walked(entry, Max(walk->rows[i].created_at, ends->deleted_until));
-			watch.next_partition = ends->partition_id + 1;
+			if (own_watch.walking && own_watch.listener != nullptr)
+				own_watch.listener->walked(entry, Max(walk->rows[i].created_at, ends->deleted_until));
+			own_watch.next_partition = ends->partition_id + 1;
 		}
 	}
 	return count;
@@ -131,27 +131,27 @@ read_partitions(EndsWalk *walk, int64 queue_id, int64 log_id, int most, NamingPe
 void
 begin_round()
 {
-	watch.round++;
-	watch.next_queue = watch.next_partition = 0;
+	own_watch.round++;
+	own_watch.next_queue = own_watch.next_partition = 0;
 }
 
 void
 end_round()
 {
-	watch.stale_ids.count = 0;
+	own_watch.stale_ids.count = 0;
 	/* the list had each stale entry, so this needs no memory */
-	watch.partitions.each([](WatchedPartition *entry) {
-		if (entry->seen != watch.round)
+	own_watch.partitions.each([](WatchedPartition *entry) {
+		if (entry->seen != own_watch.round)
 			partition_watch_remove(entry);
 		else if (entry->stale)
-			watch.stale_ids.append(entry->partition_id);
+			own_watch.stale_ids.append(entry->partition_id);
 	});
-	if (watch.walking)
+	if (own_watch.walking)
 	{
-		watch.walk_ended = monotonic_now();
-		watch.walked_at = GetCurrentTimestamp();
+		own_watch.walk_ended = monotonic_now();
+		own_watch.walked_at = GetCurrentTimestamp();
 	}
-	watch.walking = false;
+	own_watch.walking = false;
 	begin_round();
 }
 
@@ -163,22 +163,22 @@ read_page(EndsWalk *walk, NamingPermit permit)
 	IndexScan queues;
 
 	index_scan_open(&queues, Table::queues, {queue_col_id + 1}, AccessShareLock, walk->snapshot);
-	index_scan_start(&queues, {{key_from, watch.next_queue}});
+	index_scan_start(&queues, {{key_from, own_watch.next_queue}});
 	for (int passed = 1; left > 0 && index_scan_next(&queues); passed++)
 	{
 		const int64 queue_id = slot_int8(queues.slot, queue_col_id);
 		const text *kind = DatumGetTextPP(slot_datum(queues.slot, queue_col_kind));
 
-		if (queue_id != watch.next_queue)
-			watch.next_partition = 0;
-		watch.next_queue = queue_id;
+		if (queue_id != own_watch.next_queue)
+			own_watch.next_partition = 0;
+		own_watch.next_queue = queue_id;
 		if (VARSIZE_ANY_EXHDR(kind) == 3 && memcmp(VARDATA_ANY(kind), "log", 3) == 0)
 			left -= read_partitions(walk, queue_id, slot_int8(queues.slot, queue_col_log_id), left, permit);
 		/* if the page is full, the next one continues in this queue */
 		if (left > 0)
 		{
-			watch.next_queue++;
-			watch.next_partition = 0;
+			own_watch.next_queue++;
+			own_watch.next_partition = 0;
 			left -= passed % queues_per_partition == 0;
 		}
 	}
@@ -200,7 +200,7 @@ read_stale(EndsWalk *walk, std::span<const int64> ids)
 				   ids.back());
 	for (const int64 partition_id : ids)
 	{
-		WatchedPartition *entry = watch.partitions.find(partition_id);
+		WatchedPartition *entry = own_watch.partitions.find(partition_id);
 
 		if (entry == nullptr || !entry->stale)
 			continue;
@@ -229,114 +229,114 @@ partition_watch_start(const WatchListener *listener)
 {
 	const Oid current = own_install_id();
 
-	if (watch.install_id != current)
+	if (own_watch.install_id != current)
 	{
 		partition_watch_forget();
-		watch.context = AllocSetContextCreate(TopMemoryContext, "queen partition watch", ALLOCSET_DEFAULT_SIZES);
-		watch.partitions.create("queen watched partitions", watch.context, hash_partition_id);
-		watch.stale_ids.reserve(1024, watch.context);
+		own_watch.context = AllocSetContextCreate(TopMemoryContext, "queen partition watch", ALLOCSET_DEFAULT_SIZES);
+		own_watch.partitions.create("queen watched partitions", own_watch.context, hash_partition_id);
+		own_watch.stale_ids.reserve(1024, own_watch.context);
 		/* later pushes are in the feed, and the walk sees earlier ones */
-		watch.feed_position = push_feed_exists() ? push_feed_end() : 0;
-		watch.walk_needed = true;
+		own_watch.feed_position = push_feed_exists() ? push_feed_end() : 0;
+		own_watch.walk_needed = true;
 		changes++;
 		/* last, so that the next call starts over after an error */
-		watch.install_id = current;
+		own_watch.install_id = current;
 	}
-	if (listener != nullptr && watch.listener != listener)
+	if (listener != nullptr && own_watch.listener != listener)
 	{
-		listener->start(watch.context);
-		watch.listener = listener;
-		watch.walk_needed = true;
-		watch.walking = false;
-		watch.walk_began = watch.walk_ended = 0;
+		listener->start(own_watch.context);
+		own_watch.listener = listener;
+		own_watch.walk_needed = true;
+		own_watch.walking = false;
+		own_watch.walk_began = own_watch.walk_ended = 0;
 	}
 }
 
 int64
 partition_watch_read_feed()
 {
-	const uint64 from = watch.feed_position;
-	const int64 elapsed = monotonic_now() - watch.feed_read_at;
-	const bool walk_was_needed = watch.walk_needed;
+	const uint64 from = own_watch.feed_position;
+	const int64 elapsed = monotonic_now() - own_watch.feed_read_at;
+	const bool walk_was_needed = own_watch.walk_needed;
 	bool whole = push_feed_exists();
 	core::Change listed[1000];
 	uint32 count;
 
 	/* in case of an error on the way */
-	watch.walk_needed = true;
+	own_watch.walk_needed = true;
 	/* bounded, by about as many changes as the feed holds */
-	for (int reads = 0; reads < 64 && push_feed_exists() && watch.feed_position != push_feed_end(); reads++)
+	for (int reads = 0; reads < 64 && push_feed_exists() && own_watch.feed_position != push_feed_end(); reads++)
 	{
-		whole &= push_feed_read(watch.install_id, &watch.feed_position, listed, lengthof(listed), &count);
+		whole &= push_feed_read(own_watch.install_id, &own_watch.feed_position, listed, lengthof(listed), &count);
 		for (const core::Change &change : std::span(listed, count))
 		{
 			whole &= change.partition_id != 0;
 			if (change.partition_id == 0)
 				continue;
 
-			WatchedPartition *entry = watch.partitions.enter(change.partition_id);
+			WatchedPartition *entry = own_watch.partitions.enter(change.partition_id);
 
 			/* the current round may have passed the place of a new one already */
 			if (entry->log_id == 0)
-				entry->seen = watch.round;
+				entry->seen = own_watch.round;
 			entry->queue_id = change.queue_id;
 			partition_watch_touch(entry);
-			if (watch.listener != nullptr)
-				watch.listener->pushed(entry);
+			if (own_watch.listener != nullptr)
+				own_watch.listener->pushed(entry);
 		}
 	}
-	watch.walk_needed = walk_was_needed || !whole;
-	watch.feed_read_at += elapsed;
-	return push_feed_read_interval(watch.feed_position - from, elapsed);
+	own_watch.walk_needed = walk_was_needed || !whole;
+	own_watch.feed_read_at += elapsed;
+	return push_feed_read_interval(own_watch.feed_position - from, elapsed);
 }
 
 void
 partition_watch_need_walk()
 {
-	watch.walk_needed = true;
+	own_watch.walk_needed = true;
 }
 
 int64
 partition_watch_walk_delay(int64 share)
 {
-	if (watch.walking)
+	if (own_watch.walking)
 		return 0;
-	if (!watch.walk_needed)
+	if (!own_watch.walk_needed)
 		return PG_INT64_MAX;
-	return Max(watch.walk_ended + (watch.walk_ended - watch.walk_began) * share - monotonic_now(), 0);
+	return Max(own_watch.walk_ended + (own_watch.walk_ended - own_watch.walk_began) * share - monotonic_now(), 0);
 }
 
 bool
 partition_watch_walk()
 {
 	/* only retention listens, so this is the keeper of a primary */
-	const bool may_fill = watch.listener != nullptr && (watch.fills || !watch.walking);
+	const bool may_fill = own_watch.listener != nullptr && (own_watch.fills || !own_watch.walking);
 	const NamingPermit permit = may_fill ? tail_naming_permit() : NamingPermit{};
 	Snapshot snapshot = register_latest_snapshot();
 	Tables tables;
 
-	if (!watch.walking)
+	if (!own_watch.walking)
 	{
-		watch.walk_needed = false;
-		watch.walking = true;
-		watch.walks++;
-		watch.walk_began = monotonic_now();
+		own_watch.walk_needed = false;
+		own_watch.walking = true;
+		own_watch.walks++;
+		own_watch.walk_began = monotonic_now();
 		/* only once after the cache was emptied: a tool that copies rows without triggers would outdate the tails */
-		watch.fills = !watch.filled.granted || watch.filled.epoch != permit.epoch;
-		watch.filled = permit;
+		own_watch.fills = !own_watch.filled.granted || own_watch.filled.epoch != permit.epoch;
+		own_watch.filled = permit;
 		begin_round();
 	}
 	tables_open(&tables, snapshot);
-	read_page(&tables.walk, watch.fills ? permit : NamingPermit{});
+	read_page(&tables.walk, own_watch.fills ? permit : NamingPermit{});
 	tables_close(&tables);
 	UnregisterSnapshot(snapshot);
-	return watch.walking;
+	return own_watch.walking;
 }
 
 const LocalHash<WatchedPartition> *
 partition_watch_refresh(Snapshot snapshot, uint64 *version)
 {
-	LocalArray<int64> *ids = &watch.stale_ids;
+	LocalArray<int64> *ids = &own_watch.stale_ids;
 	Tables tables;
 
 	tables_open(&tables, snapshot);
@@ -350,44 +350,44 @@ partition_watch_refresh(Snapshot snapshot, uint64 *version)
 		read_stale(&tables.walk, {ids->end() - count, (Size) count});
 		ids->count -= count;
 	}
-	if (!watch.walking)
+	if (!own_watch.walking)
 		read_page(&tables.walk, {});
 	tables_close(&tables);
 	*version = changes;
-	return &watch.partitions;
+	return &own_watch.partitions;
 }
 
 void
 partition_watch_touch(WatchedPartition *entry)
 {
 	if (!entry->stale)
-		watch.stale_ids.append(entry->partition_id);
+		own_watch.stale_ids.append(entry->partition_id);
 	entry->stale = true;
 }
 
 void
 partition_watch_remove(WatchedPartition *entry)
 {
-	if (watch.listener != nullptr)
-		watch.listener->gone(entry);
-	watch.partitions.remove(entry->partition_id);
+	if (own_watch.listener != nullptr)
+		own_watch.listener->gone(entry);
+	own_watch.partitions.remove(entry->partition_id);
 	changes++;
 }
 
 WatchState
 partition_watch_state()
 {
-	if (watch.install_id == InvalidOid)
+	if (own_watch.install_id == InvalidOid)
 		return {};
-	return {hash_get_num_entries(watch.partitions.table), watch.walks, watch.walking, watch.walked_at};
+	return {hash_get_num_entries(own_watch.partitions.table), own_watch.walks, own_watch.walking, own_watch.walked_at};
 }
 
 void
 partition_watch_forget()
 {
-	if (watch.context != nullptr)
-		MemoryContextDelete(watch.context);
-	watch = {};
+	if (own_watch.context != nullptr)
+		MemoryContextDelete(own_watch.context);
+	own_watch = {};
 }
 
 } // namespace queen

@@ -24,7 +24,7 @@ namespace
 enum RetiredColumn : int
 {
 	col_group_id,
-	col_log_id,
+	col_group_log_id,
 	col_retired_at,
 	col_next_partition,
 	retired_cols,
@@ -107,7 +107,7 @@ delete_cursors(int64 log_id, int64 group_id, int64 *next)
 
 /* Continue with the entry in the scan's slot. Returns false if it has to wait. */
 bool
-clean_entry(Relation table, IndexScan *scan)
+clean_retired_group(Relation table, IndexScan *scan)
 {
 	ItemPointerData tid = scan->slot->tts_tid;
 	Datum values[retired_cols];
@@ -122,7 +122,7 @@ clean_entry(Relation table, IndexScan *scan)
 	if (lock_row(table, &tid, scan->snapshot, false) != TM_Ok)
 		return false;
 	next = nulls[col_next_partition] ? 0 : DatumGetInt64(values[col_next_partition]);
-	progress = delete_cursors(DatumGetInt64(values[col_log_id]), DatumGetInt64(values[col_group_id]), &next);
+	progress = delete_cursors(DatumGetInt64(values[col_group_log_id]), DatumGetInt64(values[col_group_id]), &next);
 	if (progress == Progress::finished)
 		delete_row(table, &tid);
 	else if (progress == Progress::some)
@@ -205,7 +205,7 @@ retired_groups_step()
 	while (!done && index_scan_next(&scan))
 	{
 		agenda_foresee(Chore::clean_up);
-		done = clean_entry(scan.table, &scan);
+		done = clean_retired_group(scan.table, &scan);
 	}
 	index_scan_close(&scan);
 	return done;

@@ -24,7 +24,7 @@ namespace
 constexpr int max_stragglers = 250000;
 
 /* These two bound how long callers wait. */
-constexpr int64 step_time = 10000;
+constexpr int64 move_step_time = 10000;
 constexpr int64 max_row_size = 8 * megabyte;
 
 struct ToastValue
@@ -192,7 +192,7 @@ stragglers_move(Table which, Stragglers *stragglers)
 	if (!table_allows_moves(table))
 		*stragglers = {{}, true};
 	table_writer_open(&writer, table, RelationGetDescr(table)->natts, false);
-	for (const int64 end = monotonic_now() + step_time; rows.count > 0 && monotonic_now() < end;)
+	for (const int64 end = monotonic_now() + move_step_time; rows.count > 0 && monotonic_now() < end;)
 	{
 		Straggler row = rows.items[--rows.count];
 		const BlockNumber block = ItemPointerGetBlockNumber(&row.tid);

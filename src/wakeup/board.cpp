@@ -65,13 +65,13 @@ bitmap_size()
 }
 
 Size
-measure()
+measure_board()
 {
 	return PG_CACHE_LINE_SIZE + sizeof(Board) + 2 * bitmap_size() + sizeof(BoardListener) * (Size) MaxBackends;
 }
 
 void
-attach(void *start)
+attach_board(void *start)
 {
 	char *at = (char *) CACHELINEALIGN(start) + sizeof(Board);
 
@@ -83,7 +83,7 @@ attach(void *start)
 
 /* Listeners initialize themselves, so that the pages of the other processes stay untouched. */
 void
-lay_out(void *start)
+lay_out_board(void *start)
 {
 	memset((void *) CACHELINEALIGN(start), 0, sizeof(Board) + 2 * bitmap_size());
 }
@@ -193,7 +193,7 @@ leave_at_exit()
 void
 board_init()
 {
-	static constinit SharedPart part = {"queen board", 0, lay_out, attach, nullptr, measure};
+	static constinit SharedPart part = {"queen board", 0, lay_out_board, attach_board, nullptr, measure_board};
 
 	shared_memory_join(&part);
 }

@@ -28,12 +28,10 @@ constexpr uint32 everybody = wake_everybody;
 /* Set in the keys of partitions, whose news no reader of the board wants. */
 constexpr uint64 partition_bit = UINT64CONST(1) << 63;
 
-constinit GatesMemory &memory = gates_memory;
-
 [[maybe_unused]] bool
 is_locked(const SharedGate *gate)
 {
-	return LWLockHeldByMeInMode(gate_lock((uint32) (gate - memory.gates)), LW_EXCLUSIVE);
+	return LWLockHeldByMeInMode(gate_lock((uint32) (gate - gates_memory.gates)), LW_EXCLUSIVE);
 }
 
 /* Mark up to ready waiters for a key as due, oldest first. Returns how many. */
@@ -43,9 +41,9 @@ choose(SharedGate *gate, uint64 key, uint32 ready)
 	const uint32 room = core::gate_room(gate->counts, ready);
 	uint32 chosen = 0;
 
-	for (uint32 link = gate->first; link != 0 && chosen < room; link = memory.waiters[link - 1].next)
+	for (uint32 link = gate->first; link != 0 && chosen < room; link = gates_memory.waiters[link - 1].next)
 	{
-		Waiter *waiter = &memory.waiters[link - 1];
+		Waiter *waiter = &gates_memory.waiters[link - 1];
 
 		if (waiter->due || (key != any_key && waiter->key != key))
 			continue;
@@ -68,7 +66,7 @@ tell(uint32 number, uint64 key, uint32 ready, hot::Micros interval)
 {
 	ToWake to_wake = {};
 
-	if (memory.gates[number].waiting.load(std::memory_order_relaxed) == 0)
+	if (gates_memory.gates[number].waiting.load(std::memory_order_relaxed) == 0)
 		return;
 	LWLockAcquire(gate_lock(number), LW_EXCLUSIVE);
 	const int32 pulse = tell_locked(number, key, ready, interval, &to_wake);
@@ -97,11 +95,11 @@ attach(void *start)
 {
 	char *at = (char *) CACHELINEALIGN(start);
 
-	memory.head = (GatesHead *) at;
+	gates_memory.head = (GatesHead *) at;
 	at += CACHELINEALIGN(sizeof(GatesHead));
-	memory.gates = (SharedGate *) at;
+	gates_memory.gates = (SharedGate *) at;
 	at += CACHELINEALIGN((ring_gates + 2 * (Size) buckets) * sizeof(SharedGate));
-	memory.waiters = (Waiter *) at;
+	gates_memory.waiters = (Waiter *) at;
 }
 
 void
@@ -111,10 +109,10 @@ lay_out(void *start)
 
 	memset(start, 0, measure());
 	attach(start);
-	memory.head->rings = ring_gates;
-	LWLockInitialize(&memory.head->databases_lock.lock, tranche);
-	LWLockInitialize(&memory.head->channels_lock.lock, tranche);
-	for (LWLockPadded &lock : memory.head->locks)
+	gates_memory.head->rings = ring_gates;
+	LWLockInitialize(&gates_memory.head->databases_lock.lock, tranche);
+	LWLockInitialize(&gates_memory.head->channels_lock.lock, tranche);
+	for (LWLockPadded &lock : gates_memory.head->locks)
 		LWLockInitialize(&lock.lock, tranche);
 }
 
@@ -125,7 +123,7 @@ lay_out(void *start)
 void
 list_add(SharedGate *gate, Waiter *waiter)
 {
-	const uint32 link = (uint32) (waiter - memory.waiters) + 1;
+	const uint32 link = (uint32) (waiter - gates_memory.waiters) + 1;
 
 	Assert(is_locked(gate));
 	Assert(!waiter->listed);
@@ -133,7 +131,7 @@ list_add(SharedGate *gate, Waiter *waiter)
 	waiter->next = 0;
 	waiter->previous = gate->last;
 	if (gate->last != 0)
-		memory.waiters[gate->last - 1].next = link;
+		gates_memory.waiters[gate->last - 1].next = link;
 	else
 		gate->first = link;
 	gate->last = link;
@@ -148,11 +146,11 @@ list_remove(SharedGate *gate, Waiter *waiter)
 	Assert(is_locked(gate));
 	Assert(waiter->listed);
 	if (waiter->previous != 0)
-		memory.waiters[waiter->previous - 1].next = waiter->next;
+		gates_memory.waiters[waiter->previous - 1].next = waiter->next;
 	else
 		gate->first = waiter->next;
 	if (waiter->next != 0)
-		memory.waiters[waiter->next - 1].previous = waiter->previous;
+		gates_memory.waiters[waiter->next - 1].previous = waiter->previous;
 	else
 		gate->last = waiter->previous;
 	waiter->listed = false;
@@ -171,7 +169,7 @@ take_due(SharedGate *gate, uint32 count, ToWake *to_wake)
 {
 	for (uint32 link = gate->first; link != 0 && count > 0;)
 	{
-		Waiter *waiter = &memory.waiters[link - 1];
+		Waiter *waiter = &gates_memory.waiters[link - 1];
 		const uint32 next = waiter->next;
 
 		if (waiter->due)
@@ -195,7 +193,7 @@ take_due(SharedGate *gate, uint32 count, ToWake *to_wake)
 int32
 tell_locked(uint32 number, uint64 key, uint32 ready, hot::Micros interval, ToWake *to_wake)
 {
-	SharedGate *gate = &memory.gates[number];
+	SharedGate *gate = &gates_memory.gates[number];
 	const hot::Micros now = monotonic_now();
 
 	Assert(is_locked(gate));
@@ -221,13 +219,13 @@ unlock_and_wake(uint32 gate, ToWake *to_wake, int32 pulse)
 uint32
 bucket_of(int side, uint64 key)
 {
-	return memory.head->rings + (uint32) side * buckets + (uint32) (key % buckets);
+	return gates_memory.head->rings + (uint32) side * buckets + (uint32) (key % buckets);
 }
 
 bool
 gates_exist()
 {
-	return memory.head != nullptr;
+	return gates_memory.head != nullptr;
 }
 
 uint64
@@ -262,7 +260,7 @@ gates_bucket_waiters()
 	if (!gates_exist())
 		return false;
 	std::atomic_thread_fence(std::memory_order_seq_cst);
-	return memory.head->bucket_waiters.load(std::memory_order_relaxed) > 0 || board_has_readers();
+	return gates_memory.head->bucket_waiters.load(std::memory_order_relaxed) > 0 || board_has_readers();
 }
 
 void
@@ -285,7 +283,7 @@ gates_tell_event(uint64 event)
 	if (!gates_exist())
 		return;
 	std::atomic_thread_fence(std::memory_order_seq_cst);
-	if (memory.head->event_waiters.load(std::memory_order_relaxed) > 0)
+	if (gates_memory.head->event_waiters.load(std::memory_order_relaxed) > 0)
 		tell(bucket_of(side_event, event), event, everybody, 0);
 	board_post(event, everybody);
 }
@@ -296,7 +294,7 @@ gates_tell_everybody()
 	if (!gates_exist())
 		return;
 	std::atomic_thread_fence(std::memory_order_seq_cst);
-	for (uint32 i = memory.head->rings; i < memory.head->rings + 2 * buckets; i++)
+	for (uint32 i = gates_memory.head->rings; i < gates_memory.head->rings + 2 * buckets; i++)
 		tell(i, any_key, everybody, 0);
 	board_post_all();
 }
@@ -304,9 +302,9 @@ gates_tell_everybody()
 void
 gates_ring_ready(void *, uint32 ring_index, uint32 ready) noexcept
 {
-	const uint64 channel = memory.gates[ring_index].channel.load(std::memory_order_relaxed);
+	const uint64 channel = gates_memory.gates[ring_index].channel.load(std::memory_order_relaxed);
 
-	Assert(ring_index < memory.head->rings);
+	Assert(ring_index < gates_memory.head->rings);
 	tell(ring_index, any_key, ready, wake_interval());
 	if (board_has_readers())
 		board_post(board_key_of_ring(ring_index), ready);
@@ -318,10 +316,10 @@ void
 gate_statistics(uint32 ring_index, GateStatistics *statistics)
 {
 	*statistics = {};
-	if (!gates_exist() || ring_index >= memory.head->rings)
+	if (!gates_exist() || ring_index >= gates_memory.head->rings)
 		return;
-	statistics->waiting = memory.gates[ring_index].waiting.load(std::memory_order_relaxed);
-	statistics->wakes = memory.gates[ring_index].wakes.load(std::memory_order_relaxed);
+	statistics->waiting = gates_memory.gates[ring_index].waiting.load(std::memory_order_relaxed);
+	statistics->wakes = gates_memory.gates[ring_index].wakes.load(std::memory_order_relaxed);
 }
 
 void
@@ -329,7 +327,7 @@ gates_init(const hot::Hotlist *hotlist, uint32 rings)
 {
 	static constinit SharedPart part = {"queen gates", 0, lay_out, attach, nullptr, measure};
 
-	memory.hotlist = hotlist;
+	gates_memory.hotlist = hotlist;
 	ring_gates = rings;
 	shared_memory_join(&part);
 	board_init();

@@ -15,8 +15,6 @@ namespace queen
 namespace
 {
 
-constinit GatesMemory &memory = gates_memory;
-
 /* The number of slots in which a channel may be stored. */
 constexpr uint32 probes = 32;
 
@@ -33,10 +31,10 @@ put(uint64 channel)
 {
 	FlaggedChannel *unused = nullptr;
 
-	Assert(LWLockHeldByMeInMode(&memory.head->channels_lock.lock, LW_EXCLUSIVE));
+	Assert(LWLockHeldByMeInMode(&gates_memory.head->channels_lock.lock, LW_EXCLUSIVE));
 	for (uint32 i = 0; i < probes; i++)
 	{
-		FlaggedChannel *flagged = &memory.head->channels[(channel + i) % notify_room];
+		FlaggedChannel *flagged = &gates_memory.head->channels[(channel + i) % notify_room];
 
 		if (flagged->database == MyDatabaseId && flagged->channel == channel)
 			return Flagged::already;
@@ -54,13 +52,13 @@ flag(DatabaseSlot *slot, uint64 channel)
 	/* no pulse will ever take it */
 	if (slot->pulse == 0 && agenda_here() == nullptr)
 		return Flagged::lost;
-	LWLockAcquire(&memory.head->channels_lock.lock, LW_EXCLUSIVE);
+	LWLockAcquire(&gates_memory.head->channels_lock.lock, LW_EXCLUSIVE);
 
 	const Flagged outcome = put(channel);
 
 	if (outcome == Flagged::lost)
 		slot->channels_overrun.store(1, std::memory_order_relaxed);
-	LWLockRelease(&memory.head->channels_lock.lock);
+	LWLockRelease(&gates_memory.head->channels_lock.lock);
 	/* only the first flag since notify_take wakes the pulse */
 	if (slot->channels_flagged.exchange(1) != 0)
 		return outcome;
@@ -91,11 +89,11 @@ notify_flag(uint64 channel)
 void
 notify_forget(Oid database)
 {
-	LWLockAcquire(&memory.head->channels_lock.lock, LW_EXCLUSIVE);
-	for (FlaggedChannel &flagged : memory.head->channels)
+	LWLockAcquire(&gates_memory.head->channels_lock.lock, LW_EXCLUSIVE);
+	for (FlaggedChannel &flagged : gates_memory.head->channels)
 		if (flagged.database == database)
 			flagged = {};
-	LWLockRelease(&memory.head->channels_lock.lock);
+	LWLockRelease(&gates_memory.head->channels_lock.lock);
 }
 
 void
@@ -141,8 +139,8 @@ notify_hint_is_wanted(int channel, bool asks)
 void
 notify_ring(uint32 ring_index, uint64 channel)
 {
-	if (gates_exist() && memory.gates[ring_index].channel.load(std::memory_order_relaxed) != channel)
-		memory.gates[ring_index].channel.store(channel, std::memory_order_relaxed);
+	if (gates_exist() && gates_memory.gates[ring_index].channel.load(std::memory_order_relaxed) != channel)
+		gates_memory.gates[ring_index].channel.store(channel, std::memory_order_relaxed);
 }
 
 bool
@@ -157,7 +155,7 @@ uint32
 notify_take(uint64 *channels, bool *overrun)
 {
 	DatabaseSlot *slot = database_slot_find();
-	LWLock *lock = &memory.head->channels_lock.lock;
+	LWLock *lock = &gates_memory.head->channels_lock.lock;
 	uint32 count = 0;
 
 	*overrun = false;
@@ -166,7 +164,7 @@ notify_take(uint64 *channels, bool *overrun)
 	/* from here on, a new flag wakes the pulse again */
 	slot->channels_flagged.store(0);
 	LWLockAcquire(lock, LW_EXCLUSIVE);
-	for (FlaggedChannel &flagged : memory.head->channels)
+	for (FlaggedChannel &flagged : gates_memory.head->channels)
 		if (flagged.database == MyDatabaseId)
 		{
 			channels[count++] = flagged.channel;

@@ -18,7 +18,6 @@ namespace hot = core::hotlist;
 namespace
 {
 
-constinit GatesMemory &memory = gates_memory;
 constinit uint32 my_slot = 0; /* this database's last known slot, index + 1 */
 
 /* The most candidates of each shard that one tick makes ready. */
@@ -27,7 +26,7 @@ constexpr uint32 max_drained = 1024;
 DatabaseSlot *
 slot_at(uint32 slot)
 {
-	return &memory.head->databases[slot - 1];
+	return &gates_memory.head->databases[slot - 1];
 }
 
 bool
@@ -42,7 +41,7 @@ database_slot_find_or_create()
 {
 	uint32 unused = 0;
 
-	Assert(LWLockHeldByMeInMode(&memory.head->databases_lock.lock, LW_EXCLUSIVE));
+	Assert(LWLockHeldByMeInMode(&gates_memory.head->databases_lock.lock, LW_EXCLUSIVE));
 	for (uint32 i = 1; i <= database_slots; i++)
 	{
 		const DatabaseSlot *slot = slot_at(i);
@@ -77,7 +76,7 @@ template <typename Count>
 uint32
 with_database_slot(Count count)
 {
-	LWLock *lock = &memory.head->databases_lock.lock;
+	LWLock *lock = &gates_memory.head->databases_lock.lock;
 
 	LWLockAcquire(lock, LW_SHARED);
 	if (!is_mine(my_slot))
@@ -96,7 +95,7 @@ with_database_slot(Count count)
 void
 push_flagged(DatabaseSlot *slot, uint32 number)
 {
-	SharedGate *gate = &memory.gates[number];
+	SharedGate *gate = &gates_memory.gates[number];
 
 	Assert(LWLockHeldByMeInMode(gate_lock(number), LW_EXCLUSIVE));
 	Assert(!gate->flagged && gate->counts.due > 0);
@@ -116,7 +115,7 @@ tick_flagged(DatabaseSlot *slot, hot::Micros now)
 	for (uint32 link = slot->flagged.exchange(0); link != 0;)
 	{
 		const uint32 number = link - 1;
-		SharedGate *gate = &memory.gates[number];
+		SharedGate *gate = &gates_memory.gates[number];
 		ToWake to_wake = {};
 
 		LWLockAcquire(gate_lock(number), LW_EXCLUSIVE);
@@ -157,7 +156,7 @@ uint32
 database_slot_enter(bool at_ring)
 {
 	if (at_ring)
-		memory.head->ring_waiters.fetch_add(1);
+		gates_memory.head->ring_waiters.fetch_add(1);
 	return with_database_slot([at_ring](DatabaseSlot *slot) {
 		slot->waiting.fetch_add(1);
 		if (at_ring)
@@ -169,7 +168,7 @@ void
 database_slot_leave(uint32 slot, bool at_ring)
 {
 	if (at_ring)
-		memory.head->ring_waiters.fetch_sub(1);
+		gates_memory.head->ring_waiters.fetch_sub(1);
 	if (slot == 0)
 		return;
 	Assert(is_mine(slot) && slot_at(slot)->waiting.load() > 0);
@@ -181,7 +180,7 @@ database_slot_leave(uint32 slot, bool at_ring)
 int32
 flag_gate(uint32 number)
 {
-	SharedGate *gate = &memory.gates[number];
+	SharedGate *gate = &gates_memory.gates[number];
 	DatabaseSlot *slot;
 
 	Assert(LWLockHeldByMeInMode(gate_lock(number), LW_EXCLUSIVE));
@@ -208,7 +207,7 @@ gates_parked()
 	if (!gates_exist() || !has_hotlist())
 		return;
 	std::atomic_thread_fence(std::memory_order_seq_cst);
-	if (memory.head->ring_waiters.load(std::memory_order_relaxed) == 0)
+	if (gates_memory.head->ring_waiters.load(std::memory_order_relaxed) == 0)
 		return;
 	slot = database_slot_find();
 	if (slot == nullptr || slot->at_rings.load(std::memory_order_relaxed) == 0)

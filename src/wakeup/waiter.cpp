@@ -28,28 +28,26 @@ struct Side
 constinit Side sides[wait_sides] = {};
 constinit uint32 sleep_event = 0;
 
-constinit GatesMemory &memory = gates_memory;
-
 Waiter *
 my_waiter(int side)
 {
-	return &memory.waiters[my_proc_number() * wait_sides + side];
+	return &gates_memory.waiters[my_proc_number() * wait_sides + side];
 }
 
 /* The counter that wakers read before they visit a bucket; null for a ring. */
 std::atomic<uint32> *
 counter_of(int side, uint32 number)
 {
-	if (number < memory.head->rings)
+	if (number < gates_memory.head->rings)
 		return nullptr;
-	return side == side_work ? &memory.head->bucket_waiters : &memory.head->event_waiters;
+	return side == side_work ? &gates_memory.head->bucket_waiters : &gates_memory.head->event_waiters;
 }
 
 void
 enter(int side, uint32 number, uint64 key)
 {
-	const bool at_ring = number < memory.head->rings;
-	SharedGate *gate = &memory.gates[number];
+	const bool at_ring = number < gates_memory.head->rings;
+	SharedGate *gate = &gates_memory.gates[number];
 	Waiter *waiter = my_waiter(side);
 
 	Assert(sides[side].gate == 0);
@@ -75,7 +73,7 @@ leave(int side, Leave why)
 {
 	const Side mine = sides[side];
 	const uint32 number = mine.gate - 1;
-	SharedGate *gate = &memory.gates[number];
+	SharedGate *gate = &gates_memory.gates[number];
 	Waiter *waiter = my_waiter(side);
 	ToWake to_wake = {};
 	int32 pulse = 0;
@@ -107,7 +105,7 @@ leave(int side, Leave why)
 	publish(gate);
 	unlock_and_wake(number, &to_wake, pulse);
 	if (side == side_work)
-		database_slot_leave(mine.database_slot, number < memory.head->rings);
+		database_slot_leave(mine.database_slot, number < gates_memory.head->rings);
 	if (auto *counter = counter_of(side, number))
 		counter->fetch_sub(1);
 }
@@ -183,7 +181,7 @@ gates_again()
 		LWLockAcquire(gate_lock(number), LW_EXCLUSIVE);
 		waiter->told.store(0, std::memory_order_relaxed);
 		sides[side].held_wakes++;
-		list_add(&memory.gates[number], waiter);
+		list_add(&gates_memory.gates[number], waiter);
 		LWLockRelease(gate_lock(number));
 	}
 	std::atomic_thread_fence(std::memory_order_seq_cst);
@@ -201,7 +199,8 @@ gates_answer()
 			continue;
 		LWLockAcquire(gate_lock(number), LW_EXCLUSIVE);
 		for (; sides[side].held_wakes > 0; sides[side].held_wakes--)
-			take_due(&memory.gates[number], core::gate_answer(memory.gates[number].counts, monotonic_now()), &to_wake);
+			take_due(&gates_memory.gates[number], core::gate_answer(gates_memory.gates[number].counts, monotonic_now()),
+					 &to_wake);
 		unlock_and_wake(number, &to_wake);
 	}
 }

@@ -19,7 +19,7 @@ define javascript         more  lines   npm        "linter of the pages' script 
 define clients_lint       more  lines   gem,npm    "linters and type checkers of the libraries"
 define site               more  lines   site,browser "the manual as a site, in Chromium"
 define symbols            more  lines   build      "what the library exports and needs"
-define clang              more  lines   sanitizers "the extension built by clang++"
+define clang              more  lines   sanitizers "the extension built by clang++, file by file"
 define model              long  gtest   test       "the hot-list and dedup keys against their models"
 define asan               long  gtest   sanitizers "unit tests and models, with the sanitizers of addresses and undefined behaviour"
 define tsan               long  gtest   sanitizers "the unit tests that have threads, with their sanitizer"
@@ -75,7 +75,7 @@ suite_site() { tools/site.sh >&2 && tools/need_pages.sh && NODE_PATH=build/npm-p
 suite_symbols() { tools/symbols.sh; }
 suite_tidy() { tools/tidy.sh; }
 # in a folder of its own, because other suites use the usual objects meanwhile
-suite_clang() { mkdir -p build/clang && CXX=clang++ mk -s -C build/clang -f ../../Makefile "${unoptimized[@]}" && say "ok clang++ builds"; }
+suite_clang() { mkdir -p build/clang && CXX=clang++ mk -s -C build/clang -f ../../Makefile UNITY= "${unoptimized[@]}" && say "ok clang++ builds"; }
 
 unit() { mk -s -C test/unit "$@"; }
 suite_unit() { unit check "TIERS=${CHECK_TIERS% long}"; }

@@ -1,5 +1,5 @@
 /*
- * messages.h: the messages in a file as people have it: JSON, a table, a workbook or text. docs/files.md has the rules.
+ * messages.h: the messages in a file as people have it: JSON, a table, a workbook or text. docs/reference/files.md has the rules.
  */
 #ifndef QUEEN_CLI_INPUT_MESSAGES_H
 #define QUEEN_CLI_INPUT_MESSAGES_H

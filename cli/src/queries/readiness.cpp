@@ -115,7 +115,7 @@ constexpr Sql readiness_rules[] = {
 		WHERE datname = current_database() AND backend_type = 'client backend' AND num_nonnulls(backend_xid, backend_xmin) > 0
 			AND xact_start < now() - interval '1 hour') h (holder, remedy))sql",
 
-	/* by the figures of docs/memory.md */
+	/* by the figures of docs/reference/memory.md */
 	R"sql(CASE WHEN is_strict THEN 'warning' ELSE 'notice' END, 'memory',
 		format('queen will reserve about %s MB of shared memory',
 			round(greatest(55, 5 + 375 * least(buffers_mb, 1024) / 1024) + 0.03 * (current_setting('max_connections')::int - 100), -1)),

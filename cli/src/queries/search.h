@@ -1,5 +1,5 @@
 /*
- * search.h: from the words that people search for to a jsonpath. docs/command-line.md has the syntax.
+ * search.h: from the words that people search for to a jsonpath. docs/reference/cli.md has the syntax.
  *
  * The server evaluates it, so a list and the change of what it shows select by the same rule.
  */

@@ -2,7 +2,7 @@
  * statistics.h: problems, totals and pages of queues, and the parts of one queue, in the session's tenant.
  *
  * All of them need version 1.2, and the right of an admin or pg_monitor. None takes longer with more jobs or partitions.
- * The results have the columns of the SQL functions, which docs/reference.md describes.
+ * The results have the columns of the SQL functions, which docs/reference describes.
  */
 #ifndef QUEEN_CLI_QUERIES_STATISTICS_H
 #define QUEEN_CLI_QUERIES_STATISTICS_H

@@ -1,5 +1,5 @@
 /*
- * protocol.h: the calls of docs/writing-a-worker.md. Each is a transaction of its own.
+ * protocol.h: the calls of docs/reference/writing-a-worker.md. Each is a transaction of its own.
  */
 #ifndef QUEEN_CLI_WORKER_PROTOCOL_H
 #define QUEEN_CLI_WORKER_PROTOCOL_H

@@ -87,7 +87,7 @@ int64
 browse_segment(Browse *browse, const LogReader *segment, const PartitionRow *partition, int64 first, int64 last,
 			   bool backward)
 {
-	Page *page = &browse->page;
+	ListPage *page = &browse->page;
 	const int64 room = page->max_rows - page->rows;
 	int64 most = page->max_examined - page->examined;
 	LocalArray<SelectedMessage> selected = {};

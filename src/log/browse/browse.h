@@ -31,7 +31,7 @@ struct Browse
 	/* set by the caller */
 	FunctionCallInfo fcinfo;
 	Filter filter;
-	Page page;
+	ListPage page;
 	bool keeps_text; /* put takes JSON text as well as jsonb */
 	void (*put)(Browse *browse, const SelectedMessage *message);
 

@@ -22,14 +22,14 @@ namespace
 
 enum Argument : int
 {
-	arg_partition = 1,
-	arg_containing,
-	arg_headers,
-	arg_matching,
-	arg_vars,
-	arg_after,
-	arg_max_rows,
-	arg_max_examined,
+	follow_arg_partition = 1,
+	follow_arg_containing,
+	follow_arg_headers,
+	follow_arg_matching,
+	follow_arg_vars,
+	follow_arg_after,
+	follow_arg_max_rows,
+	follow_arg_max_examined,
 };
 
 constexpr char position_kind = 'F';
@@ -186,7 +186,7 @@ note_deleted(Following *following, const PartitionRow *partition, const LogStart
 }
 
 void
-put_message(Browse *browse, const SelectedMessage *message)
+put_followed(Browse *browse, const SelectedMessage *message)
 {
 	const FrameDatums *parts = &message->parts;
 	const bool nulls[] = {false, false, false, parts->message_null, parts->payload_null, parts->headers_null, false,
@@ -260,7 +260,7 @@ find_range(Following *following, const PartitionRow *partition, int64 *from, int
 bool
 read_partition(Following *following, const PartitionRow *partition, int64 *from, int64 to)
 {
-	const Page *page = &following->page;
+	const ListPage *page = &following->page;
 	ReadResult result = ReadResult::segment;
 	LogReader reader;
 	bool has_room = true;
@@ -398,7 +398,7 @@ resume(Following *following, const char *text)
 	Position *position = &following->position;
 
 	if (!position_from_text(text, position) || position->name_hash != present.name_hash)
-		raise_bad_position(following->fcinfo, arg_after);
+		raise_bad_position(following->fcinfo, follow_arg_after);
 	if (position->storage != present.storage || present.done.xmax - position->done.xmax > PG_INT32_MAX)
 	{
 		note_missed(following, "Its position is from before a restore or a rewrite of the table, or too old.");
@@ -434,7 +434,7 @@ kept_position(FunctionCallInfo fcinfo)
 {
 	uint64 key = hash_bytes(setting_tenant()->data, UUID_LEN);
 
-	for (int argno = 0; argno <= arg_vars; argno++)
+	for (int argno = 0; argno <= follow_arg_vars; argno++)
 		key = hash_combine64(key, PG_ARGISNULL(argno) ? 0 : datum_image_hash(PG_GETARG_DATUM(argno), false, -1));
 	if (kept_positions.table == nullptr)
 		kept_positions.create("queen followers", TopMemoryContext);
@@ -508,19 +508,19 @@ queen_follow(PG_FUNCTION_ARGS)
 	char *position;
 
 	following.fcinfo = fcinfo;
-	following.put = put_message;
+	following.put = put_followed;
 	following.keeps_text = true;
-	following.page = page_arguments(fcinfo, arg_max_rows, arg_max_examined);
-	following.filter = filter_arguments(
-		fcinfo, {no_argument, arg_partition, no_argument, arg_containing, arg_headers, arg_matching, arg_vars});
+	following.page = page_arguments(fcinfo, follow_arg_max_rows, follow_arg_max_examined);
+	following.filter = filter_arguments(fcinfo, {no_argument, follow_arg_partition, no_argument, follow_arg_containing,
+												 follow_arg_headers, follow_arg_matching, follow_arg_vars});
 	InitMaterializedSRF(fcinfo, 0);
 	browse_lock();
 	/* the moment comes first, so that it has no message of a log that replaces the one that we find */
 	browse_open(&following, queue, moment_take(&following.now));
 	following.position = present_position(&following);
-	if (PG_ARGISNULL(arg_after))
+	if (PG_ARGISNULL(follow_arg_after))
 		kept = kept_position(fcinfo);
-	after = kept != nullptr ? kept->text : text_to_cstring(PG_GETARG_TEXT_PP(arg_after));
+	after = kept != nullptr ? kept->text : text_to_cstring(PG_GETARG_TEXT_PP(follow_arg_after));
 
 	if (after == nullptr)
 		ereport(NOTICE, (errmsg("following queue \"%s\" from now on", following.queue.name),

@@ -18,7 +18,7 @@ namespace queen
 namespace
 {
 
-enum Argument : int
+enum ListArgument : int
 {
 	arg_max_rows = 1,
 	arg_partition,
@@ -278,7 +278,7 @@ merge_heads(Listing *listing)
 void
 list_by_time(Listing *listing)
 {
-	Page *page = &listing->page;
+	ListPage *page = &listing->page;
 	const int64 useful = listing->filter.is_given ? page->max_examined : page->max_rows;
 	LocalArray<int64> ids = {};
 

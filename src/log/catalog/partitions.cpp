@@ -19,8 +19,8 @@ enum PartitionColumn : int
 {
 	col_partition_id,
 	col_log_id,
-	col_name,
-	col_created_at,
+	col_partition_name,
+	col_partition_created_at,
 	partition_cols,
 };
 
@@ -29,7 +29,7 @@ partition_table_open(PartitionTable *partitions, LOCKMODE mode)
 {
 	partitions->mode = mode;
 	partitions->table = open_table(Table::log_partitions, mode);
-	partitions->by_name = open_index(partitions->table, {col_log_id + 1, col_name + 1}, mode);
+	partitions->by_name = open_index(partitions->table, {col_log_id + 1, col_partition_name + 1}, mode);
 	partitions->by_log = open_index(partitions->table, {col_log_id + 1, col_partition_id + 1}, mode, false);
 	partitions->by_id = open_index(partitions->table, {col_partition_id + 1}, mode);
 }
@@ -44,13 +44,13 @@ partition_table_close(PartitionTable *partitions)
 }
 
 static void
-row_from_slot(TupleTableSlot *slot, PartitionRow *row)
+partition_from_slot(TupleTableSlot *slot, PartitionRow *row)
 {
 	slot_getallattrs(slot);
 	row->partition_id = DatumGetInt64(slot->tts_values[col_partition_id]);
-	row->name = TextDatumGetCString(slot->tts_values[col_name]);
+	row->name = TextDatumGetCString(slot->tts_values[col_partition_name]);
 	row->log_id = DatumGetInt64(slot->tts_values[col_log_id]);
-	row->created_at = DatumGetTimestampTz(slot->tts_values[col_created_at]);
+	row->created_at = DatumGetTimestampTz(slot->tts_values[col_partition_created_at]);
 	row->own = row_is_own(slot);
 }
 
@@ -64,21 +64,21 @@ bool
 partition_find(PartitionTable *partitions, int64 log_id, Name name, PartitionRow *row)
 {
 	return find_row(partitions->table, partitions->by_name, {log_id, name},
-					[&](TupleTableSlot *slot) { row_from_slot(slot, row); });
+					[&](TupleTableSlot *slot) { partition_from_slot(slot, row); });
 }
 
 bool
 partition_find_by_id(PartitionTable *partitions, int64 partition_id, PartitionRow *row)
 {
 	return find_row(partitions->table, partitions->by_id, {partition_id},
-					[&](TupleTableSlot *slot) { row_from_slot(slot, row); });
+					[&](TupleTableSlot *slot) { partition_from_slot(slot, row); });
 }
 
 void
 partition_maker_open(PartitionMaker *maker)
 {
 	maker->table = open_table(Table::log_partitions, RowExclusiveLock);
-	maker->by_name = open_index(maker->table, {col_log_id + 1, col_name + 1}, RowExclusiveLock);
+	maker->by_name = open_index(maker->table, {col_log_id + 1, col_partition_name + 1}, RowExclusiveLock);
 	index_scan_open_dirty(&maker->probe, maker->table, maker->by_name);
 	maker->writer_open = false;
 	maker->created_in_a_row = 0;
@@ -110,8 +110,8 @@ insert_partition(PartitionMaker *maker, int64 log_id, const text *name, int64 *p
 	*partition_id = next_id(Sequence::partition_ids);
 	values[col_partition_id] = Int64GetDatum(*partition_id);
 	values[col_log_id] = Int64GetDatum(log_id);
-	values[col_name] = PointerGetDatum(name);
-	values[col_created_at] = TimestampTzGetDatum(GetCurrentTimestamp());
+	values[col_partition_name] = PointerGetDatum(name);
+	values[col_partition_created_at] = TimestampTzGetDatum(GetCurrentTimestamp());
 	xact_notes_tell_all(gate_key(News::new_partition, own_install_id(), log_id));
 	return table_writer_insert_unless_exists(&maker->writer, values, nulls);
 }
@@ -196,7 +196,7 @@ partition_page(PartitionTable *partitions, int64 log_id, int64 first, int64 last
 	index_scan_open(&scan, partitions->table, partitions->by_log, snapshot);
 	index_scan_start(&scan, {log_id, {key_from, first}, {key_up_to, last}});
 	while (found < count && index_scan_next(&scan))
-		row_from_slot(scan.slot, &rows[found++]);
+		partition_from_slot(scan.slot, &rows[found++]);
 	index_scan_close(&scan);
 	return found;
 }
@@ -237,7 +237,7 @@ partitions_by_name(PartitionTable *partitions, int64 log_id, const char *prefix,
 		PartitionRow row;
 
 		CHECK_FOR_INTERRUPTS();
-		row_from_slot(scan.slot, &row);
+		partition_from_slot(scan.slot, &row);
 		more = strncmp(row.name, prefix, strlen(prefix)) == 0 && visit(&row, arg);
 		pfree(row.name);
 	}

@@ -47,7 +47,7 @@ feed_of(PushFeedHeader *h)
 }
 
 void
-lay_out(void *memory)
+lay_out_feed(void *memory)
 {
 	PushFeedHeader *h = (PushFeedHeader *) CACHELINEALIGN(memory);
 
@@ -147,7 +147,7 @@ const TransactionParticipant cursor_changes_participant = {.ended = ended};
 void
 push_feed_init()
 {
-	static constinit SharedPart part = {"queen changes", 0, lay_out, attach, nullptr, nullptr};
+	static constinit SharedPart part = {"queen changes", 0, lay_out_feed, attach, nullptr, nullptr};
 
 	part.size = PG_CACHE_LINE_SIZE + MAXALIGN(sizeof(PushFeedHeader)) + core::feed_size(capacity);
 	shared_memory_join(&part);

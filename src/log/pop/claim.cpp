@@ -478,7 +478,7 @@ deliver(Claim *claim, int64 limit, const MessageOrigin *origin, const PopSink *s
 }
 
 void
-take(Claim *claim, int64 budget, const PopSink *sink)
+take_claim(Claim *claim, int64 budget, const PopSink *sink)
 {
 	const ClaimRequest *request = claim->request;
 	Candidate *candidate = claim->candidate;
@@ -598,7 +598,7 @@ claim_head(Claim *claim, int64 budget, const PopSink *sink)
 		else if (claim->deliveries >= claim->request->queue->options.max_deliveries)
 			bury_head(claim);
 		else
-			take(claim, budget, sink);
+			take_claim(claim, budget, sink);
 	}
 	if (admitted)
 		admission_end(claim->request->admission, candidate->messages, candidate->messages > 0 ? candidate->until : 0);

@@ -14,7 +14,7 @@ namespace
 {
 
 ReportAnswer
-extend(HeldLease *held, const QueueRow *queue, const LeaseReport *report, const Lessee *worker)
+extend_reported(HeldLease *held, const QueueRow *queue, const LeaseReport *report, const Lessee *worker)
 {
 	const int64 time = lessee_lease_time(worker, queue);
 	const TimestampTz until = GetCurrentTimestamp() + time;
@@ -50,7 +50,7 @@ apply(HeldLease *held, const LeaseReport *report, const Lessee *worker)
 		return {ReportStatus::lost};
 	queue_options_add_defaults(&queue, held->group.library_defaults);
 	if (report->end == DeliveryEnd::extend)
-		return extend(held, &queue, report, worker);
+		return extend_reported(held, &queue, report, worker);
 	if (!is_complete && (report->end == DeliveryEnd::retry || report->end == DeliveryEnd::fail ||
 						 (report->end == DeliveryEnd::interrupt && queue.options.max_deliveries == 1 &&
 						  held->cursor.tag.phase != DeliveryPhase::unstarted)))

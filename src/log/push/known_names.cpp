@@ -30,7 +30,7 @@ constexpr uint32 sets = 2048;
 constexpr uint32 ways = 4;
 
 constinit KnownNameEntry *entries[sets][ways] = {};
-constinit MemoryContext context = nullptr;
+constinit MemoryContext names_context = nullptr;
 constinit uint64 generation_of_entries = 0;
 
 KnownNameEntry **
@@ -58,10 +58,10 @@ refresh()
 {
 	if (generation_of_entries == names_generation())
 		return;
-	if (context == nullptr)
-		context = AllocSetContextCreate(TopMemoryContext, "queen known names", ALLOCSET_DEFAULT_SIZES);
+	if (names_context == nullptr)
+		names_context = AllocSetContextCreate(TopMemoryContext, "queen known names", ALLOCSET_DEFAULT_SIZES);
 	memset(entries, 0, sizeof(entries));
-	MemoryContextReset(context);
+	MemoryContextReset(names_context);
 	generation_of_entries = names_generation();
 }
 
@@ -143,7 +143,7 @@ known_name_put(const BufferedPartition *names, const KnownName *known, uint64 ge
 		way++;
 	if (way == ways)
 		way = victim++ % ways;
-	made = (KnownNameEntry *) MemoryContextAlloc(context, sizeof(KnownNameEntry) + size);
+	made = (KnownNameEntry *) MemoryContextAlloc(names_context, sizeof(KnownNameEntry) + size);
 	*made = {names->hash, queue->install_id, queue->tenant, queue->name.size, names->name.size, *known};
 	text = (char *) (made + 1);
 	memcpy(text, queue->name.data, (Size) queue->name.size);

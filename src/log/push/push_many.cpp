@@ -40,7 +40,7 @@ struct Batch
 };
 
 /* Messages are pushed in order, and often have the partition and headers of the one before. */
-struct Progress
+struct PushProgress
 {
 	BufferedPartition *target;
 	core::Frame blank; /* has only the headers */
@@ -69,7 +69,8 @@ partition_of(const Batch *batch, int i)
 
 /* Find the partitions of the messages from first on, and look up their keys, unless lookups is null. */
 void
-aim_slice(const Batch *batch, Progress *progress, int first, std::span<BufferedPartition *> targets, KeyLookup *lookups)
+aim_slice(const Batch *batch, PushProgress *progress, int first, std::span<BufferedPartition *> targets,
+		  KeyLookup *lookups)
 {
 	for (Size n = 0; n < targets.size(); n++)
 	{
@@ -87,7 +88,7 @@ aim_slice(const Batch *batch, Progress *progress, int first, std::span<BufferedP
 }
 
 void
-read_headers(const Batch *batch, Progress *progress, int i)
+read_headers(const Batch *batch, PushProgress *progress, int i)
 {
 	const bool record_producer = progress->target->queue->record_producer;
 	core::Frame *blank = &progress->blank;
@@ -122,7 +123,7 @@ is_duplicate(const Batch *batch, int i, const KeyLookup *key, core::Uuid *earlie
 
 /* Check message i, even if it is a duplicate, and buffer it if it is not. key is null if it has none. */
 core::Uuid
-push_element(const Batch *batch, Progress *progress, int i, BufferedPartition *target, const KeyLookup *key)
+push_element(const Batch *batch, PushProgress *progress, int i, BufferedPartition *target, const KeyLookup *key)
 {
 	core::Frame frame;
 	Content content;
@@ -159,7 +160,7 @@ queen_push_many(PG_FUNCTION_ARGS)
 	const Size room = (Size) Min(count, slice_messages);
 	auto *targets = (BufferedPartition **) palloc(sizeof(BufferedPartition *) * room);
 	auto *lookups = batch.keys.is_given ? (KeyLookup *) palloc(sizeof(KeyLookup) * room) : nullptr;
-	Progress progress = {
+	PushProgress progress = {
 		push_target(queue, partition_of(&batch, 0), "Put messages into a work queue with queen.enqueue_array().")};
 	core::Uuid *ids;
 	const Datum result = id_array(count, &ids);

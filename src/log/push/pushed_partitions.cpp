@@ -38,7 +38,7 @@ constexpr uint32 max_marks = 10000;
 constexpr uint32 kept = 64; /* room that stays between transactions */
 
 constinit KeptArray<hot::Mark, kept> marks = {};
-constinit KeptArray<Run, kept> runs = {};
+constinit KeptArray<Run, kept> pushed_runs = {};
 
 bool
 has_listeners()
@@ -102,22 +102,22 @@ pushed_partitions_reserve()
 	if (!has_listeners())
 		return;
 	kept_array_reserve(&marks, 1);
-	kept_array_reserve(&runs, 1);
+	kept_array_reserve(&pushed_runs, 1);
 }
 
 void
 pushed_partitions_note(Oid install_id, int64 queue_id, int64 partition_id, uint32 messages, TimestampTz created_at,
 					   uint64 channel)
 {
-	Run *run = runs.count > 0 ? &runs.items[runs.count - 1] : nullptr;
+	Run *run = pushed_runs.count > 0 ? &pushed_runs.items[pushed_runs.count - 1] : nullptr;
 
 	if (!has_listeners())
 		return;
 	/* pushed_partitions_reserve has made room */
-	Assert(runs.count < runs.room && marks.count < marks.room);
+	Assert(pushed_runs.count < pushed_runs.room && marks.count < marks.room);
 	if (run == nullptr || run->queue_id != queue_id || run->install_id != install_id)
 	{
-		run = &runs.items[runs.count++];
+		run = &pushed_runs.items[pushed_runs.count++];
 		*run = {install_id, queue_id, marks.count, 0, channel, created_at, false};
 	}
 	run->newest = Max(run->newest, created_at);
@@ -136,23 +136,23 @@ pushed_partitions_note(Oid install_id, int64 queue_id, int64 partition_id, uint3
 void
 pushed_partitions_tell(bool stays)
 {
-	const hot::Micros now = runs.count > 0 ? monotonic_now() : 0;
+	const hot::Micros now = pushed_runs.count > 0 ? monotonic_now() : 0;
 
-	for (uint32 i = 0; i < runs.count; i++)
+	for (uint32 i = 0; i < pushed_runs.count; i++)
 	{
 		if (hotlist_exists())
-			tell_hotlist(&runs.items[i], now);
-		tell_gates(&runs.items[i]);
-		if (stays && runs.items[i].channel != 0)
-			notify_flag(runs.items[i].channel);
+			tell_hotlist(&pushed_runs.items[i], now);
+		tell_gates(&pushed_runs.items[i]);
+		if (stays && pushed_runs.items[i].channel != 0)
+			notify_flag(pushed_runs.items[i].channel);
 		if (stays && push_feed_exists())
-			tell_feed(&runs.items[i]);
+			tell_feed(&pushed_runs.items[i]);
 	}
 	/* if a queue defers delivery, the marks have parked partitions until a later time */
-	if (runs.count > 0)
+	if (pushed_runs.count > 0)
 		gates_parked();
 	kept_array_clear(&marks);
-	kept_array_clear(&runs);
+	kept_array_clear(&pushed_runs);
 }
 
 } // namespace queen

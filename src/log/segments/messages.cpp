@@ -28,8 +28,8 @@ enum LogMessageColumn : int
 	col_enqueued_at,
 	col_attempt,
 	col_consumer_group,
-	col_lease,
-	col_lease_until,
+	col_message_lease,
+	col_message_lease_until,
 	message_cols,
 };
 
@@ -114,11 +114,11 @@ message_sink_put(MessageSink *sink, const MessageOrigin *origin, int64 offset, T
 	nulls[col_consumer_group] = origin->consumer_group == nullptr;
 	if (origin->consumer_group != nullptr)
 		values[col_consumer_group] = CStringGetTextDatum(origin->consumer_group);
-	nulls[col_lease] = nulls[col_lease_until] = origin->lease == nullptr;
+	nulls[col_message_lease] = nulls[col_message_lease_until] = origin->lease == nullptr;
 	if (origin->lease != nullptr)
 	{
-		values[col_lease] = uuid_to_datum(*origin->lease);
-		values[col_lease_until] = TimestampTzGetDatum(origin->lease_until);
+		values[col_message_lease] = uuid_to_datum(*origin->lease);
+		values[col_message_lease_until] = TimestampTzGetDatum(origin->lease_until);
 	}
 
 	if (sink->sort.state == nullptr)

@@ -35,7 +35,7 @@ struct alignas(64) Request
 	bool overdue; /* has waited for retry_ms */
 };
 
-struct alignas(64) Bucket
+struct alignas(64) LockBucket
 {
 	slock_t mutex;
 	dlist_head holders;
@@ -43,28 +43,28 @@ struct alignas(64) Bucket
 };
 
 /* In shared memory, followed by the requests. */
-constinit Bucket *buckets = nullptr;
+constinit LockBucket *lock_buckets = nullptr;
 
 /* Where this process's request is linked, if anywhere. */
-constinit Bucket *my_bucket = nullptr;
+constinit LockBucket *my_bucket = nullptr;
 
 Request *
 my_request()
 {
 	Assert(my_proc_number() < MaxBackends);
-	return (Request *) (buckets + bucket_count) + my_proc_number();
+	return (Request *) (lock_buckets + bucket_count) + my_proc_number();
 }
 
 Size
-measure()
+measure_locks()
 {
-	return sizeof(Bucket) * bucket_count + sizeof(Request) * (Size) MaxBackends;
+	return sizeof(LockBucket) * bucket_count + sizeof(Request) * (Size) MaxBackends;
 }
 
 void
-lay_out(void *memory)
+lay_out_locks(void *memory)
 {
-	for (Bucket &bucket : std::span((Bucket *) memory, bucket_count))
+	for (LockBucket &bucket : std::span((LockBucket *) memory, bucket_count))
 	{
 		SpinLockInit(&bucket.mutex);
 		dlist_init(&bucket.holders);
@@ -136,7 +136,8 @@ wait_for_lock(Request *request)
 void
 tail_lock_init()
 {
-	static constinit const SharedPart part = {"queen tail locks", 0, lay_out, attach_to<buckets>, nullptr, measure};
+	static constinit const SharedPart part = {"queen tail locks",	   0,		lay_out_locks,
+											  attach_to<lock_buckets>, nullptr, measure_locks};
 
 	shared_memory_join(&part);
 }
@@ -147,14 +148,14 @@ tail_lock(int64 partition_id)
 	Request *request;
 	bool granted;
 
-	if (buckets == nullptr)
+	if (lock_buckets == nullptr)
 		return true;
 	/* linking the request twice would corrupt the lists */
 	if (my_bucket != nullptr)
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("cannot lock two partition tails at once")));
 	request = my_request();
 	*request = {{}, partition_id, MyDatabaseId, GetTopTransactionIdIfAny(), MyLatch, false, false};
-	my_bucket = &buckets[hash_combine(murmurhash32((uint32) partition_id), MyDatabaseId) % bucket_count];
+	my_bucket = &lock_buckets[hash_combine(murmurhash32((uint32) partition_id), MyDatabaseId) % bucket_count];
 	SpinLockAcquire(&my_bucket->mutex);
 	granted = find_request(&my_bucket->holders, partition_id) == nullptr;
 	dlist_push_tail(granted ? &my_bucket->holders : &my_bucket->waiters, &request->node);
@@ -190,7 +191,7 @@ tail_unlock()
 bool
 holds_tail_lock(int64 partition_id)
 {
-	return buckets == nullptr || (my_bucket != nullptr && my_request()->partition_id == partition_id);
+	return lock_buckets == nullptr || (my_bucket != nullptr && my_request()->partition_id == partition_id);
 }
 
 bool
@@ -209,10 +210,10 @@ tail_lock_each_blocking(void (*visit)(int64 partition_id, TransactionId holder, 
 	};
 	Blocking *found;
 
-	if (buckets == nullptr)
+	if (lock_buckets == nullptr)
 		return;
 	found = (Blocking *) palloc(sizeof(Blocking) * (Size) MaxBackends);
-	for (Bucket &bucket : std::span(buckets, bucket_count))
+	for (LockBucket &bucket : std::span(lock_buckets, bucket_count))
 	{
 		int count = 0;
 

@@ -21,10 +21,10 @@ struct ClockMemory
 	ClockHistory history;
 };
 
-constinit ClockMemory *shared = nullptr;
+constinit ClockMemory *clock_memory = nullptr;
 
 void
-lay_out(void *memory)
+lay_out_clock(void *memory)
 {
 	memset(memory, 0, sizeof(ClockMemory));
 	LWLockInitialize(&((ClockMemory *) memory)->lock, LWLockNewTrancheId("queen_clock"));
@@ -77,7 +77,8 @@ report_step(int64 moved)
 void
 clock_history_init()
 {
-	static constinit const SharedPart part = {"queen clock", sizeof(ClockMemory), lay_out, attach_to<shared>};
+	static constinit const SharedPart part = {"queen clock", sizeof(ClockMemory), lay_out_clock,
+											  attach_to<clock_memory>};
 
 	shared_memory_join(&part);
 }
@@ -88,17 +89,17 @@ clock_history_update()
 	static constinit ClockWatch own_watch = {};
 	static constinit ClockHistory own = {};
 
-	if (shared == nullptr || RecoveryInProgress())
+	if (clock_memory == nullptr || RecoveryInProgress())
 	{
 		(void) look_at_clock(&own_watch, &own);
 		return own;
 	}
-	LWLockAcquire(&shared->lock, LW_EXCLUSIVE);
+	LWLockAcquire(&clock_memory->lock, LW_EXCLUSIVE);
 
-	const int64 moved = look_at_clock(&shared->watch, &shared->history);
+	const int64 moved = look_at_clock(&clock_memory->watch, &clock_memory->history);
 
-	own = shared->history;
-	LWLockRelease(&shared->lock);
+	own = clock_memory->history;
+	LWLockRelease(&clock_memory->lock);
 	if (moved != 0)
 		report_step(moved);
 	return own;

@@ -36,27 +36,27 @@ struct Slots
 	HandlerSlot items[FLEXIBLE_ARRAY_MEMBER];
 };
 
-constinit Slots *shared = nullptr;
+constinit Slots *shared_slots = nullptr;
 
 /* A bit for each slot, modulo 64, that this transaction's commit tells of a cancellation. */
 constinit uint64 cancellations = 0;
 
 Size
-measure()
+measure_slots()
 {
 	return offsetof(Slots, items) + sizeof(HandlerSlot) * (Size) max_worker_processes;
 }
 
 void
-lay_out(void *memory)
+lay_out_slots(void *memory)
 {
-	LWLockInitialize(&((Slots *) memset(memory, 0, measure()))->lock.lock, LWLockNewTrancheId("queen_handlers"));
+	LWLockInitialize(&((Slots *) memset(memory, 0, measure_slots()))->lock.lock, LWLockNewTrancheId("queen_handlers"));
 }
 
 std::span<HandlerSlot>
 slots()
 {
-	return {shared->items, (Size) max_worker_processes};
+	return {shared_slots->items, (Size) max_worker_processes};
 }
 
 /* fn must not raise. */
@@ -64,11 +64,11 @@ template <typename Fn>
 void
 under_lock(Fn fn)
 {
-	if (shared == nullptr)
+	if (shared_slots == nullptr)
 		return;
-	LWLockAcquire(&shared->lock.lock, LW_EXCLUSIVE);
+	LWLockAcquire(&shared_slots->lock.lock, LW_EXCLUSIVE);
 	fn();
-	LWLockRelease(&shared->lock.lock);
+	LWLockRelease(&shared_slots->lock.lock);
 }
 
 template <typename Fn>
@@ -119,13 +119,13 @@ release(HandlerSlot *slot)
 void
 set_trouble(const HandlerSlot *slot, const char *message)
 {
-	for (Trouble &trouble : shared->troubles)
+	for (Trouble &trouble : shared_slots->troubles)
 		if (trouble.database == slot->database && trouble.handler == slot->handler)
 			trouble = {};
 	if (message == nullptr)
 		return;
 
-	Trouble *oldest = std::ranges::min_element(shared->troubles, {}, &Trouble::noted_at);
+	Trouble *oldest = std::ranges::min_element(shared_slots->troubles, {}, &Trouble::noted_at);
 
 	*oldest = {slot->database, slot->handler, monotonic_now()};
 	memcpy(oldest->message, message,
@@ -157,8 +157,8 @@ tell_cancellations(bool committed)
 	for (int i = 0; committed && cancellations != 0 && i < max_worker_processes; i++)
 		if ((cancellations >> i % 64 & 1) != 0)
 		{
-			shared->items[i].has_cancelled_job = true;
-			alert_watchdog(&shared->items[i]);
+			shared_slots->items[i].has_cancelled_job = true;
+			alert_watchdog(&shared_slots->items[i]);
 		}
 	cancellations = 0;
 }
@@ -168,7 +168,8 @@ tell_cancellations(bool committed)
 void
 handler_slots_init()
 {
-	static constinit const SharedPart part = {"queen handlers", 0, lay_out, attach_to<shared>, nullptr, measure};
+	static constinit const SharedPart part = {"queen handlers",		   0,		lay_out_slots,
+											  attach_to<shared_slots>, nullptr, measure_slots};
 	static constinit const TransactionParticipant participant = {.ended = tell_cancellations};
 
 	shared_memory_join(&part);
@@ -308,7 +309,7 @@ handler_trouble(int64 handler, core::Micros max_age)
 	Trouble found = {};
 
 	under_lock([&] {
-		for (const Trouble &trouble : shared->troubles)
+		for (const Trouble &trouble : shared_slots->troubles)
 			if (trouble.database == MyDatabaseId && trouble.handler == handler)
 				found = trouble;
 	});
@@ -319,7 +320,8 @@ void
 handler_note_cancellation(uint64 key)
 {
 	if (is_handler_key(key))
-		with_slot(key, [](const HandlerSlot *slot) { cancellations |= UINT64CONST(1) << (slot - shared->items) % 64; });
+		with_slot(
+			key, [](const HandlerSlot *slot) { cancellations |= UINT64CONST(1) << (slot - shared_slots->items) % 64; });
 }
 
 } // namespace queen

@@ -64,9 +64,9 @@ struct MarkNote
 };
 
 /* If merging cannot free a quarter of these, the transaction's end forgets all marks and wakes all waiters. */
-constexpr uint32 max_notes = 10000;
+constexpr uint32 max_mark_notes = 10000;
 constexpr uint32 kept_notes = 64;
-constinit KeptArray<MarkNote, kept_notes> notes = {};
+constinit KeptArray<MarkNote, kept_notes> mark_notes = {};
 constinit uint32 merge_at = kept_notes; /* merge the notes when there are this many */
 constinit Oid overrun = InvalidOid;		/* the install_id for which notes are incomplete */
 
@@ -83,13 +83,13 @@ template <typename Visit>
 void
 each_note(const MarkKey *key, Visit visit)
 {
-	for (uint32 i = 0; i < notes.count; i++)
-		if (is_same(&notes.items[i].key, key))
-			visit(notes.items[i]);
+	for (uint32 i = 0; i < mark_notes.count; i++)
+		if (is_same(&mark_notes.items[i].key, key))
+			visit(mark_notes.items[i]);
 }
 
 CacheKey
-cache_key(const MarkKey *key)
+mark_cache_key(const MarkKey *key)
 {
 	return {key->install_id, key->log_id, key->priority * 8 + (int) key->index};
 }
@@ -99,7 +99,7 @@ template <typename Visit>
 void
 find_entry(const MarkKey *key, Visit visit)
 {
-	Marks::find(cache_key(key), [&](Marks::Entry &entry) { visit(entry.value); });
+	Marks::find(mark_cache_key(key), [&](Marks::Entry &entry) { visit(entry.value); });
 }
 
 /* The same, creating the entry if necessary. */
@@ -107,7 +107,7 @@ template <typename Visit>
 void
 find_or_create_entry(const MarkKey *key, Visit visit)
 {
-	Marks::insert(cache_key(key), [&](Marks::Entry &entry, uint64 serial) {
+	Marks::insert(mark_cache_key(key), [&](Marks::Entry &entry, uint64 serial) {
 		if (serial != 0)
 		{
 			entry.value.passed = nothing_passed;
@@ -161,26 +161,26 @@ void
 ended(bool committed)
 {
 	key_marks_ended(committed);
-	for (uint32 i = 0; i < notes.count; i++)
-		apply_note(&notes.items[i], committed);
+	for (uint32 i = 0; i < mark_notes.count; i++)
+		apply_note(&mark_notes.items[i], committed);
 	apply_overrun();
 	overrun = InvalidOid;
 	merge_at = kept_notes;
-	kept_array_clear(&notes);
+	kept_array_clear(&mark_notes);
 }
 
 void
 sub_committed(SubTransactionId self, SubTransactionId parent)
 {
 	key_marks_sub_committed(self, parent);
-	kept_array_reparent(&notes, self, parent);
+	kept_array_reparent(&mark_notes, self, parent);
 }
 
 void
 sub_aborted(SubTransactionId self)
 {
 	key_marks_sub_aborted(self);
-	while (const MarkNote *note = kept_array_take(&notes, self))
+	while (const MarkNote *note = kept_array_take(&mark_notes, self))
 	{
 		apply_note(note, false);
 		/* what it has removed may have been added by its parents */
@@ -244,22 +244,22 @@ merge_notes()
 	uint32 kept = 0;
 	uint32 end;
 
-	for (uint32 first = 0; first < notes.count; first = end)
+	for (uint32 first = 0; first < mark_notes.count; first = end)
 	{
 		const uint32 kept_first = kept;
 
-		for (end = first + 1; end < notes.count && notes.items[end].sub == notes.items[first].sub; end++)
+		for (end = first + 1; end < mark_notes.count && mark_notes.items[end].sub == mark_notes.items[first].sub; end++)
 			;
-		std::sort(notes.items + first, notes.items + end,
+		std::sort(mark_notes.items + first, mark_notes.items + end,
 				  [](const MarkNote &a, const MarkNote &b) { return is_before(a.key, b.key); });
 		for (uint32 i = first; i < end; i++)
 		{
-			const MarkNote note = notes.items[i];
-			MarkNote *same = kept > kept_first ? &notes.items[kept - 1] : nullptr;
+			const MarkNote note = mark_notes.items[i];
+			MarkNote *same = kept > kept_first ? &mark_notes.items[kept - 1] : nullptr;
 
 			if (same == nullptr || !is_same(&same->key, &note.key))
 			{
-				notes.items[kept++] = note;
+				mark_notes.items[kept++] = note;
 				continue;
 			}
 			/* the cleaner notes no queue */
@@ -274,7 +274,7 @@ merge_notes()
 			same->lost_keys |= note.lost_keys;
 		}
 	}
-	notes.count = kept;
+	mark_notes.count = kept;
 }
 
 /* Find or create the note for a key. Returns null if there are too many. */
@@ -285,24 +285,24 @@ note_of(const MarkKey *key, int64 queue_id)
 	const SubTransactionId sub = GetCurrentSubTransactionId();
 
 	Assert(key->index != MarkedIndex::none);
-	for (uint32 i = notes.count; i > 0 && i + look_back > notes.count; i--)
-		if (notes.items[i - 1].sub == sub && is_same(&notes.items[i - 1].key, key))
-			return &notes.items[i - 1];
-	if (notes.count >= merge_at && overrun == InvalidOid)
+	for (uint32 i = mark_notes.count; i > 0 && i + look_back > mark_notes.count; i--)
+		if (mark_notes.items[i - 1].sub == sub && is_same(&mark_notes.items[i - 1].key, key))
+			return &mark_notes.items[i - 1];
+	if (mark_notes.count >= merge_at && overrun == InvalidOid)
 	{
 		merge_notes();
-		merge_at = Min(Max(notes.count * 2, kept_notes), max_notes);
-		if (notes.count > max_notes / 4 * 3)
+		merge_at = Min(Max(mark_notes.count * 2, kept_notes), max_mark_notes);
+		if (mark_notes.count > max_mark_notes / 4 * 3)
 			overrun = key->install_id;
 	}
 	/* overrun is set, so the note is not needed */
-	if (notes.count >= merge_at)
+	if (mark_notes.count >= merge_at)
 		return nullptr;
-	Assert(notes.count < max_notes);
-	kept_array_reserve(&notes, 1);
-	notes.items[notes.count] = {*key, sub, queue_id,		   core::mark_nothing, core::mark_nothing,
-								0,	  0,   core::mark_nothing, core::mark_nothing};
-	return &notes.items[notes.count++];
+	Assert(mark_notes.count < max_mark_notes);
+	kept_array_reserve(&mark_notes, 1);
+	mark_notes.items[mark_notes.count] = {*key, sub, queue_id,			 core::mark_nothing, core::mark_nothing,
+										  0,	0,	 core::mark_nothing, core::mark_nothing};
+	return &mark_notes.items[mark_notes.count++];
 }
 
 /* One of the keys is mark_nothing. Returns null if there are too many notes. */
@@ -389,7 +389,7 @@ scan_mark_lower(const MarkKey *key, int64 at)
 bool
 scan_mark_has_lost_keys(const MarkKey *key)
 {
-	return std::any_of(notes.items, notes.items + notes.count, [&](const MarkNote &note) {
+	return std::any_of(mark_notes.items, mark_notes.items + mark_notes.count, [&](const MarkNote &note) {
 		return note.lost_keys && note.inserted != core::mark_nothing && is_same(&note.key, key);
 	});
 }

@@ -20,7 +20,7 @@ struct LinkValues
 };
 
 LinkValues
-values_of(const JobLink &link)
+link_values_of(const JobLink &link)
 {
 	const auto text_of = [](const char *value) { return value != nullptr ? CStringGetTextDatum(value) : 0; };
 	LinkValues row = {{Int64GetDatum(link.job.queue_id), uuid_to_datum(link.job.id), text_of(link.step),
@@ -79,7 +79,7 @@ link_read(TupleTableSlot *slot)
 void
 link_add(TableWriter *writer, RowBatch *batch, const JobLink &link)
 {
-	const LinkValues row = values_of(link);
+	const LinkValues row = link_values_of(link);
 
 	table_writer_add(writer, batch, row.values, row.nulls);
 }
@@ -87,7 +87,7 @@ link_add(TableWriter *writer, RowBatch *batch, const JobLink &link)
 bool
 link_update_unless_locked(TableWriter *writer, JobLink link)
 {
-	const LinkValues row = values_of(link);
+	const LinkValues row = link_values_of(link);
 
 	return table_writer_update_unless_locked(writer, &link.tid, row.values, row.nulls);
 }
