@@ -21,7 +21,7 @@ queen_queue:
     - queue: { usage: "LABEL", description: "Queue" }
     - priority: { usage: "LABEL", description: "high, medium or low; none of a log" }
     - paused: { usage: "GAUGE", description: "1 when nothing is delivered: queen.pause()" }
-    - ready_messages: { usage: "GAUGE", description: "Messages that wait for a consumer, be the queue paused; of a log an estimate, of the group that has most to do" }
+    - ready_messages: { usage: "GAUGE", description: "Messages that wait for a consumer, even if the queue is paused; for a log, an estimate for the group that has most to do" }
     - in_flight_messages: { usage: "GAUGE", description: "Messages under a lease or receipt, or waiting for a retry" }
     - blocked_messages: { usage: "GAUGE", description: "Messages of a log behind one that waits for its retry; an estimate" }
     - exhausted_messages: { usage: "GAUGE", description: "Messages of a work queue whose deliveries are used up, and that are not dead letters yet" }

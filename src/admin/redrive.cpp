@@ -138,7 +138,7 @@ letter_of(TupleTableSlot *slot)
 			 : letter.partition == nullptr || (letter.group == nullptr) != (letter.timer_key != nullptr)))
 		ereport(ERROR, (errcode(ERRCODE_DATA_CORRUPTED),
 						errmsg("dead letter %lld has no message of a %s queue", (long long) letter.dead_id, kind),
-						errhint("Remove it with queen.purge_dead().")));
+						errhint("Remove it with queen.delete_dead().")));
 	/* a timer's queue may turn out to be of the other kind */
 	if (letter.partition == nullptr)
 		letter.partition = name_to_cstring(default_partition);
@@ -200,13 +200,12 @@ check_room(TupleTableSlot *slot, Letter *letter, bool to_group_only)
 		size = content_size + VARSIZE_ANY_EXHDR(redriven_headers(slot, letter->message_id, letter, 1, to_group_only));
 	letter->spare = core::frame_max_payload - Min(size, core::frame_max_payload);
 	if (size > core::frame_max_payload)
-		ereport(
-			WARNING,
-			(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-			 errmsg("dead letter %lld is too large to be redriven", (long long) letter->dead_id),
-			 errdetail("With the header %s, message %s would have %zu bytes; the limit is %zu.", redriven_header,
-					   uuid_text(letter->message_id), size, core::frame_max_payload),
-			 errhint("Read it with queen.list_dead() and send it yourself, then delete it with queen.purge_dead().")));
+		ereport(WARNING,
+				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+				 errmsg("dead letter %lld is too large to be redriven", (long long) letter->dead_id),
+				 errdetail("With the header %s, message %s would have %zu bytes; the limit is %zu.", redriven_header,
+						   uuid_text(letter->message_id), size, core::frame_max_payload),
+				 errhint("Read it with queen.search_dead() and send it yourself, then call queen.delete_dead().")));
 	return size <= core::frame_max_payload;
 }
 

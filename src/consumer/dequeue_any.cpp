@@ -97,7 +97,7 @@ queen_dequeue_any(PG_FUNCTION_ARGS)
 	int64 wait = 0;
 
 	check_before_wait(fcinfo, 3, [&] {
-		guard_take("queen.dequeue_any()", "queen.acknowledge() and queen.reject()");
+		guard_take("queen.dequeue_any()", "queen.complete() and queen.retry()");
 		list = queue_list_open(fcinfo, ListUse::dequeue);
 		call.most = count_argument(fcinfo, 1, "max_messages", 1, max_dequeue_messages);
 		if (!PG_ARGISNULL(2))

@@ -217,7 +217,7 @@ void
 raise_queue_not_found(Name name)
 {
 	ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg("queue \"%s\" does not exist", name_to_cstring(name)),
-					errhint("queen.list_queues() shows the existing queues.")));
+					errhint("queen.describe_queues() shows the existing queues.")));
 	pg_unreachable();
 }
 

@@ -67,7 +67,7 @@ insert_letter(const DueTimer *timer, const TimerRow *row, const TimerMessage *of
 	ereport(WARNING, (errmsg("queen: timer \"%s\" of queue \"%s\" could not be delivered and became a dead letter",
 							 shown_key(timer), timer->queue.data),
 					  errdetail("%s", TextDatumGetCString(row->values[timer_col_last_error])),
-					  errhint("Call queen.redrive() when the cause has been corrected.")));
+					  errhint("Call queen.retry_dead() when the cause has been corrected.")));
 }
 
 /* Move a timer to the dead letters. A rule continues; returns false if it cannot, being locked or unreadable. */
@@ -160,7 +160,7 @@ timer_failed(TimerTable *timers, const DueTimer *timer, const ErrorData *error)
 		ereport(WARNING, (errmsg("queen: a message of cron rule \"%s\" of queue \"%s\" could not be delivered",
 								 shown_key(timer), timer->queue.data),
 						  errdetail("%s: %s", sqlstate, error->message),
-						  errhint("It will be tried again. queen.schedule_cron() replaces the rule.")));
+						  errhint("It will be tried again. queen.declare_cron() replaces the rule.")));
 	if (permanent)
 		delay = Min(first_delay << Min(attempts - 1, 6), max_delay);
 	keyed_row_put(&row, timer_col_retry_at, TimestampTzGetDatum(now + delay));

@@ -127,7 +127,7 @@ open_rule(Occurrence *occurrence, const TimerName *timer, TimestampTz at, RowWai
 raise_unreadable()
 {
 	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("could not read the cron rule"),
-					errhint("The server may not know its time zone. queen.schedule_cron() replaces the rule.")));
+					errhint("The server may not know its time zone. queen.declare_cron() replaces the rule.")));
 	pg_unreachable();
 }
 

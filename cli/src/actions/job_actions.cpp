@@ -322,8 +322,10 @@ plan_run_jobs(Plan &plan)
 	plan.connection.require_1_2("running jobs");
 	plan.title = fmt::format("Run the matching jobs of queue {}", in_quotes(plan.queue));
 	plan.verb = "Run";
-	plan.effect = "The jobs that match when you confirm lose the times at which they were due. Scheduled ones include "
-				  "timers and the next job of each cron rule. A pause or a limit still holds them back.";
+	plan.effect = "The jobs that match when you confirm lose the times at which they were due. A pause or a limit "
+				  "still holds them back.";
+	if (state != "retrying")
+		plan.effect += " Scheduled ones include timers and the next job of each cron rule.";
 	plan.needs_consent = true;
 	plan.touches = "more jobs than could be counted in time";
 	if (const auto count = plan.look(Statement("SELECT sum(count) FROM queen.count_jobs(").append(selection).sql(")")))

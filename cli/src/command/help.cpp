@@ -55,8 +55,8 @@ list_of(const char *title, const std::vector<Option> &options)
 std::string
 help_overview()
 {
-	static constexpr const char *titles[] = {"Look", "Steer", "Move messages", "Serve", "Other"};
-	std::string out = "queen looks at, steers and works on the queues of a PostgreSQL database.\n\n"
+	static constexpr const char *titles[] = {"Inspect", "Manage", "Move messages", "Serve", "Other"};
+	std::string out = "queen inspects, manages and works on the queues of a PostgreSQL database.\n\n"
 					  "Usage:\n  queen COMMAND [OPTION]... [ARGUMENT]...\n";
 	std::optional<Section> section;
 

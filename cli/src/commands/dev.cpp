@@ -42,7 +42,7 @@ run_dev(const Arguments &arguments)
 	for (const char *option : {"dbname", "host", "username", "password"})
 		if (arguments.has(option))
 			throw UsageError(fmt::format("option --{} has no use with queen dev, which starts its own server", option),
-							 "\"queen ui\" serves the pages of an existing one.");
+							 "\"queen ui\" serves the web UI of an existing one.");
 	if (!ui::is_loopback(endpoint.host))
 		throw UsageError("queen dev serves only this machine, and cannot listen on " + endpoint.host,
 						 "Use a tunnel, or run \"queen ui --public-url\" beside it.");
@@ -88,8 +88,8 @@ const CommandEntry dev_entry({
 	"[FOLDER]",
 	0,
 	1,
-	"run a private server with queen and its pages",
-	"Starts a PostgreSQL server of your own, prints the URLs of its database and of the pages, and runs until it is "
+	"run a private server with queen and its web UI",
+	"Starts a PostgreSQL server of your own, prints the URLs of its database and of the web UI, and runs until it is "
 	"stopped. PostgreSQL and the extension must be installed. It does not run as root, and touches no other server.\n\n"
 	"The data stays in FOLDER (default: .queen) for the next start. While the server runs, the file \"url\" there has "
 	"the URL of the database.\n\n"
@@ -97,7 +97,7 @@ const CommandEntry dev_entry({
 	"applies. Its default is the port of the last start, at first 7432, or the next free one.",
 	{
 		{"listen", 0, "[ADDRESS:]PORT",
-		 "where the pages listen (default: 127.0.0.1:8432, or a free port if that is taken)"},
+		 "where the web UI listens (default: 127.0.0.1:8432, or a free port if that is taken)"},
 		{"bindir", 0, "FOLDER",
 		 "where PostgreSQL's programs are (default: the first in PATH that has the extension, or else the newest)"},
 	},

@@ -67,7 +67,7 @@ const CommandEntry export_entry({
 	.summary = "write all that a queue holds, for queen import or jq",
 	.description =
 		"Writes a queue's options, messages, groups and their positions, jobs, timers, cron rules and dead letters as "
-		"NDJSON, as they are at one moment. It takes nothing and blocks nobody, and needs the admin right for the "
+		"NDJSON, as they are at one moment. It takes nothing and blocks nobody, and needs the reader privilege for the "
 		"queue.\n\n"
 		"The queue stays as it is. To move it, stop its producers and workers first, and drop it after the import.",
 	.options = {{"output", 'o', "FILE",

@@ -46,7 +46,7 @@ const CommandEntry import_entry({
 	.summary = "load what queen export has written",
 	.description =
 		"Loads an export from a file or from standard input, packed or not, and creates its queue. It is all or "
-		"nothing: a damaged or truncated export changes nothing. It needs the admin right for the queue.\n\n"
+		"nothing: a damaged or truncated export changes nothing. It needs the admin privilege for the queue.\n\n"
 		"Messages keep their ids, offsets and times. A job that was running will run again. A queue that has content "
 		"is refused without --append, and one that has got this export before is always refused.",
 	.options = {{"queue", 0, "NAME", "import under this name instead of the exported one"},

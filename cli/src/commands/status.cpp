@@ -302,7 +302,7 @@ const CommandEntry status_entry({
 	.description =
 		"Lists the problems of the database and of all queues that you may see, or of the given ones, the worst first. "
 		"Each is critical, a warning or a notice. The exit status is 4 if there is a critical problem or a warning.\n\n"
-		"It reads no messages, and judges by the state that is collected every 15 seconds. It needs the admin right, or "
+		"It reads no messages, and judges by the state that is collected every 15 seconds. It needs the reader privilege, or "
 		"membership in pg_monitor, which sees all tenants.\n\n"
 		"On a proxy, it lists the problems of the cluster and of all nodes. A table begins with the nodes, the moves of "
 		"buckets and the outbox.",

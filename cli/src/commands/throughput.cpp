@@ -110,7 +110,7 @@ const CommandEntry throughput_entry({
 	1,
 	"show how many messages came and went in the last hour",
 	"Prints a row for each step of a period, for one queue or for all together. backlog and oldest are the peaks within "
-	"the step. An empty value is unknown, as while the server was down. Up to a day is kept. Needs the admin right or "
+	"the step. An empty value is unknown, as while the server was down. Up to a day is kept. Needs the reader privilege or "
 	"pg_monitor.",
 	{{"group", 'g', "GROUP", "only this consumer group of a log"},
 	 {"period", 0, "DURATION", "how far back (default 1h)"},

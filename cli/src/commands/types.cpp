@@ -41,7 +41,7 @@ const CommandEntry types_entry({
 	"show how each type of job is doing",
 	"Lists each type of job of each work queue with its completions, failed attempts and deaths since the server started, "
 	"how long recent jobs waited and ran, and its last error. Types that are failing, or only ever postponed, come first.\n"
-	"It reads no jobs. It needs the reader or admin right, or pg_monitor.",
+	"It reads no jobs. It needs the reader privilege, or pg_monitor.",
 	{{"type", 0, "TYPE", "only this type"},
 	 {"failing", 0, nullptr, "only types that are failing or postponed"},
 	 {"sort", 0, "ORDER", "trouble (the default), name, completed, failed, wait or run"},

@@ -88,7 +88,7 @@ run_ui(const Arguments &arguments)
 	for (const char *option : {"token-file", "username", "password"})
 		if (by_role && arguments.has(option))
 			throw UsageError(fmt::format("option --{} has no use where visitors log in as roles", option),
-							 "They do with --login, and wherever other machines can reach the pages.");
+							 "They do with --login, and wherever other machines can reach the web UI.");
 	if (!by_role)
 	{
 		options.token = given_token(arguments);
@@ -123,13 +123,13 @@ const CommandEntry ui_entry({
 	"",
 	0,
 	0,
-	"serve pages that show and steer the queues",
-	"Prints the address of the pages, and serves them until it is stopped.\n\n"
+	"serve the web UI",
+	"Prints the address of the web UI, and serves it until it is stopped.\n\n"
 	"By default only this machine can reach them, and the address holds a token. Anyone with the token acts with the "
-	"rights of your connection. The token is new at each start, unless it comes from --token-file or the variable "
+	"privileges of your connection. The token is new at each start, unless it comes from --token-file or the variable "
 	"QUEEN_UI_TOKEN; then it is not printed.\n\n"
-	"If other machines can reach the pages, or with --login, each visitor logs in with a database role and its "
-	"password, and has that role's rights. Put a reverse proxy with TLS in front, and give its address as --public-url.",
+	"If other machines can reach the web UI, or with --login, each visitor logs in with a database role and its "
+	"password, and has that role's privileges. Put a reverse proxy with TLS in front, and give its address as --public-url.",
 	{
 		{"listen", 0, "[ADDRESS:]PORT", "where to listen (default: 127.0.0.1:8432, or a free port if that is taken)"},
 		{"public-url", 0, "URL", "the address that visitors open, with its path if it has one"},

@@ -144,7 +144,7 @@ const CommandEntry workers_entry({
 	"ended. A second table has the handlers, which need no session while they are idle; in the other formats, ask for "
 	"them with --handlers. A queue in neither has no worker.\n"
 	"Behind a pooler, one row stands for all clients that have used the connection, and stays after they have died; go "
-	"by last_take there. Needs the admin right or pg_monitor.",
+	"by last_take there. Needs the reader privilege or pg_monitor.",
 	{{"processes", 0, nullptr, "list the processes of libraries and of queen work, with their hosts and versions"},
 	 {"handlers", 0, nullptr, "list only the SQL functions that the server runs as consumers"},
 	 format_option},

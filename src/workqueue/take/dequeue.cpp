@@ -110,7 +110,7 @@ dequeue_call(FunctionCallInfo fcinfo, const char *function, DeliveryForm form)
 	int64 wait = 0;
 
 	check_before_wait(fcinfo, 3, [&] {
-		guard_take(function, "queen.acknowledge() and queen.reject()");
+		guard_take(function, "queen.complete() and queen.retry()");
 		dequeue.queue = queue_argument(fcinfo, Right::consumer);
 		dequeue.max_messages = count_argument(fcinfo, 1, "max_messages", 1, max_dequeue_messages);
 		if (!PG_ARGISNULL(2))

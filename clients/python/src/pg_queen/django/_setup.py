@@ -50,7 +50,7 @@ def check_databases(databases: Sequence[str] | None = None, **kwargs: Any) -> li
             found.append(checks.Error(text, hint=INSTALL_HINT, id="queen.E004"))
         elif _is_outdated(installed or available):
             text = f"Database '{database}' has queen {installed or available}, but tasks need 1.2."
-            hint = "Install queen 1.2 on the server, and have a superuser run: ALTER EXTENSION queen UPDATE"
+            hint = "Upgrade queen on the server, and have a superuser run: ALTER EXTENSION queen UPDATE"
             found.append(checks.Error(text, hint=hint, id="queen.E005"))
         elif installed is None:
             # An error would stop "migrate", which is the remedy.

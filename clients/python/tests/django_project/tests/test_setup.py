@@ -54,7 +54,7 @@ class CheckTests(TestCase):
         for versions, problem, advice in [
             ((None, None), "queen.E004", "Install queen"),
             (("1.1", "1.2"), "queen.E005", "ALTER EXTENSION queen UPDATE"),
-            ((None, "1.1"), "queen.E005", "Install queen 1.2"),
+            ((None, "1.1"), "queen.E005", "Upgrade queen"),
             ((None, "1.10"), "queen.W002", "CREATE EXTENSION queen"),
         ]:
             with self.subTest(versions), mock.patch("pg_queen.django._setup._versions", return_value=versions):
