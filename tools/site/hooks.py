@@ -63,9 +63,9 @@ def prose(text: str, file: Any) -> str:
 
 def on_page_markdown(markdown: str, page: Any, **_: object) -> str:
     if page.file.src_path.startswith("guide"):
-        page.meta["search"] = {"boost": 3}
-    elif page.file.src_path == "CHANGELOG.md":
-        page.meta["search"] = {"boost": 0.2}
+        # The search ranks tags highest, so that it finds the guide before the reference.
+        titles = [page.title, *re.findall(r"(?m)^# (.*)", markdown)[:1]]
+        page.meta["tags"] = sorted(set(re.findall(r"\w{3,}", " ".join(titles).lower())))
     elif page.is_homepage:
         page.meta["hide"] = ["navigation"]
     first, *rest = FENCED.split(markdown)
