@@ -324,7 +324,9 @@ plan_run_jobs(Plan &plan)
 	plan.verb = "Run";
 	plan.effect = "The jobs that match when you confirm lose the times at which they were due. A pause or a limit "
 				  "still holds them back.";
-	if (state != "retrying" && !plan.optional("cause"))
+	if (plan.optional("cause"))
+		plan.effect += " Only jobs that have failed before match.";
+	else if (state != "retrying")
 		plan.effect += " Scheduled ones include timers and the next job of each cron rule.";
 	plan.needs_consent = true;
 	plan.touches = "more jobs than could be counted in time";
