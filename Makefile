@@ -186,10 +186,12 @@ DATA_built = $(install_script) $(update_script)
 DATA = $(patsubst $(here)/%,%,$(released) $(wildcard $(here)/monitoring/*))
 
 sources := $(patsubst $(here)/src/%,%,$(wildcard $(here)/src/*.cpp $(here)/src/*/*.cpp $(here)/src/*/*/*.cpp))
-# Each folder is compiled as one file, which takes half the time. The core has its own flags, and queen_cluster shares some objects.
+# Each folder is compiled as one file, which takes half the time. Left out are the files at the top of the core, which have
+# few headers in common, and those whose objects queen_cluster shares.
 UNITY = 1
 shared_sources = server/calls/call_site.cpp server/calls/errors.cpp server/processes/client.cpp server/catalog_version.cpp
-united := $(if $(UNITY),$(filter-out core/% module.cpp $(shared_sources),$(sources)))
+single_sources := module.cpp $(shared_sources) $(patsubst $(here)/src/%,%,$(wildcard $(here)/src/core/*.cpp))
+united := $(if $(UNITY),$(filter-out $(single_sources),$(sources)))
 unities := $(patsubst %/,build/obj/%.unity.cpp,$(sort $(dir $(united))))
 OBJS = $(unities:.cpp=.o) $(patsubst %.cpp,build/obj/%.o,$(filter-out $(united),$(sources)))
 SHLIB_LINK += -lzstd
@@ -261,7 +263,10 @@ $(unities): build/obj/%.unity.cpp: FORCE
 	@text=$$(printf '#include "%s"\n' $(foreach file,$(sort $(united)),$(if $(filter $*/,$(dir $(file))),$(file)))); \
 		printf '%s\n' "$$text" | cmp -s - $@ || printf '%s\n' "$$text" >$@
 
-$(unities:.cpp=.o): %.o: %.cpp $(pch_inputs) | $(pch).gch
+$(filter build/obj/core/%,$(unities:.cpp=.o)): %.o: %.cpp build/flags
+	$(compile_core) -MMD -MP -c -o $@ $<
+
+$(filter-out build/obj/core/%,$(unities:.cpp=.o)): %.o: %.cpp $(pch_inputs) | $(pch).gch
 	$(compile_server) -include $(pch) -MMD -MP -c -o $@ $<
 
 # Only one file knows the version, so that raising it recompiles nothing else.

@@ -102,6 +102,7 @@ foreach my $file (@ARGV)
 
 	$n = 0;
 	my $registers = 0;
+	my ($unit) = $file =~ m{^src/(?!core/[^/]+$)(.+)/[^/]+\.cpp$};
 	foreach my $line (split /\n/, strip($text, 0))
 	{
 		$n++;
@@ -109,9 +110,9 @@ foreach my $file (@ARGV)
 		found(6, "$file:$n")
 			if $line =~ /\bhistory_add_(?:message|delayed|letter)\b|\bjob_note_add\b.*JobNote::lost/ && $file !~ m{^src/workqueue/end/(?:ending|history)\.};
 		# A folder is compiled as one file, in which one file's function could overload another's unnoticed.
-		if ($file =~ /\.cpp$/ && $folder !~ /^(?:core|cluster)$/ && $line =~ /^(?!static_assert)([a-z]\w*)\(/)
+		if ($unit && $line =~ /^(?!static_assert)([a-z]\w*)\(/)
 		{
-			my $first = $defined_in{"$folder $1"} //= $file;
+			my $first = $defined_in{"$unit $1"} //= $file;
 			found(7, "$file:$n", "$1() is also in $first") if $first ne $file;
 		}
 		$registers = 1 if $line =~ /\bRegister(?:(?:Sub)?Xact|ResourceRelease)Callback\s*\(/;

@@ -23,12 +23,13 @@ warnings := -Wall -Wextra -Wshadow -Wconversion -Wsign-conversion -Wvla -Wundef 
 common := -std=gnu++20 -g -DQUEEN_ASSERTIONS -I$(root)/src -I$(root)/test/fuzz -pthread $(warnings)
 core_only := -fno-exceptions -fno-rtti -fvisibility=hidden -fPIC
 
-flags_plain := -O2
+flags_plain := -O2 -g1
 flags_asan := -O1 -fno-omit-frame-pointer -fsanitize=address,undefined -fno-sanitize-recover=all
 flags_tsan := -O1 -fsanitize=thread
 flags_fuzz := -O2 -fno-omit-frame-pointer -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=all
 
-core := $(patsubst $(root)/src/core/%,%,$(wildcard $(root)/src/core/*.cpp $(root)/src/core/*/*.cpp))
+core := $(patsubst $(root)/src/core/%,%,$(wildcard $(root)/src/core/*.cpp))
+core_folders := $(patsubst $(root)/src/core/%/,%,$(sort $(dir $(wildcard $(root)/src/core/*/*.cpp))))
 
 # A file without a tier supports the tests of all.
 TIERS ?= quick more $(if $(filter no,$(MODELS)),,long)
@@ -55,7 +56,7 @@ check-symbols:
 ifdef kind
 dir := $(call kind_dir,$(kind))
 compiler := $(if $(filter fuzz,$(kind)),$(FUZZ_CXX),$(CXX))
-core_objects := $(core:%.cpp=$(dir)/core/%.o)
+core_objects := $(core:%.cpp=$(dir)/core/%.o) $(core_folders:%=$(dir)/core/%.unity.o)
 test_objects := $(tests:%.cpp=$(dir)/test/%.o) $(dir)/fuzz/segment_harness.o
 fuzz_objects := $(dir)/fuzz/segment_fuzz.o $(dir)/fuzz/segment_harness.o
 
@@ -76,6 +77,12 @@ $(dir)/make_corpus: $(core_objects) $(dir)/fuzz/make_corpus.o
 $(dir)/core/%.o: $(root)/src/core/%.cpp $(root)/test/unit/Makefile
 	@mkdir -p $(@D)
 	$(compiler) $(common) $(core_only) $(flags_$(kind)) -MMD -MP -c -o $@ $<
+
+# a folder as one file, as in the main Makefile
+$(dir)/core/%.unity.o: $(root)/src/core/% $(root)/test/unit/Makefile
+	@mkdir -p $(@D)
+	@printf '#include "core/$*/%s"\n' $(notdir $(sort $(wildcard $</*.cpp))) >$(@:.o=.cpp)
+	$(compiler) $(common) $(core_only) $(flags_$(kind)) -MMD -MP -c -o $@ $(@:.o=.cpp)
 
 # Compiling the tests takes far longer than running them, except for the hot-list's model.
 compile_test = $(compiler) $(common) $(flags_$(kind)) -g1 $(if $(filter plain,$(kind)),-Og,-O0)

@@ -48,7 +48,7 @@ define monitoring         more  lines   test,lint  "dashboard and alerts, asked 
 define clients_package    more  lines   $libraries "the libraries' packages, installed into empty projects"
 define compatibility_more more  lines   $libraries "names and stored jobs of the released libraries, and their main tests on this server"
 define docs               quick lines   docs       "the examples of the manual"
-define docs_pooled        quick lines   docs       "the examples of the manual, through a pooler"
+define docs_pooled        more  lines   docs       "the examples of the manual, through a pooler"
 define clients            quick lines   docs,python "the library for Python"
 define isolation_hotlist  quick regress build      "sessions that meet, in each order, with queen preloaded"
 define isolation          more  regress build      "sessions that meet, in each order, without preloading"
