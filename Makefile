@@ -191,7 +191,7 @@ sources := $(patsubst $(here)/src/%,%,$(wildcard $(here)/src/*.cpp $(here)/src/*
 UNITY = 1
 shared_sources = server/calls/call_site.cpp server/calls/errors.cpp server/processes/client.cpp server/catalog_version.cpp
 single_sources := module.cpp $(shared_sources) $(patsubst $(here)/src/%,%,$(wildcard $(here)/src/core/*.cpp))
-united := $(if $(UNITY),$(filter-out $(single_sources),$(sources)))
+united := $(if $(filter-out 0,$(UNITY)),$(filter-out $(single_sources),$(sources)))
 unities := $(patsubst %/,build/obj/%.unity.cpp,$(sort $(dir $(united))))
 OBJS = $(unities:.cpp=.o) $(patsubst %.cpp,build/obj/%.o,$(filter-out $(united),$(sources)))
 SHLIB_LINK += -lzstd

@@ -306,7 +306,7 @@ queen_get_job(PG_FUNCTION_ARGS)
 	return showing_close(&showing);
 }
 
-/* queen.list_jobs(the arguments of count_jobs, then those of enum Argument) returns setof queen.job */
+/* queen.list_jobs(the arguments of count_jobs, then those of enum ListArgument) returns setof queen.job */
 Datum
 queen_list_jobs(PG_FUNCTION_ARGS)
 {

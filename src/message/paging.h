@@ -1,7 +1,7 @@
 /*
  * paging.h: the bounds of one call of a listing function, and the position at which the next call goes on.
  *
- *     Page page = page_arguments(fcinfo, arg_max_rows, arg_max_examined);
+ *     ListPage page = page_arguments(fcinfo, arg_max_rows, arg_max_examined);
  *
  *     while (!page.is_full() && (there is another message))
  *     {

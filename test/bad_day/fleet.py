@@ -133,6 +133,11 @@ class Fleet:
                 raise Failure(f"{self.t.subject.name}: {failure}{self.t.last_words()}") from None
             self.sent += names
 
+    def check_progress(self, name: str, after: str) -> None:
+        """Stalled workers would otherwise go unnoticed, since their successors drain the backlog."""
+        self.send([name])
+        self.t.wait_for(f"a new job succeeds after: {after}", lambda: name in self.journal.succeeded)
+
     def produce(self, names: list[str], seconds: float) -> None:
         """Evenly over that time. What could not be sent during an event follows as a backlog."""
         began = time.monotonic()

@@ -83,6 +83,8 @@ class Day:
             until(lambda: all(fleet.journal.deliveries(name) for fleet in self.fleets for name in names), 10)
             self.note(title)
             event()
+            if harmless:
+                self.each(lambda fleet: fleet.check_progress(f"{jobs.JOBS}-{count + 10 * n + 9}-plain", title))
         self.note("the last jobs")
         for task in producers + [task for task in supervisors if task.done()]:
             task.result()
@@ -128,6 +130,9 @@ def main() -> None:
     version = RELEASED if arguments.released or arguments.upgrade else CURRENT
     if version is RELEASED and not RELEASED.is_in_history():
         print(f"ok a day with the released workers # SKIP not available: the commit of release {RELEASED.number}")
+        return
+    if arguments.upgrade and os.environ.get("PG_PRIVATE"):
+        print("ok an upgrade under the released workers # SKIP not available: a server that can be copied")
         return
     if not (subjects := available(arguments.subjects or (USUAL if version is CURRENT else SHIPPED))):
         return

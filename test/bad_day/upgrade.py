@@ -18,7 +18,8 @@ class Package:
     """Puts the release in the place of this checkout's version, in the private server, until `install`."""
 
     def __init__(self) -> None:
-        programs = subprocess.check_output([f"{RELEASED.tree()}/tools/tree.sh", scratch_directory()], text=True)
+        programs = subprocess.check_output([f"{RELEASED.tree()}/tools/tree.sh", scratch_directory()], text=True,
+                                           env=os.environ | {"QUEEN_TEMPLATES": ""})
         self.files = files_of("pg_config")
         for file, released in zip(self.files, files_of(f"{programs.strip()}/pg_config")):
             file.rename(f"{file}.new")

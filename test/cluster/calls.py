@@ -1,4 +1,4 @@
-"""Types the commands of docs/reference/clusters.md, and then uses that cluster: every route, rights, waiting, outbox."""
+"""Types the commands of docs/reference/clusters.md, then uses that cluster: every route, rights, waiting, outbox."""
 import os
 import re
 import subprocess

@@ -407,7 +407,8 @@ def main():
         sys.exit("examples.py drops databases and roles: run it inside tools/with_server.sh")
     os.environ.pop("PGDATABASE", None)  # an example says where it connects to
     server, failed, ran = dict(os.environ), 0, False
-    for file in options.files or ["README.md", *sorted(glob.glob("docs/**/*.md", recursive=True)), "examples/README.md"]:
+    manual = sorted(glob.glob("docs/**/*.md", recursive=True))
+    for file in options.files or ["README.md", *manual, "examples/README.md"]:
         with open(file, encoding="utf-8") as source:
             text = source.read()
         if options.must_fail:

@@ -1,10 +1,10 @@
 """Makes MkDocs show the pages as GitHub does, so that one text serves both."""
+import logging
 import os
 import re
 from pathlib import Path
 from typing import Any
 
-from mkdocs.exceptions import PluginError
 from mkdocs.structure.files import File
 
 TOP = Path(__file__).resolve().parents[2]
@@ -14,6 +14,8 @@ LINK = re.compile(r"\[([^\[\]]*)\]\((?![a-z]+:)([^)#\s]+)(#[^)\s]*)?\)")
 FENCED = re.compile(r"^```(\w*)[^\n]*\n(.*?)^```$", re.M | re.S)
 LEXERS = {"sql": "postgresql", "console": "psql", "php": "php-inline"}
 ITEM = r"(?:[-|] |\|-|\d+\. )"
+
+log = logging.getLogger("mkdocs.plugins.queen")  # a warning fails a build, but not the server
 
 
 def path_in_site(file: Path) -> str | None:
@@ -39,7 +41,7 @@ def on_config(config: Any) -> None:
             listed.update(pages.values())
         config["nav"].append({part.partition("\n")[0]: sections})
     if unlisted := set(DOCS.rglob("*.md")) - listed:
-        raise PluginError(f"docs/README.md does not list {', '.join(map(str, sorted(unlisted)))}")
+        log.warning("docs/README.md does not list %s", ", ".join(map(str, sorted(unlisted))))
 
 
 def on_files(files: Any, config: Any) -> None:
@@ -52,6 +54,8 @@ def prose(text: str, file: Any) -> str:
         target = (Path(file.abs_src_path).parent / link[2]).resolve()
         if path := path_in_site(target):
             return f"[{link[1]}]({os.path.relpath(path, os.path.dirname(file.src_path) or '.')}{link[3] or ''})"
+        if not target.exists():
+            log.warning("%s links to %s, which does not exist", file.src_path, link[2])
         path = os.path.relpath(target, TOP)
         return f"`{path}`" if link[1].strip("`") == path else f"{link[1]} (`{path}` in the sources)"
 

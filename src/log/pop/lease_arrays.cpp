@@ -41,7 +41,7 @@ make_room(StringInfo bytes, Size size)
 
 /* Growing copies the array, so expect the other elements to be like the first. */
 pg_noinline void
-begin_array(const LeaseArrays *arrays, GrowingArray *array, Size first_size)
+begin_array(const LeaseArrays *arrays, ColumnArray *array, Size first_size)
 {
 	constexpr Size max_expected = Size{1} << 20;
 	MemoryContext caller = MemoryContextSwitchTo(arrays->per_row);
@@ -55,7 +55,7 @@ begin_array(const LeaseArrays *arrays, GrowingArray *array, Size first_size)
 
 /* Make room for the current message's element, which the caller appends. */
 inline StringInfo
-begin_element(const LeaseArrays *arrays, GrowingArray *array, Size size)
+begin_element(const LeaseArrays *arrays, ColumnArray *array, Size size)
 {
 	const uint32 index = arrays->row.count;
 
@@ -94,7 +94,7 @@ append_printed(const LeaseArrays *arrays, StringInfo bytes, core::ByteView value
 
 /* Add bytes as they are, or jsonb as text. */
 inline void
-add_value(const LeaseArrays *arrays, GrowingArray *array, core::ByteView value, bool is_jsonb)
+add_value(const LeaseArrays *arrays, ColumnArray *array, core::ByteView value, bool is_jsonb)
 {
 	StringInfo bytes = begin_element(arrays, array, VARHDRSZ + value.size() + ALIGNOF_INT);
 	const int start = bytes->len;
@@ -154,7 +154,7 @@ copy_of(MemoryContext context, core::ByteView value)
 
 /* The finished array, or NULL if it would hold only nulls. */
 Cell
-array_cell(const GrowingArray *array, int length, Oid element_type)
+array_cell(const ColumnArray *array, int length, Oid element_type)
 {
 	ArrayType *result = (ArrayType *) array->bytes.data;
 	Size size = array->bytes.len;
@@ -185,7 +185,7 @@ array_cell(const GrowingArray *array, int length, Oid element_type)
 /* Write a JSON array, with put(index, bytes) for each element that is not null; nothing if all of them are. */
 template <typename Put>
 void
-write_values(JsonWriter *out, const char *key, const GrowingArray *array, int length, Put put)
+write_values(JsonWriter *out, const char *key, const ColumnArray *array, int length, Put put)
 {
 	if (array->count == 0)
 		return;

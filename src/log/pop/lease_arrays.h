@@ -13,7 +13,7 @@ namespace queen
 {
 
 /* An array under construction. Elements that are never added are null. */
-struct GrowingArray
+struct ColumnArray
 {
 	StringInfoData bytes; /* room for the array's header, then the elements */
 	uint8 *present;		  /* the null bitmap */
@@ -27,10 +27,10 @@ struct LeaseRow
 	int64 first_offset;
 	TimestampTz first_enqueued_at;
 	TimestampTz last_enqueued_at;
-	GrowingArray ids;
-	GrowingArray messages;
-	GrowingArray payloads;
-	GrowingArray headers;
+	ColumnArray ids;
+	ColumnArray messages;
+	ColumnArray payloads;
+	ColumnArray headers;
 	core::Frame *huge; /* the row's only message, not yet in the arrays */
 };
 
