@@ -20,6 +20,7 @@
 #   versions     debootstrap
 #   cross        build + a compiler and an emulator for ARM, and a linker for macOS
 #   lintian      Debian's checker of packages
+#   promtool     Prometheus, and its checker of metrics and rules
 #   network      ip and nft, to split a cluster, and openssl for its certificates
 #
 # Everything is tried the way it is used: a header is compiled, a library linked, a module imported. That a file or a package is
@@ -30,7 +31,7 @@
 # cluster is made for a server that is installed, and none that is there is touched.
 . "$(dirname "$0")/env.sh"
 
-usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|bench|soak|docs|site|examples|python|celery|gem|bench-core|server-sources|versions|cross|lintian|network …"
+usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|bench|soak|docs|site|examples|python|celery|gem|bench-core|server-sources|versions|cross|lintian|promtool|network …"
 [ $# -gt 0 ] || die "$usage"
 
 build=(make compiler server client headers zstd xxhash libpq)
@@ -62,7 +63,7 @@ for set in "$@"; do
 		server-sources) parts+=(make compiler bison flex pkgconf bzip2 zlib lz4 tap valgrind) ;;
 		versions) parts+=(debootstrap) ;;
 		cross) parts+=("${build[@]}" g++-aarch64-linux-gnu qemu-user lld) ;;
-		lintian | network) parts+=("$set") ;;
+		lintian | network | promtool) parts+=("$set") ;;
 		*) die "no such set: $set; $usage" ;;
 	esac
 done

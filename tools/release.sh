@@ -31,14 +31,16 @@ mkdir -p build
 [ "$(id -u)" != 0 ] || tools/need.sh versions all python lintian cross || true # now, so that the parts do not compete for apt
 
 # These take long and hardly depend on the server. They run on Debian 12, in CI or as repeats, and on Debian 13, which has PostgreSQL 17.
-once="unit pages clients_more clients_package conformance_more conformance_pooled conformance_all bad_day upgrade_day compatibility_more compatibility_all monitoring failing_type"
+once="unit pages clients_more clients_package conformance_more conformance_pooled conformance_all bad_day monitoring failing_type"
+# These take the last release from git's history, which fresh systems lack. They run on Debian 12 only.
+with_history="upgrade_day compatibility_more compatibility_all"
 
 on_version() {
 	local scope
 	case $1 in
-		17) scope=(CI=true) ;; # installs the languages of all examples
-		"${versions##* }") scope=(CI= "WITHOUT=$once") ;;
-		*) scope=(CI= "WITHOUT=$once cli_more") ;;
+		17) scope=(CI=true "WITHOUT=$with_history") ;; # installs the languages of all examples
+		"${versions##* }") scope=(CI= "WITHOUT=$once $with_history") ;;
+		*) scope=(CI= "WITHOUT=$once $with_history cli_more") ;;
 	esac
 	env "${scope[@]}" CLI_SANITIZE=no QUEEN_DUMPS="$dumps" tools/versions.sh "$1"
 }

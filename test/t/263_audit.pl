@@ -61,9 +61,9 @@ is(logged("CALL queen.erase('l', containing => '5')"), line('began to erase mess
 
 my $tenant = '00000000-0000-0000-0000-000000000007';
 is(logged(qq{
-	CREATE ROLE "a\nb" SUPERUSER; SET ROLE "a\nb"; SET queen.tenant = '$tenant';
+	CREATE ROLE "a\tb" SUPERUSER; SET ROLE "a\tb"; SET queen.tenant = '$tenant';
 	SELECT queen.enqueue('x" %s', '1'), queen.drop_queue('x" %s'); RESET ROLE; RESET queen.tenant}),
-	qq{role "a\\nb" dropped queue "x\\" %s" in database "postgres", tenant $tenant, logged in as "ops"}, 'names are escaped; tenant and login are named');
+	qq{role "a\\tb" dropped queue "x\\" %s" in database "postgres", tenant $tenant, logged in as "ops"}, 'names are escaped; tenant and login are named');
 is(logged('DROP EXTENSION queen'), line('dropped extension "queen" with all its messages'), 'DROP EXTENSION');
 $session->quit;
 

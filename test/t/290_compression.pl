@@ -22,6 +22,7 @@ sub new_database
 
 my $has_lz4 = sql(q{SELECT 'lz4' = ANY (enumvals) FROM pg_settings WHERE name = 'default_toast_compression'}) eq 't';
 my ($large, $medium) = $has_lz4 ? ('lz4', 'lz4') : ('pglz', 'none');
+my $pglz = 'SET default_toast_compression = pglz;';    # the default before PostgreSQL 19
 my $functions = q{
 	CREATE FUNCTION content(size integer) RETURNS text RETURN format('{"job_class":"Mail","pad":"%s"}', repeat('x', size));
 	CREATE FUNCTION method(value anyelement) RETURNS text LANGUAGE sql AS $$ SELECT coalesce(pg_column_compression(value), 'none') $$;};
@@ -69,15 +70,15 @@ new_database('lacking', q{
 	SET allow_system_table_mods = on;
 	ALTER VIEW pg_settings RENAME TO real_settings;
 	CREATE VIEW pg_catalog.pg_settings AS SELECT name, setting, source, array_remove(enumvals, 'lz4') AS enumvals FROM real_settings});
-sql($dump);
+sql("$pglz $dump");
 is(sql("$with_lz4; $everywhere"), "0\npglz", 'a server without lz4 restores the same dump');
 
-new_database('chosen', "SET default_toast_compression = pglz; CREATE EXTENSION queen VERSION '1.2'; ALTER EXTENSION queen UPDATE");
+new_database('chosen', "$pglz CREATE EXTENSION queen VERSION '1.2'; ALTER EXTENSION queen UPDATE");
 is(sql($with_lz4), '0', 'an update follows a default that was set');
-sql('DROP EXTENSION queen; SET default_toast_compression = pglz; CREATE EXTENSION queen');
-is(sql("$functions $enqueue $methods"), 'none none pglz', 'so does an installation');
+sql("DROP EXTENSION queen; $pglz CREATE EXTENSION queen");
+is(sql("$pglz $functions $enqueue $methods"), 'none none pglz', 'so does an installation');
 
-new_database('updated', "CREATE EXTENSION queen VERSION '1.2'; $functions $enqueue");
+new_database('updated', "CREATE EXTENSION queen VERSION '1.2'; $pglz $functions $enqueue");
 is(sql("ALTER EXTENSION queen UPDATE; $enqueue $methods"), "none none pglz none $medium $large", 'after an update, new jobs are compressed like this');
 is(sql(q{SELECT count(*), count(DISTINCT message) FROM queen.dequeue('q', 10)}), '6|3', 'old and new jobs are delivered alike');
 

@@ -35,7 +35,7 @@ define upgrade_day        long  lines   $libraries "the workers of the last rele
 define tap_long           long  prove   test,network "load, clusters, updates, and what else takes its time"
 define clients_more       more  lines   $libraries "the libraries for Node and Rails, Celery, Django, and the newest Python"
 define tap_more           more  prove   test       "what tap tests, in more detail"
-define cli_more           more  lines   test,sanitizers "all commands of the program"
+define cli_more           more  lines   test,sanitizers,promtool "all commands of the program"
 define pages              more  lines   test,sanitizers,browser "the pages of queen ui, in Chromium"
 define conformance_more   more  lines   $libraries,examples "a sample of all workers in all scenarios, drawn from the commit or SEED"
 define compatibility_all  long  lines   $libraries "compatibility_more, with all tests of the released libraries"
