@@ -27,8 +27,9 @@ def lines_of(name):
 @contextlib.contextmanager
 def running(line):
     """A command that goes on until it is interrupted."""
-    with subprocess.Popen(["timeout", "--foreground", str(PATIENCE), "queen", *line.split()], text=True,
-                          stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+    # A shell's background job ignores SIGINT, and newer versions of timeout then do not pass it on.
+    command = ["env", "--default-signal=INT", "timeout", "--foreground", str(PATIENCE), "queen", *line.split()]
+    with subprocess.Popen(command, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
         try:
             yield process
         finally:
