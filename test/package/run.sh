@@ -57,13 +57,14 @@ test_package() {
 
 # test_upgrade VERSION. Release 1.0 had no packaging: it gets that of 1.1, without the later entry of the changelog.
 test_upgrade() {
-	local old=$work/$1 new_deb old_deb
+	local old=$work/$1 new_deb old_deb old_cli
 	git cat-file -e "${commit_of[$1]}^{commit}" 2>/dev/null || { say "SKIPPED, not available: the commit of release $1" && return; }
 	mkdir -p "$old/examples" && git archive "${commit_of[$1]}" | tar -x -C "$old" &&
 		{ [ "$1" != 1.0 ] || git archive "${commit_of[1.1]}" debian tools/deb.sh | tar -x -C "$old"; } &&
 		sed -i "/^queen ($1\./,\$!d" "$old/debian/changelog" &&
 		old_deb=$(make_deb "$old" "$1") && new_deb=$(make_deb . new) && cp -R "$old/demo" "$srv/$1-demo" &&
-		on_fresh_system "--download-only $old_deb python3-psycopg2 $(basename "${old_deb%-queen_*}")-plproxy" "/srv/test/upgrade.sh $old_deb $new_deb"
+		old_cli=$(find "$old/build/deb" -name 'queen-cli_*.deb' -exec cp {} "$srv/" ';' -printf /srv/%f) &&
+		on_fresh_system "--download-only $old_deb $old_cli python3-psycopg2 $(basename "${old_deb%-queen_*}")-plproxy" "/srv/test/upgrade.sh $old_deb $new_deb $old_cli"
 }
 
 # what the documents want for a build, and a server

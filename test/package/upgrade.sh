@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# upgrade.sh OLD.deb NEW.deb: the package is replaced while producers and consumers work; no transaction may fail for it,
+# upgrade.sh OLD.deb NEW.deb [OLD_CLI.deb]: the package is replaced while producers and consumers work; no transaction may fail for it,
 # and every message is delivered once, in its order. Once with queen preloaded, once without, and once in a cluster.
-# The old version's demo, which is next to its package, must work afterwards.
+# The old version's demo, which is next to its package, must work afterwards, with the old CLI if there was one.
 . "$(dirname "$0")/check.sh"
 old=$1 new=$2
 version_of() { dpkg-deb -f "$1" Version | cut -d. -f1,2; }
@@ -33,7 +33,7 @@ step() {
 }
 switch_to() { install_package --allow-downgrades "$1" && find_major && restart; }
 
-check "$from installs" install_package "$old" python3-psycopg2
+check "$from installs" install_package "$old" "${@:3}" python3-psycopg2
 find_major
 
 for way in preloaded "not preloaded"; do
