@@ -29,7 +29,7 @@ enum Option : int
 	option_count,
 };
 
-constexpr JsonField option_fields[option_count] = {
+constexpr JsonField handler_option_fields[option_count] = {
 	{"workers", INT4OID}, {"max_messages", INT4OID}, {"timeout", INTERVALOID}, {"role", TEXTOID}, {"start", TEXTOID}};
 
 constexpr int32 max_workers = 1000;
@@ -169,7 +169,7 @@ queen_declare_handler(PG_FUNCTION_ARGS)
 
 	if (PG_ARGISNULL(1))
 		raise_null_argument("handler");
-	json_object_read(json_field_jsonb(fcinfo->args[3]), "options", option_fields, options, "option");
+	json_object_read(json_field_jsonb(fcinfo->args[3]), "options", handler_option_fields, options, "option");
 
 	const HandlerSignature *signature = handler_set_function(&row, PG_GETARG_OID(1));
 

@@ -41,7 +41,7 @@ struct Entry
 };
 
 /* In the memory of their set. The second is for a new set, which is used only if it gets complete. */
-constinit LocalArray<Entry> entries = {};
+constinit LocalArray<Entry> dispatch_entries = {};
 constinit LocalArray<Entry> new_entries = {};
 constinit const QueueSet *new_set = nullptr;
 
@@ -84,12 +84,12 @@ void
 before_looks(QueueSet *set)
 {
 	if (set == new_set)
-		entries = new_entries;
+		dispatch_entries = new_entries;
 	slots = handler_slots_read(MyDatabaseId, &request);
-	for (int i = 0; i < entries.count; i++)
-		if (entries.items[i].demand == Demand::served && !is_served(entries.items[i].row))
+	for (int i = 0; i < dispatch_entries.count; i++)
+		if (dispatch_entries.items[i].demand == Demand::served && !is_served(dispatch_entries.items[i].row))
 		{
-			entries.items[i].demand = Demand::followed;
+			dispatch_entries.items[i].demand = Demand::followed;
 			set->members.items[i].known = Known::nothing;
 			set->until = 0;
 		}
@@ -125,7 +125,7 @@ find_need(QueueSet *set, SetMember *member, Entry *entry)
 void
 look(QueueSet *set, SetMember *member)
 {
-	Entry *entry = &entries.items[member - set->members.items];
+	Entry *entry = &dispatch_entries.items[member - set->members.items];
 
 	if (is_served(entry->row))
 		entry->demand = Demand::served;
@@ -150,7 +150,7 @@ after_looks()
 	};
 	Entry *next = nullptr;
 
-	for (Entry &entry : entries)
+	for (Entry &entry : dispatch_entries)
 		if (entry.demand == Demand::wanted && (next == nullptr || rank(entry) < rank(*next)))
 			next = &entry;
 	if (next == nullptr ||

@@ -63,7 +63,7 @@ struct Known
 	bool in_doubt;	 /* such a transaction rolled back, so the marks may be too high */
 };
 
-constinit Known known = {};
+constinit Known known_timers = {};
 
 bool
 is_below(const TimerMark *mark, const TimerMark *other)
@@ -247,13 +247,13 @@ below(TimestampTz at)
 TimerMark
 collect_oldest(Collector *collector)
 {
-	TimerMark low = known.low;
+	TimerMark low = known_timers.low;
 	bool any = false;
 	int skipped = 0;
 	DueScan marked = {};
 
 	index_scan_open(&marked.scan, collector->timers->table, collector->timers->by_time, collector->snapshot);
-	marked_scan_start(&marked, &known.low);
+	marked_scan_start(&marked, &known_timers.low);
 	while (marked_scan_next(&marked))
 	{
 		const TimerMark mark = mark_of(marked.scan.slot);
@@ -267,15 +267,15 @@ collect_oldest(Collector *collector)
 		if (is_full(collector) || skipped == collector->rows)
 		{
 			collector->batch->more = true;
-			low = known.low;
+			low = known_timers.low;
 			break;
 		}
 		if (!any)
 		{
 			const TimerMark before = below(mark.at);
 
-			if (is_below(&known.low, &before))
-				known.low = before;
+			if (is_below(&known_timers.low, &before))
+				known_timers.low = before;
 			any = true;
 		}
 		if (!add(collector, marked.scan.slot, &mark))
@@ -293,13 +293,13 @@ bool
 next_tenant(IndexScan *scan)
 {
 	index_scan_set_keys(scan, {});
-	if (known.in_round)
-		index_scan_set_keys(scan, {{key_above, &known.tenant}});
+	if (known_timers.in_round)
+		index_scan_set_keys(scan, {{key_above, &known_timers.tenant}});
 	index_scan_start(scan);
-	known.in_round = index_scan_next_entry(scan, ForwardScanDirection);
-	if (known.in_round)
-		known.tenant = *DatumGetUUIDP(index_scan_entry(scan, 1));
-	return known.in_round;
+	known_timers.in_round = index_scan_next_entry(scan, ForwardScanDirection);
+	if (known_timers.in_round)
+		known_timers.tenant = *DatumGetUUIDP(index_scan_entry(scan, 1));
+	return known_timers.in_round;
 }
 
 /*
@@ -327,21 +327,21 @@ next_queue(IndexScan *scan, const TimerQueueKey *after, TimerQueueKey *found)
 int
 collect_of_queue(Collector *collector, const TimerQueueKey *key, int quota)
 {
-	QueueMark *entry = known.queues.enter(*key);
+	QueueMark *entry = known_timers.queues.enter(*key);
 	DueScan marked = {};
 	int count = 0;
 
 	Assert(quota > 0);
 	index_scan_open(&marked.scan, collector->timers->table, collector->timers->by_queue, collector->snapshot);
 	index_scan_set_keys(&marked.scan, {&key->tenant, name_from_cstring(key->name)});
-	marked_scan_start(&marked, is_below(&entry->mark, &known.low) ? &known.low : &entry->mark);
+	marked_scan_start(&marked, is_below(&entry->mark, &known_timers.low) ? &known_timers.low : &entry->mark);
 	while (count < quota && !is_full(collector) && marked_scan_next(&marked))
 	{
 		const TimerMark mark = mark_of(marked.scan.slot);
 
 		if (mark.at > collector->now)
 		{
-			known.next = Min(known.next, mark.at);
+			known_timers.next = Min(known_timers.next, mark.at);
 			break;
 		}
 		/* a held queue keeps its mark */
@@ -349,7 +349,7 @@ collect_of_queue(Collector *collector, const TimerQueueKey *key, int quota)
 			break;
 		count++;
 		entry->mark = mark;
-		known.furthest = Max(known.furthest, mark.at);
+		known_timers.furthest = Max(known_timers.furthest, mark.at);
 	}
 	index_scan_close(&marked.scan);
 	return count;
@@ -358,8 +358,8 @@ collect_of_queue(Collector *collector, const TimerQueueKey *key, int quota)
 void
 forget_queues()
 {
-	known.queues.each([](const QueueMark *entry) { known.queues.remove(entry->key); });
-	known.furthest = DT_NOBEGIN;
+	known_timers.queues.each([](const QueueMark *entry) { known_timers.queues.remove(entry->key); });
+	known_timers.furthest = DT_NOBEGIN;
 }
 
 /*
@@ -369,10 +369,10 @@ forget_queues()
 bool
 collect_first(Collector *collector, IndexScan *scan, TimerQueueKey *queues, int *count)
 {
-	TenantTurn *turn = known.turns.enter(known.tenant);
+	TenantTurn *turn = known_timers.turns.enter(known_timers.tenant);
 	TimerQueueKey first = {};
 
-	turn->after.tenant = known.tenant;
+	turn->after.tenant = known_timers.tenant;
 	while (collector->looks > 0 && !is_full(collector))
 	{
 		TimerQueueKey found;
@@ -436,7 +436,7 @@ collect_by_turns(Collector *collector)
 	bool done = false;
 	IndexScan scan;
 
-	if (hash_get_num_entries(known.queues.table) + max_looks > max_marks)
+	if (hash_get_num_entries(known_timers.queues.table) + max_looks > max_marks)
 		forget_queues();
 	index_scan_open(&scan, collector->timers->table, collector->timers->by_queue, collector->snapshot);
 	scan.entries = true;
@@ -444,17 +444,17 @@ collect_by_turns(Collector *collector)
 	{
 		if (next_tenant(&scan))
 		{
-			const int share = Max(rows / Max(known.busy_before, known.busy + 1), 1);
+			const int share = Max(rows / Max(known_timers.busy_before, known_timers.busy + 1), 1);
 
 			collector->rows = Min(collector->batch->count + share, rows);
-			known.busy += !collect_of_tenant(collector, &scan, queues);
+			known_timers.busy += !collect_of_tenant(collector, &scan, queues);
 			collector->rows = rows;
 		}
 		else
 		{
-			done = known.busy == 0;
-			known.busy_before = known.busy;
-			known.busy = 0;
+			done = known_timers.busy == 0;
+			known_timers.busy_before = known_timers.busy;
+			known_timers.busy = 0;
 		}
 	}
 	index_scan_close(&scan);
@@ -465,16 +465,16 @@ collect_by_turns(Collector *collector)
 void
 reset_known(Oid table)
 {
-	known.queues.destroy();
-	known.turns.destroy();
-	if (known.table != table)
+	known_timers.queues.destroy();
+	known_timers.turns.destroy();
+	if (known_timers.table != table)
 		locked_queues_forget();
-	known = {};
-	known.queues.create("queen timer queues", TopMemoryContext);
-	known.turns.create("queen timer turns", TopMemoryContext);
-	known.low = bottom;
-	known.furthest = DT_NOBEGIN;
-	known.table = table;
+	known_timers = {};
+	known_timers.queues.create("queen timer queues", TopMemoryContext);
+	known_timers.turns.create("queen timer turns", TopMemoryContext);
+	known_timers.low = bottom;
+	known_timers.furthest = DT_NOBEGIN;
+	known_timers.table = table;
 }
 
 } // namespace
@@ -486,8 +486,8 @@ static void
 due_ended(bool committed)
 {
 	rules_follow_clock_ended(committed);
-	known.in_doubt |= known.taking && !committed;
-	known.taking = false;
+	known_timers.in_doubt |= known_timers.taking && !committed;
+	known_timers.taking = false;
 }
 }
 
@@ -516,21 +516,21 @@ const TransactionParticipant due_participant = {nullptr, nullptr, due_ended, nul
 void
 due_lower(TimestampTz at)
 {
-	if (known.table == InvalidOid)
+	if (known_timers.table == InvalidOid)
 		return;
 	/* its tenant may have had its turn in the last round already */
-	known.next = Min(known.next, at);
+	known_timers.next = Min(known_timers.next, at);
 	/* in a backlog, the queues' marks are ahead of the low mark */
-	if (at <= known.furthest)
+	if (at <= known_timers.furthest)
 		forget_queues();
-	if (at <= known.low.at)
-		known.low = below(at);
+	if (at <= known_timers.low.at)
+		known_timers.low = below(at);
 }
 
 void
 due_from_bottom()
 {
-	known.bottom_at = 0;
+	known_timers.bottom_at = 0;
 }
 
 void
@@ -543,10 +543,10 @@ due_collect(TimerTable *timers, Snapshot snapshot, TimestampTz now, int rows, Si
 
 	Assert(rows > 0 && bytes > 0);
 	Assert(snapshot->regd_count > 0);
-	if (known.table != RelationGetRelid(timers->table) || known.in_doubt)
+	if (known_timers.table != RelationGetRelid(timers->table) || known_timers.in_doubt)
 		reset_known(RelationGetRelid(timers->table));
 	locked_queues_begin(began, due_lower);
-	known.taking = true;
+	known_timers.taking = true;
 	/* the snapshot does not see what this moves, so the next step must follow at once */
 	moved_to = rules_follow_clock(timers);
 	if (moved_to != DT_NOEND)
@@ -558,48 +558,48 @@ due_collect(TimerTable *timers, Snapshot snapshot, TimestampTz now, int rows, Si
 	*batch = {};
 	batch->next = DT_NOEND;
 	batch->timers = (DueTimer *) palloc(sizeof(DueTimer) * (Size) collector.rows);
-	batch->complete = began >= known.bottom_at;
+	batch->complete = began >= known_timers.bottom_at;
 	if (batch->complete)
 	{
-		known.low = bottom;
+		known_timers.low = bottom;
 		forget_queues();
 	}
-	turns = known.backlog && known.was_full;
+	turns = known_timers.backlog && known_timers.was_full;
 	if (!turns)
 	{
 		const TimerMark low = collect_oldest(&collector);
 
 		if (!batch->more)
-			known.low = low;
-		else if (!known.backlog)
+			known_timers.low = low;
+		else if (!known_timers.backlog)
 		{
-			known.next = DT_NOEND;
-			known.in_round = false;
-			known.turns.each([](const TenantTurn *turn) { known.turns.remove(turn->tenant); });
+			known_timers.next = DT_NOEND;
+			known_timers.in_round = false;
+			known_timers.turns.each([](const TenantTurn *turn) { known_timers.turns.remove(turn->tenant); });
 			turns = true;
 		}
 		else
 			/* turns are crossing many idle queues; meanwhile deliver the oldest timers */
 			turns = batch->count == 0;
-		known.backlog = batch->more;
-		known.was_full = true;
+		known_timers.backlog = batch->more;
+		known_timers.was_full = true;
 	}
 	if (turns)
 	{
 		batch->count = 0;
 		collector.bytes = bytes;
 		batch->more = !collect_by_turns(&collector);
-		batch->next = known.next;
+		batch->next = known_timers.next;
 		batch->complete = false;
-		known.backlog = batch->more;
-		known.was_full = is_full(&collector);
+		known_timers.backlog = batch->more;
+		known_timers.was_full = is_full(&collector);
 	}
-	batch->complete &= !known.backlog;
-	if (began >= known.bottom_at)
+	batch->complete &= !known_timers.backlog;
+	if (began >= known_timers.bottom_at)
 	{
 		const core::Micros ended = monotonic_now();
 
-		known.bottom_at = ended + Max(bottom_interval, (ended - began) * bottom_share);
+		known_timers.bottom_at = ended + Max(bottom_interval, (ended - began) * bottom_share);
 	}
 	sort_batch(batch);
 }

@@ -50,7 +50,7 @@ constinit struct
 	uint32 database_slot;
 	uint64 held;
 	uint32 epoch; /* counts news for all keys that concerns no other process */
-} me = {};
+} own_board = {};
 
 uint32
 bitmap_words()
@@ -176,18 +176,18 @@ leave_board(int, Datum)
 {
 	board_stop();
 	board_pass_on(1);
-	if (me.is_reader)
+	if (own_board.is_reader)
 		board->readers.fetch_sub(1);
-	me.is_reader = false;
+	own_board.is_reader = false;
 }
 }
 
 static void
 leave_at_exit()
 {
-	if (!me.leaves_at_exit)
+	if (!own_board.leaves_at_exit)
 		before_shmem_exit(leave_board, 0);
-	me.leaves_at_exit = true;
+	own_board.leaves_at_exit = true;
 }
 
 void
@@ -201,7 +201,7 @@ board_init()
 uint32
 board_epoch()
 {
-	return board->epoch.load() + me.epoch;
+	return board->epoch.load() + own_board.epoch;
 }
 
 void
@@ -226,16 +226,16 @@ board_post_all()
 bool
 board_is_mine()
 {
-	return me.is_reader;
+	return own_board.is_reader;
 }
 
 void
 board_post_own(uint64 key)
 {
-	Assert(me.is_reader);
+	Assert(own_board.is_reader);
 	if (key == 0)
 	{
-		me.epoch++;
+		own_board.epoch++;
 		return;
 	}
 	board->counters[(key >> 1) % board_counters].fetch_add(1);
@@ -252,17 +252,17 @@ board_key_of_ring(uint32 ring_index)
 void
 board_join()
 {
-	if (board == nullptr || me.is_reader)
+	if (board == nullptr || own_board.is_reader)
 		return;
 	leave_at_exit();
-	me.is_reader = true;
+	own_board.is_reader = true;
 	board->readers.fetch_add(1);
 }
 
 void
 board_filter_clear()
 {
-	Assert(me.bitmap == nullptr);
+	Assert(own_board.bitmap == nullptr);
 	if (board == nullptr)
 		return;
 	leave_at_exit();
@@ -273,7 +273,7 @@ board_filter_clear()
 void
 board_filter_add(uint64 key)
 {
-	Assert(me.bitmap == nullptr);
+	Assert(own_board.bitmap == nullptr);
 	if (board != nullptr && key != 0)
 		(void) all_filter_bits(&listeners[my_proc_number()], key, [](std::atomic<uint64> &word, uint64 bit) {
 			word.store(word.load(std::memory_order_relaxed) | bit, std::memory_order_relaxed);
@@ -288,23 +288,23 @@ board_listen(Listening how, bool at_rings)
 
 	if (board == nullptr)
 		return;
-	Assert(me.bitmap == nullptr && me.held == 0 && me.leaves_at_exit);
-	me.bitmap = bitmaps[how == Listening::in_turn ? 0 : 1];
+	Assert(own_board.bitmap == nullptr && own_board.held == 0 && own_board.leaves_at_exit);
+	own_board.bitmap = bitmaps[how == Listening::in_turn ? 0 : 1];
 	listeners[number].state.store(how == Listening::attentive ? state_attentive : state_listening);
-	me.bitmap[number / 64].fetch_or(UINT64CONST(1) << (number % 64));
-	me.how = how;
-	me.at_rings = at_rings;
+	own_board.bitmap[number / 64].fetch_or(UINT64CONST(1) << (number % 64));
+	own_board.how = how;
+	own_board.at_rings = at_rings;
 	if (!at_rings)
 		return;
 	/* so that the pulse makes parked candidates ready */
-	me.database_slot = database_slot_enter(true);
+	own_board.database_slot = database_slot_enter(true);
 	gates_parked();
 }
 
 bool
 board_told()
 {
-	if (me.bitmap == nullptr)
+	if (own_board.bitmap == nullptr)
 		return false;
 
 	const uint64 state = listeners[my_proc_number()].state.load();
@@ -315,37 +315,37 @@ board_told()
 void
 board_stop()
 {
-	if (me.bitmap == nullptr)
+	if (own_board.bitmap == nullptr)
 		return;
 
 	const int number = my_proc_number();
 	const uint64 state = listeners[number].state.exchange(state_deaf);
 
-	me.bitmap[number / 64].fetch_and(~(UINT64CONST(1) << (number % 64)));
-	me.bitmap = nullptr;
-	me.held = state % 2 == 1 ? state : 0;
-	if (me.at_rings)
-		database_slot_leave(me.database_slot, true);
+	own_board.bitmap[number / 64].fetch_and(~(UINT64CONST(1) << (number % 64)));
+	own_board.bitmap = nullptr;
+	own_board.held = state % 2 == 1 ? state : 0;
+	if (own_board.at_rings)
+		database_slot_leave(own_board.database_slot, true);
 }
 
 uint64
 board_held()
 {
-	return me.held;
+	return own_board.held;
 }
 
 void
 board_pass_on(uint32 wakes)
 {
-	if (me.held != 0)
-		wake_in_turn(me.held, wakes);
-	me.held = 0;
+	if (own_board.held != 0)
+		wake_in_turn(own_board.held, wakes);
+	own_board.held = 0;
 }
 
 void
 board_break_off()
 {
-	if (me.how != Listening::attentive)
+	if (own_board.how != Listening::attentive)
 		board_stop();
 	board_pass_on(1);
 }

@@ -72,7 +72,7 @@ struct Memory
 	pg_atomic_uint32 held_pages[account_count]; /* written under the pool's lock */
 };
 
-constinit Memory *memory = nullptr;
+constinit Memory *shared_keys = nullptr;
 
 uint32
 page_count()
@@ -89,7 +89,7 @@ chain_count()
 Entry **
 chains()
 {
-	return (Entry **) (memory + 1);
+	return (Entry **) (shared_keys + 1);
 }
 
 core::KeyPool *
@@ -110,15 +110,15 @@ lay_out(void *start)
 	const int tranche = LWLockNewTrancheId("queen_dedup");
 	uint64 seed = 0x9e3779b97f4a7c15;
 
-	memory = (Memory *) memset(start, 0, sizeof(Memory) + sizeof(Entry *) * chain_count());
-	for (LWLockPadded &padded : memory->stripes)
+	shared_keys = (Memory *) memset(start, 0, sizeof(Memory) + sizeof(Entry *) * chain_count());
+	for (LWLockPadded &padded : shared_keys->stripes)
 		LWLockInitialize(&padded.lock, tranche);
-	LWLockInitialize(&memory->pool_lock.lock, tranche);
-	pg_atomic_init_u32(&memory->free_pages, page_count());
-	pg_atomic_init_u32(&memory->next_stripe, 0);
-	pg_atomic_init_u64(&memory->swept_at, 0);
-	pg_atomic_init_u64(&memory->full_at, 0);
-	for (pg_atomic_uint32 &held : memory->held_pages)
+	LWLockInitialize(&shared_keys->pool_lock.lock, tranche);
+	pg_atomic_init_u32(&shared_keys->free_pages, page_count());
+	pg_atomic_init_u32(&shared_keys->next_stripe, 0);
+	pg_atomic_init_u64(&shared_keys->swept_at, 0);
+	pg_atomic_init_u64(&shared_keys->full_at, 0);
+	for (pg_atomic_uint32 &held : shared_keys->held_pages)
 		pg_atomic_init_u32(&held, 0);
 	(void) pg_strong_random(&seed, sizeof(seed));
 	(void) core::key_pool_create(pool(), page_count(), seed);
@@ -127,19 +127,19 @@ lay_out(void *start)
 bool
 has_memory()
 {
-	return memory != nullptr && setting_dedup_size > 0;
+	return shared_keys != nullptr && setting_dedup_size > 0;
 }
 
 int64
 free_pages()
 {
-	return pg_atomic_read_u32(&memory->free_pages);
+	return pg_atomic_read_u32(&shared_keys->free_pages);
 }
 
 int64
 held_pages(uint32 account)
 {
-	return pg_atomic_read_u32(&memory->held_pages[account]);
+	return pg_atomic_read_u32(&shared_keys->held_pages[account]);
 }
 
 /* What the change takes or frees is charged to the account. */
@@ -147,12 +147,12 @@ template <typename Change>
 void
 with_pool(uint32 account, Change change)
 {
-	LWLockAcquire(&memory->pool_lock.lock, LW_EXCLUSIVE);
+	LWLockAcquire(&shared_keys->pool_lock.lock, LW_EXCLUSIVE);
 	change(pool());
-	pg_atomic_write_u32(&memory->held_pages[account],
+	pg_atomic_write_u32(&shared_keys->held_pages[account],
 						(uint32) (held_pages(account) + free_pages() - pool()->free_pages));
-	pg_atomic_write_u32(&memory->free_pages, pool()->free_pages);
-	LWLockRelease(&memory->pool_lock.lock);
+	pg_atomic_write_u32(&shared_keys->free_pages, pool()->free_pages);
+	LWLockRelease(&shared_keys->pool_lock.lock);
 }
 
 /* How many more pages an account may take, rounded up. */
@@ -186,7 +186,7 @@ with_place(int64 partition_id, LWLockMode mode, Visit visit)
 	const SummaryKey key = {MyDatabaseId, own_install_id(), partition_id};
 	const uint32 chain =
 		hash_combine(murmurhash32((uint32) partition_id), key.database ^ key.install_id) % chain_count();
-	LWLock *lock = &memory->stripes[chain % stripe_count].lock;
+	LWLock *lock = &shared_keys->stripes[chain % stripe_count].lock;
 	Entry **link = &chains()[chain];
 
 	LWLockAcquire(lock, mode);
@@ -223,14 +223,14 @@ template <typename IsOver>
 void
 filter_stripe(uint32 stripe, IsOver is_over)
 {
-	LWLockAcquire(&memory->stripes[stripe].lock, LW_EXCLUSIVE);
+	LWLockAcquire(&shared_keys->stripes[stripe].lock, LW_EXCLUSIVE);
 	for (uint32 chain = stripe; chain < chain_count(); chain += stripe_count)
 		for (Entry **link = &chains()[chain]; *link != nullptr;)
 			if (is_over(*link))
 				destroy(link);
 			else
 				link = &(*link)->next;
-	LWLockRelease(&memory->stripes[stripe].lock);
+	LWLockRelease(&shared_keys->stripes[stripe].lock);
 }
 
 void
@@ -274,10 +274,10 @@ sweep_if_short()
 		return;
 
 	const uint64 now = (uint64) monotonic_now();
-	uint64 last = pg_atomic_read_u64(&memory->swept_at);
+	uint64 last = pg_atomic_read_u64(&shared_keys->swept_at);
 
-	if (now >= last + sweep_interval && pg_atomic_compare_exchange_u64(&memory->swept_at, &last, now))
-		sweep_stripe(pg_atomic_fetch_add_u32(&memory->next_stripe, 1) % stripe_count);
+	if (now >= last + sweep_interval && pg_atomic_compare_exchange_u64(&shared_keys->swept_at, &last, now))
+		sweep_stripe(pg_atomic_fetch_add_u32(&shared_keys->next_stripe, 1) % stripe_count);
 }
 
 void
@@ -287,8 +287,8 @@ note_full(const Entry *entry, TimestampTz now)
 	if (entry != nullptr && entry->summary.count == core::KeySummary::max_generations && may_begin(entry->account))
 		return;
 	/* seldom written, since all pushes read this cache line */
-	if ((TimestampTz) pg_atomic_read_u64(&memory->full_at) / USECS_PER_SEC != now / USECS_PER_SEC)
-		pg_atomic_write_u64(&memory->full_at, (uint64) now);
+	if ((TimestampTz) pg_atomic_read_u64(&shared_keys->full_at) / USECS_PER_SEC != now / USECS_PER_SEC)
+		pg_atomic_write_u64(&shared_keys->full_at, (uint64) now);
 }
 
 /* A summary that has forgotten keys is useless once a longer window includes them again. */
@@ -358,7 +358,7 @@ find_candidates(const Entry *entry, std::span<SoughtKey> keys, TimestampTz cutof
 void
 key_memory_init()
 {
-	static constinit const SharedPart part = {"queen dedup keys", 0,	  lay_out, attach_to<memory>,
+	static constinit const SharedPart part = {"queen dedup keys", 0,	  lay_out, attach_to<shared_keys>,
 											  forget_database,	  measure};
 
 	shared_memory_join(&part);
@@ -538,10 +538,10 @@ key_memory_state()
 
 	if (!has_memory())
 		return state;
-	LWLockAcquire(&memory->pool_lock.lock, LW_SHARED);
+	LWLockAcquire(&shared_keys->pool_lock.lock, LW_SHARED);
 	state = {page_count() * (int64) core::key_page_size, (page_count() - free_pages()) * (int64) core::key_page_size,
-			 pool()->summaries, (TimestampTz) pg_atomic_read_u64(&memory->full_at)};
-	LWLockRelease(&memory->pool_lock.lock);
+			 pool()->summaries, (TimestampTz) pg_atomic_read_u64(&shared_keys->full_at)};
+	LWLockRelease(&shared_keys->pool_lock.lock);
 	if (state.full_at < GetCurrentTimestamp() - 5 * USECS_PER_MINUTE)
 		state.full_at = 0;
 	return state;

@@ -96,15 +96,15 @@ struct Buffer
 constinit Buffer buffer = {};
 
 /* Kept for the backend's life and emptied between transactions, so that an ordinary batch needs no malloc. */
-constinit MemoryContext context = nullptr;
+constinit MemoryContext buffer_context = nullptr;
 constexpr Size context_keeps = 64 * 1024;
 
 void
 open_buffer()
 {
 	/* a generation context does not round sizes up to powers of two, and frames are freed newest first */
-	if (context == nullptr)
-		context =
+	if (buffer_context == nullptr)
+		buffer_context =
 			GenerationContextCreate(TopMemoryContext, "queen push buffer", 0, context_keeps, ALLOCSET_DEFAULT_MAXSIZE);
 }
 
@@ -113,9 +113,9 @@ MemoryContext
 context_for_frames()
 {
 	if (buffer.frames == nullptr && buffer.bytes > context_keeps * 3 / 4)
-		buffer.frames =
-			GenerationContextCreate(context, "queen push buffer frames", 0, context_keeps, ALLOCSET_DEFAULT_MAXSIZE);
-	return buffer.frames != nullptr ? buffer.frames : context;
+		buffer.frames = GenerationContextCreate(buffer_context, "queen push buffer frames", 0, context_keeps,
+												ALLOCSET_DEFAULT_MAXSIZE);
+	return buffer.frames != nullptr ? buffer.frames : buffer_context;
 }
 
 uint32
@@ -147,7 +147,7 @@ name_table_room(NameTable *table)
 
 	if (table->count < table->size)
 		return;
-	buckets = (NameEntry **) MemoryContextAllocExtended(context, sizeof(NameEntry *) * size,
+	buckets = (NameEntry **) MemoryContextAllocExtended(buffer_context, sizeof(NameEntry *) * size,
 														MCXT_ALLOC_HUGE | MCXT_ALLOC_ZERO);
 	for (uint32 i = 0; i < table->size; i++)
 	{
@@ -193,7 +193,7 @@ name_table_remove(NameTable *table, const NameEntry *entry)
 void *
 make_entry(Size size, Name *name)
 {
-	char *entry = (char *) MemoryContextAlloc(context, size + (Size) name->size);
+	char *entry = (char *) MemoryContextAlloc(buffer_context, size + (Size) name->size);
 
 	memcpy(entry + size, name->data, (Size) name->size);
 	name->data = entry + size;
@@ -265,7 +265,7 @@ remember_key(const BufferedFrame *frame)
 		push_buffer_find_key(frame->partition, &frame->key_hash) != nullptr)
 		return;
 	name_table_room(&buffer.keys);
-	key = (PushedKey *) MemoryContextAlloc(context, sizeof(PushedKey));
+	key = (PushedKey *) MemoryContextAlloc(buffer_context, sizeof(PushedKey));
 	*key = {{}, frame->partition, frame->key_hash, frame->frame.message_id, frame->number, buffer.last_key};
 	name_table_add(&buffer.keys, &key->entry, hash_key(frame->partition, &frame->key_hash));
 	buffer.last_key = key;
@@ -307,7 +307,8 @@ spill()
 {
 	const uint64 in_memory = buffer.count - buffer.file.count;
 	const FrameFile before = buffer.file;
-	BufferedFrame **frames = (BufferedFrame **) MemoryContextAllocHuge(context, sizeof(BufferedFrame *) * in_memory);
+	BufferedFrame **frames =
+		(BufferedFrame **) MemoryContextAllocHuge(buffer_context, sizeof(BufferedFrame *) * in_memory);
 	int savepoint = 0;
 	uint64 i = in_memory;
 
@@ -363,7 +364,7 @@ note_savepoint()
 	if (id == TopSubTransactionId || (n > 0 && buffer.savepoints.items[n - 1].id == id))
 		return;
 	Assert(n == 0 || (buffer.savepoints.items[n - 1].id < id && buffer.savepoints.items[n - 1].count <= buffer.count));
-	buffer.savepoints.reserve(16, context);
+	buffer.savepoints.reserve(16, buffer_context);
 	buffer.savepoints.append({id, buffer.count, buffer.keyed, buffer.file.end});
 }
 
@@ -470,7 +471,7 @@ push_buffer_void(const pg_uuid_t *tenant, Name name)
 
 			if (!is_queue(queue, queue->install_id, tenant, name))
 				continue;
-			record = (VoidRecord *) MemoryContextAlloc(context, sizeof(VoidRecord));
+			record = (VoidRecord *) MemoryContextAlloc(buffer_context, sizeof(VoidRecord));
 			*record = {buffer.voided, queue, queue->void_below, id};
 			buffer.voided = record;
 			queue->void_below = buffer.count;
@@ -557,8 +558,8 @@ void
 push_buffer_forget()
 {
 	/* the resource owner closes the file */
-	if (context != nullptr)
-		MemoryContextReset(context);
+	if (buffer_context != nullptr)
+		MemoryContextReset(buffer_context);
 	buffer = {};
 }
 

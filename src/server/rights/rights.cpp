@@ -94,7 +94,7 @@ constinit uint64 changes = 1;
 /* The cache, allocated in `memory`. It is valid while known_at equals changes. */
 constinit MemoryContext memory = nullptr;
 constinit uint64 known_at = 0;
-constinit StoredGrants stored = {};
+constinit StoredGrants cached_grants = {};
 constinit LocalHash<Grantee, Oid> grantees = {};
 constinit LocalHash<Call, CallKey> calls = {};
 constinit Call *last_call = nullptr;
@@ -126,8 +126,8 @@ refresh_cache()
 	previous = MemoryContextSwitchTo(memory);
 	grantees.create("queen grantees");
 	calls.create("queen calls");
-	stored = stored_grants_read();
-	knows_limits |= stored.limited.sorted.count > 0;
+	cached_grants = stored_grants_read();
+	knows_limits |= cached_grants.limited.sorted.count > 0;
 	MemoryContextSwitchTo(previous);
 	known_at = now;
 }
@@ -143,10 +143,10 @@ grants_of(Oid role)
 
 	MemoryContext previous = MemoryContextSwitchTo(memory);
 
-	for (const GrantList &list : stored.lists)
+	for (const GrantList &list : cached_grants.lists)
 		if (list.role == role)
 			grant_list_parse(list, &grants);
-	for (const StoredGrant &row : stored.rows)
+	for (const StoredGrant &row : cached_grants.rows)
 		if (row.role == role)
 			grants.append(row);
 	MemoryContextSwitchTo(previous);
@@ -162,8 +162,8 @@ add_grantee(Call *call, Oid grantee, const char *function, Right right)
 	call->is_granted = true;
 	if (is_among(functions_of_handlers, function))
 		return;
-	call->all_statistics |= !stored.own_statistics.has(grantee);
-	if (!stored.limited.has(grantee))
+	call->all_statistics |= !cached_grants.own_statistics.has(grantee);
+	if (!cached_grants.limited.has(grantee))
 	{
 		call->all_queues = true;
 		return;

@@ -99,7 +99,7 @@ enum class Altered : int8
 	no,
 	yes,
 };
-constinit Altered altered[table_count] = {};
+constinit Altered altered_cache[table_count] = {};
 constinit bool open_to_write[table_count] = {};
 constinit bool oids_valid = false;
 constinit bool version_1_0 = false;
@@ -165,7 +165,7 @@ load_oids()
 			number_of_1_3[(int) column.table] = get_attnum(oids[(int) column.table], column.name);
 		/* an invalidation may concern a relation that we had already looked up */
 	} while (seen != invalidations);
-	memset(altered, 0, sizeof(altered));
+	memset(altered_cache, 0, sizeof(altered_cache));
 	oids_valid = true;
 	loads++;
 	return true;
@@ -271,7 +271,7 @@ queen_relcache_callback(Datum arg, Oid relid)
 		oids_valid = false;
 	for (int i = 0; i < table_count; i++)
 		if (!OidIsValid(relid) || oids[i] == relid)
-			altered[i] = Altered::unknown;
+			altered_cache[i] = Altered::unknown;
 	for (int i = 0; oids_valid && i < name_count; i++)
 		if (oids[i] == relid)
 			oids_valid = false;
@@ -478,14 +478,14 @@ table_is_altered(Relation rel)
 	while (table < table_count && oids[table] != RelationGetRelid(rel))
 		table++;
 	Assert(table < table_count);
-	if (altered[table] == Altered::unknown)
+	if (altered_cache[table] == Altered::unknown)
 	{
 		const bool found = has_additions(rel, columns_of(table));
 
 		/* the lookups may have invalidated other tables, but not this one, which is locked */
-		altered[table] = found ? Altered::yes : Altered::no;
+		altered_cache[table] = found ? Altered::yes : Altered::no;
 	}
-	return altered[table] == Altered::yes;
+	return altered_cache[table] == Altered::yes;
 }
 
 void

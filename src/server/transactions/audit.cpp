@@ -54,8 +54,8 @@ forget_since(SubTransactionId aborted)
 		lines.count--;
 }
 
-constexpr TransactionParticipant participant = {write_lines, write_lines, [](bool) { lines = {}; },
-												nullptr,	 nullptr,	  forget_since};
+constexpr TransactionParticipant audit_participant = {write_lines, write_lines, [](bool) { lines = {}; },
+													  nullptr,	   nullptr,		forget_since};
 
 const char *
 role_name(Oid role)
@@ -83,7 +83,7 @@ add_line(const char *action, const pg_uuid_t *tenant, int64 count)
 	const MemoryContext caller = MemoryContextSwitchTo(TopTransactionContext);
 	const char *last = lines.count > 0 ? lines.items[lines.count - 1].text : "";
 
-	transaction_join(TransactionStage::audit, &participant);
+	transaction_join(TransactionStage::audit, &audit_participant);
 	lines.append({strcmp(last, text.data) == 0 ? last : pstrdup(text.data), count, GetCurrentSubTransactionId()});
 	MemoryContextSwitchTo(caller);
 	pfree(text.data);

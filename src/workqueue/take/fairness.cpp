@@ -28,12 +28,12 @@ struct Delivered
 };
 
 /* Only without preloading. The size is prime, because most orders are multiples of orders_of_draw. */
-constinit LocalCache<Delivered, 4093> delivered = {};
+constinit LocalCache<Delivered, 4093> delivered_cache = {};
 
 Delivered *
 find_delivered(const Take *take, const MessageRow *row)
 {
-	Delivered *found = delivered.find((uint64) row->order, take->messages.install_id);
+	Delivered *found = delivered_cache.find((uint64) row->order, take->messages.install_id);
 	ItemPointerData tid = row->tid;
 
 	return found != nullptr && found->key == message_key(row) && ItemPointerEquals(&found->tid, &tid) ? found : nullptr;
@@ -104,7 +104,7 @@ fairness_note_delivery(const Take *take, const MessageRow *row)
 	const Delivered *last = find_delivered(take, row);
 	const int32 times = last != nullptr ? Min(last->times + 1, max_rollbacks_in_place) : 1;
 
-	delivered.enter((uint64) row->order, install_id) = {row->tid, times, message_key(row), take->now};
+	delivered_cache.enter((uint64) row->order, install_id) = {row->tid, times, message_key(row), take->now};
 }
 
 void
