@@ -1,15 +1,18 @@
 """The Celery application of the tests. It imports nothing of queen before its tasks run."""
 
+import fcntl
 import json
 import os
 import re
 import signal
 import sys
+import termios
 import threading
 import time
 from contextvars import ContextVar
 
 import psycopg
+from billiard.connection import Connection
 from celery import Celery, signals
 from celery.exceptions import Ignore, Reject, WorkerShutdown
 from celery.worker.control import control_command
@@ -86,6 +89,22 @@ def make_app(url="queen://", **settings):
     @task("show")
     def show(self, *args, **kwargs):
         return ascii((args, kwargs))
+
+    @task("stop amid result")
+    def stop_amid_result(self):
+        send = Connection._send
+
+        def send_in_two(pipe, data):
+            Connection._send = send
+            send(pipe, data[:2])
+            while any(fcntl.ioctl(pipe.fileno(), termios.FIONREAD, bytes(4))):
+                time.sleep(0.01)
+            os.kill(os.getppid(), signal.SIGTERM)
+            send(pipe, data[2:3])  # wakes the event loop, which then ends
+            time.sleep(1)
+            send(pipe, data[3:])
+
+        Connection._send = send_in_two
 
     @task("record")
     def record(self, token):

@@ -108,6 +108,13 @@ def test_a_task_that_a_process_has_just_begun_is_not_given_back_at_a_shutdown(ap
     assert len(runs(token)) == 1 and not jobs(queue)
 
 
+def test_a_result_that_is_half_read_at_a_shutdown_is_recorded(app, queue):
+    app.send_task("stop amid result", queue=queue)
+    with Worker(queue, "prefork", concurrency=1) as worker:
+        assert worker.wait() == 0
+    assert not jobs(queue)
+
+
 def test_a_task_is_cancelled_during_a_shutdown_even_if_it_ignores_sigterm(app, queue):
     result = app.send_task("block", [token := unique()], queue=queue)
     state = "SELECT state FROM queen.pg_stat_queen_app_workers WHERE name = %s"

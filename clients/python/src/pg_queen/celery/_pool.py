@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Generator
+from contextlib import suppress
 from typing import Any
 
 from ._node import is_terminating
 
 _KINDS = {f"celery.concurrency.{kind}": kind for kind in ("prefork", "thread", "solo", "gevent", "eventlet")}
+# A process that sends no more of its result for so long is taken for dead.
+_READ_TIMEOUT = 5.0
 
 
 class Pool:
-    def __init__(self, pool: Any) -> None:
+    def __init__(self, pool: Any, hub: Any) -> None:
         self.celery = pool
         kind = next((_KINDS[it.__module__] for it in type(pool).__mro__ if it.__module__ in _KINDS), None)
         # This pool is given a task only when a process is free, and reports its start after the fact.
@@ -24,6 +27,7 @@ class Pool:
         self._apply, pool.on_apply = pool.on_apply, self._apply_wrapped
         if self.is_prefork and pool.flush:
             self._flush, pool.flush = pool.flush, self._flush_unsent
+            self._results = _Results(pool._pool._result_handler, hub)
         if self.is_green:
             self._join, pool.on_stop = pool.on_stop, self._join_unless_cold
 
@@ -53,6 +57,7 @@ class Pool:
 
     def _flush_unsent(self) -> None:
         """When its consumer stops, Celery forgets tasks that a process already has. They would run a second time."""
+        self._results.finish_reads()
         cache = self.celery._pool._cache if self.celery._pool else {}
         before = cache.copy()
         self._flush()
@@ -62,6 +67,30 @@ class Pool:
                     cache[key] = job
                 else:
                     skip()
+
+
+class _Results:
+    """Celery's event loop drops a half-read result when it ends. The pool would then hang on the other half."""
+
+    def __init__(self, handler: Any, hub: Any) -> None:
+        self._processes = handler.fileno_to_outq
+        self._reads: dict[int, tuple[Any, Any]] = {}
+        self._read, handler._recv_message = handler._recv_message, self._begin_read
+        handler.register_with_event_loop(hub)
+
+    def _begin_read(self, add_reader: Any, fd: int, callback: Any) -> Generator[None, None, None]:
+        read = self._read(add_reader, fd, callback)
+        self._reads[fd] = self._processes[fd], read
+        return read
+
+    def finish_reads(self) -> None:
+        while self._reads:
+            fd, (process, read) = self._reads.popitem()
+            # A cold shutdown runs in a signal handler, which may have interrupted the read.
+            if self._processes.get(fd) is process and read.gi_frame and not read.gi_running:
+                with suppress(StopIteration, OSError, EOFError):
+                    while process.outq._reader.poll(_READ_TIMEOUT):
+                        next(read)
 
 
 def was_sent(job: Any) -> bool:

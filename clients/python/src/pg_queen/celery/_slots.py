@@ -40,7 +40,7 @@ def call_later(seconds: float, call: Callable[[], object]) -> threading.Timer:
 class Slots:
     def __init__(self, node: Node) -> None:
         self.node = node
-        self.pool = Pool(node.controller.pool)
+        self.pool = Pool(node.controller.pool, node.controller.hub)
         self.running: set[_Task] = set()
         self._waiting: deque[_Task] = deque()
         self._advancing = threading.Lock()
