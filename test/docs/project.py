@@ -105,11 +105,12 @@ class Project:
         log = self.scratch / f"{block.line}.log"
         with open(log, "wb") as out:  # bash replaces itself with a single command, which then gets the signals
             process = subprocess.Popen([*BASH, block.text.strip()], stdin=subprocess.DEVNULL, stdout=out, stderr=out,
-                                       cwd=self.dir, env=self.env, start_new_session=True)
+                                       cwd=self.dir, env=self.env | {"PYTHONFAULTHANDLER": "1"},
+                                       start_new_session=True)
         self.background.append((process, log))
 
     def logs(self) -> str:
-        return "".join(log.read_text("utf-8", "replace")[-3000:] for _, log in self.background)
+        return "".join(log.read_text("utf-8", "replace")[-8000:] for _, log in self.background)
 
     def check_running(self) -> None:
         for process, _ in self.background:
@@ -124,7 +125,11 @@ class Project:
             for process, _ in self.background:
                 process.terminate()
             for process, _ in self.background:
-                if process.wait(TIMEOUT) != 0:
+                try:
+                    process.wait(TIMEOUT)
+                except subprocess.TimeoutExpired:
+                    os.killpg(process.pid, signal.SIGABRT)  # Python then prints its stacks
+                if process.wait() != 0:
                     raise Failure(f"exit status {process.returncode} after SIGTERM\n{self.logs()}")
         finally:
             self.kill()
