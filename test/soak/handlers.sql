@@ -78,6 +78,8 @@ BEGIN
 		(SELECT coalesce(max(n), 0) FROM handled.effects WHERE (queue, grp, key) = (k.queue, h.grp, k.key))) THEN
 		RETURN;
 	END IF;
+	-- A row is free as soon as its commit is visible, which is before dequeues are told of the jobs. This lock lasts longer.
+	PERFORM pg_advisory_xact_lock(hashtext(k.queue), hashtext(k.key)) WHERE k.queue <> 'handled log';
 	UPDATE handled.keys SET last = last + added WHERE (queue, key) = (k.queue, k.key) RETURNING * INTO k;
 	PERFORM handled.send((k.queue, k.key, n,
 		CASE WHEN random() < 0.03 THEN 1000 WHEN random() < 0.08 THEN 1 + floor(random() * 2) ELSE 0 END,
