@@ -10,7 +10,7 @@
 #   WITHOUT="tidy soak"    all that the option selects, except these
 #   TESTS="push 001_crash" only these tests: names in test/sql, test/specs or test/t, where the number is enough; alone, it picks
 #                          the suites too. A name that selects no test is an error.
-#   LANES=2                suites with servers at a time; those without run beside them, at a low priority
+#   LANES=2                suites with servers at a time (3 in the tier quick); those without run beside, at a low priority
 #   CLI_SANITIZE=no        cli_more and pages use the program without sanitizers, which is faster
 #   VALGRIND=1             the servers of the regression, isolation and TAP tests run under valgrind (tools/check_assert.sh);
 #                          VALGRIND_OPTS=--track-origins=yes says more about a fault
@@ -82,6 +82,7 @@ if [ "${suites[0]}" = build ] && ! has_succeeded build; then
 elif [ ${#with_servers[@]} -gt 0 ] && ! make_templates; then
 	say "the servers cannot be set up, so no suite has run"
 else
+	[ "$CHECK_TIERS" != quick ] || : "${LANES:=3}" # most of its suites keep less than one core busy
 	start 0 "${LANES:-2}" "${with_servers[@]}"
 	start 10 1 "${without_servers[@]}"
 	await

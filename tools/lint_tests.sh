@@ -19,7 +19,7 @@ verdict "every test has what it expects, and is scheduled" "$(
 
 quick=$(
 	# shellcheck disable=SC2046 # a list
-	names test/sql/*.sql $(of_tiers quick test/specs/*.spec test/t/*.pl test/unit/*_test.cpp)
+	names $(CHECK_TIERS=quick files_of regress) $(of_tiers quick test/specs/*.spec test/t/*.pl test/unit/*_test.cpp)
 	list_suites | awk '$2 == "quick" { print $1 }'
 )
 verdict "make check has a test for each guarantee" "$(

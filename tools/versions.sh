@@ -69,7 +69,7 @@ check() {
 	else
 		PG_MAJOR=$1 tools/fresh.sh --suite="${source_of[$1]}" --worktree --carry="$QUEEN_DUMPS" --limit="$limit" "tools/check.sh --all"
 	fi || return
-	[ -n "${TESTS:-}" ] || [[ " ${SUITES:-tap} " != *" tap "* ]] || [ -d "$QUEEN_DUMPS/$1" ] || { say "not ok PostgreSQL $1 has left no dump" && return 1; }
+	[ -n "${TESTS:-}" ] || [[ " ${SUITES:-tap_more} " != *" tap_more "* ]] || [ -d "$QUEEN_DUMPS/$1" ] || { say "not ok PostgreSQL $1 has left no dump" && return 1; }
 }
 
 if [ -n "$build" ]; then

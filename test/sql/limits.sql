@@ -1,4 +1,5 @@
 -- Very large messages: 100 MB works, what cannot be is refused with an error that says so.
+-- tier: more
 \getenv inputdir PG_ABS_SRCDIR
 \set topic limits
 \set helpers :inputdir /sql/helpers.inc

@@ -1,5 +1,5 @@
 # A standby: what writes is refused with 25006, reading works by the same rule at gaps; after a promotion all goes on.
-# tier: quick
+# tier: more
 use strict;
 use warnings;
 

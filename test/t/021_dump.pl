@@ -1,7 +1,7 @@
 # A dump of a server at work, restored: all that the snapshot of pg_dump saw is there, and all goes on from there, in a fresh
 # database, on a fresh server, and over an installation that was used and that its server still remembers. If QUEEN_DUMPS is
 # set, the dump is kept in QUEEN_DUMPS/MAJOR, and those that older versions of PostgreSQL have left there are restored as well.
-# tier: quick
+# tier: more
 use strict;
 use warnings;
 

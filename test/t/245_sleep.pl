@@ -1,5 +1,5 @@
 # An idle database holds no process. Its statistics stay true, and a commit wakes it.
-# tier: quick
+# tier: more
 use strict;
 use warnings;
 

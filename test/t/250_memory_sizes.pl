@@ -1,5 +1,5 @@
 # Sizes of shared memory follow from shared_buffers, unless they are set.
-# tier: quick
+# tier: more
 use strict;
 use warnings;
 

@@ -31,10 +31,14 @@ flags_fuzz := -O2 -fno-omit-frame-pointer -fsanitize=fuzzer-no-link,address,unde
 core := $(patsubst $(root)/src/core/%,%,$(wildcard $(root)/src/core/*.cpp))
 core_folders := $(patsubst $(root)/src/core/%/,%,$(sort $(dir $(wildcard $(root)/src/core/*/*.cpp))))
 
-# A file without a tier supports the tests of all.
+# A file without a tier supports other tests; the quick ones need only support.cpp.
 TIERS ?= quick more $(if $(filter no,$(MODELS)),,long)
 tests := $(sort $(shell grep -L '^// tier: ' *.cpp; grep -lx $(foreach tier,$(TIERS),-e '// tier: $(tier)') *.cpp))
 program := $(subst $() ,-,$(strip unit $(TIERS)))
+
+ifeq ($(strip $(TIERS)),quick)
+tests := $(filter support.cpp %_test.cpp,$(tests))
+endif
 
 # ThreadSanitizer has nothing to say of a test without threads.
 ifeq ($(kind),tsan)

@@ -2,7 +2,7 @@
  * cron_test.cpp: recurring timers' rules by example: the calendar, and what becomes of hours that a zone skips or repeats.
  * cron_property_test.cpp compares with oracles.
  */
-// tier: quick
+// tier: more
 #include "gtest/gtest.h"
 
 #include "cron_support.h"

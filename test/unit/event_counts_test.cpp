@@ -1,7 +1,7 @@
 /*
  * event_counts_test.cpp: counts of events: whose they are, what goes when there is no room, and many who count at once.
  */
-// tier: quick
+// tier: more
 #include "core/event_counts.h"
 
 #include <map>

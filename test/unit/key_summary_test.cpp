@@ -1,7 +1,7 @@
 /*
  * key_summary_test.cpp: runs of dedup keys, and the memory that their summaries take.
  */
-// tier: quick
+// tier: more
 #include <algorithm>
 #include <memory>
 #include <random>

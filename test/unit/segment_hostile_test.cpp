@@ -1,7 +1,7 @@
 /*
  * segment_hostile_test.cpp: bytes that were cut, flipped or forged, with right sums too, end in a status.
  */
-// tier: quick
+// tier: more
 #include <gtest/gtest.h>
 
 #include <zstd.h>

@@ -22,7 +22,7 @@ list_stray_tests() {
 # files_of SUITE: its tests, if they can be chosen by name
 files_of() {
 	case $1 in
-		regress*) printf '%s\n' test/sql/*.sql ;;
+		regress*) if [ "$CHECK_TIERS" = quick ]; then grep -Lx -e '-- tier: more' test/sql/*.sql; else printf '%s\n' test/sql/*.sql; fi ;;
 		isolation) printf '%s\n' test/specs/*.spec ;;
 		isolation_hotlist) of_tiers "$CHECK_TIERS" test/specs/*.spec ;;
 		tap*) of_tiers "${suite_tier[$1]}" test/t/*.pl ;;

@@ -76,7 +76,10 @@ prepare_suite() {
 run_pg_regress() {
 	local schedule=$run/src/test/${1%/*}.schedule rc=0
 	prepare_suite
-	[ -n "${TESTS:-}" ] || [ ! -e "$schedule" ] || tests=("--schedule=$schedule")
+	if [ -z "${TESTS:-}" ] && [ -e "$schedule" ]; then
+		printf 'test: %s\n' "${tests[@]}" | grep -wFf - "$schedule" | install -m 644 /dev/stdin "$dir/schedule"
+		tests=("--schedule=$dir/schedule")
+	fi
 	export PGISOLATIONTIMEOUT=${PGISOLATIONTIMEOUT:-180} # seconds for one step; only a hang should reach it
 	as_server_user "$dir" "$pgxs/test/$1" --bindir="$bin" --inputdir="$run/src/test" --outputdir="$dir" \
 		--temp-instance="$dir/instance" --no-locale --encoding=UTF8 \
