@@ -91,7 +91,8 @@ def make_app(url="queen://", **settings):
         return ascii((args, kwargs))
 
     @task("stop amid result")
-    def stop_amid_result(self):
+    def stop_amid_result(self, signum):
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)
         send = Connection._send
 
         def send_in_two(pipe, data):
@@ -99,7 +100,7 @@ def make_app(url="queen://", **settings):
             send(pipe, data[:2])
             while any(fcntl.ioctl(pipe.fileno(), termios.FIONREAD, bytes(4))):
                 time.sleep(0.01)
-            os.kill(os.getppid(), signal.SIGTERM)
+            os.kill(os.getppid(), signum)
             send(pipe, data[2:3])  # wakes the event loop, which then ends
             time.sleep(1)
             send(pipe, data[3:])

@@ -1,5 +1,6 @@
 """Outages, shutdowns at a bad moment, and tasks that block. Each of these starts a worker of its own."""
 
+import os
 import re
 import signal
 
@@ -109,10 +110,34 @@ def test_a_task_that_a_process_has_just_begun_is_not_given_back_at_a_shutdown(ap
 
 
 def test_a_result_that_is_half_read_at_a_shutdown_is_recorded(app, queue):
-    app.send_task("stop amid result", queue=queue)
+    app.send_task("stop amid result", [signal.SIGTERM], queue=queue)
     with Worker(queue, "prefork", concurrency=1) as worker:
         assert worker.wait() == 0
     assert not jobs(queue)
+
+
+def test_a_result_that_is_half_read_does_not_hold_up_a_cold_shutdown(app, queue):
+    app.send_task("stop amid result", [signal.SIGQUIT], queue=queue)
+    with Worker(queue, "prefork", concurrency=1) as worker:
+        worker.wait()
+    assert not jobs(queue)
+
+
+def test_a_task_that_is_half_written_at_a_shutdown_runs(app, queue):
+    with Worker(queue, "prefork", concurrency=1).ready() as worker:
+        inspector = app.control.inspect([worker.node], timeout=PATIENCE)
+        assert app.send_task("add", [1, 2], queue=queue).get(PATIENCE) == 3
+        until(lambda: not jobs(queue))
+        [process] = inspector.stats()[worker.node]["pool"]["processes"]
+        os.kill(process, signal.SIGSTOP)
+        result = app.send_task("total", [[1] * 1_000_000], queue=queue)
+        until(lambda: "total" in worker.log().partition(" ready.")[2])
+        assert inspector.ping() and inspector.ping()  # by now, the event loop has filled the pipe
+        worker.process.terminate()
+        until(lambda: "Warm shutdown" in worker.log())
+        os.kill(process, signal.SIGCONT)
+        assert worker.wait() == 0
+    assert not jobs(queue) and result.get(PATIENCE) == 1_000_000
 
 
 def test_a_task_is_cancelled_during_a_shutdown_even_if_it_ignores_sigterm(app, queue):

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import selectors
 import sys
 from collections.abc import Callable, Generator
 from contextlib import suppress
+from inspect import GEN_SUSPENDED, getgeneratorstate
 from typing import Any
 
 from ._node import is_terminating
@@ -27,7 +29,8 @@ class Pool:
         self._apply, pool.on_apply = pool.on_apply, self._apply_wrapped
         if self.is_prefork and pool.flush:
             self._flush, pool.flush = pool.flush, self._flush_unsent
-            self._results = _Results(pool._pool._result_handler, hub)
+            self._join, pool.on_stop = pool.on_stop, self._join_processes
+            self._pipes = _Pipes(pool._pool, hub)
         if self.is_green:
             self._join, pool.on_stop = pool.on_stop, self._join_unless_cold
 
@@ -55,9 +58,17 @@ class Pool:
         if not is_terminating():
             self._join()
 
+    def _join_processes(self) -> None:
+        """A cold shutdown gets here before any flush."""
+        self._pipes.finish_reads()
+        self._pipes.finish_writes()
+        self._join()
+
     def _flush_unsent(self) -> None:
         """When its consumer stops, Celery forgets tasks that a process already has. They would run a second time."""
-        self._results.finish_reads()
+        self._pipes.finish_reads()
+        if not is_terminating():
+            self._pipes.finish_writes()
         cache = self.celery._pool._cache if self.celery._pool else {}
         before = cache.copy()
         self._flush()
@@ -69,10 +80,11 @@ class Pool:
                     skip()
 
 
-class _Results:
-    """Celery's event loop drops a half-read result when it ends. The pool would then hang on the other half."""
+class _Pipes:
+    """When Celery's event loop ends, it drops half-read results and half-written tasks, on which the pool hangs."""
 
-    def __init__(self, handler: Any, hub: Any) -> None:
+    def __init__(self, pool: Any, hub: Any) -> None:
+        self._pool, handler = pool, pool._result_handler
         self._processes = handler.fileno_to_outq
         self._reads: dict[int, tuple[Any, Any]] = {}
         self._read, handler._recv_message = handler._recv_message, self._begin_read
@@ -86,11 +98,21 @@ class _Results:
     def finish_reads(self) -> None:
         while self._reads:
             fd, (process, read) = self._reads.popitem()
-            # A cold shutdown runs in a signal handler, which may have interrupted the read.
-            if self._processes.get(fd) is process and read.gi_frame and not read.gi_running:
+            if self._processes.get(fd) is process and getgeneratorstate(read) == GEN_SUSPENDED:
                 with suppress(StopIteration, OSError, EOFError):
                     while process.outq._reader.poll(_READ_TIMEOUT):
                         next(read)
+
+    def finish_writes(self) -> None:
+        for job in list(self._pool._cache.values()):
+            write = job._write_to and job._writer()
+            if write and getgeneratorstate(write) == GEN_SUSPENDED:
+                # In Celery 5.2, the pool's own _flush_writer never finds the pipe writable.
+                with suppress(StopIteration, OSError), selectors.DefaultSelector() as selector:
+                    selector.register(job._write_to.inq._writer, selectors.EVENT_WRITE)
+                    while job._write_to._is_alive():
+                        if selector.select(0.5):
+                            next(write)
 
 
 def was_sent(job: Any) -> bool:
