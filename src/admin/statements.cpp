@@ -1,7 +1,8 @@
 /*
- * statements.cpp: logs TRUNCATE and DROP EXTENSION, and warns of new publications. See statements.h.
+ * statements.cpp: logs TRUNCATE and DROP EXTENSION, orders the locks of a drop, and warns of new publications.
  *
- * Raises. Locks: those of publications.cpp. Runs in every process that has loaded the library and runs statements.
+ * Raises. Locks: those of publications.cpp, and AccessExclusiveLock on queen.queue_ids before a drop. Runs in every
+ * process that has loaded the library and runs statements.
  */
 #include "admin/statements.h"
 
@@ -54,6 +55,51 @@ audit_object(ObjectAccessType access, Oid class_id, Oid object_id)
 		audit_database(psprintf("dropped extension \"%s\" with all its messages", get_extension_name(object_id)));
 }
 
+/* Does a DROP statement name the extension, its schema or their owner? */
+bool
+drops_extension(const Node *statement, Oid owner)
+{
+	const ListCell *cell;
+	bool named = false;
+
+	if (IsA(statement, DropOwnedStmt))
+	{
+		foreach (cell, ((const DropOwnedStmt *) statement)->roles)
+		{
+			const RoleSpec *role = (const RoleSpec *) lfirst(cell);
+
+			named |= role->roletype != ROLESPEC_PUBLIC && get_rolespec_oid(role, true) == owner;
+		}
+		return named;
+	}
+
+	const DropStmt *drop = (const DropStmt *) statement;
+
+	if (drop->removeType == OBJECT_EXTENSION || drop->removeType == OBJECT_SCHEMA)
+		foreach (cell, drop->objects)
+			named |= strcmp(strVal(lfirst(cell)), "queen") == 0;
+	return named;
+}
+
+/*
+ * A drop locks its objects in the physical order of their dependency rows, which is arbitrary once vacuum has made
+ * room in the catalog. Wait for the holders of lock_extension first, or the drop could deadlock with them.
+ */
+void
+lock_before_drop(const Node *statement)
+{
+	if (!IsA(statement, DropStmt) && !IsA(statement, DropOwnedStmt))
+		return;
+
+	const Oid sequence = get_relname_relid("queue_ids", get_namespace_oid("queen", true));
+	const Oid owner = GetSysCacheOid1(RELOID, Anum_pg_class_relowner, ObjectIdGetDatum(sequence));
+
+	/* a statement that the server is going to refuse must not hold up the queues */
+	if (OidIsValid(owner) && !XactReadOnly && drops_extension(statement, owner) &&
+		has_privs_of_role(GetUserId(), owner))
+		LockRelationOid(sequence, AccessExclusiveLock);
+}
+
 } // namespace
 
 extern "C"
@@ -65,6 +111,7 @@ queen_statements_utility(PlannedStmt *planned, const char *query, bool read_only
 {
 	const char *publication = publication_of(planned->utilityStmt);
 
+	lock_before_drop(planned->utilityStmt);
 	next_utility_hook(planned, query, read_only_tree, context, params, environment, dest, completion);
 	if (publication == nullptr || !OidIsValid(get_extension_oid("queen", true)))
 		return;

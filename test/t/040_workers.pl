@@ -38,6 +38,23 @@ come($node, 'app', 'created in a savepoint');
 $sql->(q{DO $$ BEGIN EXECUTE 'CREATE EXTENSION queen'; END $$}, 'Other one');
 come($node, 'Other one', 'created by the way');
 
+# A drop that held one of the tables while it waited for their user would deadlock with it.
+sub waits_empty_handed
+{
+	my ($drop, $name) = @_;
+	my ($user, $dropper) = map { background($node, database => 'app') } 1 .. 2;
+	my $pid = $dropper->query('SELECT pg_backend_pid()');
+
+	# the dependencies of the first object become the last rows of their catalogs, as can happen after a vacuum
+	$sql->("WITH old AS (DELETE FROM $_ WHERE objid = 'queen.queue_ids'::regclass RETURNING *) INSERT INTO $_ SELECT * FROM old", 'app') foreach 'pg_depend', 'pg_shdepend';
+	$user->query('BEGIN; SELECT FROM queen.queue_ids');    # the lock with which each task begins
+	like(($node->psql('app', "SET ROLE pg_monitor; SET lock_timeout = '10 s'; $drop"))[2], qr/must be owner|permission denied/, "$name without the privilege does not wait");
+	$dropper->query_until(qr/sent/, "\\echo sent\nBEGIN; $drop; ROLLBACK;\n");
+	wait_for_sql($node, "SELECT count(*) = 1 FROM pg_locks WHERE pid = $pid AND NOT granted", "$name to wait");
+	is($sql->("SELECT count(*) FROM pg_locks WHERE pid = $pid AND granted AND locktype = 'relation' AND mode = 'AccessExclusiveLock'"), '0', "$name waits before it holds any table");
+	$_->quit foreach $user, $dropper;
+}
+
 foreach my $what (
 	['DROP EXTENSION', 'DROP EXTENSION queen', ''],
 	['DROP … CASCADE', 'DROP EXTENSION queen CASCADE', 'CREATE TABLE uses (m queen.message)'],
@@ -54,6 +71,7 @@ foreach my $what (
 	come($node, 'app', "$name, again");
 	$pids = pids($node, 'app');
 	$sql->("BEGIN; $drop; ROLLBACK", 'app');
+	waits_empty_handed($drop, $name);
 	$sql->("BEGIN; SAVEPOINT s; $drop; ROLLBACK TO s; COMMIT", 'app');
 	same($node, 'app', $pids, "$name that is rolled back");
 	$sql->("BEGIN; $drop; CREATE EXTENSION queen; COMMIT", 'app');

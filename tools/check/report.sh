@@ -48,6 +48,8 @@ broken() {
 					say "$name: build/check/$suite/tmp_check/log/regress_log_$name"
 					grep -E -m 8 -A 4 '#   Failed test|died|Bail out|^error running SQL|timed out| at .* line [0-9]+[.,]' "$out/$suite/tmp_check/log/regress_log_$name" 2>/dev/null || true
 				done
+			# the tests in Python have no log of their own
+			grep -aE -m 12 '^# .*: got .*, expected |^  File ".*/test/|^[A-Za-z0-9_.]*(Error|errors\.[A-Za-z]*): ' "$log" || true
 			;;
 		gtest) sed -nE 's/^\[  FAILED  \] ([A-Za-z0-9_]+\.[A-Za-z0-9_\/]+)( \(.*)?$/\1/p' "$log" | sort -u ;;
 		*)

@@ -103,8 +103,8 @@ bool is_own_trigger(Relation rel, const Trigger *trigger);
 bool is_own_constraint(const char *name);
 
 /*
- * Block DROP EXTENSION until the transaction ends. This locks the object that DROP EXTENSION locks first (the one
- * created first), so it waits before it holds anything that this transaction needs.
+ * Block DROP EXTENSION until the transaction ends. This locks the object that DROP EXTENSION locks first (see
+ * admin/statements.cpp), so it waits before it holds anything that this transaction needs.
  */
 void lock_extension();
 
