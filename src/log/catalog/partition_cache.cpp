@@ -20,17 +20,21 @@ struct CachedPartition
 	char *name;
 };
 
-/* A partition has one possible entry, and evicts whatever is there. */
-constexpr uint32 entry_count = 8192;
+/*
+ * A partition belongs to one set, in which it evicts the oldest entry. Pops go round the partitions, so two that
+ * competed for a single entry would both miss every time.
+ */
+constexpr uint32 set_count = 2048;
+constexpr uint32 set_size = 4;
 
-constinit CachedPartition entries[entry_count] = {};
+constinit CachedPartition entries[set_count][set_size] = {};
 constinit MemoryContext context = nullptr;
 constinit uint64 generation_of_entries = 0;
 
-CachedPartition *
-entry_of(Oid install_id, int64 partition_id)
+std::span<CachedPartition>
+set_of(Oid install_id, int64 partition_id)
 {
-	return &entries[hash_combine(murmurhash32((uint32) partition_id), install_id) % entry_count];
+	return entries[hash_combine(murmurhash32((uint32) partition_id), install_id) % set_count];
 }
 
 void
@@ -50,16 +54,17 @@ refresh()
 const char *
 partition_cache_find(Oid install_id, int64 partition_id)
 {
-	const CachedPartition *entry = entry_of(install_id, partition_id);
-
 	refresh();
-	return entry->partition_id == partition_id && entry->install_id == install_id ? entry->name : nullptr;
+	for (const CachedPartition &entry : set_of(install_id, partition_id))
+		if (entry.partition_id == partition_id && entry.install_id == install_id)
+			return entry.name;
+	return nullptr;
 }
 
 void
 partition_cache_put(Oid install_id, int64 partition_id, const char *name, uint64 generation)
 {
-	CachedPartition *entry = entry_of(install_id, partition_id);
+	const std::span<CachedPartition> set = set_of(install_id, partition_id);
 	char *copy;
 
 	refresh();
@@ -67,9 +72,10 @@ partition_cache_put(Oid install_id, int64 partition_id, const char *name, uint64
 	if (generation != generation_of_entries)
 		return;
 	copy = MemoryContextStrdup(context, name);
-	if (entry->partition_id != 0)
-		pfree(entry->name);
-	*entry = {partition_id, install_id, copy};
+	if (set.back().partition_id != 0)
+		pfree(set.back().name);
+	memmove(&set[1], set.data(), (set_size - 1) * sizeof(CachedPartition));
+	set.front() = {partition_id, install_id, copy};
 }
 
 } // namespace queen

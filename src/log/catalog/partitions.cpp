@@ -25,21 +25,26 @@ enum PartitionColumn : int
 };
 
 void
+partition_table_open_by_id(PartitionTable *partitions, LOCKMODE mode)
+{
+	*partitions = {.table = open_table(Table::log_partitions, mode), .mode = mode};
+	partitions->by_id = open_index(partitions->table, {col_partition_id + 1}, mode);
+}
+
+void
 partition_table_open(PartitionTable *partitions, LOCKMODE mode)
 {
-	partitions->mode = mode;
-	partitions->table = open_table(Table::log_partitions, mode);
+	partition_table_open_by_id(partitions, mode);
 	partitions->by_name = open_index(partitions->table, {col_log_id + 1, col_partition_name + 1}, mode);
 	partitions->by_log = open_index(partitions->table, {col_log_id + 1, col_partition_id + 1}, mode, false);
-	partitions->by_id = open_index(partitions->table, {col_partition_id + 1}, mode);
 }
 
 void
 partition_table_close(PartitionTable *partitions)
 {
-	index_close(partitions->by_id, partitions->mode);
-	index_close(partitions->by_log, partitions->mode);
-	index_close(partitions->by_name, partitions->mode);
+	for (Relation index : {partitions->by_id, partitions->by_log, partitions->by_name})
+		if (index != nullptr)
+			index_close(index, partitions->mode);
 	table_close(partitions->table, NoLock);
 }
 

@@ -33,6 +33,9 @@ struct PartitionRow
 void partition_table_open(PartitionTable *partitions, LOCKMODE mode);
 void partition_table_close(PartitionTable *partitions);
 
+/* Open it for partition_find_by_id alone, which saves the locks of two indexes. */
+void partition_table_open_by_id(PartitionTable *partitions, LOCKMODE mode);
+
 /* Find with the latest snapshot; false when there is none. */
 bool partition_find(PartitionTable *partitions, int64 log_id, Name name, PartitionRow *row);
 bool partition_find_by_id(PartitionTable *partitions, int64 partition_id, PartitionRow *row);

@@ -272,7 +272,7 @@ find_name(Claim *claim)
 		return ClaimStep::take;
 	}
 	if (!tables->partitions_open)
-		partition_table_open(&tables->partitions, AccessShareLock);
+		partition_table_open_by_id(&tables->partitions, AccessShareLock);
 	tables->partitions_open = true;
 	generation = names_generation();
 	if (!partition_find_by_id(&tables->partitions, candidate->partition_id, &partition))
