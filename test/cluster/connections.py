@@ -66,10 +66,9 @@ def silent_hosts(site: Site, proxy: Server, p: Session, node: Server) -> None:
     p.rows("SELECT add_node(0, %s)", hosts(node.port, standby.port))
     works(p, "SELECT push('warm', '1')")
     n = node.session()
-    n.rows("SELECT pg_terminate_backend(pid, 0) FROM pg_stat_activity WHERE application_name ~ 'listener'")
-    began = n.value("SELECT now()")
+    old = n.column("SELECT pid, pg_terminate_backend(pid, 0) FROM pg_stat_activity WHERE application_name ~ 'listener'")
     until("the listener", lambda: n.rows(
-        "SELECT FROM pg_stat_activity WHERE backend_start > %s AND query ~ 'node.ping..$'", began))
+        "SELECT FROM pg_stat_activity WHERE pid <> ALL (%s) AND query ~ 'node.ping..$'", old))
     standby.promote_after(node)
     proxy.set("queen_cluster.node_timeout", "1s")
     with node.hung():
