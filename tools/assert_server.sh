@@ -9,7 +9,7 @@
 . "$(dirname "$0")/env.sh"
 
 major=${ASSERT_MAJOR:-18}
-options=(--enable-cassert --enable-tap-tests --without-icu --without-readline --with-lz4
+options=(--enable-cassert --enable-tap-tests --without-icu --without-readline --with-lz4 --with-ssl=openssl
 	'CFLAGS=-O1 -g1' CPPFLAGS=-DUSE_VALGRIND)
 declare -A extensions=([plproxy]=postgresql-plproxy [pg_repack]=pg-repack [pg_cron]=pg-cron)
 

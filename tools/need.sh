@@ -60,7 +60,7 @@ for set in "$@"; do
 		python) parts+=("${build[@]}" psycopg2 psycopg3 python-tests python-packaging git) ;;
 		celery) parts+=("${build[@]}" psycopg2 psycopg3 python-tests celery) ;;
 		bench-core) parts+=(make compiler benchmark) ;;
-		server-sources) parts+=(make compiler bison flex pkgconf bzip2 zlib lz4 tap valgrind) ;;
+		server-sources) parts+=(make compiler bison flex pkgconf bzip2 zlib lz4 libpq tap valgrind) ;; # libpq brings the headers of OpenSSL
 		versions) parts+=(debootstrap) ;;
 		cross) parts+=("${build[@]}" g++-aarch64-linux-gnu qemu-user lld) ;;
 		lintian | network | promtool) parts+=("$set") ;;
