@@ -235,7 +235,7 @@ class History:
             by_queue[job.put.queue].append(job)
             kept = [place for place in found[message_id] if place.table == "finished"]
             live = [place for place in found[message_id] if place.table != "finished"]
-            self.check_fate(job, live, now)
+            self.check_fate(job, live, kept, now)
             self.check_history(job, live, kept, now)
             self.check_cancelled(job)
             for look in job.looks:
@@ -455,7 +455,7 @@ class History:
 
     # ---- each job, when all of its calls are known ----
 
-    def check_fate(self, job: Job, places: list, now: float):
+    def check_fate(self, job: Job, places: list, kept: list, now: float):
         if len(places) + (job.end is not None) > 1:
             raise Violation("job ends twice",
                             f"{job} is in {[place.table for place in places]} after {job.end and job.end.kind}")
@@ -467,7 +467,9 @@ class History:
                 raise Violation("job time", f"{job} is due {places[0].at - job.due:.3f} s after it should be")
         elif not places and job.end is None:
             if not (ends := self.unseen_ends(job, now)):
-                raise Violation("job vanished", f"{job} is gone after {job.attempts} attempts (call {job.put.id})")
+                raise Violation("job vanished", f"{job} is gone after {job.attempts} attempts (call {job.put.id}) "
+                                                f"and {len(job.deaths)} revivals; "
+                                                f"its history says {[row.state for row in kept]}")
             self.figures["jobs cancelled while held" if ends[0] == "cancelled" else f"jobs {ends[0]}"] += 1
         elif places and job.failed:
             raise Violation("failed", f"{job} is still in its queue after call {job.failed.id}")
@@ -582,8 +584,12 @@ class History:
 
     @staticmethod
     def may_be_replaced(job: Job) -> bool:
-        revival = job.deaths[-1][1].id if job.deaths else -1
-        put = next((put for put in job.successors if put.on_duplicate == "replace" and put.id > revival), None)
+        def follows_revival(put: Call) -> bool:
+            """A replacement that was open from before the death until the revival counts as coming after both."""
+            return all(put.id > revival.id or not (put.sees(death) or revival.sees(put))
+                       for death, revival in job.deaths[-1:])
+
+        put = next((put for put in job.successors if put.on_duplicate == "replace" and follows_revival(put)), None)
         if put is None:
             return False
         if job.queue.dedup_until == "window":

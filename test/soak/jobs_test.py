@@ -191,6 +191,12 @@ case("duplicate added", "added beside a job that is revived later", keyed(), key
 case("duplicate dropped", "dropped for a dead job that is revived later", *DIED, keyed(), REVIVE, **DONE)
 case("job vanished", "a revived job is gone", *DIED, REVIVE, places=[], **DONE)
 case(None, "a revived job is replaced", *DIED, REVIVE, replacing(), places=ONLY_B, **DONE)
+case(None, "a job dies and is revived while its replacement is open", keyed(), take(), replacing(),
+     fail(snapshot="2:3:2"), run(attempt=0, snapshot="2:4:2"), places=ONLY_B, **DONE)
+case("job vanished", "a job is gone that was revived after its replacement", keyed(), take(), replacing(),
+     fail(snapshot="2:3:2"), REVIVE, places=ONLY_B, **DONE)
+case("job vanished", "a revived job is gone for a replacement that found it dead", *DIED, replacing(),
+     run(attempt=0, snapshot="3:4:3"), places=ONLY_B, **DONE)
 case("replaced", "a revived job runs after its replacement", *DIED, REVIVE, replacing(), take(), **DONE)
 case("duplicate dropped", "dropped for a job that was given up", keyed(), take(), fail(), keyed(), places=dead(1),
      **DONE)
