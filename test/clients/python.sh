@@ -36,11 +36,11 @@ run_pytest() {
 		"$1" -m pytest -p no:terminal -p no:cacheprovider -p ok_lines "${@:3}" || failed=1
 }
 
-# run_tests PYTHON LABEL [MORE_TESTS]: the manual's examples have a database of their own, so they run beside the tests
+# run_tests PYTHON LABEL [MORE_TESTS]: the manual's examples drop all roles, so they run beside the tests on a server of their own
 run_tests() {
 	local manual examples
 	manual=$(mktemp)
-	DOCS_PYTHON=$1 "$TOP/test/docs/examples.py" --suite python >"$manual" 2>&1 &
+	DOCS_PYTHON=$1 "$TOP/tools/with_server.sh" "$TOP/test/docs/examples.py" --suite python >"$manual" 2>&1 &
 	examples=$!
 	run_pytest "$1" "$2" tests/test_*.py "${@:3}"
 	wait "$examples" || failed=1
