@@ -14,6 +14,7 @@
 #include "workqueue/end/history.h"
 #include "workqueue/put/key_holder.h"
 #include "workqueue/put/survivor.h"
+#include "workqueue/steps/news.h"
 
 namespace queen
 {
@@ -116,6 +117,9 @@ cancel_message(JobReader *reader, const Job *job, bool force)
 			return Steered::moved;
 	}
 	leave_note(queue->log_id, job);
+	/* other jobs should not have to wait until the cleanup finds the note */
+	if (row->flow != 0)
+		job_news_append({NewsTopic::job_cancelling, {queue->queue_id, job->id}});
 	handler_note_cancellation(row->tag.worker);
 	message_leave(&reader->messages, row, queue->queue_id);
 	/* a consumer that has buried the job did so without seeing the note */

@@ -88,6 +88,35 @@ foreach my $job (qw(BEFORE AFTER))
 	becomes($job, 'dead', 'the letter is written once the trigger is gone');
 }
 
+# ---- cancellations ----
+
+# No consumer meets such a job again, and the cleanup is off.
+my %verdicts = (
+	wait => q{await('JOB')},
+	retry => q{queen.retry(id('JOB'), receipt('JOB'), '1 h')},
+	death => q{queen.fail(id('JOB'), receipt('JOB'))});
+
+# queen.cancel_job of the need itself would wait for its death
+foreach my $parent (qw(wait_need wait_parent retry_need retry_parent death_parent))
+{
+	my ($verdict, $target) = split /_/, $parent;
+	my $cancelled = $target eq 'parent' ? $parent : "${parent}1";
+
+	sql("CALL flow('$parent', 1); CALL take('${parent}1')");
+	$other->query_safe("BEGIN; SELECT $verdicts{$verdict}" =~ s/JOB/${parent}1/gr);
+	sql("SELECT queen.cancel_job('$cancelled', id('$cancelled'))");
+	another_flow_goes_on('the cancellation of a locked job');
+	$other->query_safe('COMMIT');
+	ok(await("state('${parent}1') IS NULL"), "cancelling the $target ends a need whose $verdict was uncommitted");
+	becomes($parent, 'dead', 'and the parent learns of that') if $target eq 'need';
+}
+
+sql(q{CALL flow('unseen', 1); CALL take('unseen1')});
+$other->query_safe(q{BEGIN; SELECT queen.cancel_job('unseen1', id('unseen1'))});
+is(sql(q{SELECT await('unseen1')}), 'waiting', 'a job begins to wait beside its uncommitted cancellation');
+$other->query_safe('COMMIT');
+becomes('unseen', 'dead', 'whose commit ends it');
+
 # ---- signals ----
 
 foreach my $end (qw(COMMIT ROLLBACK))

@@ -81,7 +81,7 @@ is_still_needed(NewsBatch *batch, const JobRef &need)
 	return false;
 }
 
-/* This and the next two functions return false if another transaction is in the way. */
+/* This and the next three functions return false if another transaction is in the way. */
 bool
 update_link(NewsBatch *batch, JobLink link, const char *fate)
 {
@@ -156,8 +156,33 @@ cancel_need(NewsBatch *batch, const JobNews &news, const JobLink &link)
 		message_row_read(finder->messages.slot, &row);
 		handler_note_cancellation(row.tag.worker);
 	}
+	if (!is_gone)
+		job_news_append({NewsTopic::job_cancelling, link.need});
 	batch->work += work_of_job;
 	return true;
+}
+
+/* No consumer comes back to a job that began to wait, or died, before the note was committed. */
+bool
+finish_cancellation(NewsBatch *batch, const JobNews &news)
+{
+	JobFinder *finder = &batch->finder;
+	const QueueRow *queue = job_finder_queue(finder, news.job.queue_id);
+	TransactionId canceller;
+
+	if (queue == nullptr || !job_note_find_cancel(queue->log_id, news.job.id, &canceller) ||
+		TransactionIdIsValid(canceller))
+		return true;
+	if (MessageRow row; job_is_queued(finder, news.job))
+	{
+		if (row_is_taken(finder->messages.slot))
+			return false;
+		message_row_read(finder->messages.slot, &row);
+		if (message_is_leased(&row, GetCurrentTimestamp()))
+			return true;
+	}
+	batch->work += work_of_job;
+	return try_to_change(batch, news, [&] { return noted_job_end(queue, news.job.id, JobNote::cancelled); });
 }
 
 /*
@@ -249,6 +274,10 @@ news_batch_apply(NewsBatch *batch, const JobNews &news)
 			return tell_dependents(batch, news, "deleted");
 		case NewsTopic::job_cancelled:
 			return cancel_needs(batch, news);
+		case NewsTopic::job_cancelling:
+			if (!finish_cancellation(batch, news))
+				put_off(news);
+			return;
 		case NewsTopic::queue_emptied:
 			return review_queue(batch, news);
 		case NewsTopic::step_changed:

@@ -21,7 +21,8 @@ enum class NewsTopic : int16
 	need_changed, /* a needed job has ended, died or been revived */
 	step_changed, /* a waiting job may be able to go on */
 	job_cancelled,
-	queue_emptied, /* by a purge or drop */
+	queue_emptied,	/* by a purge or drop */
+	job_cancelling, /* it has the note, which its consumer may have missed */
 };
 
 /* News only say where to look, so they may be repeated, and read in any order. */
