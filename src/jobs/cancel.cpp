@@ -117,8 +117,8 @@ cancel_message(JobReader *reader, const Job *job, bool force)
 			return Steered::moved;
 	}
 	leave_note(queue->log_id, job);
-	/* other jobs should not have to wait until the cleanup finds the note */
-	if (row->flow != 0)
+	/* even a job without steps may be about to wait for its first children */
+	if (!tables_are_before_1_3())
 		job_news_append({NewsTopic::job_cancelling, {queue->queue_id, job->id}});
 	handler_note_cancellation(row->tag.worker);
 	message_leave(&reader->messages, row, queue->queue_id);

@@ -12,22 +12,6 @@
 namespace queen
 {
 
-namespace
-{
-
-bool
-is_dead(JobFinder *finder, const JobRef &job)
-{
-	if (job_finder_queue(finder, job.queue_id) == nullptr)
-		return false;
-	for (index_scan_start(&finder->letters, {&job.id}); index_scan_next(&finder->letters);)
-		if (slot_int8(finder->letters.slot, dead_col_queue_id) == job.queue_id)
-			return true;
-	return false;
-}
-
-} // namespace
-
 void
 job_finder_open(JobFinder *finder)
 {
@@ -93,9 +77,20 @@ job_is_queued(JobFinder *finder, const JobRef &job)
 }
 
 bool
+job_is_dead(JobFinder *finder, const JobRef &job)
+{
+	if (job_finder_queue(finder, job.queue_id) == nullptr)
+		return false;
+	for (index_scan_start(&finder->letters, {&job.id}); index_scan_next(&finder->letters);)
+		if (slot_int8(finder->letters.slot, dead_col_queue_id) == job.queue_id)
+			return true;
+	return false;
+}
+
+bool
 job_is_unfinished(JobFinder *finder, const JobRef &job)
 {
-	return job_is_queued(finder, job) || is_dead(finder, job);
+	return job_is_queued(finder, job) || job_is_dead(finder, job);
 }
 
 bool
@@ -127,7 +122,7 @@ need_fate(JobFinder *finder, const JobRef &need, const char *untraced)
 		return end.outcome;
 	if (job_is_queued(finder, need))
 		return nullptr;
-	if (is_dead(finder, need))
+	if (job_is_dead(finder, need))
 		return "dead";
 	if (job_finder_queue(finder, need.queue_id) == nullptr)
 		return "dropped";

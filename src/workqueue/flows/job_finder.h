@@ -39,6 +39,9 @@ const char *job_finder_queue_name(JobFinder *finder, int64 queue_id);
 /* If so, its row is in finder->messages.slot. */
 bool job_is_queued(JobFinder *finder, const JobRef &job);
 
+/* If so, its letter is in finder->letters.slot. */
+bool job_is_dead(JobFinder *finder, const JobRef &job);
+
 /* Queued or dead. */
 bool job_is_unfinished(JobFinder *finder, const JobRef &job);
 

@@ -8,6 +8,7 @@
 #include <algorithm>
 
 #include "core/uuid7.h"
+#include "message/dead_letters.h"
 #include "server/calls/uuids.h"
 #include "server/processes/agenda.h"
 #include "server/processes/handler_slots.h"
@@ -162,7 +163,10 @@ cancel_need(NewsBatch *batch, const JobNews &news, const JobLink &link)
 	return true;
 }
 
-/* No consumer comes back to a job that began to wait, or died, before the note was committed. */
+/*
+ * No consumer comes back to a job that began to wait, or died, before the note was committed. Outside a flow, it holds
+ * up no other job, and is left to the cleanup.
+ */
 bool
 finish_cancellation(NewsBatch *batch, const JobNews &news)
 {
@@ -178,9 +182,11 @@ finish_cancellation(NewsBatch *batch, const JobNews &news)
 		if (row_is_taken(finder->messages.slot))
 			return false;
 		message_row_read(finder->messages.slot, &row);
-		if (message_is_leased(&row, GetCurrentTimestamp()))
+		if (row.flow == 0 || message_is_leased(&row, GetCurrentTimestamp()))
 			return true;
 	}
+	else if (!job_is_dead(finder, news.job) || slot_attisnull(finder->letters.slot, dead_col_flow + 1))
+		return true;
 	batch->work += work_of_job;
 	return try_to_change(batch, news, [&] { return noted_job_end(queue, news.job.id, JobNote::cancelled); });
 }
