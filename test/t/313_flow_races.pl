@@ -117,6 +117,14 @@ is(sql(q{SELECT await('unseen1')}), 'waiting', 'a job begins to wait beside its 
 $other->query_safe('COMMIT');
 becomes('unseen', 'dead', 'whose commit ends it');
 
+sql(q{CALL flow('fan'); CALL take('fan')});
+$other->query_safe(q{BEGIN; INSERT INTO jobs SELECT 'fan1', message_id
+	FROM queen.enqueue_children(id('fan'), receipt('fan'), 'approval', '[{"queue": "fan1", "message": 1}]'); SELECT await('fan')});
+sql(q{SELECT queen.cancel_job('fan', id('fan'))});
+another_flow_goes_on('the cancellation of a job in its first step');
+$other->query_safe('COMMIT');
+ok(await(q{state('fan1') IS NULL}), 'it reaches the children that the job was adding');
+
 # ---- signals ----
 
 foreach my $end (qw(COMMIT ROLLBACK))
