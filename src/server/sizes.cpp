@@ -78,7 +78,7 @@ constexpr SizeSetting sizes[] = {
 	 .small = 4 * megabyte,
 	 .large = 64 * megabyte,
 	 .summary = "Sets the amount of shared memory in which pushes find partitions and their ends.",
-	 .detail = "A partition takes 62 bytes. Pushes to partitions that do not fit are slower. -1 means 4 to 64 MB, by "
+	 .detail = "A partition takes 66 bytes. Pushes to partitions that do not fit are slower. -1 means 4 to 64 MB, by "
 			   "shared_buffers."},
 	{.name = "queen.state_consumers",
 	 .variable = &setting_state_consumers,

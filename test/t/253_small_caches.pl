@@ -19,12 +19,12 @@ my $problems = q{SELECT code, hint FROM queen.list_problems() WHERE code ~ '_ful
 my $push = sub { $sql->("SELECT queen.push('wide', '1', partition => 'p' || i) FROM generate_series($_[0], $_[1]) i;" x 2) };
 my $pop = sub { return $sql->("SELECT FROM queen.push('log', '1'); SELECT count(*) FROM generate_series(1, $_[0]) i, queen.pop('log', 'g' || i, 10, auto_ack => true)") };
 
-# ---- about 1,000 partitions fit
+# ---- about 750 partitions fit
 
-foreach my $first (1, 901, 1801)
+foreach my $first (1, 676, 1351, 2026)
 {
 	advance_clock(301);
-	$push->($first, $first + 899);
+	$push->($first, $first + 674);
 }
 is($sql->($problems), '', 'partitions that are no longer used make way');
 $push->(1, 2700);
@@ -32,6 +32,12 @@ like($sql->($problems), qr/^partition_cache_full\|Increase queen.partition_cache
 check_partitions($node);
 advance_clock(301);
 is($sql->($problems), '', '... and then no longer');
+
+# ---- the text of names has 3 kB, so these overwrite each other, and one is often the beginning of another
+
+$sql->(q{SELECT queen.push('long', to_jsonb(name), name) FROM generate_series(1, 255) i, repeat('x', i) name}) foreach 1 .. 3;
+is($sql->(q{SELECT count(*) FROM queen.pop('long', 'g', 1000, max_partitions => 1000) WHERE to_jsonb(partition) = message}),
+	3 * 255, 'each message is delivered with the name of its partition');
 
 # ---- about 150 groups fit
 

@@ -35,7 +35,7 @@ sub create_log
 # The result of a statement, and its index scans by table.
 sub scans_of
 {
-	my $counts = q{SELECT json_object_agg(relname, idx_scan) FROM pg_stat_xact_all_tables WHERE relname IN ('log_cursors', 'log_segments', 'log_groups')};
+	my $counts = q{SELECT json_object_agg(relname, idx_scan) FROM pg_stat_xact_all_tables WHERE relname IN ('log_cursors', 'log_segments', 'log_groups', 'log_partitions')};
 	my $before = decode_json(sql("BEGIN; $counts"));
 	my $result = sql($_[0]);
 	my $after = decode_json(sql("$counts; COMMIT"));
@@ -75,6 +75,21 @@ foreach my $way (sort keys %ways)
 	fill($way, 7, 1);
 	$taken = sql($ways{$way}[1]->($taken));
 	is($way eq 'pop_many' ? $taken : scalar @{ decode_json($taken)->{deliveries} }, 7, "$way: a call delivers what follows the leases that it completes");
+}
+
+# The second push caches the names. This session has never popped from these partitions.
+fill('named', 300, 1) foreach 1 .. 2;
+$node->safe_psql('postgres', q{SELECT FROM queen.pop('named', 'g', 1000, max_partitions => 1000, auto_ack => true)});
+fill('named', 300, 1);
+my ($names, $lookups) = scans_of('SELECT count(DISTINCT partition) FROM ' . pop_many('named'));
+is("$names $lookups->{log_partitions}", '300 0', 'a session finds the names of partitions in shared memory');
+
+create_log('behind', 1);
+fill('behind', 1, 1) foreach 1 .. 2;
+foreach my $offset (1, 2)
+{
+	my ($got, $scans) = scans_of(q{SELECT msg_offset FROM queen.pop('behind', 'g', 1, auto_ack => true)});
+	is("$got $scans->{log_segments}", "$offset 1", "a full pop does not search for what follows offset $offset");
 }
 
 create_log('singles', 1);

@@ -266,11 +266,10 @@ find_name(Claim *claim)
 	if (candidate->name != nullptr)
 		return ClaimStep::take;
 	known = partition_cache_find(own, candidate->partition_id);
-	if (known != nullptr)
-	{
-		candidate->name = pstrdup(known);
+	candidate->name =
+		known != nullptr ? pstrdup(known) : tail_name_of(own, claim->request->queue->log_id, candidate->partition_id);
+	if (candidate->name != nullptr)
 		return ClaimStep::take;
-	}
 	if (!tables->partitions_open)
 		partition_table_open_by_id(&tables->partitions, AccessShareLock);
 	tables->partitions_open = true;
@@ -419,6 +418,7 @@ deliver(Claim *claim, int64 limit, const MessageOrigin *origin, const PopSink *s
 {
 	Candidate *candidate = claim->candidate;
 	int64 last = claim->head;
+	int64 tail;
 	bool whole = true;
 	bool corrupt = false;
 	ReadResult next = ReadResult::segment;
@@ -454,7 +454,8 @@ deliver(Claim *claim, int64 limit, const MessageOrigin *origin, const PopSink *s
 		corrupt = frames.trouble != nullptr;
 		segment_frames_close(&frames);
 		whole = last == claim->reader.end;
-		if (whole && tail_follows(RelationGetRelid(claim->tables->segments.table), candidate->partition_id, last))
+		tail = tail_peek(RelationGetRelid(claim->tables->segments.table), candidate->partition_id);
+		if (whole && tail == last + 1)
 			next = ReadResult::end;
 		if (candidate->messages >= limit || corrupt || next == ReadResult::end)
 			break;
@@ -470,10 +471,14 @@ deliver(Claim *claim, int64 limit, const MessageOrigin *origin, const PopSink *s
 		}
 		CHECK_FOR_INTERRUPTS();
 	}
-	/* running pushes count, too, because nothing reports the commit of a prepared one */
-	candidate->drained = whole && (next == ReadResult::end ||
-								   (next == ReadResult::segment && !log_reader_has_more(&claim->reader) &&
-									log_surely_empty_after(&claim->tables->segments, candidate->partition_id, last)));
+	/*
+	 * Running pushes count, too, because nothing reports the commit of a prepared one. A tail that is too high only costs
+	 * another visit.
+	 */
+	candidate->drained =
+		whole && (next == ReadResult::end ||
+				  (next == ReadResult::segment && tail == no_tail && !log_reader_has_more(&claim->reader) &&
+				   log_surely_empty_after(&claim->tables->segments, candidate->partition_id, last)));
 	return last;
 }
 

@@ -358,7 +358,7 @@ lease_tell(const HeldLease *held, LeaseNews news)
 bool
 lease_has_drained(const HeldLease *held)
 {
-	return tail_follows(own_install_id(), held->partition_id, held->cursor.committed);
+	return tail_peek(own_install_id(), held->partition_id) - 1 == held->cursor.committed;
 }
 
 void

@@ -2,7 +2,8 @@
  * tail_cache.cpp: tails and names of partitions in shared memory. See tail_cache.h and README.md.
  *
  * Entries are in sets, by partition id. Ids are dense, so they fill all sets evenly before any is evicted. A directory
- * leads from the hash of a name to an id. It has no locks, because the entry confirms what it says.
+ * leads from the hash of a name to an id, and an area of text from an id to the name. Neither has locks, because the
+ * entry confirms what they say.
  *
  * Locks: a set's spinlock; a heavyweight lock that SQL holds while it writes the tables. Runs in backends and workers.
  */
@@ -23,6 +24,7 @@ constexpr uint32 ways = 4;
 constexpr uint32 sets_per_block = 64;
 constexpr uint32 slots_per_bucket = 8;
 constexpr uint32 buckets_per_block = 48; /* three slots for two entries, so that few buckets overflow */
+constexpr uint32 text_per_block = 1024;
 constexpr uint32 epoch_count = 1024;
 constexpr int id_bits = 36; /* a slot has the id in these, and a part of the hash in the rest */
 constexpr uint64 id_mask = (UINT64CONST(1) << id_bits) - 1;
@@ -59,7 +61,7 @@ struct Bucket
 	volatile uint64 slots[slots_per_bucket]; /* any contents are harmless */
 };
 
-/* Followed by the buckets, the blocks, and a flag for each block. */
+/* Followed by the buckets, the blocks, a flag for each block, and the text. */
 struct alignas(64) Head
 {
 	core::HashSecret secret;
@@ -71,12 +73,13 @@ struct alignas(64) Head
 	pg_atomic_uint64 crowded_until;
 };
 
-constexpr Size bytes_per_block = sizeof(Block) + sizeof(Bucket) * buckets_per_block + sizeof(bool);
+constexpr Size bytes_per_block = sizeof(Block) + sizeof(Bucket) * buckets_per_block + sizeof(bool) + text_per_block;
 
 constinit Head *head = nullptr;
 constinit Bucket *buckets = nullptr;
 constinit Block *blocks = nullptr;
 constinit volatile bool *block_is_ready = nullptr;
+constinit volatile char *name_text = nullptr; /* any contents are harmless */
 constinit uint64 block_count = 0;
 
 uint64
@@ -99,6 +102,7 @@ attach(void *memory)
 	buckets = (Bucket *) (head + 1);
 	blocks = (Block *) (buckets + buckets_per_block * block_count);
 	block_is_ready = (bool *) (blocks + block_count);
+	name_text = (volatile char *) (block_is_ready + block_count);
 }
 
 void
@@ -174,11 +178,17 @@ choose_victim(Set *set)
 	return victim;
 }
 
+/* The ids of each installation begin somewhere else. */
+uint64
+position_of(Oid install_id, int64 partition_id)
+{
+	return hash_combine(murmurhash32(install_id), murmurhash32(MyDatabaseId)) + (uint64) partition_id;
+}
+
 Set *
 set_of(Oid install_id, int64 partition_id)
 {
-	const uint64 origin = hash_combine(murmurhash32(install_id), murmurhash32(MyDatabaseId));
-	const uint64 number = (origin + (uint64) partition_id) % (block_count * sets_per_block);
+	const uint64 number = position_of(install_id, partition_id) % (block_count * sets_per_block);
 
 	if (!block_is_ready[number / sets_per_block])
 		prepare_block(number / sets_per_block);
@@ -284,6 +294,36 @@ enter_in_directory(const NameHash &hash, int64 partition_id)
 	*chosen = hash.tag | ((uint64) partition_id & id_mask);
 }
 
+bool
+has_name(Oid install_id, int64 partition_id, const NameHash &hash)
+{
+	bool confirmed = false;
+
+	with_entry(install_id, partition_id, false, [&](const Entry &entry) {
+		confirmed = entry.name_high == hash.high && entry.name_low == hash.low && entry.tail.base != no_tail;
+	});
+	return confirmed;
+}
+
+/* Fibonacci hashing spaces any number of consecutive ids evenly, so names begin to overlap only as the area fills. */
+volatile char *
+name_text_of(Oid install_id, int64 partition_id)
+{
+	static_assert(text_per_block > max_name_bytes);
+
+	const uint64 mixed = position_of(install_id, partition_id) * UINT64CONST(0x9e3779b97f4a7c15);
+	const uint64 starts = Min(block_count * text_per_block - max_name_bytes, (uint64) PG_UINT32_MAX);
+
+	return name_text + ((mixed >> 32) * starts >> 32);
+}
+
+void
+write_name_text(Oid install_id, int64 partition_id, Name name)
+{
+	Assert(name.size <= max_name_bytes);
+	*std::copy_n(name.data, name.size, name_text_of(install_id, partition_id)) = '\0';
+}
+
 } // namespace
 
 void
@@ -329,13 +369,13 @@ tail_find(Oid install_id, int64 partition_id, Tail *tail)
 	return found.base != no_tail;
 }
 
-bool
-tail_follows(Oid install_id, int64 partition_id, int64 offset)
+int64
+tail_peek(Oid install_id, int64 partition_id)
 {
 	int64 base = no_tail;
 
 	with_entry(install_id, partition_id, false, [&](const Entry &entry) { base = entry.tail.base; });
-	return base != no_tail && base - 1 == offset;
+	return base;
 }
 
 void
@@ -392,6 +432,7 @@ tail_put_name(NamingPermit permit, Oid install_id, int64 log_id, Name name, int6
 		entry.name_low = hash.low;
 	});
 	enter_in_directory(hash, partition_id);
+	write_name_text(install_id, partition_id, name);
 }
 
 void
@@ -433,16 +474,35 @@ tail_find_name(Oid install_id, int64 log_id, Name name)
 	{
 		const uint64 value = slot;
 		const auto partition_id = (int64) (value & id_mask);
-		bool confirmed = false;
 
-		if ((value & ~id_mask) == hash.tag)
-			with_entry(install_id, partition_id, false, [&](const Entry &entry) {
-				confirmed = entry.name_high == hash.high && entry.name_low == hash.low && entry.tail.base != no_tail;
-			});
-		if (confirmed)
+		if ((value & ~id_mask) == hash.tag && has_name(install_id, partition_id, hash))
+		{
+			/* another name may have overwritten it, and a pop is about to ask */
+			write_name_text(install_id, partition_id, name);
 			return partition_id;
+		}
 	}
 	return 0;
+}
+
+const char *
+tail_name_of(Oid install_id, int64 log_id, int64 partition_id)
+{
+	if (head == nullptr)
+		return nullptr;
+
+	const volatile char *shared = name_text_of(install_id, partition_id);
+	char copy[max_name_bytes];
+	Name name = {copy, 0};
+
+	/* the text may change at any time, so it is the copy that is confirmed */
+	for (; name.size < max_name_bytes; name.size++)
+	{
+		copy[name.size] = shared[name.size];
+		if (copy[name.size] == '\0')
+			break;
+	}
+	return has_name(install_id, partition_id, hash_name(install_id, log_id, name)) ? name_to_cstring(name) : nullptr;
 }
 
 } // namespace queen

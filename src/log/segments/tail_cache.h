@@ -1,6 +1,6 @@
 /*
  * tail_cache.h: where partitions end and what they are called, in shared memory. That saves a push the searches for
- * the partition's row and for its newest segment.
+ * the partition's row and for its newest segment, and a pop those for the name and for further segments.
  *
  * queen.partition_cache_size fixes the size, so entries may be evicted; without preload there are none. A cached tail
  * is used, advanced and forgotten under its tail lock, and a missing one is added by the partition's owner. That
@@ -45,10 +45,10 @@ void tail_put(Oid install_id, int64 partition_id, const Tail *tail);
 void tail_forget(Oid install_id, int64 partition_id);
 
 /*
- * Is the tail cached, and this the last offset before it? Needs no tail lock: an append that has yet to advance the tail
- * has yet to tell the hot-list, too, like one that begins after this call.
+ * The next offset, or no_tail. It may be too high after a rollback. Needs no tail lock: an append that has yet to advance
+ * the tail has yet to tell the hot-list, too, like one that begins after this call.
  */
-bool tail_follows(Oid install_id, int64 partition_id, int64 offset);
+int64 tail_peek(Oid install_id, int64 partition_id);
 
 /* Set the tail, which may be no_tail, of a partition that this transaction creates. No other can append to it. */
 void tail_put_new(Oid install_id, int64 partition_id, Tail tail);
@@ -81,6 +81,9 @@ TailRoom tail_room(Oid install_id, int64 partition_id);
 
 /* The id of the partition with this name, or 0. */
 int64 tail_find_name(Oid install_id, int64 log_id, Name name);
+
+/* A copy of the partition's name, or null. May raise for memory. */
+const char *tail_name_of(Oid install_id, int64 log_id, int64 partition_id);
 
 } // namespace queen
 
