@@ -14,7 +14,7 @@ from contextvars import ContextVar
 import psycopg
 from billiard.connection import Connection
 from celery import Celery, signals
-from celery.exceptions import Ignore, Reject, WorkerShutdown
+from celery.exceptions import Ignore, Reject, WorkerShutdown, WorkerTerminate
 from celery.worker.control import control_command
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
@@ -276,6 +276,9 @@ def stop_before_the_start_is_read(**_):
 
     def receive(handler, *args, original=ResultHandler._recv_message):
         if any(job._write_to for job in handler.cache.values()):
+            if os.environ["SHOP_HASTY"] == "cold":
+                signal.raise_signal(signal.SIGQUIT)
+                raise WorkerTerminate(1)
             raise WorkerShutdown(0)
         return original(handler, *args)
 

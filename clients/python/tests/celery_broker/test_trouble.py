@@ -104,9 +104,17 @@ def test_the_start_of_a_greenlet_is_recorded_before_it_can_block(app, queue):
 
 def test_a_task_that_a_process_has_just_begun_is_not_given_back_at_a_shutdown(app, queue):
     app.send_task("record", [token := unique()], queue=queue)
-    with Worker(queue, "prefork", concurrency=1, env={"SHOP_HASTY": "1"}) as worker:
+    with Worker(queue, "prefork", concurrency=1, env={"SHOP_HASTY": "warm"}) as worker:
         assert worker.wait() == 0
     assert len(runs(token)) == 1 and not jobs(queue)
+
+
+@pytest.mark.parametrize(("task", "state", "attempts"), [("hold", "dead", 1), ("hold_late", "ready", 0)])
+def test_a_cold_shutdown_ends_a_task_that_a_process_has_just_begun(app, queue, task, state, attempts):
+    result = app.send_task(task, [unique()], queue=queue)
+    with Worker(queue, "prefork", concurrency=1, env={"SHOP_HASTY": "cold"}) as worker:
+        worker.wait()
+    assert (job_of(queue, result)["state"], job_of(queue, result)["attempts"]) == (state, attempts)
 
 
 def test_a_result_that_is_half_read_at_a_shutdown_is_recorded(app, queue):

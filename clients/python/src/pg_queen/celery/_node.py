@@ -83,6 +83,15 @@ def is_terminating() -> bool:
     return _is_set("should_terminate")
 
 
+def note_pool_stop() -> None:
+    """Only a cold shutdown stops the pool in a signal handler, and Celery 5.5 sets its flag only afterwards."""
+    from celery.utils import log
+    from celery.worker import state
+
+    if getattr(log, "_in_sighandler", False) and not is_terminating():
+        state.should_terminate = True
+
+
 def in_worker() -> bool:
     return _worker_pid is not None
 

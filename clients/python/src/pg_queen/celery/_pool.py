@@ -9,7 +9,7 @@ from contextlib import suppress
 from inspect import GEN_SUSPENDED, getgeneratorstate
 from typing import Any
 
-from ._node import is_terminating
+from ._node import is_terminating, note_pool_stop
 
 _KINDS = {f"celery.concurrency.{kind}": kind for kind in ("prefork", "thread", "solo", "gevent", "eventlet")}
 # A process that sends no more of its result for so long is taken for dead.
@@ -55,13 +55,19 @@ class Pool:
 
     def _join_unless_cold(self) -> None:
         """A cold shutdown would wait for the greenlets inside its signal handler, which is an error."""
+        note_pool_stop()
         if not is_terminating():
             self._join()
 
     def _join_processes(self) -> None:
         """A cold shutdown gets here before any flush."""
+        note_pool_stop()
         self._pipes.finish_reads()
         self._pipes.finish_writes()
+        if is_terminating() and self.celery._pool:
+            for job in list(self.celery._pool._cache.values()):
+                if job._write_to and (kill := _method_beside(job._accept_callback, "kill_if_unseen")):
+                    kill(job._write_to.pid)
         self._join()
 
     def _flush_unsent(self) -> None:

@@ -318,6 +318,14 @@ class Watch:
         except OperationalError:
             self._request._already_cancelled = True
 
+    def kill_if_unseen(self, pid: int) -> None:
+        """A cold shutdown cancels only the tasks whose start Celery has read, and would wait for the others."""
+        from celery.worker.state import active_requests
+
+        if not self._is_interrupted and self._request not in active_requests:
+            self._request.worker_pid = pid
+            self._kill()
+
     def _on_time_limit(self, limit: float) -> None:
         if self.lease.is_running:
             try:
