@@ -13,8 +13,9 @@ use Test::More;
 
 my ($sharedir) = run_command([ 'pg_config', '--sharedir' ]);
 my $has_cron = -e "$sharedir/extension/pg_cron.control";
+# No background workers: a probe would take their changes for its own.
 my $node = new_node('places', preload => $has_cron ? 'queen, pg_cron' : 'queen',
-	settings => "queen.timers = off\nautovacuum = off\njit = off\ncron.use_background_workers = on\nmax_worker_processes = 16\n");
+	settings => "queen.databases = 'nobody'\nqueen.timers = off\nautovacuum = off\njit = off\ncron.use_background_workers = on\nmax_worker_processes = 16\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0], extra_params => [ '-U', $_[1] // 'dba' ]) };
 $node->safe_psql('postgres', join('', <DATA>));
 

@@ -14,7 +14,7 @@ SELECT queen.enqueue('mail', '{"is": "job_completed"}', headers => '{"h": 1}');
 SELECT queen.complete(message_id, receipt, result => '{"sent": true}') FROM queen.dequeue('mail');
 SELECT queen.enqueue('mail', '{"is": "job_retrying"}', priority => 'low');
 SELECT queen.retry(message_id, receipt, '1 h', 'try later') FROM queen.dequeue('mail');
-SELECT queen.enqueue('mail', '{"is": "job_postponed"}');
+SELECT queen.enqueue('mail', '{"is": "job_postponed"}', dedup_key => 'outlasts clean-ups');
 SELECT queen.postpone(message_id, receipt, '1 h') FROM queen.dequeue('mail');
 SELECT queen.enqueue('mail', '{"is": "job_ready"}', priority => 'high', key => 'ann', headers => '{"h": 1}');
 SELECT queen.enqueue_bytes('mail', '\x0001');
