@@ -9,6 +9,8 @@
  */
 #include "log/segments/tail_cache.h"
 
+#include <algorithm>
+
 #include "core/secret_hash.h"
 #include "server/clock.h"
 #include "server/memory/shared_memory.h"
