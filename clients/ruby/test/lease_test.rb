@@ -42,6 +42,53 @@ class LeaseTest < QueenTest
     assert_match(/\AQueen::TimeLimitExceeded.*lease_test.rb/m, jobs.first["last_error"])
   end
 
+  test "a job interrupted while it connects leaves no unconfigured connection in the pool" do
+    seen = @seen
+    script do
+      thread = Thread.current
+      stall = ->(*) { (seen << queen) && sleep if Thread.current == thread }
+      Note.connection_pool.flush!
+      ActiveSupport::Notifications.subscribed(stall, "sql.active_record") { Note.count }
+    end
+    exceed_time_limit
+    assert_equal "iso_8601", value("SHOW intervalstyle")
+  end
+
+  test "an interrupted job leaves neither its statement nor a transaction unknown to Rails in the pool" do
+    seen = @seen
+    script do
+      Note.connection_pool.with_connection do |connection|
+        connection.raw_connection.send_query("BEGIN; SELECT pg_sleep(3600)")
+        (seen << queen) && sleep
+      end
+    end
+    others = "SELECT wait_event FROM pg_stat_activity WHERE query ^@ 'BEGIN;' AND datname = current_database()"
+    exceed_time_limit { eventually { value(others) == "PgSleep" } }
+    eventually { sql(others).empty? }
+    assert_equal ["retrying"], jobs.pluck("state")
+  end
+
+  test "an interrupted job leaves no transaction open that it was just beginning" do
+    seen = @seen
+    script { Note.connection.begin_transaction && Note.create!(text: "begun") && (seen << queen) && sleep }
+    exceed_time_limit
+    assert_equal 0, Note.connection_pool.stat[:dead]
+    Note.transaction { sql("LOCK notes") }
+    assert_empty notes
+  end
+
+  test "a job that is killed during its cleanup leaves no transaction in the pool" do
+    seen = @seen
+    script do
+      (seen << queen) && sleep
+    rescue Queen::Interrupt
+      Note.count
+      Note.connection_pool.with_connection { |connection| connection.execute("BEGIN") && sleep }
+    end
+    exceed_time_limit
+    assert_equal(PG::PQTRANS_IDLE, Note.connection_pool.with_connection { _1.raw_connection.transaction_status })
+  end
+
   test "a cancelled job that does not notice is interrupted, and frees its slot" do
     Queen.config.cancel_grace = 0
     seen = @seen
@@ -197,5 +244,16 @@ class LeaseTest < QueenTest
   def await_heartbeats(id)
     ends = Set.new
     eventually { (ends << value("SELECT visible_at::text FROM queen.messages WHERE message_id = ?", id)).size > 3 }
+  end
+
+  # The script reports its delivery when it is ready to be interrupted.
+  def exceed_time_limit
+    ScriptJob.perform_later
+    Note.connection_pool.release_connection
+    start_worker(burst: true)
+    delivery = next_seen
+    yield if block_given?
+    delivery.limit_time(0.001)
+    join_worker
   end
 end

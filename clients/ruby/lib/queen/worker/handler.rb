@@ -28,6 +28,7 @@ module Queen
         attempt
       ensure
         @ended = true
+        Statements.discard_held_connections if @interrupt
       end
 
       # In the watching thread. Returns whether it has claimed the handler, whose code may still be running then.
@@ -107,8 +108,11 @@ module Queen
       def halt
         @lease.signal
         @interrupt.set_backtrace(@thread.backtrace)
-        Statements.cancel_after([@thread, @runner.fiber]) { @thread.raise(@interrupt) }
-        return if @thread.join(grace) || @thread.kill.join(TIME_TO_DIE)
+        Statements.cancel_after(@runner) { @thread.raise(@interrupt) }
+        return if @thread.join(grace)
+
+        Statements.cancel_after(@runner) { @thread.kill }
+        return if @thread.join(TIME_TO_DIE) || !running?
 
         Log.warn "#{@delivery.label} cannot be stopped, and goes on without a slot"
       end
