@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 import os
 import re
@@ -147,7 +148,14 @@ async def begin(stack: AsyncExitStack, conn: Connection, is_async: bool) -> bool
     else:
         raise _refusal(conn)
     if is_async:
-        await stack.enter_async_context(block)
+        # The drivers do not undo a BEGIN that is cancelled, and later steps would join a transaction that never ends.
+        entry = asyncio.create_task(stack.enter_async_context(block))
+        try:
+            await asyncio.shield(entry)
+        except asyncio.CancelledError:
+            with suppress(Exception):
+                await entry
+            raise
     else:
         stack.enter_context(block)
     return is_open

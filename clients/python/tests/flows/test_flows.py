@@ -356,6 +356,27 @@ def test_flows_work_on_asynchronous_connections(db, q, jobs, table, driver):
     assert effects(db, table) == [1]
 
 
+@pytest.mark.parametrize("driver", ["psycopg", "asyncpg"])
+def test_a_step_cancelled_during_begin_leaves_no_transaction_open(db, table, driver):
+    async def main():
+        is_psycopg = driver == "psycopg"
+        conn = await (psycopg.AsyncConnection.connect(autocommit=True) if is_psycopg else need(driver).connect())
+
+        async def write():
+            await conn.execute(f"INSERT INTO {table} VALUES (1)")
+
+        step = asyncio.create_task(make_job(1).step_async("stall", asyncio.Event().wait, conn))
+        await asyncio.sleep(0)
+        step.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await step
+        await make_job(2).step_async("write", write, conn)
+        await conn.close()
+
+    asyncio.run(main())
+    assert effects(db, table) == [1]
+
+
 def test_run_jobs_lets_time_pass_but_skips_no_need_or_endless_wait(db, q, jobs):
     jobs.work(q.name)(lambda job: [job.sleep("a", HOUR), job.wait_for_signal("b", HOUR), job.wait_for_signal("c")])
     with db.transaction(force_rollback=True):

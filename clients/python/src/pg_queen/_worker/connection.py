@@ -124,8 +124,9 @@ class Connection:
     def send(self, sql: str, params: Sequence[str | None] = (), sleep: float = 0) -> None:
         """Blocks only to connect. Parameters are written $1, $2 and so on."""
         self.open()
-        self._send(_Statement(sql.encode(), [None if param is None else param.encode() for param in params]))
-        self.overdue_at = monotonic() + sleep + DEADLINE
+        statement = _Statement(sql.encode(), [None if param is None else param.encode() for param in params])
+        self.overdue_at = monotonic() + sleep + DEADLINE  # first, since a signal's handler may raise at any point
+        self._send(statement)
 
     def _send(self, statement: _Statement) -> None:
         pgconn, (sql, values) = self.open().pgconn, statement
