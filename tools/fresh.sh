@@ -5,7 +5,7 @@
 #   --suite=SUITE       bookworm (the default), trixie, sid, or experimental (sid with the next PostgreSQL)
 #   --user              as an ordinary user whose sudo asks no password
 #   --worktree          with the files as they are here, not the last commit
-#   --objects           the same, with what has been compiled here, to save time
+#   --objects           the same, with what has been compiled in the base system or else here, to save time
 #   --srv=DIR           with no checkout, but a copy of DIR in /srv
 #   --carry=build/DIR   a directory that goes along, and comes back as the goal leaves it
 #   --online=COMMANDS   root runs these first; the goal then has no network but a loopback of its own
@@ -110,8 +110,13 @@ add_checkout() {
 		git clone -q --no-hardlinks "$TOP" "$to"
 	fi
 	if [ -n "$objects" ]; then
-		(tools/need.sh demo && mk -s && tools/with_program.sh true) >&2
-		cp -a --parents build/obj build/flags build/cli-quick "$to"
+		# This machine's objects are of no use there if its PostgreSQL has another minor version.
+		local built=$base$home/queen
+		if [ ! -d "$built/build/obj" ] || [ ! -d "$built/build/cli-quick" ]; then
+			built=$TOP
+			(tools/need.sh demo && mk -s && tools/with_program.sh true) >&2
+		fi
+		(cd "$built" && cp -a --parents build/obj build/flags build/cli-quick "$to")
 		rm -f "$to"/build/{obj/module.o,cli-quick/queen} # to see that the compiler, the headers and the libraries are right
 	fi
 	[ -z "$carry" ] || { mkdir -p "$carry" && cp -R --parents "$carry" "$to"; }

@@ -25,7 +25,7 @@ for state; do
 	base=''
 	if [[ ! $state =~ ^(nothing|cluster|outdated|ask-password)$ ]]; then
 		if [ -z "$ready" ]; then
-			said=$(tools/fresh.sh --worktree --keep "tools/need.sh test" 2>&1) && rc=0 || rc=$?
+			said=$(tools/fresh.sh --objects --keep "tools/need.sh test && SUITES=build make check" 2>&1) && rc=0 || rc=$?
 			ready=$(sed -n 's/^kept: //p' <<<"$said")
 			[ "$rc" = 0 ] || die "$said"
 		fi
