@@ -120,7 +120,7 @@ repair(RepairRequest *report)
 		report->unconfirmed = 0;
 	/* the commit writes the repair and may fail, so only the next attempt can confirm it */
 	settle(report, repaired);
-	if (repaired == 0 && report->unconfirmed > 0)
+	if (found && repaired == 0 && report->unconfirmed > 0)
 		ereport(
 			LOG,
 			(errmsg("queen: corrected %lld message counts of queue \"%s\"", (long long) report->unconfirmed,
