@@ -262,7 +262,10 @@ LANGUAGE sql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $
 				pop_many, wait_any, list_messages, follow, list_partitions, idempotency_key, dequeue_any, dequeue_many, complete,
 				complete_batch, retry, postpone, fail, list_jobs, count_jobs, describe_queues, list_dead_causes, search_dead, retry_dead,
 				delete_dead, run_job, cancel_jobs, skip, configure_key, list_key_limits, export_queue, import_queue, list_cron_rules}') THEN 2
-			ELSE 3 END AS release
+			WHEN l.routine = ANY ('{
+				enqueue_flow, signal_job, list_steps, wait_job, enqueue_children, save_step, await_step, list_job_causes, list_options,
+				worker_declare, worker_take, worker_wait, worker_report}') THEN 3
+			ELSE 4 END AS release
 		-- these are not about single queues, and a limited admin lacks them
 		FROM queen.list_rights() l WHERE l.right_of NOT IN ('owner', 'public', 'handlers') AND l.routine NOT IN ('status', 'maintain', 'list_rights')),
 	dated AS (

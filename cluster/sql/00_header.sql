@@ -5,8 +5,8 @@
 -- Most routines are generated from queen's catalog, so an older queen would leave some out for good.
 DO $$
 BEGIN
-	IF (SELECT string_to_array(extversion, '.')::integer[] < '{1, 3}' FROM pg_extension WHERE extname = 'queen') THEN
-		RAISE EXCEPTION 'queen_cluster needs version 1.3 of queen' USING ERRCODE = 'object_not_in_prerequisite_state',
+	IF (SELECT string_to_array(extversion, '.')::integer[] < '{1, 4}' FROM pg_extension WHERE extname = 'queen') THEN
+		RAISE EXCEPTION 'queen_cluster needs version 1.4 of queen' USING ERRCODE = 'object_not_in_prerequisite_state',
 			HINT = 'Run ALTER EXTENSION queen UPDATE, or create queen_cluster with the VERSION that queen has.';
 	END IF;
 END

@@ -94,6 +94,7 @@ sub check_update
 	my ($version, $database, $refused) = @_;
 	my $what = "from $version";
 	my $has_history = $version !~ /^(0\.|1\.[01]$)/;
+	my $has_flows = $has_history && $version ne '1.2';
 	my $exports = q{SELECT line FROM unnest('{kept, packed}'::text[]) q, queen.export_queue(q) WITH ORDINALITY e (line, n) WHERE n > 1};
 	my $exported;
 
@@ -136,10 +137,26 @@ sub check_update
 			SELECT queen.fail(message_id, receipt, 'never') FROM queen.dequeue('kept', 1, '1 h')});
 		$exported = $node->safe_psql($database, $exports);
 	}
+	if ($has_flows)
+	{
+		$session->query_safe(q{
+			CREATE TABLE effects (step text);
+			CREATE FUNCTION fulfil(job queen.delivery) RETURNS void LANGUAGE sql AS $$
+				INSERT INTO effects SELECT 'charged' WHERE queen.save_step(job.message_id, job.receipt, 'charge');
+				INSERT INTO effects SELECT 'shipped' WHERE (queen.await_step(job.message_id, job.receipt, 'approval')).outcome = 'signalled' $$;
+			SELECT queen.declare_handler('orders', 'fulfil(queen.delivery)'), queen.enqueue('orders', '1')});
+		$node->poll_query_until($database, q{SELECT state = 'waiting' FROM queen.list_jobs('orders')}) or die 'the order does not wait';
+	}
 
 	$node->safe_psql($database, 'ALTER EXTENSION queen UPDATE');
 	is(compare_catalogs($fresh, catalog_of($node, $database)), '', "$what: an update makes what a fresh install makes");
 	is($node->safe_psql($database, $exports), $exported, "$what: it keeps jobs in all states, their history and the limits of keys") if $has_history;
+	if ($has_flows)
+	{
+		$node->safe_psql($database, q{SELECT queen.signal_job('orders', message_id, 'approval') FROM queen.list_jobs('orders')});
+		ok($node->poll_query_until($database, 'TABLE effects ORDER BY 1', "charged\nshipped"), "$what: a handler resumes a waiting job after its saved step");
+		$node->safe_psql($database, q{SELECT queen.drop_handler('orders'); DROP FUNCTION fulfil});
+	}
 
 	$session->query(q{SELECT count(queen.push('q', to_jsonb(n), 'p')) FROM generate_series(4, 5) n});
 	$session->quit;
@@ -178,7 +195,7 @@ my @updates = split /\n/, $node->safe_psql('postgres', qq{
 is($node->safe_psql('postgres', q{SELECT string_agg(version, ' ') FROM pg_available_extension_versions WHERE name = 'queen' AND version <> '} . $newest . q{'
 		AND NOT EXISTS (SELECT FROM pg_extension_update_paths('queen') WHERE source = version AND target = '} . $newest . q{' AND path IS NOT NULL)}),
 	'', "every release has update scripts to $newest");
-is("@updates[0 .. 2]", '1.0 1.1 1.2', 'the released versions are installed');
+is("@updates[0 .. 3]", '1.0 1.1 1.2 1.3', 'the released versions are installed');
 foreach my $version (@updates)
 {
 	check_update($version, 'from_' . ($version =~ s/\W/_/gr), 0);

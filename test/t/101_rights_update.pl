@@ -121,25 +121,31 @@ is($node->safe_psql('again', q{
 	"0\n0", 'a dump has the rights that the update gave');
 is(readable('again'), $wanted =~ s/partial:abc/partial:/r, '... and the grants for single queues');
 
-# ---- grants that 1.2 has made ----
+# ---- grants that later versions have made ----
 
-$node->safe_psql('postgres', 'CREATE DATABASE recent');
-$node->safe_psql('recent', "SET ROLE founder; CREATE EXTENSION queen VERSION '1.2'; $queues $of_1_0 $of_1_1");
-is(readable('recent'), $wanted, 'the library serves the grants of 1.2');
-$node->safe_psql('recent', "REVOKE EXECUTE ON FUNCTION queen.dequeue_many FROM old_consumer; $defaults ALTER EXTENSION queen UPDATE");
-is(readable('recent'), $wanted, '... and they keep their meaning through the update');
-is($node->safe_psql('recent', q{SELECT has_function_privilege('old_consumer', 'queen.dequeue_many'::regproc, 'EXECUTE')}),
-	'f', '... which does not give back a function of 1.2 that was revoked');
-$node->safe_psql('recent', q{DROP OWNED BY partial; SELECT queen.grant_consumer('old_consumer')});
-is(compare_catalogs(rights_of('fresh'), rights_of('recent')), '', '... and ends with the rights of a fresh install');
+foreach my $release ([ '1.2', 'dequeue_many' ], [ '1.3', 'worker_take' ])
+{
+	my ($version, $function) = @$release;
+
+	$node->safe_psql('postgres', 'CREATE DATABASE recent');
+	$node->safe_psql('recent', "SET ROLE founder; CREATE EXTENSION queen VERSION '$version'; $queues $of_1_0 $of_1_1");
+	is(readable('recent'), $wanted, "the library serves the grants of $version");
+	$node->safe_psql('recent', "REVOKE EXECUTE ON FUNCTION queen.$function FROM old_consumer; $defaults ALTER EXTENSION queen UPDATE");
+	is(readable('recent'), $wanted, '... and they keep their meaning through the update');
+	is($node->safe_psql('recent', qq{SELECT has_function_privilege('old_consumer', 'queen.$function'::regproc, 'EXECUTE')}),
+		'f', '... which does not give back a function that was revoked');
+	$node->safe_psql('recent', q{DROP OWNED BY partial; SELECT queen.grant_consumer('old_consumer')});
+	is(compare_catalogs(rights_of('fresh'), rights_of('recent')), '', '... and ends with the rights of a fresh install');
+	$node->safe_psql('postgres', 'DROP DATABASE recent');
+}
 
 # ---- queen_cluster ----
 
 SKIP:
 {
-	skip 'not available: PL/Proxy', 5 unless $node->safe_psql('postgres', q{SELECT count(*) FROM pg_available_extensions WHERE name = 'plproxy'});
+	skip 'not available: PL/Proxy', 7 unless $node->safe_psql('postgres', q{SELECT count(*) FROM pg_available_extensions WHERE name = 'plproxy'});
 	$node->safe_psql('fresh', 'SET ROLE founder; CREATE EXTENSION queen_cluster CASCADE');
-	foreach my $version (qw(1.1 1.2))
+	foreach my $version (qw(1.1 1.2 1.3))
 	{
 		$node->safe_psql('postgres', 'CREATE DATABASE proxy');
 		$node->safe_psql('proxy', "SET ROLE founder; CREATE EXTENSION queen VERSION '$version'; CREATE EXTENSION queen_cluster VERSION '$version' CASCADE");
