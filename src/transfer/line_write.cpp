@@ -9,6 +9,7 @@
 #include "message/printable.h"
 #include "queue/priorities.h"
 #include "server/calls/json.h"
+#include "server/calls/json_writer.h"
 #include "server/calls/uuids.h"
 #include "transfer/fields.h"
 
@@ -18,70 +19,26 @@ namespace queen
 namespace
 {
 
-/* The server's encode() breaks lines. */
 void
-append_base64(StringInfo out, const bytea *value)
-{
-	constexpr char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-	const uint8 *from = (const uint8 *) VARDATA_ANY(value);
-	const int size = (int) VARSIZE_ANY_EXHDR(value);
-
-	enlargeStringInfo(out, (size + 2) / 3 * 4);
-
-	char *to = out->data + out->len;
-
-	for (int left = size; left > 0; left -= 3, from += 3)
-	{
-		const int bits = from[0] << 16 | (left > 1 ? from[1] << 8 : 0) | (left > 2 ? from[2] : 0);
-
-		*to++ = digits[bits >> 18];
-		*to++ = digits[bits >> 12 & 63];
-		*to++ = left > 1 ? digits[bits >> 6 & 63] : '=';
-		*to++ = left > 2 ? digits[bits & 63] : '=';
-	}
-	out->len = (int) (to - out->data);
-}
-
-/* For a text that needs no escapes. */
-void
-append_quoted(StringInfo out, std::string_view plain)
-{
-	enlargeStringInfo(out, (int) plain.size() + 2);
-	out->data[out->len++] = '"';
-	memcpy(out->data + out->len, plain.data(), plain.size());
-	out->len += (int) plain.size();
-	out->data[out->len++] = '"';
-}
-
-void
-append_string(StringInfo out, std::string_view string)
-{
-	if (std::ranges::any_of(string, [](unsigned char c) { return c < ' ' || c == '"' || c == '\\'; }))
-		escape_json(out, pnstrdup(string.data(), string.size()));
-	else
-		append_quoted(out, string);
-}
-
-void
-append_scalar(StringInfo out, const JsonbValue *value)
+append_scalar(JsonWriter *out, const JsonbValue *value)
 {
 	if (value->type == jbvString)
-		append_string(out, {value->val.string.val, (Size) value->val.string.len});
+		out->append_string({value->val.string.val, (Size) value->val.string.len});
 	else if (value->type == jbvNumeric)
-		appendStringInfoString(out,
-							   DatumGetCString(DirectFunctionCall1(numeric_out, NumericGetDatum(value->val.numeric))));
+		out->append(DatumGetCString(DirectFunctionCall1(numeric_out, NumericGetDatum(value->val.numeric))));
 	else
-		appendStringInfoString(out, value->type == jbvNull ? "null" : value->val.boolean ? "true" : "false");
+		out->append(value->type == jbvNull ? "null" : value->val.boolean ? "true" : "false");
 }
 
 /* As jsonb_out prints it. That copies each string and escapes it byte by byte, which is most of an export's time. */
 void
-append_jsonb(StringInfo out, Jsonb *json)
+write_jsonb(JsonWriter *out, const char *key, Jsonb *json)
 {
 	JsonbIterator *iterator = JsonbIteratorInit(&json->root);
 	const char *separator = "";
 	JsonbValue value;
 
+	out->raw(key, "");
 	if (JB_ROOT_IS_SCALAR(json) && JsonbExtractScalar(&json->root, &value))
 		return append_scalar(out, &value);
 	for (JsonbIteratorToken token; (token = JsonbIteratorNext(&iterator, &value, false)) != WJB_DONE;)
@@ -89,12 +46,11 @@ append_jsonb(StringInfo out, Jsonb *json)
 		const bool begins = token == WJB_BEGIN_OBJECT || token == WJB_BEGIN_ARRAY;
 		const bool ends = token == WJB_END_OBJECT || token == WJB_END_ARRAY;
 
-		for (const char *c = ends ? "" : separator; *c != '\0'; c++)
-			appendStringInfoCharMacro(out, *c);
+		out->append(ends ? "" : separator);
 		if (begins)
-			appendStringInfoChar(out, token == WJB_BEGIN_OBJECT ? '{' : '[');
+			out->append(token == WJB_BEGIN_OBJECT ? "{" : "[");
 		else if (ends)
-			appendStringInfoChar(out, token == WJB_END_OBJECT ? '}' : ']');
+			out->close(token == WJB_END_OBJECT ? '}' : ']');
 		else
 			append_scalar(out, &value);
 		separator = begins ? "" : token == WJB_KEY ? ": " : ", ";
@@ -103,30 +59,21 @@ append_jsonb(StringInfo out, Jsonb *json)
 
 /* In valid JSON a line break is only white space. An import drops what surrounds a value, so this does too. */
 void
-append_json_text(StringInfo out, const text *json)
+write_json_text(JsonWriter *out, const char *key, std::string_view json)
 {
 	constexpr const char *space = " \t\r\n";
-	std::string_view value(VARDATA_ANY(json), VARSIZE_ANY_EXHDR(json));
-	const int start = out->len;
+	const int start = out->text.len;
 
-	value = value.substr(0, value.find_last_not_of(space) + 1);
-	value.remove_prefix(Min(value.find_first_not_of(space), value.size()));
-	appendBinaryStringInfo(out, value.data(), (int) value.size());
+	json = json.substr(0, json.find_last_not_of(space) + 1);
+	json.remove_prefix(Min(json.find_first_not_of(space), json.size()));
+	out->raw(key, json);
 	for (const char line_break : {'\n', '\r'})
-		if (value.find(line_break) != std::string_view::npos)
-			std::replace(out->data + start, out->data + out->len, line_break, ' ');
+		if (json.find(line_break) != std::string_view::npos)
+			std::replace(out->text.data + start, out->text.data + out->text.len, line_break, ' ');
 }
 
 void
-append_integer(StringInfo out, int64 value)
-{
-	char digits[MAXINT8LEN + 1];
-
-	appendBinaryStringInfo(out, digits, pg_lltoa(value, digits));
-}
-
-void
-append_value(StringInfo out, FieldKind kind, Datum value)
+write_value(JsonWriter *out, const char *key, FieldKind kind, Datum value)
 {
 	constexpr int utc = 0;
 	char time[MAXDATELEN + 1];
@@ -135,36 +82,34 @@ append_value(StringInfo out, FieldKind kind, Datum value)
 	{
 		case FieldKind::name:
 		case FieldKind::text:
-			return append_string(out, TextDatumGetCString(value));
+			return out->string(key, varlena_bytes(value));
 		case FieldKind::message:
 		case FieldKind::json:
 		case FieldKind::object:
-			return append_jsonb(out, DatumGetJsonbP(value));
+			return write_jsonb(out, key, DatumGetJsonbP(value));
 		case FieldKind::payload:
-			appendStringInfoChar(out, '"');
-			append_base64(out, DatumGetByteaPP(value));
-			return appendStringInfoChar(out, '"');
+			return out->base64(key, varlena_bytes(value));
 		case FieldKind::uuid:
 		case FieldKind::id:
-			return append_quoted(out, uuid_text(DatumGetUUIDP(value)));
+			return out->uuid(key, DatumGetUUIDP(value));
 		case FieldKind::time:
 		case FieldKind::far_time:
-			return append_quoted(out, JsonEncodeDateTime(time, value, TIMESTAMPTZOID, &utc));
+			return out->string(key, JsonEncodeDateTime(time, value, TIMESTAMPTZOID, &utc));
 		case FieldKind::smallint:
-			return append_integer(out, DatumGetInt16(value));
+			return out->integer(key, DatumGetInt16(value));
 		case FieldKind::integer:
-			return append_integer(out, DatumGetInt32(value));
+			return out->integer(key, DatumGetInt32(value));
 		case FieldKind::bigint:
-			return append_integer(out, DatumGetInt64(value));
+			return out->integer(key, DatumGetInt64(value));
 		case FieldKind::seconds:
-			append_integer(out, DatumGetInt64(value) / USECS_PER_SEC);
+			out->integer(key, DatumGetInt64(value) / USECS_PER_SEC);
 			if (const int fraction = (int) (DatumGetInt64(value) % USECS_PER_SEC); fraction != 0)
-				appendStringInfo(out, ".%06d", fraction);
+				out->append(psprintf(".%06d", fraction));
 			return;
 		case FieldKind::boolean:
-			return appendStringInfoString(out, DatumGetBool(value) ? "true" : "false");
+			return out->flag(key, DatumGetBool(value));
 		case FieldKind::priority:
-			return append_quoted(out, priority_text(DatumGetInt16(value)));
+			return out->string(key, priority_text(DatumGetInt16(value)));
 	}
 }
 
@@ -208,27 +153,21 @@ text *
 line_write(const Line *line)
 {
 	const LineFields &of = line_fields[(int) line->type];
-	StringInfoData out;
+	JsonWriter out;
 
-	initStringInfo(&out);
-	appendStringInfoSpaces(&out, VARHDRSZ);
-	appendStringInfoString(&out, "{\"type\":");
-	append_quoted(&out, of.type);
+	out.begin();
+	out.string("type", of.type);
 	for (const Field &field : of.fields)
 		if (!is_left_out(line, field))
 		{
 			check_printable(line, of.fields, field);
-			appendStringInfoCharMacro(&out, ',');
-			append_quoted(&out, field.name);
-			appendStringInfoCharMacro(&out, ':');
 			if (field.kind == FieldKind::message && line->message_is_text)
-				append_json_text(&out, DatumGetTextPP(line->values[field.column]));
+				write_json_text(&out, field.name, varlena_bytes(line->values[field.column]));
 			else
-				append_value(&out, field.kind, line->values[field.column]);
+				write_value(&out, field.name, field.kind, line->values[field.column]);
 		}
-	appendStringInfoChar(&out, '}');
-	SET_VARSIZE(out.data, out.len);
-	return (text *) out.data;
+	out.close('}');
+	return (text *) DatumGetPointer(out.finish());
 }
 
 } // namespace queen

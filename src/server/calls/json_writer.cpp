@@ -24,21 +24,34 @@ room_for(StringInfo text, Size size)
 	return text->data + text->len;
 }
 
-void
-append(StringInfo text, std::string_view bytes)
+/* As escape_json spells it. Returns the end. */
+char *
+escape_control(char *to, char c)
 {
-	memcpy(room_for(text, bytes.size()), bytes.data(), bytes.size());
-	text->len += (int) bytes.size();
+	const Size known = std::string_view("\b\t\n\f\r").find(c);
+
+	if (known == std::string_view::npos)
+		return to + snprintf(to, sizeof("\\u0000"), "\\u%04x", (unsigned) c);
+	*to++ = '\\';
+	*to++ = "btnfr"[known];
+	return to;
 }
 
 } // namespace
+
+void
+JsonWriter::append(std::string_view json)
+{
+	memcpy(room_for(&text, json.size()), json.data(), json.size());
+	text.len += (int) json.size();
+}
 
 void
 JsonWriter::begin(char bracket)
 {
 	initStringInfo(&text);
 	text.len = VARHDRSZ;
-	append(&text, {&bracket, 1});
+	append({&bracket, 1});
 }
 
 Datum
@@ -57,7 +70,7 @@ JsonWriter::open(const char *key, char bracket)
 void
 JsonWriter::close(char bracket)
 {
-	append(&text, {&bracket, 1});
+	append({&bracket, 1});
 }
 
 void
@@ -78,13 +91,20 @@ JsonWriter::raw(const char *key, std::string_view json)
 	text.len = (int) (std::ranges::copy(json, to).out - text.data);
 }
 
-/* Before PostgreSQL 18, escape_json needs a terminated copy, and checks for room at each byte. */
 void
 JsonWriter::string(const char *key, std::string_view value)
 {
+	raw(key, "");
+	append_string(value);
+}
+
+/* Before PostgreSQL 18, escape_json needs a terminated copy, and checks for room at each byte. */
+void
+JsonWriter::append_string(std::string_view value)
+{
 	constexpr Size piece = 4096;
 
-	raw(key, "\"");
+	append("\"");
 	for (; !value.empty(); value.remove_prefix(Min(piece, value.size())))
 	{
 		const std::string_view bytes(value.data(), Min(piece, value.size()));
@@ -92,7 +112,7 @@ JsonWriter::string(const char *key, std::string_view value)
 
 		for (const char c : bytes)
 			if ((uint8) c < ' ')
-				to += snprintf(to, sizeof("\\u0000"), "\\u%04x", (unsigned) c);
+				to = escape_control(to, c);
 			else
 			{
 				*to = '\\';
@@ -101,7 +121,7 @@ JsonWriter::string(const char *key, std::string_view value)
 			}
 		text.len = (int) (to - text.data);
 	}
-	append(&text, "\"");
+	append("\"");
 }
 
 void
@@ -112,7 +132,7 @@ JsonWriter::base64(const char *key, std::string_view bytes)
 	raw(key, "\"");
 	text.len +=
 		pg_b64_encode((const Base64Byte *) bytes.data(), (int) bytes.size(), room_for(&text, (Size) size), size);
-	append(&text, "\"");
+	append("\"");
 }
 
 void

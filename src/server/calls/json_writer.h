@@ -44,6 +44,10 @@ struct JsonWriter
 
 	/* The members sqlstate, error and, if there is one, hint. */
 	void error(const ErrorData *data);
+
+	/* These continue a value that raw has begun, so they add no comma. */
+	void append(std::string_view json);
+	void append_string(std::string_view value);
 };
 
 } // namespace queen
