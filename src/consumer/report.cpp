@@ -7,7 +7,6 @@
 #include "consumer/report.h"
 
 #include <algorithm>
-#include <array>
 
 #include "log/pop/lease_reports.h"
 #include "log/pop/leases.h"
@@ -15,6 +14,7 @@
 #include "server/calls/json.h"
 #include "server/calls/json_escapes.h"
 #include "server/calls/json_fields.h"
+#include "server/calls/json_split.h"
 #include "server/calls/sql_call.h"
 #include "server/rights/rights.h"
 #include "server/transactions/timed_wait.h"
@@ -64,14 +64,13 @@ constexpr const char *status_words[] = {"lost", "locked", "invalid", "cancelled"
 
 struct Report
 {
-	Jsonb *given;		/* null for a plain completion, until it fails */
+	std::string_view given;
 	JobVerdict verdict; /* without a message_id, it is about a partition */
 	int64 offset;
 	std::span<Jsonb *> sends;
 	const ErrorData *refusal;
 	const ErrorData *result_refusal;
-	std::string_view plain; /* its text */
-	bool is_undrained;		/* a lease has ended, and more messages may follow it */
+	bool is_undrained; /* a lease has ended, and more messages may follow it */
 };
 
 [[noreturn]] void
@@ -141,13 +140,69 @@ revision_of(const NullableDatum *fields, DeliveryEnd end)
 	return revision;
 }
 
+/* Call visit(name, JSON) for each member. Converting a whole report to jsonb would cost more than applying it. */
+template <typename Visit>
+void
+each_member(const Report *report, Visit visit)
+{
+	std::string_view rest = report->given;
+
+	for (bool more = json_take(&rest, '{') && !json_take(&rest, '}'); more; more = json_take(&rest, ','))
+	{
+		const JsonbValue name = json_value_leniently(json_take_value(&rest));
+
+		CHECK_FOR_INTERRUPTS();
+		(void) json_take(&rest, ':');
+		visit(std::string_view(name.val.string.val, (Size) name.val.string.len), json_take_value(&rest));
+	}
+}
+
+/* Empty if the report lacks it. */
+std::string_view
+field_json(const Report *report, ReportField field)
+{
+	std::string_view found;
+
+	each_member(report, [&](std::string_view name, std::string_view json) {
+		if (name == report_fields[field].name)
+			found = json;
+	});
+	return found;
+}
+
+/* After a refusal, a report is read again without the fields that may have caused it. */
+bool
+is_dropped(const Report *report, std::string_view name)
+{
+	if (report->refusal != nullptr)
+		return std::ranges::count(std::span(report_fields, field_once + 1), name, &JsonField::name) == 0;
+	return report->result_refusal != nullptr && name == report_fields[field_result].name;
+}
+
+void
+read_fields(const Report *report, NullableDatum *fields)
+{
+	if (!report->given.starts_with('{') && report->given != "null")
+		raise_bad_report("a report must be a JSON object");
+	std::fill_n(fields, field_count, NullableDatum{0, true});
+	each_member(report, [&](std::string_view name, std::string_view json) {
+		if (is_dropped(report, name))
+			return;
+
+		const Size index = json_field_index(name, report_fields, "field");
+		JsonbValue value = json_value_leniently(json);
+
+		fields[index] = json_field_value(&value, report_fields[index], "field");
+	});
+}
+
 void
 parse(Report *report)
 {
 	JobVerdict *verdict = &report->verdict;
 	NullableDatum fields[field_count];
 
-	json_object_read(report->given, "a report", report_fields, fields);
+	read_fields(report, fields);
 	for (const ReportField flag : {field_once, field_extra_attempt})
 		fields[flag].isnull = !DatumGetBool(fields[flag].value);
 	if (fields[field_lease].isnull)
@@ -188,93 +243,15 @@ parse(Report *report)
 		verdict->detail = CStringGetTextDatum("its worker stopped while it was running");
 }
 
-/* Each of these reads what *json begins with, and moves past it. If the text is different, it returns false. */
-inline bool
-read_literal(char **json, std::string_view literal)
-{
-	if (strncmp(*json, literal.data(), literal.size()) != 0)
-		return false;
-	*json += literal.size();
-	return true;
-}
-
-bool
-read_uuid(char **json, const pg_uuid_t **uuid)
-{
-	static constexpr auto digits = [] {
-		std::array<int8, 256> table;
-
-		table.fill(-1);
-		for (int8 i = 0; i < 16; i++)
-			table[(uint8) "0123456789abcdef"[i]] = i;
-		return table;
-	}();
-	auto *read = (pg_uuid_t *) palloc(sizeof(pg_uuid_t));
-	char *at = *json;
-
-	if (*at++ != '"')
-		return false;
-	for (int i = 0; i < UUID_LEN; i++, at += 2)
-	{
-		if ((i == 4 || i == 6 || i == 8 || i == 10) && *at++ != '-')
-			return false;
-		if (digits[(uint8) at[0]] < 0 || digits[(uint8) at[1]] < 0)
-			return false;
-		read->data[i] = (uint8) (digits[(uint8) at[0]] * 16 + digits[(uint8) at[1]]);
-	}
-	*uuid = read;
-	*json = at + 1;
-	return *at == '"';
-}
-
-/* The report of a partition may have an offset before or after its outcome. */
+/* The type json has checked the text. */
 void
-read_any_offset(char **json, Report *report)
+read_reports(std::string_view json, LocalArray<Report> *reports)
 {
-	constexpr int max_digits = 18;
-	char *at = *json;
-
-	if (report->verdict.message_id != nullptr || !read_literal(&at, R"(,"offset":)"))
-		return;
-	report->offset = 0;
-	for (int i = 0; i < max_digits && *at >= '0' && *at <= '9'; i++, *json = ++at)
-		report->offset = report->offset * 10 + (*at - '0');
-}
-
-/* Most reports have this form, and converting them to jsonb would cost more than applying them. */
-bool
-read_plain_completion(char *json, Report *report)
-{
-	char *at = json;
-
-	*report = {.verdict = {nullptr, nullptr, DeliveryEnd::complete}, .offset = -1};
-	if (*at++ != '{')
-		return false;
-	if (read_literal(&at, R"("id":)") && !(read_uuid(&at, &report->verdict.message_id) && *at++ == ','))
-		return false;
-	if (!read_literal(&at, R"("lease":)") || !read_uuid(&at, &report->verdict.receipt))
-		return false;
-	read_any_offset(&at, report);
-	if (!read_literal(&at, R"(,"outcome":"complete")"))
-		return false;
-	read_any_offset(&at, report);
-	report->plain = {json, (Size) (at + 1 - json)};
-	return *at == '}';
-}
-
-/* Plain completions at the start of the array are taken off its text, which the type json has checked. */
-void
-read_reports(char *json, LocalArray<Report> *reports)
-{
-	for (Report report; *json == '[' && read_plain_completion(json + 1, &report); *json = '[')
-	{
-		reports->append(report);
-		json = strpbrk(json + 1 + report.plain.size(), ",]");
-		if (*json == ']')
-			return;
-	}
-	for (Jsonb *given : json_array_read(json_to_jsonb_leniently(json), "reports"))
-		reports->append({given});
+	if (json_take(&json, '['))
+		for (bool more = !json_take(&json, ']'); more; more = json_take(&json, ','))
+			reports->append({json_take_value(&json)});
+	else if (json_take_value(&json) != "null")
+		raise_bad_report("reports must be a JSON array");
 }
 
 /* Repeating a refused report would not help, and dropping it would hide the reason. So the attempt fails with that. */
@@ -282,19 +259,18 @@ void
 parse_as_failure(Report *report)
 {
 	JobVerdict *verdict = &report->verdict;
-	const JsonbValue *error = jsonb_member(report->given, "error");
+	const std::string_view error = field_json(report, field_error);
 	const char *reason = psprintf("the worker's report was refused: %s", report->refusal->message);
-	Jsonb *kept = DatumGetJsonbP(jsonb_parse("{}"));
 
-	for (const JsonField &field : std::span(report_fields, field_once + 1))
-		if (JsonbValue *value = jsonb_member(report->given, field.name))
-			kept = jsonb_with(kept, field.name, json_of(value));
-	report->given = kept;
 	parse(report);
 	if (verdict->end == DeliveryEnd::extend)
 		raise_bad_report(report->refusal->message);
-	if (error != nullptr && error->type == jbvString)
-		reason = psprintf("%s; its error: %.*s", reason, error->val.string.len, error->val.string.val);
+	if (error.starts_with('"'))
+	{
+		const JsonbValue own = json_value_leniently(error);
+
+		reason = psprintf("%s; its error: %.*s", reason, own.val.string.len, own.val.string.val);
+	}
 	verdict->detail = CStringGetTextDatum(reason);
 	verdict->is_refused = true;
 	if (verdict->end != DeliveryEnd::fail)
@@ -329,8 +305,7 @@ apply(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *worker)
 	for (Report &report : reports)
 	{
 		CHECK_FOR_INTERRUPTS();
-		if (report.given != nullptr)
-			(report.refusal == nullptr ? parse : parse_as_failure)(&report);
+		(report.refusal == nullptr ? parse : parse_as_failure)(&report);
 		report.verdict.answer = {};
 		if (report.verdict.message_id != nullptr)
 			jobs.append(report.verdict);
@@ -373,17 +348,15 @@ apply_apart(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *wo
 	const ErrorData *error = is_first ? try_without_waiting(apply_all) : try_without_waiting(apply_all, 1);
 	Report *report = reports.data();
 
-	if (error != nullptr && reports.size() == 1 && report->given == nullptr)
-		report->given = DatumGetJsonbP(jsonb_parse(pnstrdup(report->plain.data(), report->plain.size())));
 	if (error != nullptr && reports.size() > 1)
 	{
 		apply_apart(fcinfo, reports.first(reports.size() / 2), worker);
 		apply_apart(fcinfo, reports.subspan(reports.size() / 2), worker);
 	}
-	else if (error != nullptr && !is_worth_repeating(error) && jsonb_member(report->given, "result") != nullptr)
+	else if (error != nullptr && !is_worth_repeating(error) && report->result_refusal == nullptr &&
+			 report->refusal == nullptr && !field_json(report, field_result).empty())
 	{
 		/* the work is done, and must not be repeated for the sake of its result */
-		report->given = jsonb_without(report->given, "result");
 		report->result_refusal = error;
 		apply_apart(fcinfo, reports, worker);
 	}
@@ -421,13 +394,11 @@ reports_apply(FunctionCallInfo fcinfo, int argno, const Lessee *worker, JsonWrit
 	Reported reported = {};
 
 	if (!PG_ARGISNULL(argno))
-		read_reports(TextDatumGetCString(PG_GETARG_DATUM(argno)), &reports);
+		read_reports(varlena_bytes(PG_GETARG_DATUM(argno)), &reports);
 	if (reports.count > 0)
 	{
 		/* wait for VACUUM FULL and its like once, and not a little for each report */
-		const Report *first = &reports.items[0];
-		const bool is_job = first->given == nullptr ? first->verdict.message_id != nullptr
-													: jsonb_member(first->given, "id") != nullptr;
+		const bool is_job = !field_json(reports.items, field_id).empty();
 
 		table_close(open_table(is_job ? Table::messages : Table::log_cursors, RowExclusiveLock), NoLock);
 		apply_apart(fcinfo, {reports.items, (Size) reports.count}, worker, true);

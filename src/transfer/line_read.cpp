@@ -17,6 +17,7 @@
 #include "server/calls/clipping.h"
 #include "server/calls/json.h"
 #include "server/calls/json_fields.h"
+#include "server/calls/json_split.h"
 #include "server/calls/uuids.h"
 #include "transfer/fields.h"
 
@@ -55,56 +56,14 @@ raise_syntax()
 				   "An export has one object in each line. The file may be truncated, or no export.");
 }
 
-void
-skip_space(Text *rest)
-{
-	rest->remove_prefix(std::min(rest->find_first_not_of(" \t\r"), rest->size()));
-}
-
-bool
-take(Text *rest, char wanted)
-{
-	skip_space(rest);
-	if (!rest->starts_with(wanted))
-		return false;
-	rest->remove_prefix(1);
-	return true;
-}
-
-/* Take what precedes the next separator outside of strings and brackets. */
 Text
 take_value(Text *rest)
 {
-	bool in_string = false;
-	int depth = 0;
+	const Text value = json_take_value(rest);
 
-	skip_space(rest);
-
-	const char *const begin = rest->data();
-	const Size size = rest->size();
-	Size at = 0;
-
-	for (; at < size; at++)
-	{
-		const char c = begin[at];
-
-		if (in_string)
-		{
-			in_string = c != '"';
-			at += c == '\\';
-		}
-		else if (depth == 0 && strchr(",:} \t\r", c) != nullptr)
-			break;
-		else
-		{
-			in_string = c == '"';
-			depth += (c == '{' || c == '[') - (c == '}' || c == ']');
-		}
-	}
-	if (at == 0 || at >= size)
+	if (value.empty())
 		raise_syntax();
-	rest->remove_prefix(at);
-	return {begin, at};
+	return value;
 }
 
 std::span<const Member>
@@ -112,18 +71,18 @@ split(Text rest, Member *members)
 {
 	Size count = 0;
 
-	if (!take(&rest, '{'))
+	if (!json_take(&rest, '{'))
 		raise_syntax();
 	do
 	{
 		if (count == max_members)
 			raise_bad_line("too many fields", hint_for_newer);
 		members[count].name = take_value(&rest);
-		if (!take(&rest, ':'))
+		if (!json_take(&rest, ':'))
 			raise_syntax();
 		members[count++].value = take_value(&rest);
-	} while (take(&rest, ','));
-	if (!take(&rest, '}') || rest.find_first_not_of(" \t\r") != Text::npos)
+	} while (json_take(&rest, ','));
+	if (!json_take(&rest, '}') || rest.find_first_not_of(" \t\r") != Text::npos)
 		raise_syntax();
 	return {members, count};
 }

@@ -41,7 +41,7 @@ SELECT jobs('wj bad');
 -- this would hardly end if each escape cost a pass over the rest
 SELECT queen.worker_report(NULL, format('[{"error": "%s"}]', repeat('\u4e2d', 3000000))::json) #>> '{answers, 0, status}';
 
--- Plain completions are read from the text, also before other reports, and one can fail alone.
+-- A completion can fail alone.
 SELECT new_queue('wj plain', 4);
 SELECT work('wj plain');
 CREATE FUNCTION plain(of_name text) RETURNS text
@@ -52,6 +52,15 @@ SELECT queen.worker_report(worker(), format('[%s,%s ,{"id":"1"},%s]', plain('1')
 DROP TRIGGER refuse ON queen.messages;
 SELECT queen.worker_report(worker(), format('[%s,%1$s ]', plain('4'))::json) -> 'answers';
 SELECT jobs('wj plain');
+
+-- Reports may be spelt in any way that JSON allows.
+SELECT new_queue('wj spelt', 1);
+SELECT work('wj spelt');
+SELECT queen.worker_report(worker(), format(E' [\n{}, null, 1, [{"id": 1}], {"error": {"a": "]"}} ,\t{ %s : %s,\r\n"lease":%s, "outcome": "retry", "outcome" :"fail", "delay": null,"error":%s\n} ] ',
+	'"\u0069d"', upper((delivery -> 'id')::text), replace((delivery -> 'lease')::text, '-', ''), to_json('"}], \" \'::text))::json) -> 'answers'
+FROM held WHERE delivery ->> 'queue' = 'wj spelt';
+SELECT error FROM queen.list_dead('wj spelt');
+SELECT queen.worker_report(worker(), reports) -> 'answers' FROM unnest(ARRAY[' null ', '[ ]']::json[]) reports;
 
 -- What an end sends commits with it, once, and may reuse the job's dedup key.
 SELECT new_queue('wj chain', 0), count(queen.enqueue('wj chain', '1', dedup_key => 'k'));

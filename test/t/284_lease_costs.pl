@@ -139,7 +139,7 @@ is(sql('SELECT queen.ack_all(array_agg(lease)) FROM ' . pop_many('stalled')), 1,
 $_->quit foreach $staller, $pusher;
 is(sql('SELECT first_offset FROM ' . pop_many('stalled')), 2, 'whose message is delivered after its commit');
 
-# A space keeps a report from being read as a plain completion.
+# Neither the order of its fields nor a space changes a report.
 create_log('forms', 1);
 fill('forms', 1, 20);
 $lease = sql('SELECT lease FROM ' . pop_many('forms'));

@@ -73,8 +73,6 @@ append_escape(StringInfo out, const char *escape)
 	return escape_size;
 }
 
-} // namespace
-
 Jsonb *
 json_to_jsonb_leniently(const char *json)
 {
@@ -90,6 +88,25 @@ json_to_jsonb_leniently(const char *json)
 	}
 	appendStringInfoString(&out, rest);
 	return DatumGetJsonbP(jsonb_parse(out.data));
+}
+
+} // namespace
+
+JsonbValue
+json_value_leniently(std::string_view json)
+{
+	JsonbValue value = {};
+
+	if (json.starts_with('"') && json.find('\\') == std::string_view::npos)
+	{
+		value.type = jbvString;
+		value.val.string.val = const_cast<char *>(json.data()) + 1;
+		value.val.string.len = (int) json.size() - 2;
+	}
+	else if (Jsonb *parsed = json_to_jsonb_leniently(pnstrdup(json.data(), json.size()));
+			 !JsonbExtractScalar(&parsed->root, &value))
+		JsonbToJsonbValue(parsed, &value);
+	return value;
 }
 
 } // namespace queen

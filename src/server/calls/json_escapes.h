@@ -4,16 +4,18 @@
 #ifndef QUEEN_SERVER_CALLS_JSON_ESCAPES_H
 #define QUEEN_SERVER_CALLS_JSON_ESCAPES_H
 
+#include <string_view>
+
 #include "server/pg.h"
 
 namespace queen
 {
 
 /*
- * Convert a value of type json. The escape of a null, of half a surrogate pair, or of a character that the database's
- * encoding lacks stays in its string as six characters.
+ * Convert a part of a value of type json, to which the result may point. The escape of a null, of half a surrogate pair,
+ * or of a character that the database's encoding lacks stays in its string as six characters.
  */
-Jsonb *json_to_jsonb_leniently(const char *json);
+JsonbValue json_value_leniently(std::string_view json);
 
 } // namespace queen
 

@@ -8,6 +8,7 @@
 #include "server/calls/clipping.h"
 
 #include <algorithm>
+#include <array>
 #include <string_view>
 
 namespace queen
@@ -39,6 +40,33 @@ hint_for(Oid type)
 	}
 }
 
+/* uuid_in calls strtoul for each byte, so it gets only the spellings that uuid_out does not use. */
+Datum
+uuid_from_string(std::string_view string)
+{
+	static constexpr auto digits = [] {
+		std::array<int8, 256> table;
+
+		table.fill(-1);
+		for (int8 i = 0; i < 16; i++)
+			table[(uint8) "0123456789abcdef"[i]] = i;
+		return table;
+	}();
+	auto *uuid = (pg_uuid_t *) palloc(sizeof(pg_uuid_t));
+	const auto *at = (const uint8 *) string.data();
+	bool is_usual = string.size() == 2 * UUID_LEN + 4;
+
+	for (int i = 0; is_usual && i < UUID_LEN; i++, at += 2)
+	{
+		if (i == 4 || i == 6 || i == 8 || i == 10)
+			is_usual = *at++ == '-';
+		is_usual &= digits[at[0]] >= 0 && digits[at[1]] >= 0;
+		uuid->data[i] = (uint8) (digits[at[0]] * 16 + digits[at[1]]);
+	}
+	return is_usual ? UUIDPGetDatum(uuid)
+					: DirectFunctionCall1(uuid_in, CStringGetDatum(pnstrdup(string.data(), string.size())));
+}
+
 Datum
 from_string(std::string_view string, Oid type)
 {
@@ -47,7 +75,7 @@ from_string(std::string_view string, Oid type)
 	if (type == TEXTOID)
 		return as_text();
 	if (type == UUIDOID)
-		return DirectFunctionCall1(uuid_in, CStringGetDatum(pnstrdup(string.data(), string.size())));
+		return uuid_from_string(string);
 	/* to_jsonb writes a bytea in hex format, and base64 has no backslash */
 	if (type == BYTEAOID && !string.starts_with("\\x"))
 		return DirectFunctionCall2(binary_decode, as_text(), CStringGetTextDatum("base64"));
@@ -134,25 +162,37 @@ json_fields_read(JsonbContainer *object, std::span<const JsonField> fields, Null
 	(void) JsonbIteratorNext(&members, &key, true);
 	while (JsonbIteratorNext(&members, &key, true) == WJB_KEY)
 	{
-		const std::string_view name(key.val.string.val, (Size) key.val.string.len);
-		const auto field =
-			std::find_if(fields.begin(), fields.end(), [&](const JsonField &f) { return name == f.name; });
+		const Size index = json_field_index({key.val.string.val, (Size) key.val.string.len}, fields, what);
 
-		if (field == fields.end())
-			raise_unknown(name, fields, what);
 		(void) JsonbIteratorNext(&members, &value, true);
-
-		NullableDatum *result = &values[field - fields.begin()];
-		const auto name_field = [&](ErrorData *error) {
-			error->message = psprintf("invalid %s \"%s\": %s", what, field->name, error->message);
-			error->hint = pstrdup(hint_for(field->type));
-		};
-
-		if (value.type != jbvNull && field->type == JSONBOID)
-			*result = {JsonbPGetDatum(JsonbValueToJsonb(&value)), false};
-		else if (value.type != jbvNull)
-			amend_errors([&] { *result = {convert(&value, field->type), false}; }, name_field);
+		values[index] = json_field_value(&value, fields[index], what);
 	}
+}
+
+Size
+json_field_index(std::string_view name, std::span<const JsonField> fields, const char *what)
+{
+	const auto field = std::ranges::find(fields, name, &JsonField::name);
+
+	if (field == fields.end())
+		raise_unknown(name, fields, what);
+	return (Size) (field - fields.begin());
+}
+
+NullableDatum
+json_field_value(JsonbValue *value, const JsonField &field, const char *what)
+{
+	NullableDatum result = {0, value->type == jbvNull};
+	const auto name_field = [&](ErrorData *error) {
+		error->message = psprintf("invalid %s \"%s\": %s", what, field.name, error->message);
+		error->hint = pstrdup(hint_for(field.type));
+	};
+
+	if (!result.isnull && field.type == JSONBOID)
+		result.value = JsonbPGetDatum(JsonbValueToJsonb(value));
+	else if (!result.isnull)
+		amend_errors([&] { result.value = convert(value, field.type); }, name_field);
+	return result;
 }
 
 void

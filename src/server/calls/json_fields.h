@@ -4,6 +4,8 @@
 #ifndef QUEEN_SERVER_CALLS_JSON_FIELDS_H
 #define QUEEN_SERVER_CALLS_JSON_FIELDS_H
 
+#include <string_view>
+
 #include "server/calls/errors.h"
 #include "server/pg.h"
 
@@ -23,7 +25,11 @@ struct JsonField
 void json_fields_read(JsonbContainer *object, std::span<const JsonField> fields, NullableDatum *values,
 					  const char *what);
 
-/* The same for a value, called name, that must be an object. A null pointer counts as an empty one. */
+/* Its two steps for each member. */
+Size json_field_index(std::string_view name, std::span<const JsonField> fields, const char *what);
+NullableDatum json_field_value(JsonbValue *value, const JsonField &field, const char *what);
+
+/* As json_fields_read, for a value, called name, that must be an object. A null pointer counts as an empty one. */
 void json_object_read(Jsonb *object, const char *name, std::span<const JsonField> fields, NullableDatum *values,
 					  const char *what = "field");
 
