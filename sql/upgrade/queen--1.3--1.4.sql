@@ -34,3 +34,20 @@ $$;
 
 -- A change of pg_extension invalidates no cache. This does, so that open sessions compare the version with their library's again.
 ALTER TABLE queen.queues ALTER queue_id RESET (n_distinct_inherited);
+
+SET LOCAL search_path = pg_catalog, pg_temp;
+
+-- Before 1.3, visibility_timeout and lease_time also said how long a silent worker keeps its messages. Queues that never ran under 1.3
+-- keep that meaning. They are known by the list of members that the update to 1.3 has left in this transaction.
+DO $$
+DECLARE
+	members oid[] := nullif(current_setting('queen_update.members', true), '');
+	chosen bigint[] := ARRAY(
+		SELECT queue_id FROM queen.queues
+		WHERE coalesce(visibility_timeout, lease_time) < 300000000 AND more_options -> 'worker_timeout' IS NULL);
+BEGIN
+	IF chosen <> '{}' AND 'queen.queues'::regclass::oid = ANY (members) AND 'queen.handlers'::regclass::oid <> ALL (members) THEN
+		UPDATE queen.queues SET more_options = coalesce(more_options, '{}') || '{"worker_timeout": 0}' WHERE queue_id = ANY (chosen);
+	END IF;
+END
+$$;

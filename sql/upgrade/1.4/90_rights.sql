@@ -1,8 +1,6 @@
 
 -- ---- rights ----
 
-SET LOCAL search_path = pg_catalog, pg_temp;
-
 -- as installed: list_rights
 -- as installed: name_rights
 
