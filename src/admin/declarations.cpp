@@ -1,7 +1,7 @@
 /*
  * declarations.cpp: who decides an option, the application or an admin. See declarations.h.
  *
- * Raises. No locks. Runs in backends.
+ * Raises. Locks: the queue's row, to store defaults. Runs in backends.
  */
 #include "admin/declarations.h"
 
@@ -241,6 +241,21 @@ declaration_set_defaults(QueueRow *row, Jsonb *defaults)
 	Assert(row->kind == QueueKind::work);
 	queue_options_read(row);
 	return changed;
+}
+
+bool
+declaration_store_defaults(Name queue, QueueRow row, Jsonb *defaults)
+{
+	QueueTable queues;
+
+	if (defaults == nullptr || !declaration_set_defaults(&row, defaults))
+		return false;
+	queue_table_open(&queues, RowExclusiveLock);
+	if (queue_lock(&queues, setting_tenant(), queue, &row) && row.kind == QueueKind::work &&
+		declaration_set_defaults(&row, defaults))
+		queue_write_options(&queues, &row);
+	queue_table_close(&queues);
+	return true;
 }
 
 const char *

@@ -24,11 +24,6 @@ namespace
 /* Unknown fields are refused, so a worker must be able to tell whether the server knows a newer one. */
 constexpr int protocol_version = 1;
 
-/* A job's last attempt comes after about nine days. In a log the whole partition waits, so the delays stay short. */
-constexpr const char *standard_defaults = R"({
-	"work": {"max_delivery_attempts": 25, "retry_delay_base": 2, "retry_delay_max": 86400, "retry_jitter": 20},
-	"log": {"max_deliveries": 1000, "retry_delay_base": 1, "retry_delay_max": 300, "retry_jitter": 20}})";
-
 /* How soon a worker that has left its cron rules to another release looks whether that is still there. */
 constexpr int64 deferral = 5 * USECS_PER_SEC;
 
@@ -128,21 +123,6 @@ find_or_create(FunctionCallInfo fcinfo, const Declaration *declaration, const So
 }
 
 void
-set_work_defaults(const Source *source, QueueRow row)
-{
-	Jsonb *defaults = source->defaults[(int) QueueKind::work];
-	QueueTable queues;
-
-	if (defaults == nullptr || !declaration_set_defaults(&row, defaults))
-		return;
-	queue_table_open(&queues, RowExclusiveLock);
-	if (queue_lock(&queues, setting_tenant(), source->queue, &row) && row.kind == QueueKind::work &&
-		declaration_set_defaults(&row, defaults))
-		queue_write_options(&queues, &row);
-	queue_table_close(&queues);
-}
-
-void
 set_up_group(const Declaration *declaration, const Source *source, const QueueRow *row)
 {
 	Jsonb *defaults = source->defaults[(int) QueueKind::log];
@@ -151,7 +131,7 @@ set_up_group(const Declaration *declaration, const Source *source, const QueueRo
 	if (!declaration->on_node && !group_find(row->queue_id, source->group, &group))
 		subscribe(declaration, source);
 	if (defaults != nullptr && group_find(row->queue_id, source->group, &group))
-		group_set_defaults(&group, defaults);
+		(void) group_set_defaults(&group, defaults);
 }
 
 /* The queue as it would be with nothing but these options and the library's defaults. */
@@ -220,7 +200,7 @@ declare_source(FunctionCallInfo fcinfo, Declaration *declaration, const Source *
 	const bool is_served = declaration_try(declaration, {source->queue}, [&] {
 		exists = find_or_create(fcinfo, declaration, source, &row);
 		if (exists && row.kind == QueueKind::work)
-			set_work_defaults(source, row);
+			(void) declaration_store_defaults(source->queue, row, source->defaults[(int) QueueKind::work]);
 		else if (exists && source->group.size > 0)
 			set_up_group(declaration, source, &row);
 	});

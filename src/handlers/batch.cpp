@@ -22,8 +22,10 @@ namespace
 constexpr AttrNumber job_id_attribute = 2;
 constexpr AttrNumber job_receipt_attribute = 3;
 constexpr AttrNumber job_message_attribute = 4;
+constexpr AttrNumber job_attempt_attribute = 8;
 constexpr AttrNumber log_offset_attribute = 3;
 constexpr AttrNumber log_message_attribute = 5;
+constexpr AttrNumber log_attempt_attribute = 9;
 constexpr AttrNumber log_lease_attribute = 11;
 
 bool
@@ -77,6 +79,8 @@ add_item(Batch *batch, TupleTableSlot *slot)
 	item.message = GetAttributeByNum(DatumGetHeapTupleHeader(item.row),
 									 batch->is_of_log ? log_message_attribute : job_message_attribute, &has_bytes);
 	item.lease = *DatumGetUUIDP(slot_datum(slot, (batch->is_of_log ? log_lease_attribute : job_receipt_attribute) - 1));
+	item.attempt =
+		DatumGetInt32(slot_datum(slot, (batch->is_of_log ? log_attempt_attribute : job_attempt_attribute) - 1));
 	if (batch->is_of_log)
 		item.offset = slot_int8(slot, log_offset_attribute - 1);
 	else

@@ -17,6 +17,7 @@ struct BatchItem
 	pg_uuid_t lease; /* or receipt */
 	pg_uuid_t job_id;
 	int64 offset;
+	int32 attempt;
 	bool ends_lease; /* no later item has this lease */
 	bool is_needed;	 /* by another job, which gets its result; set by batch_lock */
 };

@@ -5,6 +5,7 @@
  */
 #include "handlers/round.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "handlers/call.h"
@@ -262,6 +263,27 @@ explain_timeout(const Round *round, ErrorData *error)
 	error->hint = pstrdup("Declare it with a longer timeout, up to queen.max_handler_timeout.");
 }
 
+/* Once in each process, if nobody has chosen the retries that this message has used up. */
+void
+warn_of_short_retries(const Round *round, const BatchItem &item)
+{
+	static constinit bool has_warned = false;
+	const QueueRow *queue = &round->target.queue;
+	const bool is_log = queue->kind == QueueKind::log;
+	const auto options = {"max_deliveries", "max_delivery_attempts", "retry_delay", "retry_delay_base",
+						  "retry_delay_max"};
+
+	if (item.attempt < (is_log ? queue->options.max_deliveries : queue->options.max_delivery_attempts) ||
+		(is_log ? round->target.group.library_defaults : queue_extra(queue, library_extra)) != nullptr ||
+		std::ranges::any_of(options, [&](const char *name) { return queue_option_is_set(queue, name); }) ||
+		std::exchange(has_warned, true))
+		return;
+	ereport(WARNING, (errcode(ERRCODE_WARNING),
+					  errmsg("a message of queue \"%s\" has used up the default retries of about 15 seconds",
+							 round->run->row.queue),
+					  errhint("To retry for days, declare the handler with options => '{\"defaults\": \"1.4\"}'.")));
+}
+
 void
 fail(Round *round, BatchItems item, const ErrorData *error)
 {
@@ -272,6 +294,7 @@ fail(Round *round, BatchItems item, const ErrorData *error)
 	round->has_failed = true;
 	ereport(WARNING, (errcode(error->sqlerrcode), errmsg("handler %s of queue \"%s\" failed: %s",
 														 handler_function_text(row), row->queue, error->message)));
+	warn_of_short_retries(round, item[0]);
 }
 
 /* The calls for a failing batch may take long. A turn ends only after a failed attempt, or the next would begin anew. */

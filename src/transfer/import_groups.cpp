@@ -102,7 +102,8 @@ import_group(Import *in, const Line *line)
 	}
 	import_require_1_3(line, group_line_library_defaults);
 	if (line->has(group_line_library_defaults))
-		group_set_defaults(&group, library_defaults_parse(queue->kind, line->jsonb(group_line_library_defaults)));
+		(void) group_set_defaults(&group,
+								  library_defaults_parse(queue->kind, line->jsonb(group_line_library_defaults)));
 	if (line->is_true(group_line_paused))
 		(void) group_set_paused(queue->name, queue->queue_id, name, true);
 }

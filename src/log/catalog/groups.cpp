@@ -411,13 +411,13 @@ group_set_paused(const char *queue, int64 queue_id, Name name, bool paused)
 	});
 }
 
-void
+bool
 group_set_defaults(const GroupRow *group, Jsonb *defaults)
 {
 	if (group->library_defaults != nullptr &&
 		compareJsonbContainers(&group->library_defaults->root, &defaults->root) == 0)
-		return;
-	(void) with_groups(By::name, RowExclusiveLock, [&](Relation table, Relation index) {
+		return false;
+	return with_groups(By::name, RowExclusiveLock, [&](Relation table, Relation index) {
 		LockedGroup locked;
 		const bool found = lock_by_name(table, index, group->queue_id, name_from_cstring(group->name), &locked);
 

@@ -71,8 +71,8 @@ void group_save_activity(const GroupRow *group, TimestampTz now);
 bool group_set_paused(const char *queue, int64 queue_id, Name name, bool paused);
 bool group_delete(int64 queue_id, Name name, GroupRow *row);
 
-/* Store the defaults of the group's library. If they are new, this waits for the row's lock. */
-void group_set_defaults(const GroupRow *group, Jsonb *defaults);
+/* Store the defaults of the group's library. If they are new, this waits for the row's lock, and returns true. */
+bool group_set_defaults(const GroupRow *group, Jsonb *defaults);
 
 /* Change its start_at. Returns false if its row is locked or gone. */
 bool group_move_start(const GroupRow *group, TimestampTz start_at);

@@ -1,11 +1,13 @@
 /*
- * declare.cpp: queen.declare_handler and queen.drop_handler.
+ * handler_declaration.cpp: queen.declare_handler and queen.drop_handler.
  *
  * Raises. Locks: the queue's handlers; what creating its queue or group locks. Runs in backends.
  */
 #include <algorithm>
 
+#include "admin/declarations.h"
 #include "handlers/target.h"
+#include "server/calls/json.h"
 #include "server/calls/json_fields.h"
 #include "server/calls/sql_call.h"
 #include "server/calls/uuids.h"
@@ -26,11 +28,14 @@ enum Option : int
 	option_timeout,
 	option_role,
 	option_start,
+	option_defaults,
+	option_retries,
 	option_count,
 };
 
 constexpr JsonField handler_option_fields[option_count] = {
-	{"workers", INT4OID}, {"max_messages", INT4OID}, {"timeout", INTERVALOID}, {"role", TEXTOID}, {"start", TEXTOID}};
+	{"workers", INT4OID}, {"max_messages", INT4OID}, {"timeout", INTERVALOID}, {"role", TEXTOID},
+	{"start", TEXTOID},	  {"defaults", TEXTOID},	 {"retries", TEXTOID}};
 
 constexpr int32 max_workers = 1000;
 constexpr int32 default_batch = 100;
@@ -41,6 +46,44 @@ raise_bad_option(const char *message, const char *hint)
 {
 	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("%s", message), errhint("%s", hint)));
 	pg_unreachable();
+}
+
+/* Does an option with two valid values have the second? */
+bool
+is_second_choice(const NullableDatum *options, Option option, const char *first, const char *second)
+{
+	const char *name = handler_option_fields[option].name;
+	const char *value = options[option].isnull ? first : name_to_cstring(json_field_name(options[option], name));
+
+	if (strcmp(value, first) != 0 && strcmp(value, second) != 0)
+		raise_bad_option(psprintf("invalid value for option \"%s\": \"%s\"", name, value),
+						 psprintf("Valid values are \"%s\" and \"%s\".", first, second));
+	return strcmp(value, second) == 0;
+}
+
+/* The option "defaults" only chooses values for the options that were left out. */
+void
+add_versioned_defaults(NullableDatum *options)
+{
+	if (is_second_choice(options, option_defaults, "1.3", "1.4") && options[option_retries].isnull)
+		options[option_retries] = {CStringGetTextDatum("standard"), false};
+}
+
+/* Store them as a library's worker would. Returns whether they are new. */
+bool
+set_standard_retries(const HandlerRow *row, const HandlerTarget *target)
+{
+	if (!target->has_queue)
+		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg("queue \"%s\" does not exist", row->queue),
+						errdetail("A handler's standard retries are stored with its queue."),
+						errhint("Create the queue first, or grant the producer privilege for it.")));
+
+	JsonbValue *of_kind =
+		jsonb_member(DatumGetJsonbP(jsonb_parse(standard_defaults)), row->is_of_log() ? "log" : "work");
+	Jsonb *defaults = library_defaults_parse(target->queue.kind, JsonbValueToJsonb(of_kind));
+
+	return row->is_of_log() ? group_set_defaults(&target->group, defaults)
+							: declaration_store_defaults(name_from_cstring(row->queue), target->queue, defaults);
 }
 
 void
@@ -81,7 +124,7 @@ group_argument(FunctionCallInfo fcinfo, int argno, Name queue, bool suggests_log
 }
 
 bool
-is_own(const HandlerRow &row)
+is_own_handler(const HandlerRow &row)
 {
 	const Oid role = get_role_oid(row.role, true);
 
@@ -97,7 +140,7 @@ is_admin_of(Name queue)
 void
 check_may_change(const HandlerRow *row)
 {
-	if (!is_own(*row) && !is_admin_of(name_from_cstring(row->queue)))
+	if (!is_own_handler(*row) && !is_admin_of(name_from_cstring(row->queue)))
 		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 						errmsg("the handler of queue \"%s\" belongs to another role", row->queue),
 						errhint("Only that role, or an admin of the queue, may replace or drop it.")));
@@ -137,7 +180,7 @@ void
 warn_of_second_group(const HandlerRow &row, Name queue)
 {
 	for (const HandlerRow &other : handlers_read(&row.tenant, &queue))
-		if (is_own(other) && strcmp(handler_function_text(&other), handler_function_text(&row)) == 0)
+		if (is_own_handler(other) && strcmp(handler_function_text(&other), handler_function_text(&row)) == 0)
 		{
 			ereport(WARNING, (errcode(ERRCODE_WARNING),
 							  errmsg("function %s also handles group \"%s\" of queue \"%s\"",
@@ -170,6 +213,7 @@ queen_declare_handler(PG_FUNCTION_ARGS)
 	if (PG_ARGISNULL(1))
 		raise_null_argument("handler");
 	json_object_read(json_field_jsonb(fcinfo->args[3]), "options", handler_option_fields, options, "option");
+	add_versioned_defaults(options);
 
 	const HandlerSignature *signature = handler_set_function(&row, PG_GETARG_OID(1));
 
@@ -180,16 +224,21 @@ queen_declare_handler(PG_FUNCTION_ARGS)
 	set_options(&row, signature, options);
 	raise_if_obstacle(handler_check_rights(&row, &target));
 
+	const bool is_standard = is_second_choice(options, option_retries, "queue", "standard");
+	/* like queen.drop_queue, lock an existing queue or group before its handlers */
+	bool has_new_retries = is_standard && handler_resolve(&row, &target).message == nullptr && target.has_queue &&
+						   set_standard_retries(&row, &target);
 	const bool exists = handler_find(&row.tenant, queue, name_from_cstring(row.group), &before, true);
 
 	create_source(&row, options[option_start]);
 	raise_if_obstacle(handler_resolve(&row, &target));
+	has_new_retries = has_new_retries || (is_standard && set_standard_retries(&row, &target));
 	if (!exists)
 	{
 		warn_of_second_group(row, queue);
 		random_bytes(&row.id, sizeof(row.id));
 	}
-	else if (is_same(row, before))
+	else if (is_same(row, before) && !has_new_retries)
 		PG_RETURN_BOOL(false);
 	else
 	{
@@ -220,13 +269,13 @@ queen_drop_handler(PG_FUNCTION_ARGS)
 
 	/* a role that has lost the queue can still drop its handler */
 	if (!is_admin_of(queue) && !role_may_call(GetUserId(), "worker_take", Right::consumer, queue, &group) &&
-		std::ranges::none_of(handlers_read(setting_tenant(), &queue), is_own))
+		std::ranges::none_of(handlers_read(setting_tenant(), &queue), is_own_handler))
 		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 						errmsg("permission denied for queue \"%s\"", name_to_cstring(queue))));
 	/* a handler of jobs may have been waiting for a queue that became a log */
 	if (!(PG_ARGISNULL(1) && find("")) && !find(group.data))
 	{
-		if (std::ranges::any_of(handlers_read(setting_tenant(), &queue), is_own))
+		if (std::ranges::any_of(handlers_read(setting_tenant(), &queue), is_own_handler))
 			ereport(NOTICE, (errmsg("queue \"%s\" has no handler for group \"%s\"", name_to_cstring(queue), group.data),
 							 errhint("Pass the consumer_group that pg_stat_queen_handlers shows.")));
 		PG_RETURN_BOOL(false);
