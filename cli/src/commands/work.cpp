@@ -49,13 +49,14 @@ handlers_of(const Arguments &arguments, Log &log)
 			arguments.has("url") ? "a program and --url cannot be used together"
 								 : "there is neither a program nor a URL",
 			"Put two hyphens before a program, as in \"queen work QUEUE -- PROGRAM\", or use \"queen work QUEUE --url URL\".");
-	for (const char *option : {"header", "secret-file", "on-429"})
+	for (const char *option : {"header", "secret-file", "on-410", "on-429"})
 		if (arguments.has(option) && !arguments.has("url"))
 			throw UsageError(fmt::format("option --{} needs --url", option));
 	if (!arguments.has("url"))
 		return program_handlers(arguments.program, log);
 
-	EndpointOptions endpoint = {.url = *arguments.text("url")};
+	EndpointOptions endpoint = {.url = *arguments.text("url"),
+								.retries_gone = arguments.choice("on-410", {"fail", "retry"}) == "retry"};
 
 	for (const std::string &header : arguments.all("header"))
 		for (const std::string &line : header.starts_with('@') ? lines_of(header.substr(1)) : std::vector{header})
@@ -124,11 +125,25 @@ text_line(const Task &task, const char *outcome)
 		   column(std::string(error_headline(task.verdict.error))) + "\n";
 }
 
-/* Unset unless the option is given. */
 std::optional<bool>
-is_second(const Arguments &arguments, const char *option, const char *first, const char *second)
+is_second(const Arguments &arguments, const char *option, const char *first, const char *second,
+		  std::optional<bool> otherwise = std::nullopt)
 {
-	return arguments.has(option) ? std::optional(arguments.choice(option, {first, second}) == second) : std::nullopt;
+	return arguments.has(option) ? arguments.choice(option, {first, second}) == second : otherwise;
+}
+
+/* True, or else unset, so that the worker still warns of the traps. */
+std::optional<bool>
+has_defaults_of_1_4(const Arguments &arguments)
+{
+	const char *inherited = std::getenv("QUEEN_DEFAULTS");
+	const std::string version = arguments.has("defaults") || inherited == nullptr || *inherited == '\0'
+									? arguments.choice("defaults", {"1.3", "1.4"})
+									: inherited;
+
+	if (version != "1.3" && version != "1.4")
+		throw UsageError("invalid value \"" + version + "\" for QUEEN_DEFAULTS", "Valid values are 1.3, 1.4.");
+	return version == "1.4" ? std::optional(true) : std::nullopt;
 }
 
 ExitStatus
@@ -136,6 +151,7 @@ run_work(const Arguments &arguments)
 {
 	const bool is_json =
 		arguments.has("format") ? arguments.choice("format", {"table", "ndjson"}) == "ndjson" : !output_is_terminal();
+	const std::optional<bool> safer = has_defaults_of_1_4(arguments);
 	Log log;
 	WorkerOptions options = {
 		.group = arguments.text("group"),
@@ -145,8 +161,8 @@ run_work(const Arguments &arguments)
 		.stop_timeout = arguments.duration("stop-timeout", 25s),
 		.timeout = arguments.has("timeout") ? std::optional(arguments.duration("timeout", 0s)) : std::nullopt,
 		.posts_to_url = arguments.has("url"),
-		.keys_by_content = arguments.choice("idempotency-key", {"id", "content"}) == "content",
-		.standard_retries = is_second(arguments, "retries", "queue", "standard"),
+		.keys_by_content = is_second(arguments, "idempotency-key", "id", "content", safer),
+		.standard_retries = is_second(arguments, "retries", "queue", "standard", safer),
 		.pauses_keys = is_second(arguments, "on-429", "pause-all", "pause-key"),
 		.make_handler = handlers_of(arguments, log),
 		.describe = is_json ? json_line : text_line,
@@ -198,6 +214,8 @@ const CommandEntry work_entry({
 		"After SIGTERM, SIGINT or SIGHUP, the worker takes no more messages, and lets those in progress finish.",
 	.options =
 		{
+			{"defaults", 0, "VERSION",
+			 "1.4 implies --retries standard and --idempotency-key content (default: QUEEN_DEFAULTS, or 1.3)"},
 			{"group", 'g', "GROUP", "consumer group for the log queues (default: default)"},
 			{"concurrency", 'c', "N", "messages in progress at once (default: 1)"},
 			{"timeout", 0, "DURATION",
@@ -212,16 +230,17 @@ const CommandEntry work_entry({
 			{"max-messages", 'n', "N", "stop after N attempts, successful or not; a message given back is none"},
 			{"url", 0, "URL", "post the messages to this URL"},
 			{"header", 'H', "HEADER", "add \"Name: value\" to each request; @FILE adds the lines of a file", true},
+			{"on-410", 0, "ACTION", "retry treats status 410 like any other failure (default: fail)"},
 			{"on-429", 0, "ACTION", "pause-key holds back only the message's key or partition (default: pause-all)"},
 			{"secret-file", 0, "FILE", "sign the requests with the secrets in this file"},
 			{"format", 0, "FORMAT", "table or ndjson; by default a table on a terminal, and ndjson elsewhere"},
 		},
 	.examples =
 		{
-			{"make thumbnails, four at a time", "queen work thumbnails -c 4 --retries standard -- ./thumbnail.py"},
+			{"make thumbnails, four at a time", "queen work thumbnails -c 4 --defaults 1.4 -- ./thumbnail.py"},
 			{"post each customer's payments in order",
-			 "queen work payments -g webhooks -c 20 --url http://localhost:8000/payments"},
-			{"work off a backlog, and stop", "queen work mail reports --until-empty -- bin/run-job"},
+			 "queen work payments -g webhooks -c 20 --defaults 1.4 --url http://localhost:8000/payments"},
+			{"work off a backlog, and stop", "queen work mail reports --defaults 1.4 --until-empty -- bin/run-job"},
 		},
 	.run = run_work,
 	.takes_program = true,

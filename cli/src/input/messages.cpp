@@ -22,7 +22,7 @@ namespace
 
 /* Bytes that are not UTF-8 are written as \xNN, so that different words stay different. */
 std::string
-word_of(std::string_view line, size_t number)
+word_of(Reading &reading, std::string_view line, size_t number)
 {
 	std::string_view word;
 
@@ -34,7 +34,7 @@ word_of(std::string_view line, size_t number)
 		if (word.empty())
 			break;
 	}
-	return is_utf8(word) ? std::string(as_key(word)) : for_terminal(word);
+	return is_utf8(word) ? std::string(reading.key_of(word)) : for_terminal(word);
 }
 
 void
@@ -56,7 +56,7 @@ read_lines(Reading &reading)
 		message.line = line->number;
 		message.content = line->text.substr(0, line->text.find_last_not_of('\r') + 1);
 		for (size_t i = 0; i < fields.size(); i++)
-			message.values[i] = word_of(message.content, ordinal_of(fields[i].name));
+			message.values[i] = word_of(reading, message.content, ordinal_of(fields[i].name));
 		reading.take(message);
 	}
 }
@@ -157,6 +157,20 @@ check_for_misnamed_json(const Reading &reading, const Sample &sample)
 }
 
 } // namespace
+
+std::string_view
+Reading::key_of(std::string_view text)
+{
+	text = trimmed(text);
+
+	const std::string_view key = options.has_exact_keys ? text : as_key(text);
+
+	if (key.size() != text.size() && !std::exchange(has_shortened_key, true))
+		notes.push_back(
+			fmt::format("keys such as {} are read as {}; say --exact-keys if earlier messages have the first form",
+						excerpt(text), excerpt(key)));
+	return key;
+}
 
 void
 read_messages(Reading &reading)

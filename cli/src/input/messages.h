@@ -69,6 +69,8 @@ struct ReadOptions
 	std::optional<std::string> sheet;
 	Accepted accepted;
 	std::vector<Field> fields;
+	bool allows_omitted_cells = false; /* in a row that has its line break, and so is not cut off */
+	bool has_exact_keys = false;
 
 	/* Decide from what a slow pipe has brought so far, rather than wait for more. */
 	bool is_in_a_hurry = false;
@@ -95,6 +97,10 @@ struct Reading
 	std::string kind;				/* in words */
 	std::vector<std::string> names; /* that a field can have */
 	std::vector<std::string> notes; /* what the user should know */
+	bool has_shortened_key = false;
+
+	/* The value of a field for a cell or a word. */
+	std::string_view key_of(std::string_view text);
 };
 
 /* Throws if the input is ambiguous, or so broken that the next message cannot be found. */

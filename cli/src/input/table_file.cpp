@@ -119,6 +119,7 @@ TableFile::next_row()
 			if (length_of_line(in_.window().substr(searched), in_.line_end) != std::string_view::npos)
 				length = length_of_line(in_.window(), in_.line_end);
 
+		table_.may_be_cut_off = length == std::string_view::npos;
 		length = std::min(length, in_.window().size());
 		last_line_ = in_.line();
 		if (length == 0 && size == 0)

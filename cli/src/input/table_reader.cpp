@@ -172,6 +172,17 @@ TableReader::begins_another_table(const Cells &cells, bool follows_gap) const
 		   2 * std::ranges::count_if(cells, is_usual_word) >= names;
 }
 
+/* Formulas that were filled down too far have only zeros. */
+bool
+TableReader::has_a_sum(const Cells &cells) const
+{
+	for (size_t i = 0; i < std::min(cells.size(), columns_.size()); i++)
+		if (columns_[i].sum.may_be(cells[i]))
+			return true;
+	return std::ranges::all_of(
+		cells, [](std::string_view cell) { return cell.find_first_of("123456789") == std::string_view::npos; });
+}
+
 bool
 TableReader::looks_like_totals(const Cells &cells) const
 {
@@ -191,9 +202,11 @@ TableReader::looks_like_totals(const Cells &cells) const
 		return has_gaps() && has_only_numbers();
 	if (!footers_.empty() && is_among(in_lower_case(label), "average mean count min max tax vat"))
 		return has_only_numbers();
-	/* without a label, they lack a cell that all other rows have; so do formulas that were filled down too far */
+	/* without a label, they lack a cell that all other rows have; a lone number may also be an average or a count */
 	return first - cells.begin() > most_leading_blanks_ && rows_ > 1 && is_number(label) && has_only_numbers() &&
-		   (!reading_.options.is_in_a_hurry || in_.bytes.size >= 0);
+		   (!reading_.options.is_in_a_hurry || in_.bytes.size >= 0) &&
+		   (!footers_.empty() || has_a_sum(cells) ||
+			(cells.size() > 2 && std::all_of(first + 1, cells.end(), is_blank)));
 }
 
 /* A footnote is a phrase that stands apart, or says what it is. */
@@ -248,7 +261,7 @@ TableReader::check_width(std::int64_t line, const Cells &cells)
 
 	if (cells.size() < columns_.size())
 	{
-		if (!accepted.short_rows)
+		if (!accepted.short_rows && (!reading_.options.allows_omitted_cells || may_be_cut_off))
 			return error(
 				columns_.size(),
 				"The file may be cut off, or a cell with a line break may lack its quotes. Say --accept short-rows to send such rows without their last columns, or --skip-bad to leave them out.");
@@ -279,7 +292,7 @@ TableReader::take_row(std::int64_t line, const Cells &cells)
 	{
 		const size_t column = field_columns_[i];
 
-		message_.values[i] = column < cells.size() && !is_null(cells[column]) ? as_key(cells[column]) : "";
+		message_.values[i] = column < cells.size() && !is_null(cells[column]) ? reading_.key_of(cells[column]) : "";
 		if (is_shortened_id(message_.values[i]) && !reading_.options.accepted.rounded_numbers)
 			return reading_.refuse(in_.error_at(line,
 												fmt::format("{}: {} looks like an id that a spreadsheet has rounded",
@@ -358,6 +371,8 @@ TableReader::add(std::int64_t line, std::int64_t last_line, const Cells &cells)
 	}
 	if (reading_.options.header_line)
 		ends_with_footer_ = layout_.has_names && kind_of_footer(cells, follows_gap) != nullptr;
+	for (size_t i = 0; i < std::min(cells.size(), columns_.size()); i++)
+		columns_[i].sum.add(cells[i]);
 	take_footers();
 	take_row(line, cells);
 }

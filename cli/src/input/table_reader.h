@@ -4,6 +4,7 @@
 #ifndef QUEEN_CLI_INPUT_TABLE_READER_H
 #define QUEEN_CLI_INPUT_TABLE_READER_H
 
+#include "input/column_sum.h"
 #include "input/layout.h"
 
 namespace queen::cli
@@ -26,12 +27,15 @@ class TableReader
 	bool awaits_names() const;
 	size_t width() const;
 
+	bool may_be_cut_off = false; /* the next row lacks its line break */
+
   private:
 	struct Column
 	{
 		std::string cell; /* of the row of names, as it is */
 		std::string name;
 		std::string label = {}; /* the name in JSON, with its colon */
+		ColumnSum sum = {};
 	};
 
 	/* Rows that deserve a note. */
@@ -56,6 +60,7 @@ class TableReader
 	size_t column_of(const Field &field) const;
 	bool repeats_the_names(const Cells &cells) const;
 	bool begins_another_table(const Cells &cells, bool follows_gap) const;
+	bool has_a_sum(const Cells &cells) const;
 	bool looks_like_totals(const Cells &cells) const;
 	void check_row_count(std::int64_t line, std::string_view count);
 	const char *kind_of_footer(const Cells &cells, bool follows_gap) const;

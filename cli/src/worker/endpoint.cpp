@@ -316,11 +316,11 @@ class EndpointHandler : public Handler
 		if (status < 300)
 			return {Verdict::completed};
 
-		const Verdict::Kind kind = status == 410					? Verdict::gone
-								   : status == 422					? Verdict::hopeless
-								   : status == 429					? Verdict::limited
-								   : status >= 502 && status <= 504 ? Verdict::unanswered
-																	: Verdict::failed;
+		const Verdict::Kind kind = status == 410 && !endpoint_->options.retries_gone ? Verdict::gone
+								   : status == 422									 ? Verdict::hopeless
+								   : status == 429									 ? Verdict::limited
+								   : status >= 502 && status <= 504					 ? Verdict::unanswered
+																					 : Verdict::failed;
 
 		return {kind,
 				fmt::format("HTTP status {}{}", status, status < 400 ? " (redirects are not followed)" : quotation()),

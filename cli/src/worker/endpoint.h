@@ -14,6 +14,7 @@ struct EndpointOptions
 	std::string url;
 	std::vector<std::string> headers; /* "Name: value" */
 	OptionalText secrets;			  /* as signing_keys takes them */
+	bool retries_gone;				  /* status 410 */
 };
 
 /* Throws UsageError, which never quotes an option: any of them may hold a credential. Call it before any thread starts. */

@@ -65,7 +65,7 @@ Leases::add(Delivery delivery, Clock::time_point sent)
 		delivery.time_limit = *options.timeout;
 	else if (options.posts_to_url && delivery.time_limit.count() == 0)
 		delivery.time_limit = request_time_limit;
-	if (options.keys_by_content)
+	if (options.keys_by_content.value_or(false))
 		delivery.idempotency_key = uuid_of_digest(delivery.idempotency_key + delivery.body);
 	task.delivery = std::move(delivery);
 	task.taken_at = sent;

@@ -541,7 +541,7 @@ Loop::warn_of_burials()
 	for (const Delivery &delivery : std::exchange(burials_, {}))
 		if (has_default_retries(*connection_, delivery))
 			server_.warn(fmt::format("a message of queue \"{}\" is dead after the default retries of about 15 seconds; "
-									 "pass --retries standard to retry for days",
+									 "pass --defaults 1.4 or --retries standard to retry for days",
 									 delivery.queue));
 }
 

@@ -27,9 +27,9 @@ struct WorkerOptions
 	Milliseconds stop_timeout;
 	std::optional<Milliseconds> timeout; /* prevails over a queue's time_limit; zero: none */
 	bool posts_to_url;
-	bool keys_by_content;
 
-	/* Unset, these two are false, and the worker warns when that does harm. */
+	/* Unset, these are false, and the worker warns when that does harm. */
+	std::optional<bool> keys_by_content;
 	std::optional<bool> standard_retries;
 	std::optional<bool> pauses_keys;
 
