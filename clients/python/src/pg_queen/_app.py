@@ -15,6 +15,7 @@ import psycopg
 
 from . import _calls
 from ._codec import DEFAULT, Codec, CodecOption, check_option, default_codec
+from ._defaults import defaults_of
 from ._deliveries import Delivery, Job, Message
 from ._encoding import Duration, seconds, timestamp, to_name
 from .errors import warn
@@ -97,10 +98,12 @@ class App:
 
     conninfo is for its workers: a connection string or URL, which the PG* variables complete, or a function that opens
     a psycopg connection. codec is for its messages, results and cron rules, and for what its handlers send.
+    defaults="1.4" chooses the safer defaults of that version; without it, QUEEN_DEFAULTS decides.
     """
 
-    def __init__(self, conninfo: Conninfo = "", *, codec: CodecOption = DEFAULT) -> None:
+    def __init__(self, conninfo: Conninfo = "", *, codec: CodecOption = DEFAULT, defaults: str | None = None) -> None:
         self.conninfo = conninfo
+        self._defaults = defaults_of(defaults)
         self._codec = check_option(codec)
         self._handlers: list[Handler] = []
         self._middleware: list[Middleware] = []

@@ -178,6 +178,21 @@ def make_app(url="queen://", **settings):
     def charge(self, amount):
         raise Declined("visa", f"{1 / amount} of it is left")
 
+    @task("invoice", throws=(ConnectionError,), autoretry_for=(ConnectionError,), max_retries=1, default_retry_delay=0)
+    def invoice(self):
+        raise ConnectionError("the accounting service is down")
+
+    @task("die_once", retry_on_worker_lost=True, default_retry_delay=0)
+    def die_once(self, token):
+        if note(token) == 1:
+            os._exit(1)
+
+    @task("die_afterwards", on_success=lambda *_: os._exit(1))
+    def die_afterwards(self):
+        return 1
+
+    task("hold_again", acks_late=True, acks_on_timeout=False)(hold)
+
     @task("decline")
     def decline(self):
         raise Declined("visa", "no money")

@@ -12,6 +12,7 @@ from contextvars import ContextVar, copy_context
 from dataclasses import dataclass, field
 from datetime import datetime
 from time import time
+from traceback import walk_tb
 from types import FrameType
 from typing import Any, Literal, NamedTuple
 
@@ -27,6 +28,7 @@ from ._calls import Job, to_json
 
 # The server's limit for the delay of a report, less a margin. A new job can be scheduled for any time.
 _LONGEST_DELAY = 364 * 86400
+_RETRY = "celery.app.task", "retry"
 
 Element = dict[str, Any]
 Cause = Literal["retry", "end"]
@@ -40,6 +42,8 @@ class Ending:
     is_over: bool = False
     # The task has raised one of the exceptions in its `throws`.
     has_expected_error: bool = False
+    # Task.retry has raised the error, because no retry is left.
+    has_given_up: bool = False
     sends: list[Element] = field(default_factory=list)
     # There is one for each queue that the retry is routed to.
     retries: list[Element] = field(default_factory=list)
@@ -48,6 +52,10 @@ class Ending:
     # If other jobs need this one: its return value as JSON, or why that cannot be encoded.
     result: str | None = None
     result_error: str | None = None
+
+    def is_discarded(self, buries_throws: bool | None) -> bool:
+        """An error that the task has retried in vain leaves its work undone, even if it is expected."""
+        return self.has_expected_error and not (self.has_given_up if buries_throws is None else buries_throws)
 
     def fields(self) -> Report:
         """For a report. With `once`, a send that the server refuses makes a dead letter, not a second run."""
@@ -136,7 +144,7 @@ def run(broker: str, trace: Callable[..., Any], *args: Any, **kwargs: Any) -> An
     context, ending = copy_context(), Ending(broker)
     context.run(_current.set, ending)
     result = context.run(trace, *args, **kwargs)
-    has_news = ending.sends or ending.retries or ending.pushes or ending.has_expected_error
+    has_news = ending.sends or ending.retries or ending.pushes or ending.has_expected_error or ending.has_given_up
     has_news = bool(has_news or ending.result or ending.result_error)
     error = exception_of(result[1]) if hasattr(result[1], "exception") else None
     return Ended(result, ending) if has_news or isinstance(error, UnpickleableExceptionWrapper) else result
@@ -148,6 +156,7 @@ def _note_expected_error(sender: Any, **_: Any) -> None:
     ending = _current.get()
     if ending and not ending.is_over and not sender.request.is_eager:
         ending.has_expected_error = isinstance(sys.exc_info()[1], sender.throws or ())
+        ending.has_given_up = any(_name_of(frame) == _RETRY for frame, _ in walk_tb(sys.exc_info()[2]))
 
 
 @signals.task_success.connect
@@ -170,12 +179,16 @@ def current(broker: str) -> tuple[Ending, Cause] | None:
     return (ending, cause) if cause else None
 
 
+def _name_of(frame: FrameType) -> tuple[str | None, str]:
+    return frame.f_globals.get("__name__"), frame.f_code.co_name
+
+
 def _cause(frame: FrameType | None) -> Cause | None:
     """Celery sends no signal between a task's return and its callbacks, so only the stack can tell."""
     cause: Cause | None = None
     tracer, callee, has_failed = None, "", False
     while frame and frame.f_code is not run.__code__:
-        module, name = frame.f_globals.get("__name__"), frame.f_code.co_name
+        module, name = _name_of(frame)
         if module == "celery.app.task" and name in ("retry", "replace"):
             cause = cause or ("retry" if name == "retry" else "end")
         elif module == "celery.app.builtins" and name == "unlock_chord":

@@ -9,8 +9,10 @@ from typing import Any, Protocol
 from weakref import WeakSet
 
 from celery import signals
+from celery.concurrency import get_implementation
 
 from .._worker import health
+from ._internals import refuse_unknown
 
 _nodes: WeakSet[Node] = WeakSet()
 _worker_pid: int | None = None
@@ -33,6 +35,7 @@ class _Loop(Protocol):
 
 class Node:
     def __init__(self, controller: Any) -> None:
+        refuse_unknown(get_implementation(controller.pool_cls))
         self.controller = controller
         # Celery's consumer gets a new one each time that it restarts.
         self.loop: _Loop | None = None

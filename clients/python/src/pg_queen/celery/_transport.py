@@ -13,7 +13,7 @@ from celery import signals
 from kombu.transport import base
 
 from ..errors import Error
-from . import _calls, _ending, _ignored, _url
+from . import _calls, _ending, _ignored, _internals, _url
 from ._channel import Channel
 from ._database import ConnectionLost, database_for
 from ._loop import Loop
@@ -131,6 +131,8 @@ def _review_settings(sender: Any, **_: Any) -> None:
     app = sender.app
     if not isinstance(transport := app.connection_for_write().transport, Transport):
         return
+    for what, advice in _internals.untested():
+        transport.database.warn_once(what, advice)
     transport.database.warn_ignored(_ignored.of_app(app))
     for task in app.tasks.values():
         transport.database.warn_ignored(_ignored.of_task_class(task))

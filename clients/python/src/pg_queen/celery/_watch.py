@@ -88,13 +88,18 @@ def error_of(info: Any, hide_arguments: bool = False) -> tuple[BaseException, st
 class Watch:
     """Stands in front of some methods of one request, so it works with any Request class of the application."""
 
-    _METHODS = "execute_using_pool on_accepted on_success on_failure on_timeout reject terminate cancel".split()
+    _METHODS = (
+        *"execute_using_pool on_accepted on_success on_failure on_timeout reject terminate cancel".split(),
+        *"_retry_worker_lost _success_was_stored".split(),  # from Celery 5.7 on
+    )
 
     _is_requeued = False
     _is_revoked = False
     _is_interrupted = False
     _is_skipped = False
     _is_stopped = False
+    _is_retried_after_loss = False
+    _has_succeeded_before_loss = False
     _has_spare_slot = False
     _timer: threading.Timer | None = None
     _prefork_job: Any = None
@@ -251,23 +256,44 @@ class Watch:
         self._is_requeued = requeue and not self._request.acknowledged
         return self._original.reject(self._request, requeue=requeue)
 
+    def _retry_worker_lost(self, *args: Any, **kwargs: Any) -> bool:
+        """The first task that it sends is the job's retry."""
+        self._is_retried_after_loss = self._original._retry_worker_lost(self._request, *args, **kwargs)
+        sends = self._ending.sends
+        self._ending.retries, self._ending.sends = sends[:1], sends[1:]
+        return self._is_retried_after_loss
+
+    def _success_was_stored(self) -> Any:
+        """The lost process has taken its next steps and its return value along, so a task with those is not done."""
+        canvas = self._request._payload[2] or {}
+        if self.lease.job.is_needed or any(canvas.get(part) for part in ("callbacks", "chain", "chord")):
+            return False
+        stored = self._original._success_was_stored(self._request)
+        self._has_succeeded_before_loss = bool(stored)
+        return stored
+
     def on_failure(self, info: Any, *args: Any, **kwargs: Any) -> Any:
-        lease = self.lease
+        lease, settings = self.lease, self._request.message.channel.settings
         try:
             # If the task's process is lost, it is here that Celery sends the errbacks.
             with _ending.collecting(self._ending):
                 return self._original.on_failure(self._request, info, *args, **kwargs)
         finally:
             self._end()
-            error, text = error_of(info, self._request.message.channel.settings.codec is not None)
+            error, text = error_of(info, settings.codec is not None)
             is_killed = isinstance(error, Terminated) or (isinstance(error, WorkerLostError) and _node.is_terminating())
-            if isinstance(error, Retry | Ignore):
+            if self._has_succeeded_before_loss:
+                self._complete_or_retry()
+            elif isinstance(error, Retry | Ignore) or self._is_retried_after_loss:
                 self._complete_or_retry(text)
             elif is_killed or self._is_interrupted:
                 self._settle_killed()
-            elif self._ending.has_expected_error:
+            elif self._ending.is_discarded(settings.buries_throws):
                 lease.discard(text, **self._ending.fields())
             elif not self._is_requeued:
+                if self._ending.has_given_up and settings.resets_retries is None:
+                    hint = 'to give it new ones, set the transport option "defaults" to "1.4", or "reset_retries"'
+                    self._database.warn_once("A dead letter that is run again has no retries left", hint)
                 lease.settle("fail", text, **self._ending.fields())
             elif isinstance(error, Reject):
                 lease.repeat(text, **self._ending.fields())
@@ -290,7 +316,7 @@ class Watch:
                 self._original.on_timeout(self._request, False, limit)
         finally:
             push_before_outcome(self._database, self.lease, ending)
-            is_repeated = task.acks_late and not task.acks_on_failure_or_timeout
+            is_repeated = task.acks_late and not getattr(task, "acks_on_timeout", task.acks_on_failure_or_timeout)
             error = f"TimeLimitExceeded: the task ran for more than {limit:g} seconds"
             self.lease.settle("retry" if is_repeated else "fail", error, **ending.fields())
 

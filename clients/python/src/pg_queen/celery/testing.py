@@ -37,7 +37,7 @@ def run_tasks(
     """Runs the ready tasks of a Celery application in this thread, and those that they send. Returns how many.
 
     With scheduled, the tasks that wait for their time at the call run, too, such as retries. The first error of a task
-    is raised; without raise_errors the task becomes a dead letter, unless the error is in its `throws`.
+    is raised; without raise_errors the task becomes a dead letter if it would in a worker.
     """
     transport = app.connection_for_write().transport
     database = getattr(transport, "database", None)
@@ -96,7 +96,8 @@ def _run_task(conn: Connection, app: Any, job: Job[Any], broker: str, raise_erro
     result = _ending.run(broker, trace, request.id, args, kwargs, {**request.request_dict, **canvas})
     result, ending = result if isinstance(result, _ending.Ended) else (result, _ending.Ending(broker))
     has_failed = result.info and result.info.state in (states.FAILURE, states.REJECTED)
-    if has_failed and (raise_errors or not ending.has_expected_error):
+    buries_throws = app.conf.broker_transport_options.get("bury_throws")
+    if has_failed and (raise_errors or not ending.is_discarded(buries_throws)):
         for retry in ending.retries:
             execute(conn, _calls.enqueue([retry.pop("queue")], _calls.to_json(retry)))
         raise result.info.retval

@@ -21,6 +21,7 @@ from django.utils.module_loading import import_string
 import pg_queen
 from pg_queen._calls import Priority
 from pg_queen._codec import check_codec, default_codec, is_envelope
+from pg_queen._defaults import defaults_of
 from pg_queen._django import connection_for
 from pg_queen._encoding import TYPE_HEADER, to_name
 from pg_queen.errors import sqlstate
@@ -34,6 +35,7 @@ OPTIONS = (
     "codec",
     "database",
     "dedup_scope",
+    "defaults",
     "imports",
     "join_transactions",
     "keep_finished",
@@ -62,6 +64,7 @@ def _import_codec(path: str) -> Any:
 
 class QueenBackend(BaseTaskBackend):
     task_class = QueenTask
+    options: dict[str, Any]
 
     supports_async_task = True
     supports_defer = True
@@ -72,6 +75,11 @@ class QueenBackend(BaseTaskBackend):
         super().__init__(alias, params)
         self.database: str = self.options.get("database", DEFAULT_DB_ALIAS)
         self._params = params
+        try:
+            defaults = defaults_of(self.options.get("defaults"))
+        except ValueError as error:
+            raise ImproperlyConfigured(f"TASKS[{alias!r}]: {error}.") from None
+        self.options = {**{name: defaults[name] for name in OPTIONS if name in defaults}, **self.options}
 
     @property
     def connection(self) -> Any:

@@ -25,5 +25,5 @@ def tasks_with_key(database: str, queue: str, key: str) -> set[str]:
 def warn_of_shared_key(paths: set[str]) -> None:
     warn(
         f"the tasks {' and '.join(sorted(paths))} have the same dedup_key, so one counts as a duplicate of the other."
-        ' Set dedup_scope="task" to keep them apart, or dedup_scope="queue" if that is intended'
+        ' Set "defaults": "1.4" or dedup_scope="task" to keep them apart, or dedup_scope="queue" if that is intended'
     )

@@ -70,7 +70,7 @@ def run_tasks(
     found = queen_backend(backend)
     names = _queues(found, queues)
     declare_queues(found, names)
-    app = pg_queen.App(codec=found.codec)
+    app = pg_queen.App(codec=found.codec, defaults=found.options.get("defaults"))
     _TestRunner(found, "run_tasks").register(app, names)
     return pg_queen.testing.run_jobs(found.connection, app, scheduled=scheduled, raise_errors=raise_errors)
 
