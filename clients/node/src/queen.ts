@@ -5,6 +5,7 @@ import { checked, kindOf, lastArgument } from './checks';
 import { nodeTransactions } from './cluster/transaction';
 import { checkCodec, peek, peekJob, sendSealed } from './codec';
 import { clientConfig } from './config';
+import { defaultsVersion } from './defaults';
 import { milliseconds, SECOND } from './duration';
 import { encode, toJson, type Encoded } from './encoding';
 import { QueenError } from './errors';
@@ -30,10 +31,11 @@ function checkArray(messages: unknown): void {
   if (!Array.isArray(messages)) throw new TypeError(`the messages must be an array, not ${kindOf(messages)}`);
 }
 
-/** @internal A configuration may have the codec, too. */
-export function codecOf(options: QueenOptions, config?: unknown): QueenOptions['codec'] {
-  const { codec = (config as QueenOptions | null | undefined)?.codec } = checked(options, ['codec']);
-  return codec === null ? null : checkCodec(codec);
+/** @internal A configuration may have these options, too. */
+export function optionsOf(options: QueenOptions, config?: unknown): QueenOptions {
+  const inherited = Object(config) as QueenOptions;
+  const { codec = inherited.codec, defaults = inherited.defaults } = checked(options, ['codec', 'defaults']);
+  return { codec: codec === null ? null : checkCodec(codec), defaults: defaultsVersion(defaults) };
 }
 
 function callsOn(database: Database, caller?: string): Begin<ProducerCalls> {
@@ -61,6 +63,8 @@ export class Queen<Queues = AnyQueues> {
   private readonly ownCodec: () => QueenOptions['codec'];
   /** @internal The calls under way that have a codec. The pool does not know those that still wait for it. */
   private pending?: Set<Promise<unknown>>;
+  /** @internal */
+  private readonly defaults: QueenOptions['defaults'];
   private ownPool?: OwnPool;
 
   /**
@@ -71,8 +75,9 @@ export class Queen<Queues = AnyQueues> {
   /** @internal */
   constructor(calls: ProducerCalls, options: QueenOptions);
   constructor(database?: Database | string | PoolConfig | ProducerCalls, options: QueenOptions = {}) {
-    const codec = codecOf(options, isDatabase(database) ? undefined : database);
+    const { codec, defaults } = optionsOf(options, isDatabase(database) ? undefined : database);
     this.ownCodec = () => codec;
+    this.defaults = defaults;
     if (database instanceof ProducerCalls) {
       this.begin = () => database;
     } else if (isDatabase(database)) {
@@ -86,14 +91,15 @@ export class Queen<Queues = AnyQueues> {
 
   /**
    * Returns a client whose calls are part of this transaction. By default it has the same codec. A call after its end
-   * throws (25P01; with Prisma, P2028). That check costs one statement for each transaction of Drizzle, Kysely or
+   * throws (25P01; before Prisma 8, P2028). That check costs one statement for each transaction of Drizzle, Kysely or
    * postgres.js, and for each call with TypeORM. Drizzle on node-postgres, postgres.js 3 and Kysely 0.27 let an ended
    * transaction object run in its connection's next transaction, which is reliably detected only if queen has used that
    * object before.
    */
   using(transaction: Database, options: QueenOptions = {}): Queen<Queues> {
     const begin = callsOn(transaction, 'using()');
-    const client = new Queen<Queues>(transaction, { codec: codecOf(options, { codec: this.ownCodec() }) });
+    const inherited = { codec: this.ownCodec(), defaults: this.defaults };
+    const client = new Queen<Queues>(transaction, optionsOf(options, inherited));
     client.begin = begin;
     return client;
   }

@@ -9,7 +9,7 @@ import { isEnvelope, peek, peekJob } from './codec';
 import { clientConfig } from './config';
 import { decode, toJson } from './encoding';
 import { typeField } from './job-type';
-import { codecOf } from './queen';
+import { optionsOf } from './queen';
 import { Retry } from './signals';
 import { AdminCalls } from './sql/admin';
 import { executorOf } from './sql/database';
@@ -66,7 +66,7 @@ export async function enqueuedJobs(
 ): Promise<JobInfo[]> {
   const json = containing === undefined ? undefined : toJson(containing, 'the expected message');
   const { type, ...rest } = searchOf(options);
-  const codec = codecOf(rest);
+  const { codec } = optionsOf(rest);
   const waiting = await new AdminCalls(executorOf(transaction)).waitingJobs(queue, codec ? undefined : json);
   const stored = type === undefined ? waiting : waiting.filter((job) => job.type === textOf(type));
   if (!codec) return stored;

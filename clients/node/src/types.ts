@@ -1,4 +1,5 @@
 import type { ClientBase } from 'pg';
+import type { DefaultsVersion } from './defaults';
 import type { Duration } from './duration';
 
 /** The default map of queue names to message types: any name, and any message. */
@@ -23,6 +24,8 @@ export interface Codec {
 }
 
 export interface QueenOptions {
+  /** `'1.4'` chooses the safer defaults of that version. Without it, `QUEEN_DEFAULTS` decides. */
+  defaults?: DefaultsVersion;
   /** In a handler, the default is the codec of its worker. Null turns that off. */
   codec?: Codec | null;
 }

@@ -1,6 +1,7 @@
 // The libraries whose transactions can be used, set up with options that change statements or results. Each `open`
 // returns the `database`, `transaction(work)`, `savepoint(tx, work)`, and `run(tx, text)` for the application's data.
 const { Pool } = require('pg');
+const { needs } = require('./support');
 
 const { PGHOST: host, PGPORT: port, PGUSER: username, PGDATABASE: databaseName } = process.env;
 
@@ -57,6 +58,14 @@ function openPrisma(t) {
   return { database: prisma, transaction: (work) => prisma.$transaction(work), run, savepoint: savepointWith(run) };
 }
 
+async function openPrisma8(t) {
+  const { default: postgres } = await import('@prisma/orm-postgres/runtime');
+  const { defineContract, postgres15, postgresDriver } = await import('@prisma/orm-postgres/contract-builder');
+  const contract = defineContract({ requiredCapabilities: [...postgres15, ...postgresDriver] }, () => ({ models: {} }));
+  const database = postgres({ contract, pg: openPool(t), transactionOptions: { timeout: 36e5 } });
+  return nested(database, (tx, text) => tx.execute(tx.raw.sql([text]).affectedCount().build()));
+}
+
 const openPostgresJs = (module) => async (t) => {
   const { default: postgres } = await import(module);
   const sql = postgres({ max: 1, transform: postgres.pascal });
@@ -109,14 +118,17 @@ module.exports = {
   'an adapter': { module: 'pg', open: openPg(adapt, (tx, text) => tx.executeSql(text)) },
   'Knex': { module: 'knex', open: openKnex },
   'Prisma': { module: '@prisma/adapter-pg', open: openPrisma, ended: 'P2028' },
-  'postgres.js 3': { module: 'postgres-3', open: openPostgresJs('postgres-3') },
-  'postgres.js 4': { module: 'postgres', open: openPostgresJs('postgres') },
+  'Prisma 8': { module: '@prisma/orm-postgres/runtime', open: openPrisma8 },
+  'postgres.js': { module: 'postgres', open: openPostgresJs('postgres') },
   'Drizzle on node-postgres': { module: 'drizzle-orm', open: openDrizzle('node-postgres', openPool) },
   'Drizzle on postgres.js': {
     module: 'drizzle-orm',
-    open: openDrizzle('postgres-js', async (t) => (await openPostgresJs('postgres-3')(t)).database),
+    open: openDrizzle('postgres-js', async (t) => (await openPostgresJs('postgres')(t)).database),
   },
   'Kysely': { module: 'kysely', open: openKysely },
   'TypeORM': { module: 'typeorm', open: openTypeOrm },
   'Sequelize': { module: 'sequelize', open: openSequelize },
 };
+
+// A project has one generation of Prisma or the other.
+delete module.exports[needs('@prisma/orm-postgres/runtime').skip ? 'Prisma 8' : 'Prisma'];

@@ -2,7 +2,7 @@ import type { PoolConfig } from 'pg';
 import { checked } from '../checks';
 import { clientConfig } from '../config';
 import type { Encoded } from '../encoding';
-import { codecOf, Queen } from '../queen';
+import { optionsOf, Queen } from '../queen';
 import { bind } from '../sql/database';
 import { isDatabase, type Database } from '../sql/drivers';
 import { ProducerCalls } from '../sql/producer';
@@ -30,7 +30,7 @@ export class Cluster<Queues = AnyQueues> extends Queen<Queues> {
     }
     const map = new BucketMap(clientConfig(proxy), { ...DEFAULT_TIMING });
     const router = new Router(map);
-    super(router, { codec: codecOf(options, proxy) });
+    super(router, optionsOf(options, proxy));
     this.map = map;
     this.router = router;
   }

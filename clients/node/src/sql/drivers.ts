@@ -82,6 +82,29 @@ function prisma(client: { $queryRawUnsafe(text: string, ...values: unknown[]): R
   };
 }
 
+interface Prisma8 {
+  query(plan: unknown): PromiseLike<unknown[]>;
+  raw: { sql(parts: string[], ...values: string[]): { returnsRow(columns: object): { build(): unknown } } };
+}
+
+/** It takes a template without nulls, and must be told the name of the result's column. */
+function prisma8(db: Prisma8): Driver {
+  return {
+    async executeSql(text, values) {
+      // A CALL cannot rename its columns, so all statements get that of wait_job.
+      const named = /^\s*SELECT/.test(text) ? `SELECT state FROM (${text}) call (state)` : text;
+      const parts = named.replace(/\$(\d+)/g, (place, n: string) => (values[Number(n) - 1] === null ? 'NULL' : place));
+      const template = db.raw.sql(parts.split(/\$\d+/), ...values.filter((value) => value !== null));
+      return Promise.resolve(db.query(template.returnsRow({ state: 'pg/text@1' }).build())).catch((error: unknown) => {
+        const { code } = Object(error) as { code?: string };
+        if (code === 'RUNTIME.TRANSACTION_CLOSED') throw transactionEnded(error);
+        return unwrap('cause')(error);
+      });
+    },
+    kind: has(db, 'close') ? 'pool' : undefined,
+  };
+}
+
 function knex(client: { raw: Run; isTransaction?: boolean; isCompleted?(): boolean }): Driver {
   return {
     executeSql(text, values) {
@@ -162,7 +185,7 @@ function custom(adapter: Adapter): Driver {
 
 /** @internal It holds for one call, since the transaction may come from the caller's asynchronous context. */
 export function driverOf(candidate: unknown): Driver | undefined {
-  const parts = Object(candidate) as Partial<Record<'dialect' | 'manager' | 'sequelize', unknown>>;
+  const parts = Object(candidate) as Partial<Record<'dialect' | 'manager' | 'raw' | 'sequelize', unknown>>;
   const database = candidate as never;
   if (has(candidate, '$queryRawUnsafe')) return prisma(database);
   if (has(candidate, 'executeSql')) return custom(database);
@@ -172,6 +195,7 @@ export function driverOf(candidate: unknown): Driver | undefined {
   if (has(candidate, 'executeQuery') && has(candidate, 'withoutPlugins')) return kysely(database);
   if (has(candidate, 'afterCommit') && parts.sequelize) return sequelize(parts.sequelize as Sequelize, database);
   if (!has(candidate, 'query')) return undefined;
+  if (has(parts.raw, 'sql')) return prisma8(database);
   if (has(candidate, 'getQueryInterface')) return sequelize(database);
   return has(parts.manager ?? candidate, 'getTreeRepository') ? typeOrm(database) : pg(database);
 }

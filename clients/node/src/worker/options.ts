@@ -1,4 +1,5 @@
 import type { ClientConfig } from 'pg';
+import type { DefaultsVersion } from '../defaults';
 import type { Duration } from '../duration';
 import type { Codec, QueueOptions } from '../types';
 import type { Job, Message } from './delivery';
@@ -23,6 +24,8 @@ export interface Failure {
 }
 
 export interface WorkerOptions {
+  /** `'1.4'` chooses the safer defaults of that version. Without it, `QUEEN_DEFAULTS` decides. */
+  defaults?: DefaultsVersion;
   /** A URL or a configuration of node-postgres. The default is what the `PG…` variables say. */
   connection?: string | ClientConfig;
   /** The connection is to the proxy of a cluster, and the worker takes messages on each of its nodes. */

@@ -1,4 +1,5 @@
 import type { ClientConfig } from 'pg';
+import type { DefaultsVersion } from '../defaults';
 import type { Codec } from '../types';
 import type { Failures } from './failures';
 import type { Logger, Middleware } from './options';
@@ -16,6 +17,7 @@ export interface Rule {
 
 /** A worker's options and handlers, checked and with their defaults. */
 export interface Settings {
+  defaults: DefaultsVersion;
   config: ClientConfig;
   cluster: boolean;
   concurrency: number;

@@ -3,6 +3,7 @@ import type { ClientConfig } from 'pg';
 import { checkFunction, checkOptions, kindOf, textOf, warnOnce } from '../checks';
 import { checkCodec } from '../codec';
 import { clientConfig } from '../config';
+import { defaultsVersion } from '../defaults';
 import { milliseconds, SECOND } from '../duration';
 import { escapeCharacters, ignore, QueenError } from '../errors';
 import { isDatabase } from '../sql/drivers';
@@ -64,8 +65,9 @@ function configOf(connection: WorkerOptions['connection']): ClientConfig {
   if (isDatabase(connection)) {
     throw new TypeError('a worker opens its own connections; pass a URL or a configuration, such as pool.options');
   }
-  const { codec, onConnect } = Object(connection) as Record<string, unknown>;
+  const { codec, defaults, onConnect } = Object(connection) as Record<string, unknown>;
   if (codec) throw new TypeError('codec is an option of the worker, not of its connection');
+  if (defaults) warnOnce('defaults is an option of the worker, and is ignored in its connection');
   if (onConnect) warnOnce("a worker does not call onConnect; pass settings as options: '-c name=value'");
   // This finds the process behind a session. PostgreSQL keeps 63 bytes of it.
   return clientConfig(connection, `pg-queen ${hostname().replace(/[^ -~]/g, '?').slice(0, 43)}:${process.pid}`);
@@ -87,10 +89,11 @@ export class Worker<Queues = AnyQueues> {
   private unrecorded = Promise.resolve(0);
 
   constructor(options: WorkerOptions = {}) {
-    checkOptions(options, [...SHARED_OPTIONS, 'logger', 'onError', 'codec']);
+    checkOptions(options, [...SHARED_OPTIONS, 'logger', 'onError', 'codec', 'defaults']);
     if (options.onError) checkFunction(options.onError, 'onError');
     const log = safely(options.logger ?? { info: toStandardError, warn: toStandardError });
     this.settings = {
+      defaults: defaultsVersion(options.defaults),
       config: configOf(options.connection),
       cluster: flag(options.cluster ?? false, 'cluster'),
       concurrency: count(options.concurrency ?? 10, 'concurrency'),
