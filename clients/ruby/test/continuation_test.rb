@@ -14,6 +14,15 @@ class ContinuationTest < QueenTest
     self.max_resumptions = 2
   end
 
+  class CountingJob < ImportJob
+    attr_accessor :own
+
+    respond_to?(:attribute) ? attribute(:total, :integer) : alias_attribute(:total, :own) # from Rails 8.2 on
+
+    def serialize = super.merge("own" => own)
+    def deserialize(data) = super.tap { self.own = data["own"] }
+  end
+
   setup { configure("default", retry_delay: "1 hour", keep_finished: "1 day") }
 
   test "verdicts hold after a step has advanced, and the progress is kept" do
@@ -55,6 +64,22 @@ class ContinuationTest < QueenTest
     end
     work_off
     assert_equal [%w[0 1 2], "completed"], [notes, jobs.first["state"]]
+  end
+
+  test "attributes and a class's own state outlast a wait and a postponement" do
+    script do
+      step(:count) { self.total = self.own = 1 }
+      queen.wait_for(:go)
+      step(:add) { self.total = self.own = total + own }
+      raise Queen::Postpone.new(delay: 0) if continuation.advanced?
+
+      Note.create!(text: "#{total} #{own}")
+    end
+    id = CountingJob.perform_later.provider_job_id
+    work_off
+    Queen.signal_job("default", id, :go)
+    2.times { work_off }
+    assert_equal ["2 2"], notes
   end
 
   test "the error after which a job resumes is recorded and reported" do

@@ -60,6 +60,19 @@ class SettingsTest < QueenTest
     end
   end
 
+  test "the defaults of 1.4 give each class its own dedup keys, unless a setting says otherwise" do
+    shared = ->(key) { [SyncJob, InvoiceJob].map { _1.set(dedup_key: key).perform_later("x") }.last.queen_duplicate? }
+    with_setting(Queen.config, :defaults, 1.4) { refute shared.call("a") }
+    ENV["QUEEN_DEFAULTS"] = "1.4"
+    refute shared.call("b")
+    with_setting(Queen.config, :defaults, "1.3") { assert shared.call("c") }
+    with_setting(Queen.config, :dedup_scope, :queue) { assert shared.call("d") }
+    ENV["QUEEN_DEFAULTS"] = "1.5"
+    assert_match "QUEEN_DEFAULTS must be", assert_raises(Queen::SetupError) { Queen::Configuration.check }.message
+  ensure
+    ENV.delete("QUEEN_DEFAULTS")
+  end
+
   test "a producer warns of a key that another process has given to another class" do
     SyncJob.set(dedup_key: "a").perform_later("x")
     forget_dedup_keys

@@ -5,8 +5,10 @@ module Queen
   module Configuration
     DEFAULTS = { connection_class: "ActiveRecord::Base", other_transactions: :warn, medium_priorities: 0..0,
                  dedup_scope: nil, codec: nil, queue_options: {}, recurring: nil, discovery_interval: 10,
-                 cancel_grace: 10 }.freeze
+                 cancel_grace: 10, defaults: nil }.freeze
     CHOICES = { other_transactions: %w[warn follow raise ignore], dedup_scope: %w[class queue] }.freeze
+    # What config.queen.defaults chooses for settings that are nil. docs/reference/defaults.md lists all libraries'.
+    BY_VERSION = { "1.3" => {}, "1.4" => { dedup_scope: "class" } }.freeze
 
     class << self
       def check
@@ -21,7 +23,8 @@ module Queen
       end
 
       def choice(name)
-        Codec.choice("config.queen.#{name}", Queen.config[name], CHOICES.fetch(name))
+        default = BY_VERSION.fetch(version)[name]
+        Codec.choice("config.queen.#{name}", Queen.config[name], CHOICES.fetch(name)) || default
       rescue ArgumentError => e
         raise SetupError, e.message
       end
@@ -36,6 +39,11 @@ module Queen
       end
 
       private
+
+      def version
+        Codec.choice("config.queen.defaults", Queen.config.defaults, BY_VERSION.keys) ||
+          Codec.choice("QUEEN_DEFAULTS", ENV.fetch("QUEEN_DEFAULTS", nil).presence || "1.3", BY_VERSION.keys)
+      end
 
       def codec?(codec)
         %i[name encode decode].all? { codec.respond_to?(_1) } && codec.name.is_a?(String) && codec.name.present?

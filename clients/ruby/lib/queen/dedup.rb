@@ -36,7 +36,8 @@ module Queen
         return if other.nil? || other == job.class.to_s
 
         Notice.once "#{[other, job.class.to_s].sort.to_sentence} share their dedup keys, so a job of one counts as a " \
-                    "duplicate of the other's: set config.queen.dedup_scope = :class, or :queue if that is meant"
+                    "duplicate of the other's: set config.queen.defaults = \"1.4\" or " \
+                    "config.queen.dedup_scope = :class, or :queue if that is meant"
       end
 
       private

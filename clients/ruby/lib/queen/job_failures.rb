@@ -58,7 +58,9 @@ module Queen
     end
 
     def queen_keep_progress(wait = nil) # :nodoc:
-      data = @queen_data.merge(serialize.slice("continuation"), { "queen_wait" => wait }.compact)
+      # All that Rails or the class adds to a plain job is state, but a wait or verdict counts as no resumption.
+      state = serialize.except("resumptions", *ActiveJob::Core.instance_method(:serialize).bind_call(self).keys)
+      data = @queen_data.merge(state, { "queen_wait" => wait }.compact)
       @queen.progress = Envelope.seal(Codec.dump_job(data))
     end
 
