@@ -15,7 +15,7 @@
 # shellcheck disable=SC2154 # common.sh sets them
 . "$(dirname "$0")/common.sh"
 
-# interpreter PROGRAM [LIST]
+# interpreter PROGRAM [NAME]
 interpreter() {
 	local bin
 	if command -v micromamba >/dev/null; then bin=$("$top/tools/need_conda.sh" "${@:2}") && echo "$bin/$1"; else echo "$1"; fi
@@ -30,7 +30,7 @@ use_packages() {
 # use_node PEER…
 use_node() {
 	local package
-	NODE=${NODE:-$(interpreter node node)}
+	NODE=${NODE:-$(interpreter node npm-bench)}
 	if ! printf '%s\n' v22.18 "$("$NODE" --version)" | sort -VC; then
 		echo "Skipped: the peers need Node 22.18 or later. Set NODE, or install micromamba to get it from conda-forge."
 		exit

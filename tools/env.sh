@@ -93,7 +93,13 @@ unpack_from() (
 )
 
 # install_pinned NAME OPTION…: the packages of tools/pinned/NAME, into the current directory
-install_pinned() { cp "$TOP/tools/pinned/$1"/*.json . && npm ci --prefix . --loglevel=error --prefer-offline --no-audit --no-fund --ignore-scripts "${@:2}" >&2; }
+install_pinned() {
+	cp "$TOP/tools/pinned/$1"/*.json . && npm ci --prefix . --loglevel=error --prefer-offline --no-audit --no-fund --ignore-scripts "${@:2}" >&2 || return
+	[ -d node_modules/@prisma/client ] || return 0
+	cp "$TOP/tools/pinned/$1/schema.prisma" .
+	# a client needs neither the engines, which Prisma would download, nor a check for updates
+	CHECKPOINT_DISABLE=1 PRISMA_SCHEMA_ENGINE_BINARY=/bin/true PRISMA_QUERY_ENGINE_LIBRARY=/bin/true node_modules/.bin/prisma generate >/dev/null
+}
 
 # make without the outer make's flags (a jobserver that we are no part of), with the choices that matter
 mk() {

@@ -16,11 +16,6 @@ wanted="$prisma $(cat "$TOP"/tools/pinned/npm/* | sha256sum)"
 if [ "$(cat installed 2>/dev/null)" != "$wanted" ]; then
 	rm -f installed node_modules/pg-queen
 	install_pinned npm "--$prisma=dev" || exit 3
-	if [ "$prisma" = include ]; then
-		cp "$TOP/test/docs/frameworks/schema.prisma" .
-		# a client needs neither the engine for migrations, which Prisma would download, nor a check for updates
-		CHECKPOINT_DISABLE=1 PRISMA_SCHEMA_ENGINE_BINARY=/bin/true node_modules/.bin/prisma generate >/dev/null
-	fi
 	say "$wanted" >installed
 fi
 [ -L node_modules/pg-queen ] || ln -s ../../node node_modules/pg-queen

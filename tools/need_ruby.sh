@@ -2,8 +2,10 @@
 # need_ruby.sh: prints the path of a ruby that is at least Debian 13's, with its Rails and pg. They are closer to what users run,
 # and busy threads delay the others for longer than in Debian 12's. The machine's own is used if it is new enough. Otherwise
 # Debian's packages are unpacked, not installed. They are kept in QUEEN_CACHE/ruby; delete that to get newer ones.
+# QUEEN_RUBY names another, such as one with the newest Rails from RubyGems.
 . "$(dirname "$0")/env.sh"
 
+[ -z "${QUEEN_RUBY:-}" ] || { say "$QUEEN_RUBY" && exit; }
 if /usr/bin/ruby -e 'gem "railties", ">= 7.2"; gem "pg", ">= 1.5"; exit Gem.ruby_version >= Gem::Version.new("3.3")' 2>/dev/null; then
 	say /usr/bin/ruby
 	exit

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # celery.sh [test|package]: the transport for Celery. Runs inside tools/with_server.sh.
 #
-#   test      clients/python/tests/celery_broker with conda-forge's Celery and, where the version matters, Debian's; the manual's examples
+#   test      clients/python/tests/celery_broker with the newest Celery and, where the version matters, the oldest; the manual's examples
 #   package   the package from its wheel: queen:// needs no import, and a worker runs a task
 #
-# python.sh lints the transport with the rest of the package.
+# python.sh lints the transport with the rest of the package. TESTS=test_running.py runs only that file.
 # tier: more
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP"
@@ -17,11 +17,11 @@ case $action in
 esac
 [ -n "${QUEEN_SERVER_PID:-}" ] || die "run it inside tools/with_server.sh"
 tools/need.sh celery >&2
-conda=
+newest=
 if command -v micromamba >/dev/null; then
-	conda=$(tools/need_conda.sh)/python
+	newest=$(tools/need_conda.sh)/python
 else
-	say "ok celery $action, with conda-forge's Celery # SKIP not available: micromamba"
+	say "ok celery $action, with the oldest and newest Celery # SKIP not available: micromamba"
 fi
 export PYTHONDONTWRITEBYTECODE=1 PYTEST_DISABLE_PLUGIN_AUTOLOAD=1
 scratch=$(mktemp -d)
@@ -37,31 +37,37 @@ suite() {
 }
 
 run_tests() {
-	local python
+	local python oldest=/usr/bin/python3
+	[ -z "$newest" ] || oldest=$(tools/need_conda.sh python-oldest)/python
 	clients/python/tests/celery_broker/entry_points.py "$scratch/site"
 	# In a copy, each of the many workers need not compile the package again.
 	cp -r clients/python/src/{pg_queen,kombu_queen.py} "$scratch/site"
-	for python in /usr/bin/python3 $conda; do "$python" -m compileall -q "$scratch/site"; done
+	for python in "$oldest" $newest; do "$python" -m compileall -q "$scratch/site"; done
 	export PYTHONPATH=$scratch/site
 	(
 		cd clients/python/tests/celery_broker
-		suite "${conda:-/usr/bin/python3}" test_sending.py test_running.py test_helpers.py test_settings.py test_codec.py test_needed.py &
-		suite "${conda:-/usr/bin/python3}" test_workers.py test_types.py &
-		suite "${conda:-/usr/bin/python3}" test_connections.py test_transactions.py test_trouble.py test_statements.py &
-		[ -z "$conda" ] || suite /usr/bin/python3 -m 'not any_celery' &
+		if [ -n "${TESTS:-}" ]; then
+			# shellcheck disable=SC2086 # a list
+			for python in "$oldest" $newest; do suite "$python" $TESTS; done
+			exit
+		fi
+		suite "${newest:-/usr/bin/python3}" test_sending.py test_running.py test_helpers.py test_settings.py test_codec.py test_needed.py &
+		suite "${newest:-/usr/bin/python3}" test_workers.py test_types.py test_internals.py test_defaults.py &
+		suite "${newest:-/usr/bin/python3}" test_connections.py test_transactions.py test_trouble.py test_statements.py &
+		[ -z "$newest" ] || suite "$oldest" -m 'not any_celery' &
 		wait
 	)
 	cat "$scratch"/*.verdicts
 	! grep -q '^not ok' "$scratch"/*.verdicts || failed=1
-	DOCS_PYTHON=${conda:-/usr/bin/python3} test/docs/examples.py --suite celery || failed=1
+	[ -n "${TESTS:-}" ] || DOCS_PYTHON=${newest:-/usr/bin/python3} test/docs/examples.py --suite celery || failed=1
 }
 
 use_package() {
 	mkdir "$scratch/source" "$scratch/project"
 	cp -r clients/python/{pyproject.toml,README.md,LICENSE,src} "$scratch/source"
 	cd "$scratch/project"
-	"$conda" -m build --wheel --no-isolation --outdir ../dist ../source
-	"$conda" -m venv --system-site-packages --without-pip ../venv
+	"$newest" -m build --wheel --no-isolation --outdir ../dist ../source
+	"$newest" -m venv --system-site-packages --without-pip ../venv
 	local python=$scratch/venv/bin/python worker rc=0
 	"$python" -m pip install --no-index "$(echo ../dist/*.whl)[celery]"
 	printf '%s\n' 'from celery import Celery' 'app = Celery(backend="rpc://")' '@app.task' 'def add(x, y): return x + y' >tasks.py
@@ -75,7 +81,7 @@ use_package() {
 
 if [ "$action" = test ]; then
 	run_tests
-elif [ -n "$conda" ]; then
+elif [ -n "$newest" ]; then
 	use_package >"$scratch/log" 2>&1 & # in a condition, set -e would not apply to it
 	findings=
 	wait $! || findings=$(tail -n 40 "$scratch/log")

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# django.sh [test|package]: the backend for Django's tasks, with conda-forge's Django 6. Runs inside tools/with_server.sh.
+# django.sh [test|package]: the backend for Django's tasks. Runs inside tools/with_server.sh.
 #
-#   test      clients/python/tests/django_project, and the projects that the manual's pages on Django make
+#   test      clients/python/tests/django_project with the newest and the oldest Django, and the projects that the manual's pages on Django make
 #   package   the package from its wheel, in a new project outside the checkout
 #
-# python.sh lints the backend with the rest of the package.
+# python.sh lints the backend with the rest of the package. TESTS=tests.test_worker runs only that module.
 # tier: more
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP"
@@ -48,8 +48,12 @@ use_package() {
 manual_block() { awk -v mark="<!-- $1 -->" '$0 == mark { found = 1 } found && /^```/ { if (fences++) exit; next } fences' "$TOP/docs/guide/django.md"; }
 
 if [ "$action" = test ]; then
-	(cd clients/python/tests/django_project && PYTHONPATH=$TOP/clients/python/src "$bin/python" manage.py test --noinput -v 0) || failed=1
-	DOCS_PYTHON=$bin/python test/docs/examples.py --suite django || failed=1
+	oldest=$(tools/need_conda.sh django-oldest)
+	for python in {"$bin","$oldest"}/python; do
+		# shellcheck disable=SC2086 # a list
+		(cd clients/python/tests/django_project && PYTHONPATH=$TOP/clients/python/src "$python" manage.py test --noinput -v 0 ${TESTS:-}) || failed=1
+	done
+	[ -n "${TESTS:-}" ] || DOCS_PYTHON=$bin/python test/docs/examples.py --suite django || failed=1
 else
 	scratch=$(mktemp -d)
 	trap 'rm -rf "$scratch"' EXIT

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # node.sh [test|lint|package]: the library for Node. test and package run inside tools/with_server.sh.
 #
-#   test      clients/node/test, and the examples of docs/*/node.md. TESTS="jobs logs" runs only these files
+#   test      clients/node/test with the newest dependencies, a part with the oldest, and the examples of docs/*/node.md.
+#             TESTS="jobs logs" runs only these files
 #   lint      ESLint, and the compiler on test/*types.*, where wrong payloads must not compile
 #   package   the package from its file and from a git URL, each in an empty project outside the checkout
 # tier: more
@@ -44,21 +45,42 @@ check() {
 	verdict "node: $1" "$findings"
 }
 
-# The files mostly wait, so they run side by side, however few the processors.
-run_tests() {
+# run_files LABEL NAME…: the files mostly wait, so they run side by side, however few the processors
+run_files() {
 	local name
 	declare -A pids
-	for name in ${TESTS:-$(names test/*.test.js | sed 's/\.test$//')}; do
+	for name in ${TESTS:-${@:2}}; do
 		PYTHONPATH=$TOP/test/cluster timeout $((3 * ${PG_TEST_TIMEOUT_DEFAULT:-180})) node --test-reporter=tap "test/$name.test.js" >"$name.tap" 2>&1 &
 		pids[$name]=$!
 	done
 	for name in $(printf '%s\n' "${!pids[@]}" | sort); do
 		if wait "${pids[$name]}"; then
-			sed -n "s/^ok [0-9]* - /ok node $name: /p" "$name.tap"
+			sed -n "s/^ok [0-9]* - /ok $1 $name: /p" "$name.tap"
 		else
-			verdict "node $name" "$({ grep -A 60 '^ *not ok' "$name.tap" || tail -n 300 "$name.tap"; } && say "it has failed")"
+			verdict "$1 $name" "$({ grep -A 60 '^ *not ok' "$name.tap" || tail -n 300 "$name.tap"; } && say "it has failed")"
 		fi
 	done
+}
+
+# run_pinned oldest|newest NAME…: with that Node, and those drivers and ORMs
+run_pinned() {
+	local bin
+	bin=$("$TOP/tools/need_conda.sh" "npm-$1")
+	"$TOP/tools/need_pinned.sh" "npm-$1"
+	ln -sfT "$TOP/build/npm-$1/node_modules" node_modules
+	PATH=$bin:$PATH DO_NOT_TRACK=1 run_files "node, $1" "${@:2}"
+}
+
+run_tests() {
+	local all
+	mapfile -t all < <(names test/*.test.js | sed 's/\.test$//')
+	if command -v micromamba >/dev/null; then
+		run_pinned newest "${all[@]}"
+		run_pinned oldest client defaults flows jobs logs orms outages
+	else
+		say "ok node, oldest and newest # SKIP not available: micromamba"
+		run_files node "${all[@]}"
+	fi
 	[ -n "${TESTS:-}" ] || (cd "$TOP" && test/docs/examples.py --suite node) || failed=1
 }
 

@@ -1,21 +1,23 @@
 #!/usr/bin/env bash
-# python.sh [test|test-current|cluster|lint|package]: checks clients/python. Runs inside tools/with_server.sh.
+# python.sh [test|test-current|test-oldest|cluster|lint|package]: checks clients/python. Runs inside tools/with_server.sh.
 #
 #   test          its tests and the manual's examples, with Debian's Python and psycopg
-#   test-current  the same with conda-forge's, and the current SQLAlchemy, Django and OpenTelemetry, and tests/current
-#                 and tests/speed and tests/flows
+#   test-current  the same with the newest Python, drivers and frameworks, and tests/current, tests/speed and tests/flows
+#   test-oldest   its tests with the oldest ones
 #   cluster       its tests with several servers, which they start; further arguments are for pytest
 #   lint          ruff and mypy, also on the Celery transport and the Django backend
 #   package       installs the package into empty environments, from its file and from git, and runs the README's example
+#
+# TESTS=tests/test_jobs.py runs only that file.
 # tier: quick
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP/clients/python"
 export RUFF_NO_CACHE=true
 
-# use_conda TITLE: sets "bin", or skips
+# use_conda TITLE [NAME]: sets "bin", or skips
 use_conda() {
 	command -v micromamba >/dev/null || { say "ok $1 # SKIP not available: micromamba" && exit 0; }
-	bin=$("$TOP/tools/need_conda.sh")
+	bin=$("$TOP/tools/need_conda.sh" "${@:2}")
 }
 
 # has_modules NAME…: without importing them, which takes need.sh seconds
@@ -39,6 +41,8 @@ run_pytest() {
 # run_tests PYTHON LABEL [MORE_TESTS]: the manual's examples drop all roles, so they run beside the tests on a server of their own
 run_tests() {
 	local manual examples
+	# shellcheck disable=SC2086 # a list
+	[ -z "${TESTS:-}" ] || { run_pytest "$1" "$2" $TESTS && return; }
 	manual=$(mktemp)
 	DOCS_PYTHON=$1 "$TOP/tools/with_server.sh" "$TOP/test/docs/examples.py" --suite python >"$manual" 2>&1 &
 	examples=$!
@@ -76,6 +80,10 @@ case ${1:-test} in
 		use_conda "python, current"
 		run_tests "$bin/python" "python, current" tests/current tests/speed tests/flows
 		;;
+	test-oldest)
+		use_conda "python, oldest" python-oldest
+		run_pytest "$bin/python" "python, oldest" tests/test_*.py
+		;;
 	cluster)
 		has_modules psycopg psycopg2 pytest xxhash || "$TOP/tools/need.sh" python >&2
 		run_pytest /usr/bin/python3 "python, cluster" tests/cluster "${@:2}"
@@ -99,6 +107,6 @@ case ${1:-test} in
 		check "python: installed from a git URL, the package runs the README's example" \
 			try_package git "git+file://$scratch/queen#subdirectory=clients/python"
 		;;
-	*) die "usage: test/clients/python.sh [test|test-current|cluster|lint|package]" ;;
+	*) die "usage: test/clients/python.sh [test|test-current|test-oldest|cluster|lint|package]" ;;
 esac
 exit "$failed"

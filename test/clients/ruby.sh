@@ -5,6 +5,8 @@
 #             The first run checks each call against the signatures in clients/ruby/sig
 #   lint      RuboCop, and rbs validate
 #   package   the gem from its file and from a git URL, in a new application outside the checkout
+#
+# TESTS="flow lease" runs only these files.
 # tier: more
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP"
@@ -43,10 +45,11 @@ minitest() {
 run_tests() {
 	local newer='' own
 	own=$(names "$gem"/test/*_test.rb | sed 's/_test$//')
+	[ -z "${TESTS:-}" ] || own=$(xargs -n 1 <<<"$TESTS")
 	if /usr/bin/ruby -e 'exit Gem::Specification.find_by_name("railties").version < Gem::Version.new("7")'; then
 		if newer=$(tools/need_ruby.sh); then
 			minitest "$newer" "$(grep -vx -e consumer -e structure <<<"$own")" >"$scratch/newer" 2>&1 &
-			own=$(grep -vx command <<<"$own")
+			own=$(sed /^command$/d <<<"$own")
 		else
 			say "ok ruby: the tests with a newer Ruby and Rails # SKIP not available: the packages of Debian 13"
 		fi
@@ -56,7 +59,7 @@ run_tests() {
 		wait $! || failed=1
 		cat "$scratch/newer"
 	fi
-	test/docs/examples.py --suite ruby || failed=1
+	[ -n "${TESTS:-}" ] || test/docs/examples.py --suite ruby || failed=1
 }
 
 # readme NAME: the block of the README that has this fence
@@ -71,7 +74,7 @@ first_example() {
 	printf 'gem "%s"\n' railties activerecord actionmailer pg net-smtp >Gemfile
 	say "$1" >>Gemfile
 	sed -i -e '1i require "bundler/setup"' -e 's/^require "activejob-queen"/Bundler.require/' \
-		-e "s/config.active_job.queue_adapter.*/$(readme 'ruby config')/" config/application.rb
+		-e "s/config.active_job.queue_adapter.*/$(readme 'ruby config' | paste -sd ';')/" config/application.rb
 	sed -i 's/^require "logger"/require "bundler\/setup"\n&/' bin/rails
 	mkdir -p app/jobs
 	readme 'ruby job' >app/jobs/greet_job.rb
