@@ -1,14 +1,19 @@
 """The input where the user names none: the log of Debian's package manager."""
 
+import bz2
 import glob
+import gzip
 import json
+import lzma
 import os
 import re
-from typing import Dict, Iterator, List
+import zlib
+from typing import Any, Dict, Iterator, List
 
 from events import OPTIONS, Event, InputError, Source
 
 DPKG_LOG = "/var/log/dpkg.log"
+OPENERS: Dict[str, Any] = {".gz": gzip.open, ".bz2": bz2.open, ".xz": lzma.open}
 
 
 class DpkgLog(Source):
@@ -22,18 +27,30 @@ class DpkgLog(Source):
         given = ", ".join(f"{name}={os.environ[name]}" for name in OPTIONS if os.environ.get(name))
         if given:
             raise InputError(f"{given} needs INPUT=file; the default input has its own key")
-        files = sorted(glob.glob(DPKG_LOG + "*"), key=age, reverse=True)
-        super().__init__([path for path in files if os.path.getsize(path)], ["--input=lines"], "package:architecture")
+        files = sorted({*glob.glob(DPKG_LOG + "*")} - {*glob.glob(DPKG_LOG + "*.zst")}, key=age, reverse=True)
+        super().__init__([path for path in files if os.path.getsize(path)], [], "package:architecture")
         if not self.files:
             raise InputError(f"there is no {DPKG_LOG} here, or it is empty: name a file, as in\n"
                              "  make demo INPUT=events.ndjson KEY=user.id\n  make demo INPUT=access.log KEY=1")
 
     def events(self) -> Iterator[Event]:
-        for event in super().events():
-            entry = self.parse((event.payload or b"").decode("utf-8", "replace").replace("\0", "\ufffd").split())
-            yield event._replace(key=entry.get("package", "dpkg"), message=json.dumps(entry, ensure_ascii=False),
-                                 payload=None)
+        """Read here, so that the plain demo need not compile the program."""
+        number = 0
+        for path in self.files:
+            for line, text in enumerate(self.read(path), 1):
+                if words := text.replace("\0", "\ufffd").split():
+                    number, entry = number + 1, self.parse(words)
+                    yield Event(number, line, entry.get("package", "dpkg"), json.dumps(entry, ensure_ascii=False), None)
+        if not number:
+            raise InputError(f"{DPKG_LOG} has no events: name a file with INPUT")
         self.kind = "log of the package manager"
+
+    def read(self, path: str) -> Iterator[str]:
+        try:
+            with OPENERS.get(os.path.splitext(path)[1], open)(path, "rt", encoding="utf-8", errors="replace") as file:
+                yield from file
+        except (OSError, EOFError, lzma.LZMAError, zlib.error) as error:
+            raise InputError(f"could not read {path}: {error}") from None
 
     @staticmethod
     def parse(word: List[str]) -> Dict[str, str]:

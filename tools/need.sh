@@ -8,7 +8,7 @@
 #   sanitizers   build + Google Test, clang with its sanitizers and fuzzer
 #   lint         build + cli + clang, clang-format, clang-tidy, perl, binutils, git, shellcheck, flake8, mypy, promtool
 #   all          test, sanitizers, lint, network, and PL/Perl
-#   demo, bench, soak   build + Python with psycopg 2; demo and bench also cli, bench also PL/Proxy, PgQ, Redis and what the libraries need
+#   demo, bench, soak   build + Python with psycopg 2; bench also cli, PL/Proxy, PgQ, Redis and what the libraries need
 #   docs         test without Google Test, TAP and the exporter
 #   site         MkDocs with the theme Material
 #   examples     drivers of the languages of examples/ beyond those of docs, and the frameworks of docs/guide/other-frameworks.md
@@ -51,8 +51,7 @@ for set in "$@"; do
 		lint) parts+=("${build[@]}" "${lint[@]}") ;;
 		all) parts+=("${build[@]}" "${test[@]}" "${sanitizers[@]}" "${lint[@]}" network plperl) ;;
 		bench) parts+=("${build[@]}" "${cli[@]}" psycopg2 plproxy network pgq3 npm psycopg3 celery redis railties) ;;
-		demo) parts+=("${build[@]}" "${cli[@]}" psycopg2) ;;
-		soak) parts+=("${build[@]}" psycopg2) ;;
+		demo | soak) parts+=("${build[@]}" psycopg2) ;;
 		docs) parts+=("${build[@]}" "${cli[@]}" psycopg2 psycopg3 node-pg pgbouncer) ;;
 		site) parts+=(mkdocs-material) ;;
 		examples) parts+=(ruby php go java laravel spring) ;;
