@@ -58,8 +58,6 @@ if [ -n "${QUEEN_TEMPLATES:-}" ]; then copy_data; else init_data; fi
 	say "listen_addresses = ''"
 	say "unix_socket_directories = '$run/server'"
 	say "max_connections = 200"
-	say "shared_buffers = 256MB"
-	say "max_wal_size = 4GB"
 	say "log_line_prefix = '%m [%p] %b '"
 	for s in "${settings[@]:+${settings[@]}}"; do [ -z "$s" ] || say "${s%%=*} = '${s#*=}'"; done
 } >"$run/extra.conf"

@@ -10,6 +10,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # the test runs it by hand
+
 # an ANALYZE by autovacuum would invalidate caches, and so add to the pages that are counted
 my $node = new_node('held', settings => "autovacuum = off\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };

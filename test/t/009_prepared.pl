@@ -11,6 +11,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # the test runs it by hand
+
 # no periodic walks: they would find what the hot-list has forgotten
 my $node = new_node('prepared', streaming => 1, settings => "max_prepared_transactions = 10\nqueen.hotlist_reseed_interval = 0\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };

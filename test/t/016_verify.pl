@@ -11,6 +11,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # the test runs it by hand
+
 my $node = new_node('verify', settings => "autovacuum_naptime = 1s\ndeadlock_timeout = 200ms\nmax_prepared_transactions = 5\nqueen.partition_expiry = 1\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 

@@ -11,6 +11,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # the test runs it by hand
+
 my ($sharedir) = run_command([ 'pg_config', '--sharedir' ]);
 my $has_cron = -e "$sharedir/extension/pg_cron.control";
 # No background workers: a probe would take their changes for its own.

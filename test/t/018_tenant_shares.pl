@@ -10,6 +10,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(collector));    # the test runs it by hand
+
 my $node = new_node('shares',
 	settings => "queen.timers = off\nqueen.timer_batch = 20\nqueen.hotlist_size = 1MB\nqueen.state_queues = 64\nqueen.state_groups = 64\nautovacuum = off\n"
 	  . "queen.hotlist_reseed_interval = 0\nqueen.wait_poll_interval = 1h\n");

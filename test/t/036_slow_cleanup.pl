@@ -7,6 +7,8 @@ use Clock;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # the test runs it by hand
+
 my $node = with_clock(sub { new_node('slow', settings => "autovacuum = off\nqueen.databases = none\n") });
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 

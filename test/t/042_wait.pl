@@ -2,6 +2,7 @@
 # queen.wait_poll_interval is stretched so far that nobody looks by himself: who is not told waits until the test gives up. The pulse is
 # there only where a test says so.
 # tier: more
+# servers: all
 use strict;
 use warnings;
 

@@ -1,6 +1,7 @@
 # The shortest worker there is: pop and work in one transaction, then wait. Several of them, a service that fails twice for each partition, and a
 # message that always fails: nothing is lost or done twice, the one message alone is dead in the end, and nobody spins.
 # tier: more
+# servers: all
 use strict;
 use warnings;
 

@@ -1,5 +1,6 @@
 # What queen.status() says when timers, cleaning or the hot-list are switched off, or stand still for want of worker slots.
 # tier: more
+# servers: all
 use strict;
 use warnings;
 

@@ -10,6 +10,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # the test runs it by hand
+
 my $node = new_node('full_disk', settings => "queen.databases = 'none'\nautovacuum = off\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 my $pages = q{SELECT c.oid::regclass, pg_relation_size(c.oid) / 8192 FROM pg_class c WHERE relnamespace = 'queen'::regnamespace AND relkind IN ('r', 'i', 't') ORDER BY 1};

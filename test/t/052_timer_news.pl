@@ -1,5 +1,6 @@
 # Timers and savepoints: what a rolled back one had held is fired at once, and what it had fired does not count. And what many timers cost a call.
 # tier: more
+# servers: all
 use strict;
 use warnings;
 

@@ -12,6 +12,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup collector));    # the test runs them by hand
+
 my $node = with_clock(sub {
 	new_node('collector', streaming => 1,
 		settings => clock_settings() . "queen.state_queues = 192\nqueen.state_groups = 64\nqueen.flush_timeout = 0\nmax_prepared_transactions = 5\nrestart_after_crash = on\nautovacuum = off\n");

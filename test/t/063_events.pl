@@ -11,6 +11,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(collector));    # the test runs it by hand
+
 my $node = new_node('events', streaming => 1, settings => "max_prepared_transactions = 5\nqueen.flush_timeout = 0\nautovacuum = off\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0], timeout => $PostgreSQL::Test::Utils::timeout_default) };
 

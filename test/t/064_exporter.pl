@@ -12,6 +12,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(collector));    # the test runs it by hand
+
 # tools/check.sh says where it is, unless this is no Debian (tools/need.sh)
 my $program = $ENV{QUEEN_EXPORTER} // '';
 plan skip_all => 'not available: prometheus-postgres-exporter' unless -x $program;

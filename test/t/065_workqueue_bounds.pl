@@ -13,6 +13,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # the test runs it by hand
+
 my $node = with_clock(sub { new_node('bounds', settings => "queen.databases = 'none'\nautovacuum = off\n") });
 stop_clock('wall');
 my $sql = sub { return $node->safe_psql('postgres', $_[0], timeout => $PostgreSQL::Test::Utils::timeout_default) };

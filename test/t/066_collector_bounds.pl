@@ -11,6 +11,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(collector));    # the test runs it by hand
+
 my $node = with_clock(sub { new_node('collector_bounds', settings => clock_settings() . "queen.databases = 'postgres'\nautovacuum = off\n") });
 my $sql = sub { my ($what, $db) = @_; return $node->safe_psql($db // 'postgres', $what) };
 my $set = sub { $sql->("ALTER SYSTEM SET $_[0]"); $sql->('SELECT pg_reload_conf()') };

@@ -1,5 +1,6 @@
 # Several servers: see test/cluster/product.py, which prints TAP.
 # tier: more
+# servers: all
 use strict;
 use warnings;
 

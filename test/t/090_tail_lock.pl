@@ -13,6 +13,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # the test runs it by hand
+
 # no deadlock checks: a process that is stopped during one would block the lock manager
 my $node = new_node('tail_lock', preload => 'queen_test, queen',
 	settings => "queen.flush_timeout = 0\ndeadlock_timeout = 1h\nmax_prepared_transactions = 1\nautovacuum = off");

@@ -11,6 +11,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # the test runs it by hand
+
 my $node = with_clock(sub { new_node('limits', settings => "queen.wait_poll_interval = '1h'\nqueen.flush_timeout = 0\nautovacuum = off\nmax_prepared_transactions = 1") });
 sub sql { return $node->safe_psql('postgres', $_[0], timeout => $PostgreSQL::Test::Utils::timeout_default); }
 sql(q{

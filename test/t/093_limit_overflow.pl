@@ -10,6 +10,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # the test runs it by hand
+
 # The memory has room for some 400 entries of each kind.
 my $keys = 1500;
 my $node = with_clock(sub {

@@ -10,6 +10,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(collector));    # the test runs it by hand
+
 my $node = new_node('statistics');
 my $sql = sub { return $node->safe_psql('postgres', $_[0], extra_params => [ defined $_[1] ? ('-U', $_[1]) : () ]) };
 my %tenants = map { $_ => "00000000-0000-0000-0000-00000000000$_" } qw(a b);

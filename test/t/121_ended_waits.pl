@@ -1,5 +1,6 @@
 # A message waits only as long as its reason lasts, and partitions take turns.
 # tier: more
+# servers: all
 use strict;
 use warnings;
 
@@ -9,6 +10,8 @@ use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
+
+turn_off(qw(cleanup));    # the test runs it by hand
 
 my $node = new_node('ended_waits', settings => "queen.databases = 'none'\nqueen.hotlist_reseed_interval = 0\n");
 my $session = background($node);

@@ -11,6 +11,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # the test runs it by hand
+
 my $node = with_clock(sub { new_node('group_activity', settings => "queen.databases = 'none'\n" . clock_settings()) });
 my $session = background($node);
 my $sql = sub { return $session->query_safe($_[0]) };

@@ -1,5 +1,6 @@
 # A client takes messages in a transaction and stops reading. The manual names what ends its session.
 # tier: more
+# servers: all
 use strict;
 use warnings;
 

@@ -10,6 +10,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(collector));    # the test runs it by hand
+
 my $primary = new_node('primary', streaming => 1, settings => "queen.collect_interval = 1\n");
 $primary->safe_psql('postgres', q{
 	SELECT queen.push_batch('log', '[1, 2]'), queen.create_queue('work', 'work', '{"max_in_flight": 5}');

@@ -12,6 +12,9 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+$KeptSession::enabled = 0;    # pages are counted for a new session
+turn_off(qw(cleanup));    # the test runs it by hand
+
 my $node = with_clock(sub { new_node('verdicts', settings => "queen.wait_poll_interval = 1h\nautovacuum = off\n" . clock_settings()) });
 my $sql = sub { return $node->safe_psql('postgres', $_[0], timeout => $PostgreSQL::Test::Utils::timeout_default) };
 my $take = sub { return "SELECT string_agg(message::text || '/' || attempt, ' ') FROM queen.dequeue('$_[0]', 10, '1 h')" };

@@ -2,6 +2,7 @@
 # got it, and NOTIFY for work queues. Polling is stretched to an hour, so a session that is not woken sleeps until the test
 # gives up.
 # tier: more
+# servers: all
 use strict;
 use warnings;
 

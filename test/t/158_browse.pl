@@ -10,6 +10,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+$KeptSession::enabled = 0;    # a follower must need nothing of its last connection
+
 my $node = new_node('primary', streaming => 1, settings => "max_prepared_transactions = 10\nautovacuum = off\n");
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 

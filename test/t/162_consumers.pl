@@ -11,6 +11,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup collector));    # the test runs them by hand
+
 my $node = with_clock(sub { new_node('consumers', settings => "queen.state_consumers = 16\nqueen.timers = off\n" . clock_settings()) });
 my $sql = sub { return $node->safe_psql('postgres', $_[0], extra_params => [ defined $_[1] ? ('-U', $_[1]) : () ]) };
 

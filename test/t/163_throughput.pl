@@ -11,6 +11,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(collector));    # the test runs it by hand
+
 my $node = with_clock(sub { new_node('throughput', settings => "autovacuum = off\nwal_level = minimal\nmax_wal_senders = 0\nqueen.throughput_size = 16kB\n" . clock_settings()) });
 my $sql = sub { return $node->safe_psql('postgres', $_[0], extra_params => [ defined $_[1] ? ('-U', $_[1]) : () ]) };
 my $other = '00000000-0000-0000-0000-000000000001';

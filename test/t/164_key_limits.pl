@@ -10,6 +10,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # the test runs it by hand
+
 # The memory has room for some 400 entries of each kind.
 my $node = with_clock(sub {
 	new_node('key_limits', streaming => 1, settings => "queen.limits_size = 64kB\nqueen.wait_poll_interval = '1h'\nautovacuum = off\n" . clock_settings());

@@ -9,6 +9,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(collector));    # the test runs it by hand
+
 my $node = new_node('declarations');
 
 sub sql { return $node->safe_psql('postgres', $_[0]); }

@@ -11,6 +11,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup collector));    # the test runs them by hand
+
 # The keeper collects once, and then leaves it to the test.
 my $node = with_clock(sub {
 	new_node('problems', streaming => 1, settings => clock_settings() . "autovacuum = off\nqueen.hotlist_size = 1MB\nqueen.state_queues = 1024\n"

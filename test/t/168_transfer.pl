@@ -11,6 +11,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # the test runs it by hand
+
 my $node = new_node('transfer', streaming => 1, settings => "queen.flush_timeout = '100ms'\nautovacuum = off\n");
 
 sub sql { return $node->safe_psql('postgres', $_[0]); }

@@ -11,6 +11,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # the test runs it by hand
+
 my $node = new_node('runs', streaming => 1, settings => "autovacuum = off\nqueen.dedup_size = 1MB\ndeadlock_timeout = 100ms\n");
 my $sql = sub { return $node->safe_psql($_[1] // 'postgres', $_[0]) };
 

@@ -10,6 +10,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup collector));    # the test runs them by hand
+
 my $node = with_clock(sub { new_node('lean_jobs', streaming => 1, settings => "autovacuum = off\n" . clock_settings()) });
 my $database = 'postgres';
 my $day = 24 * 3600;

@@ -12,6 +12,9 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+$KeptSession::enabled = 0;    # searches are counted for a new session
+turn_off(qw(cleanup collector));    # the test runs them by hand
+
 my $node = with_clock(sub { new_node('many', settings => "queen.databases = 'nobody'\nautovacuum = off\nmax_prepared_transactions = 2\n") });
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 my $width = 10000; # more than a backend remembers

@@ -1,5 +1,6 @@
 # CALL queen.worker_wait(), and who can speak for or see a worker. Waits last an hour, so one that misses its end hangs.
 # tier: more
+# servers: all
 use strict;
 use warnings;
 

@@ -1,5 +1,6 @@
 # Cron rules through a rolling deployment, a restart of the server, and a rollback.
 # tier: more
+# servers: all
 use strict;
 use warnings;
 

@@ -11,6 +11,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # the test runs it by hand
+
 my $node = with_clock(sub { new_node('clock_ahead', settings => "queen.maintain_interval = 60\n" . clock_settings()) });
 my ($hour, $far) = (3600, 365 * 86400);
 

@@ -1,5 +1,6 @@
 # An idle database holds no process. Its statistics stay true, and a commit wakes it.
 # tier: more
+# servers: all
 use strict;
 use warnings;
 

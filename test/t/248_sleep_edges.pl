@@ -1,5 +1,6 @@
 # What must not keep a database awake, and what must not be lost when its workers come and go.
 # tier: more
+# servers: all
 use strict;
 use warnings;
 

@@ -11,6 +11,9 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+$KeptSession::enabled = 0;    # sessions free their entries when they end
+turn_off(qw(collector));    # the test runs it by hand
+
 my $node = with_clock(sub {
 	new_node('growth', streaming => 1, settings => clock_settings()
 		. "shared_buffers = 32MB\ndynamic_shared_memory_type = mmap\nautovacuum = off\nrestart_after_crash = on\nqueen.wait_poll_interval = '1 h'\n");

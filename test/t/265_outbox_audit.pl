@@ -1,5 +1,6 @@
 # Deleting messages from a proxy's outbox is logged.
 # tier: more
+# servers: all
 use strict;
 use warnings;
 

@@ -11,6 +11,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(collector));    # the test runs it by hand
+
 my $node = with_clock(sub { new_node('job_types', settings => clock_settings() . "autovacuum = off\nqueen.state_job_types = 64\n") });
 
 sub sql { return $node->safe_psql('postgres', $_[0], extra_params => [ defined $_[1] ? ('-U', $_[1]) : () ]) }

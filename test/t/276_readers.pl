@@ -10,6 +10,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(collector));    # the test runs it by hand
+
 my $node = new_node('readers', settings => "client_min_messages = error\njit = off\n");
 my $session = background($node);
 sub sql { return $session->query_safe($_[0]) }

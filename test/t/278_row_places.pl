@@ -10,6 +10,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # the test runs it by hand
+
 my $node = new_node('row_places', settings => "autovacuum = off\n");
 my $session = background($node);
 

@@ -10,6 +10,8 @@ use List::Util qw(min);
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # the test runs it by hand
+
 my $node = with_clock(sub { new_node('batches', settings => "queen.databases = 'nobody'\nautovacuum = off\nsynchronous_commit = off\n" . clock_settings()) });
 my ($session, $watcher, $other) = map { background($node) } 1 .. 3;
 

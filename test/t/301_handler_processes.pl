@@ -1,5 +1,6 @@
 # Handlers' processes: on demand, in turns, and through deaths, restarts and a promotion.
 # tier: more
+# servers: all
 use strict;
 use warnings;
 

@@ -10,6 +10,8 @@ use Handlers;
 use Queen;
 use Test::More;
 
+turn_off(qw(collector));    # the test runs it by hand
+
 my $node = with_clock(sub { handlers_node('handler_monitoring', settings => clock_settings() . 'queen.max_handler_workers = 1') });
 
 sub problems

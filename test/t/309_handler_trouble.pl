@@ -1,5 +1,6 @@
 # Handlers beside migrations, a missing standby, and cancels that a function hides or imitates.
 # tier: more
+# servers: all
 use strict;
 use warnings;
 

@@ -11,6 +11,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # the test runs it by hand
+
 my $node = new_node('flow_history', streaming => 1,
 	settings => "restart_after_crash = on\nmax_worker_processes = 40\nshared_buffers = 16MB\nwal_keep_size = 256MB\njit = off");
 my @nodes = ($node);

@@ -9,6 +9,8 @@ use Flows;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # the test runs it by hand
+
 # without a pulse, the news stay unread until each copy is made
 my $node = new_node('flow_copies', streaming => 1, settings => "queen.databases = 'none'\nmax_worker_processes = 24\n");
 my $dump = $node->basedir . '/dump';

@@ -7,13 +7,14 @@ use warnings;
 use Exporter 'import';
 use Fcntl qw(LOCK_EX);
 use FindBin;
+use KeptSession;
 use List::Util qw(min);
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 use Test::More;
 use Time::HiRes qw(time sleep);
 
-our @EXPORT = qw(new_node background load finish_load stop_load load_until drain wait_until wait_for_sql revive kill_and_revive
+our @EXPORT = qw(turn_off new_node background load finish_load stop_load load_until drain wait_until wait_for_sql revive kill_and_revive
   check_log check_partitions check_cursors);
 
 # If the server refuses a connection, psql may exit before its input is written, and these methods die. Try again then:
@@ -57,7 +58,17 @@ sub init_from_template
 	$node->init(%options);
 }
 
-# A server with the extension in database postgres; nothing is cleaned up or collected unless a test says so. settings: lines for postgresql.conf; preload: other libraries than queen.
+my %settings_off = (cleanup => 'queen.maintain_interval = 0', collector => 'queen.collect_interval = 0', sleep => 'queen.sleep_after = -1');
+my @turned_off;
+
+# For all servers of a test that runs the cleanup or the collector by hand, or that follows single background processes.
+sub turn_off
+{
+	$settings_off{$_} or die "cannot turn off $_" foreach @_;
+	push @turned_off, @_;
+}
+
+# A server with the extension in database postgres, and queen's stock settings. settings: lines for postgresql.conf; preload: other libraries than queen.
 sub new_node
 {
 	my ($name, %options) = @_;
@@ -69,7 +80,7 @@ sub new_node
 	$node->append_conf('postgresql.conf', "queen.flush_timeout = ${PostgreSQL::Test::Utils::timeout_default}s");
 	$node->append_conf('postgresql.conf', "shared_preload_libraries = '" . ($options{preload} // 'queen') . "'");
 	# a server that is killed keeps what it has committed: the system's cache survives
-	$node->append_conf('postgresql.conf', "max_connections = 150\nlog_statement = none\nqueen.maintain_interval = 0\nqueen.collect_interval = 0\nqueen.sleep_after = -1\n" . ($options{settings} // ''));
+	$node->append_conf('postgresql.conf', "max_connections = 150\nlog_statement = none\n" . join('', map { "$_\n" } @settings_off{@turned_off}) . ($options{settings} // ''));
 	$node->start;
 	$node->safe_psql('postgres', 'CREATE EXTENSION queen; CREATE EXTENSION queen_test') unless $options{no_extension};
 	return $node;

@@ -16,8 +16,7 @@ my $workers = q{queen.pg_stat_queen_workers WHERE worker <> 'launcher'};
 sub start_sleepy_node
 {
 	my ($name, $settings) = @_;
-	my $defaults = "queen.maintain_interval = 60\nqueen.collect_interval = 15\nqueen.sleep_after = 30\nautovacuum = off\n";
-	my $node = with_clock(sub { new_node($name, settings => $defaults . clock_settings() . ($settings // '')) });
+	my $node = with_clock(sub { new_node($name, settings => "autovacuum = off\n" . clock_settings() . ($settings // '')) });
 
 	$session = background($node);
 	return ($node, $session);
