@@ -9,6 +9,8 @@
 #   make psql                  psql on such a server, in a database that has the extension
 #   make check-all             check, and what developers run besides: the longer tests, linters, sanitizers, fuzzing, the soak
 #   make check-assert          regression, isolation and TAP tests on a server with assertions, which it builds once; VALGRIND=1
+#   make check-changed         the tests that have changed, 20 times under load; SINCE=commit, TIMES=20
+#   make check-newest          raise the pinned frameworks, drivers and ORMs to their newest releases, and test the libraries
 #   make check-release         all versions of PostgreSQL, fresh systems, packages and upgrades; root only, takes hours
 #   make check-versions        check on PostgreSQL 15 to 19, each on a fresh system; root only (see tools/versions.sh)
 #   make check-cross           build for ARM and macOS, and run some regression tests on an emulated ARM (see tools/cross.sh)
@@ -27,7 +29,7 @@
 # for soak: MINUTES=5 or SECONDS=300, SEED=1, KILL_EVERY=60 (see tools/soak.sh),
 # and for bench: BENCHES="lives push hotlist wake idle timers workqueue state keys rights peers", PGMQ=dir with pgmq's sources, REPS, SECONDS_EACH, SYNC, … (see bench/*.sh).
 
-script_goals := cli install-cli demo psql check check-all check-assert check-cross check-release check-versions deb dist bench bench-core soak lint tidy format unit docs reference help
+script_goals := cli install-cli demo psql check check-all check-assert check-changed check-cross check-newest check-release check-versions deb dist bench bench-core soak lint tidy format unit docs reference help
 
 ifneq ($(filter $(script_goals),$(MAKECMDGOALS)),)
 
@@ -44,6 +46,12 @@ check-all:
 
 check-assert:
 	@tools/check_assert.sh
+
+check-changed:
+	@tools/check_changed.sh
+
+check-newest:
+	@tools/check_newest.sh
 
 check-cross:
 	@tools/cross.sh
@@ -65,9 +73,10 @@ cli install-cli:
 	@tools/need.sh cli
 	+@$(MAKE) --no-print-directory -C cli $(if $(filter -j%,$(MAKEFLAGS)),,-j$$(nproc)) $(if $(filter install-cli,$@),install)
 
+demo_needs_program = $(value INPUT)$(filter-out 0,$(UI))
 demo:
-	@tools/need.sh demo
-	@tools/with_program.sh tools/with_server.sh demo/demo.sh
+	@tools/need.sh demo $(if $(demo_needs_program),cli)
+	@$(if $(demo_needs_program),tools/with_program.sh) tools/with_server.sh demo/demo.sh
 
 psql:
 	@tools/with_server.sh psql

@@ -4,8 +4,8 @@
 #
 #   15 16 17 18 19   the suites that depend on the server; newer versions restore the dumps of older ones (tools/versions.sh)
 #   tidy             clang-tidy, with a deeper analysis than in CI
-#   repeats          the suites that CI leaves out, because they repeat others in another setting
-#   assert           make check-assert
+#   repeats          the suites that CI leaves out, because they repeat others in another setting, and the program with sanitizers
+#   assert           make check-assert, with a new session for each statement of the TAP tests
 #   states           half-equipped machines (tools/states.sh)
 #   packages         the packages, upgrades, the archive, git and the Dockerfile (test/package/run.sh)
 #   cross            ARM and macOS (tools/cross.sh)
@@ -31,9 +31,9 @@ mkdir -p build
 [ "$(id -u)" != 0 ] || tools/need.sh versions all python lintian cross || true # now, so that the parts do not compete for apt
 
 # These take long and hardly depend on the server. They run on Debian 12, in CI or as repeats, and on Debian 13, which has PostgreSQL 17.
-once="unit pages clients_more clients_package conformance_more conformance_pooled conformance_all bad_day monitoring failing_type"
+once="unit pages clients_more clients_package conformance_more conformance_pooled conformance_all bad_day short_day monitoring failing_type"
 # These take the last release from git's history, which fresh systems lack. They run on Debian 12 only.
-with_history="upgrade_day compatibility_more compatibility_all"
+with_history="upgrade_day compatibility_more compatibility_all released_tests"
 
 on_version() {
 	local scope
@@ -51,8 +51,8 @@ run_chosen() {
 		[[ " $chosen " == *" $name "* ]] || continue
 		case $name in
 			tidy) part "clang-tidy" env SUITES=tidy tools/check.sh ;;
-			repeats) part "what CI leaves out" env CI=true WERROR=1 SUITES="build $repeated_suites" tools/check.sh ;;
-			assert) part "a server with assertions" make --no-print-directory check-assert ;;
+			repeats) part "what CI leaves out" env CI=true WERROR=1 SUITES="build cli_more pages $repeated_suites" tools/check.sh ;;
+			assert) part "a server with assertions" env QUEEN_FRESH_SESSIONS=1 make --no-print-directory check-assert ;;
 			states) part "half-equipped machines" tools/states.sh ;;
 			packages) part "packages, upgrades, source, image" test/package/run.sh all ;;
 			cross) part "ARM and macOS" tools/cross.sh ;;

@@ -21,15 +21,14 @@ import jobs  # noqa: E402
 from database import Database  # noqa: E402
 from fleet import Fleet  # noqa: E402
 from servers import until  # noqa: E402
-from subjects import SUBJECTS, available  # noqa: E402
+from subjects import SHIPPED, SUBJECTS, available  # noqa: E402
 from upgrade import Package, deploy_current, update_extension  # noqa: E402
 from verdict import judge  # noqa: E402
-from versions import CURRENT, RELEASED  # noqa: E402
+from versions import BEFORE_PROTOCOL, CURRENT, RELEASED  # noqa: E402
 
-SHIPPED = ["program", "python", "django", "celery", "node", "activejob"]
 USUAL = [*SHIPPED, "go", "java", "php"]
-LENGTH, UPGRADE_LENGTH = 450, 240   # seconds in which jobs arrive
-CALM = 25       # between two events
+LENGTH, UPGRADE_LENGTH, SHORT_LENGTH = 450, 240, 120   # seconds in which jobs arrive
+CALM = 25       # between two events of a whole day
 STANDSTILL = 360    # the jobs of a worker that dies unnoticed come back after five minutes
 
 Event = tuple[str, Callable[[], None]]
@@ -63,6 +62,10 @@ class Day:
                 ("the pooler is paused", lambda: self.without_producers(self.database.pause_pooler)),
                 ("a rolling deployment", lambda: self.each(Fleet.deploy))]
 
+    def short_faults(self) -> list[Event]:
+        """A failover is an outage, too."""
+        return self.faults()[2:]
+
     def upgrade(self, package: Package) -> list[Event]:
         return [("the new version is installed", package.install),
                 ("the servers restart", lambda: self.without_producers(self.database.restart)),
@@ -76,7 +79,7 @@ class Day:
         supervisors = [self.threads.submit(fleet.supervise) for fleet in self.fleets]
         producers = [self.threads.submit(fleet.produce, stream, length) for fleet in self.fleets]
         for n, ((title, event), names) in enumerate(zip(events, witnesses)):
-            time.sleep(CALM)
+            time.sleep(CALM * length / LENGTH)
             # on a slow machine, most jobs would otherwise run after the last event
             until(lambda: all(len(fleet.journal.succeeded) >= count * n / 6 for fleet in self.fleets), 2 * CALM)
             self.each(lambda fleet: fleet.send(names))
@@ -113,8 +116,9 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--jobs", type=int, default=10_000, help="for each subject")
     parser.add_argument("--seed", default=os.environ.get("SEED") or "1", help="decides which jobs do what")
-    parser.add_argument("--released", action="store_true", help=f"with the workers of {RELEASED.number}")
+    parser.add_argument("--released", action="store_true", help=f"with the workers of {BEFORE_PROTOCOL.number}")
     parser.add_argument("--upgrade", action="store_true", help=f"from {RELEASED.number}, instead of the faults")
+    parser.add_argument("--short", action="store_true", help="three faults, and no job that blocks or kills")
     parser.add_argument("--keep", type=Path, metavar="DIRECTORY", help="leaves the journals and logs there")
     parser.add_argument("subjects", nargs="*", help=f"of {', '.join(SUBJECTS)}")
     arguments = parser.parse_args()
@@ -127,14 +131,15 @@ def parse_arguments() -> argparse.Namespace:
 
 def main() -> None:
     arguments = parse_arguments()
-    version = RELEASED if arguments.released or arguments.upgrade else CURRENT
-    if version is RELEASED and not RELEASED.is_in_history():
+    version = BEFORE_PROTOCOL if arguments.released else RELEASED if arguments.upgrade else CURRENT
+    if version is not CURRENT and not RELEASED.is_in_history():
         print(f"ok a day with the released workers # SKIP not available: the commit of release {RELEASED.number}")
         return
     if arguments.upgrade and os.environ.get("PG_PRIVATE"):
         print("ok an upgrade under the released workers # SKIP not available: a server that can be copied")
         return
-    if not (subjects := available(arguments.subjects or (USUAL if version is CURRENT else SHIPPED))):
+    usual = USUAL if version is CURRENT and not arguments.short else SHIPPED
+    if not (subjects := available(arguments.subjects or usual)):
         return
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("interrupted"))
     print(f"# SEED={arguments.seed}", flush=True)
@@ -148,8 +153,9 @@ def main() -> None:
         day = Day(fleets, database, threads)
         if arguments.keep:
             cleanup.callback(day.keep, arguments.keep)
-        events, length = (day.upgrade(package), UPGRADE_LENGTH) if package else (day.faults(), LENGTH)
-        day.live(events, length, arguments.jobs, arguments.seed, harmless=arguments.upgrade)
+        events, length = (day.upgrade(package), UPGRADE_LENGTH) if package else (
+            (day.short_faults(), SHORT_LENGTH) if arguments.short else (day.faults(), LENGTH))
+        day.live(events, length, arguments.jobs, arguments.seed, harmless=arguments.upgrade or arguments.short)
         rows = [{"worker": fleet.t.subject.title, **judge(fleet, day.dawn)} for fleet in fleets]
     for cells in (rows[0], ["---"] * len(rows[0]), *(row.values() for row in rows)):
         print("|", " | ".join(map(str, cells)), "|")

@@ -2,7 +2,7 @@
 # run.sh [NAME…]: the tests of the program queen, test/cli/NAME_test.py or NAME_test.js; all without a name.
 #
 # Each file gets a server of its own from tools/with_server.sh, and finds the program in PATH. Prints "ok …" and "not ok …".
-# ONLY=text runs the tests whose titles contain it.
+# ONLY=text runs the tests whose titles contain it. CLI_TESTS names another folder for the Python files.
 . "$(dirname "$0")/../../tools/env.sh"
 cd "$TOP"
 
@@ -11,7 +11,7 @@ mk -s
 [ $# -gt 0 ] || mapfile -t all < <(names test/cli/*_test.py test/cli/*_test.js | sed 's/_test$//')
 
 run_file() {
-	local file=test/cli/$1_test.py program=(/usr/bin/python3 -B) output rc=0
+	local file=${CLI_TESTS:-test/cli}/$1_test.py program=(/usr/bin/python3 -B) output rc=0
 	[ -e "$file" ] || file=test/cli/$1_test.js program=(node)
 	output=$(tools/with_server.sh -c fsync=off -c queen.collect_interval=1s "${program[@]}" "$file" 2>&1) || rc=1
 	[ -n "${ONLY:-}" ] || grep -qE '^(not )?ok ' <<<"$output" || rc=1 output+=$'\n'"no test has run"

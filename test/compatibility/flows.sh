@@ -1,4 +1,4 @@
-# flows.sh: the workers of a release that knows no flows run the jobs of one; sourced by run.sh.
+# flows.sh: the workers of a release, even one that knows no flows, run the jobs of one; sourced by run.sh.
 # shellcheck shell=bash disable=SC2154
 
 # released_burst LIBRARY CLIENTS ID: works until no job of the queue "stored" is ready, and looks at the job with that id

@@ -11,7 +11,7 @@ from service import RAISE, RETRY
 from subjects import Settings
 from surviving import DEADLINE
 from trial import JOBS, Trial, needs
-from versions import CURRENT, RELEASED
+from versions import BEFORE_PROTOCOL, CURRENT, RELEASED, Release
 
 UPDATE = "ALTER EXTENSION queen UPDATE"
 
@@ -154,7 +154,7 @@ def outdated(t: Trial) -> None:
     t.work(processes=0)
     t.end_producers()
     t.sql("DROP EXTENSION queen CASCADE")
-    t.install(RELEASED.number)
+    t.install(BEFORE_PROTOCOL.number)
     try:
         t.sql("""SELECT queen.configure(%s, '{"visibility_timeout": 3600}')""", JOBS)
         t.send(names := [f"{queue}-early" for queue in t.queues])
@@ -169,32 +169,55 @@ def outdated(t: Trial) -> None:
     await_health(t, port, True, "then it is ready")
 
 
-def released(t: Trial) -> None:
+def before_update(t: Trial) -> None:
+    t.work(processes=0)
+    t.end_producers()
+    t.sql("DROP EXTENSION queen CASCADE")
+    t.install(RELEASED.number)
+    try:
+        t.work()
+        t.send(names := [f"{queue}-before" for queue in t.queues])
+        t.finish_once(names, f"a worker works on the extension of {RELEASED.number}")
+        t.service.hold(running := f"{JOBS}-during")
+        t.send([running])
+        t.wait_for("a job is running", lambda: t.service.deliveries(running))
+    finally:
+        t.sql(UPDATE)
+    t.service.reset()
+    t.send(names := [f"{queue}-after" for queue in t.queues])
+    t.finish_once([running, *names], "it keeps its job through the update, and goes on")
+
+
+def released_before_protocol(t: Trial) -> None:
+    released(t, BEFORE_PROTOCOL)
+
+
+def released(t: Trial, release: Release = RELEASED) -> None:
     """Each version retries a job that the other has sent, and leaves the retry to the other."""
     def answered_by(names: list[str]) -> set[str]:
         return {delivery.worker for name in names for delivery in t.service.deliveries(name)}
 
-    if not RELEASED.is_in_history():
+    if not release.is_in_history():
         return t.say("ok", "# SKIP not available: git's history")
     t.work(processes=0)
     retried = []
-    for label, version, other in (("old", RELEASED, CURRENT), ("new", CURRENT, RELEASED), ("old", RELEASED, None)):
+    for label, version, other in (("old", release, CURRENT), ("new", CURRENT, release), ("old", release, None)):
         worker = t.add_worker(Settings(version=version), {"WORK_URL": t.service.url + label})
         t.service.reset()
         t.sql("SELECT queen.run_job(queue, message_id) FROM queen.list_jobs(%s, 'scheduled, retrying')", JOBS)
         t.drain()
         if other:
-            retried.append(name := f"jobs-{label}-framework")
+            retried.append(name := f"jobs-{label}{release.number}-framework")
             t.service.answers[name] = RETRY._replace(retry_after=3600)
             t.send([name], version=other)
             t.wait_for("the job waits for its retry", lambda: t.jobs("state").get(name) in ("scheduled", "retrying"))
             t.terminate(signal.SIGTERM, worker)
             t.await_exit()
     t.check(t.service.succeeded >= set(retried) and all(answered_by([name]) == {"old", "new"} for name in retried),
-            f"workers of {RELEASED.number} and of today run what the other has sent or retried", t.counts(retried))
+            f"workers of {release.number} and of today run what the other has sent or retried", t.counts(retried))
 
     t.add_worker(variables={"WORK_URL": t.service.url + "new"})
-    names = [f"{queue}-shared-{n}" for n in range(150) for queue in t.queues]
+    names = [f"{queue}-shared{release.number}-{n}" for n in range(150) for queue in t.queues]
     t.service.hold(*names)
     t.send(names)
     t.wait_for("both have work", lambda: answered_by(names) == {"old", "new"})

@@ -2,7 +2,6 @@
 import collections
 import os
 import random
-import subprocess
 
 import declaring
 import handling
@@ -11,8 +10,7 @@ import isolating
 import stopping
 import stream
 import surviving
-from servers import TOP
-from subjects import Subject
+from subjects import SHIPPED, Subject
 
 # These need the whole server, so their subjects take each step together.
 FIRST, LAST = surviving.stalled_commit, stream.stream
@@ -29,14 +27,18 @@ SCENARIOS = {scenario.__name__: scenario for scenario in (
     isolating.postponed_partition, surviving.killed, handling.consumer_right, declaring.chosen_options,
     stopping.stop_timeout, stopping.stop_once, holding.crash, isolating.crash_beside, surviving.paused_pooler,
     surviving.small_pool, surviving.lost_answer, surviving.silence, surviving.blocked_log, declaring.cron,
-    declaring.open_creation, declaring.health, declaring.released, declaring.outdated, LAST)}
+    declaring.open_creation, declaring.health, declaring.released, declaring.released_before_protocol,
+    declaring.outdated, declaring.before_update, LAST)}
 
 QUICK_SUBJECTS = ["program", "python"]
 QUICK_SCENARIOS = """transaction connections trace poison undecodable fail retry postpone defaults long_work cancel
     stop consumer_right stop_timeout crash stream""".split()
 
-# The first has to compile a release's program.
-NOT_SAMPLED = {("program", "released"), *((name, scenario) for name in QUICK_SUBJECTS for scenario in QUICK_SCENARIOS)}
+FOR_ALL_SHIPPED = "before_update"
+
+# The first two have to compile a release's program.
+NOT_SAMPLED = {("program", "released"), ("program", "released_before_protocol"),
+               *((name, scenario) for name in QUICK_SUBJECTS for scenario in QUICK_SCENARIOS)}
 
 Plan = dict[Subject, list[str]]
 
@@ -47,20 +49,18 @@ def whole(subjects: list[Subject], scenarios: list[str]) -> Plan:
             for subject in subjects}
 
 
-def sample(plan: Plan, size: int, seed: str) -> Plan:
-    """Gives each scenario to so many subjects, those with the fewest so far, which leaves no subject out."""
-    chance, drawn = random.Random(seed), collections.defaultdict(set)
-    for name in chance.sample(list(SCENARIOS), len(SCENARIOS)):
+def sample(plan: Plan, size: int) -> Plan:
+    """Gives each scenario to so many subjects, those with the fewest so far. Only SEED draws another sample."""
+    chance, drawn = random.Random(os.environ.get("SEED") or "1"), collections.defaultdict(set)
+    for name in SCENARIOS:
         able = [subject for subject in plan if name in plan[subject] and (subject.name, name) not in NOT_SAMPLED]
-        for subject in sorted(able, key=lambda subject: (len(drawn[subject]), chance.random()))[:size]:
+        able.sort(key=lambda subject: (len(drawn[subject]), chance.random()))
+        for subject in [it for it in able if it.name in SHIPPED] if name == FOR_ALL_SHIPPED else able[:size]:
             drawn[subject].add(name)
     return {subject: [name for name in names if name in drawn[subject]] for subject, names in plan.items()}
 
 
-def default_seed() -> str:
-    """SEED, or else one that is the same for the same commit."""
-    try:
-        return os.environ.get("SEED") or str(int(subprocess.check_output(
-            ["git", "-C", TOP, "-c", f"safe.directory={TOP}", "rev-parse", "HEAD"], stderr=subprocess.DEVNULL)[:7], 16))
-    except (OSError, subprocess.CalledProcessError):
-        return "1"
+def left_out(plan: Plan) -> list[str]:
+    """The subjects and scenarios that have no part in it."""
+    played = {name for names in plan.values() for name in names}
+    return [subject.name for subject in plan if not plan[subject]] + [name for name in SCENARIOS if name not in played]

@@ -7,7 +7,7 @@ run.py --has SUBJECT     whether what the subject needs is installed
 
 --pooled       through pgbouncer in transaction mode
 --quick        the part of "make check"
---sample       each scenario with N subjects, beyond that part. They are drawn from SEED, or else from the commit
+--sample       each scenario with N subjects, beyond that part. They are always the same, unless SEED is set
 --list         only prints the scenarios of each subject
 MESSAGES=300   the length of the stream, for each subject and kind of queue; at least 100
 """
@@ -75,9 +75,9 @@ def choose(arguments: argparse.Namespace) -> matrix.Plan:
     subjects, scenarios = (matrix.QUICK_SUBJECTS, matrix.QUICK_SCENARIOS) if arguments.quick else (SUBJECTS, SCENARIOS)
     plan = matrix.whole(available(arguments.subjects or list(subjects)), arguments.only or list(scenarios))
     if arguments.sample:
-        seed = matrix.default_seed()
-        print(f"# SEED={seed}", flush=True)
-        plan = matrix.sample(plan, arguments.sample, seed)
+        plan = matrix.sample(plan, arguments.sample)
+        if len(plan) == len(SUBJECTS) and not arguments.only and (missing := matrix.left_out(plan)):
+            sys.exit(f"the sample leaves out {', '.join(missing)}")
     if arguments.sample or arguments.list:
         for subject, names in plan.items():
             print(f"# --only {','.join(names)} {subject.name}", flush=True)

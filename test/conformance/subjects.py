@@ -14,7 +14,7 @@ DEBIAN_PYTHON = "/usr/bin/python3"
 
 PLAIN_SQL, RAILS, NODE = ("go", "java", "php"), ("activejob", "activejob_13"), ("node", "node_batch")
 GREENLETS = ("celery_gevent", "celery_eventlet")
-CELERY = ("celery", "celery_threads", "celery_solo", *GREENLETS)
+CELERY = ("celery", "celery_prefork", "celery_threads", "celery_solo", *GREENLETS)
 PYTHON = ("python", "asyncio", "python_batch", "django")
 
 # What a worker cannot do by its nature. The scenarios leave out nothing else.
@@ -193,7 +193,7 @@ class Celery(Subject):
     """Debian's."""
 
     def __init__(self, name: str, pool: str) -> None:
-        super().__init__(name, "Celery, processes" if pool == "prefork" else f"Celery, {pool}")
+        super().__init__(name, "Celery, processes" if name == "celery" else f"Celery, {pool}")
         self.pool = pool
 
     def python(self) -> str:
@@ -273,13 +273,14 @@ class Php(Subject):
         return ["/usr/bin/php", f"{settings.version.tree()}/examples/php/worker.php", *settings.work_queues], {}
 
 
+SHIPPED = ["program", "python", "django", "celery", "node", "activejob"]
 SUBJECTS = {subject.name: subject for subject in (
     Program("program", "queen work"),
     Python("python", "Python, threads", "python_threads"),
     Python("asyncio", "Python, asyncio", "python_asyncio"),
     Python("python_batch", "Python, batches", "python_batches"),
     Celery("celery", "prefork"),
-    *(CondaCelery(f"celery_{pool}", pool) for pool in ("threads", "solo", "gevent", "eventlet")),
+    *(CondaCelery(f"celery_{pool}", pool) for pool in ("prefork", "threads", "solo", "gevent", "eventlet")),
     Django("django", "Django"),
     Node("node", "Node"),
     Node("node_batch", "Node, batches"),

@@ -25,6 +25,7 @@ files_of() {
 		regress*) if [ "$CHECK_TIERS" = quick ]; then grep -Lx -e '-- tier: more' test/sql/*.sql; else printf '%s\n' test/sql/*.sql; fi ;;
 		isolation) printf '%s\n' test/specs/*.spec ;;
 		isolation_hotlist) of_tiers "$CHECK_TIERS" test/specs/*.spec ;;
+		tap_more) of_tiers more test/t/*.pl | if [ -n "${TAP_ALL_SERVERS:-}" ]; then xargs grep -lx '# servers: all'; else cat; fi ;;
 		tap*) of_tiers "${suite_tier[$1]}" test/t/*.pl ;;
 	esac
 }

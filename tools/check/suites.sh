@@ -33,11 +33,13 @@ define conformance_pooled long  lines   $libraries,examples "the same, through a
 define bad_day            long  lines   $libraries,examples "workers with default settings, through deployments, outages and a failover"
 define upgrade_day        long  lines   $libraries "the workers of the last release, while their server is upgraded"
 define tap_long           long  prove   test,network "load, clusters, updates, and what else takes its time"
-define clients_more       more  lines   $libraries "the libraries for Node and Rails, Celery, Django, and the newest Python"
+define clients_more       more  lines   $libraries "the libraries for Node and Rails, Celery, Django, and the oldest and newest Python"
+define released_tests     more  lines   $libraries,promtool "the tests of the last release's libraries and program, on those of today"
+define short_day          more  lines   $libraries "a short bad day"
 define tap_more           more  prove   test       "standbys, dumps, and what tap tests, in more detail"
 define cli_more           more  lines   test,sanitizers,promtool "all commands of the program"
 define pages              more  lines   test,sanitizers,browser "the pages of queen ui, in Chromium"
-define conformance_more   more  lines   $libraries,examples "a sample of all workers in all scenarios, drawn from the commit or SEED"
+define conformance_more   more  lines   $libraries,examples "a fixed sample of all workers in all scenarios"
 define compatibility_all  long  lines   $libraries "compatibility_more, with all tests of the released libraries"
 define tap                quick prove   test       "crashes, the hot-list, limits, leases"
 define cli                quick lines   test       "the program queen, and acting through its pages"
@@ -57,7 +59,7 @@ define conformance        quick lines   docs       "queen work and Python's work
 define compatibility      quick lines   test       "commands, output, addresses and exports of the released program"
 
 # These only repeat other suites in another setting, so CI leaves them to "make check-release".
-repeated_suites="clang asan tsan conformance_all conformance_pooled bad_day upgrade_day compatibility_all"
+repeated_suites="clang asan tsan regress isolation conformance_all conformance_pooled bad_day upgrade_day compatibility_all"
 
 has_servers() { [ "${suite_servers[$1]}" = yes ]; }
 list_suites() { for suite in "${all_suites[@]}"; do printf '%-20s %-6s %s\n' "$suite" "${suite_tier[$suite]}" "${suite_about[$suite]}"; done; }
@@ -117,10 +119,12 @@ suite_conformance_more() { served test/conformance/run.py --sample 2; }
 suite_conformance_all() { served test/conformance/run.py; }
 suite_conformance_pooled() { served test/conformance/run.py --pooled; }
 suite_bad_day() { served test/bad_day/run.py --keep "$out/bad_day"; }
+suite_short_day() { served test/bad_day/run.py --short --jobs 500 --keep "$out/short_day"; }
 suite_upgrade_day() { served test/bad_day/run.py --upgrade --jobs 4000 --keep "$out/upgrade_day"; }
 
 suite_compatibility() { served test/compatibility/run.sh program; }
 suite_compatibility_more() { served test/compatibility/run.sh libraries; }
+suite_released_tests() { tools/with_program.sh test/compatibility/old_tests.sh; }
 suite_compatibility_all() { served test/compatibility/run.sh libraries-all; }
 
 # clients ACTION "TIER…": each library with a server of its own; one that fails does not keep the others from running
@@ -131,7 +135,7 @@ clients() {
 }
 suite_clients() { clients test quick; }
 suite_clients_more() {
-	for action in test-current cluster; do served test/clients/python.sh "$action" || failed=1; done
+	for action in test-current test-oldest cluster; do served test/clients/python.sh "$action" || failed=1; done
 	clients test "more long"
 }
 suite_clients_package() { clients package "quick more long"; }

@@ -57,7 +57,7 @@ function describeDefaults() {
   const { Worker } = require(root);
   const handler = () => {};
   const { settings } = new Worker().workBatch('workBatch', handler).consume('consume', handler).consumeBatch('consumeBatch', handler);
-  for (const option of ['cluster', 'concurrency', 'stopTimeout']) console.log(`pg-queen.Worker defaults ${option} to ${settings[option]}`);
+  for (const option of ['cluster', 'concurrency', 'prefetch', 'stopTimeout']) console.log(`pg-queen.Worker defaults ${option} to ${settings[option]}`);
   for (const source of settings.sources) {
     for (const option of ['batchSize', 'group', 'start'].filter((name) => source[name] !== undefined)) {
       console.log(`pg-queen.Worker.${source.queue} defaults ${option} to ${source[option]}`);
