@@ -7,15 +7,15 @@
 version=$(awk 'END { print $1 }' "$TOP/sql/released/COMMITS")
 old=$scratch/release
 [ $# -gt 0 ] || set -- python celery django node ruby program
-skip() { say "ok the tests of $version # SKIP not available: $1" && exit; }
-command -v micromamba >/dev/null || skip micromamba
 if ! unpack_release "$version" "$old"; then
 	[ -z "${CI:-}" ] || die "git's history lacks release $version"
-	skip "the commit of release $version"
+	say "ok the tests of $version # SKIP not available: the commit of release $version"
+	exit
 fi
 chmod 755 "$scratch"
 "$here/leave_out.py" "$old"
-bin=$("$old/tools/need_conda.sh") # the frameworks that those tests were written for
+bin=
+! command -v micromamba >/dev/null || bin=$("$old/tools/need_conda.sh") # the frameworks that those tests were written for
 "$TOP/tools/need_npm.sh"
 
 for path in cli demo monitoring queen.control clients/{python/{src,pyproject.toml},node/{src,package.json},ruby/{lib,exe,sig}}; do
@@ -42,6 +42,8 @@ test_celery() {
 }
 test_django() { served python/tests/django_project PYTHONPATH="$old/clients/python/src" "$bin/python" manage.py test --noinput -v 0; }
 test_node() {
+	cd "$old/clients/node"
+	[ ! -e node_modules/typeorm ] || node_modules/.bin/tsc --noEmit --strict --skipLibCheck --module node16 --target es2022 test/*types.*
 	printf '%s\n' "$old"/clients/node/test/*.test.js >"$scratch/files"
 	served node PYTHONPATH="$old/test/cluster" xargs -a "$scratch/files" -n 1 -P 4 timeout $((3 * ${PG_TEST_TIMEOUT_DEFAULT:-180})) node --test-reporter=tap |
 		sed -n '/^ok /p; /^ *not ok /,+40p'
@@ -58,6 +60,7 @@ test_program() {
 }
 
 for subject; do
+	[[ -n $bin || $subject =~ node|ruby|program ]] || { say "ok $subject of $version # SKIP not available: micromamba" && continue; }
 	("test_$subject" 2>&1 | sed -E "s/^(not )?ok ([0-9]+ - |$subject: )?/\1ok $subject of $version: /") & # in a condition, set -e would not apply to it
 	wait $! || verdict "the tests for $subject of $version" "they have failed"
 done
