@@ -76,7 +76,8 @@ set_standard_retries(const HandlerRow *row, const HandlerTarget *target)
 	if (!target->has_queue)
 		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg("queue \"%s\" does not exist", row->queue),
 						errdetail("A handler's standard retries are stored with its queue."),
-						errhint("Create the queue first, or grant the producer privilege for it.")));
+						errhint("Create the queue first%s.",
+								setting_auto_create ? ", or grant the producer privilege for it" : "")));
 
 	JsonbValue *of_kind =
 		jsonb_member(DatumGetJsonbP(jsonb_parse(standard_defaults)), row->is_of_log() ? "log" : "work");

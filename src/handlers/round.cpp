@@ -278,10 +278,12 @@ warn_of_short_retries(const Round *round, const BatchItem &item)
 		std::ranges::any_of(options, [&](const char *name) { return queue_option_is_set(queue, name); }) ||
 		std::exchange(has_warned, true))
 		return;
-	ereport(WARNING, (errcode(ERRCODE_WARNING),
-					  errmsg("a message of queue \"%s\" has used up the default retries of about 15 seconds",
-							 round->run->row.queue),
-					  errhint("To retry for days, declare the handler with options => '{\"defaults\": \"1.4\"}'.")));
+	ereport(
+		WARNING,
+		(errcode(ERRCODE_WARNING),
+		 errmsg("a message of queue \"%s\" has used up the default retries of about 15 seconds", round->run->row.queue),
+		 errhint(
+			 "To retry for days, declare the handler with the option \"defaults\": \"1.4\" or \"retries\": \"standard\".")));
 }
 
 void

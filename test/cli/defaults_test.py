@@ -55,6 +55,7 @@ def omitted_cells(db):
     contains(notes("-", text, *described), "2 rows with fewer cells")
     equal(lines("-", text, *described, "--skip-bad"), [2])
     fails(["line 4", "cut off"], "-", text[:-2], *described)
+    fails(["line 5", "lack its quotes"], "-", text + "a second line\n", *described)
 
 
 @test
@@ -70,10 +71,14 @@ def exact_keys(db):
 def last_row(db):
     """a last row without its first cell is refused only if it has a sum"""
     for first, second, total in [("25.00", "9.50", "34.5"), ("1.025,00 €", "-25,50 €", "999,50 €"),
-                                 ("$1,025.00", "($925.00)", "$100"), ("9.50 EUR", "25 EUR", "34.50")]:
+                                 ("$1,025.00", "($925.00)", "$100"), ("9.50 EUR", "25 EUR", "34.50"),
+                                 ("USD 10", "USD 30", "40"), ("100", "\u221230", "70"), ("5", "-5", "0.00"),
+                                 ("9:45", "0:30", "10:15")]:
         text = f"coupon;order_id;amount\nSPRING;4711;{first}\nWELCOME;4712;{second}\n"
         equal(lines("a.csv", text + ";4713;12.00\n"), [2, 3, 4])
         fails(["line 4", "totals"], "a.csv", text + f";2;{total}\n")
+    text = "coupon,id,time,shipping\nSPRING,1,09:15,0\nWELCOME,2,10:00,4.90\n,3,11:30,4.90\n"
+    contains(notes("a.csv", text), "so it is a message")
 
 
 main()

@@ -76,7 +76,7 @@ def choose(arguments: argparse.Namespace) -> matrix.Plan:
     plan = matrix.whole(available(arguments.subjects or list(subjects)), arguments.only or list(scenarios))
     if arguments.sample:
         plan = matrix.sample(plan, arguments.sample)
-        if len(plan) == len(SUBJECTS) and not arguments.only and (missing := matrix.left_out(plan)):
+        if not arguments.subjects and not arguments.only and (missing := matrix.left_out(plan)):
             sys.exit(f"the sample leaves out {', '.join(missing)}")
     if arguments.sample or arguments.list:
         for subject, names in plan.items():

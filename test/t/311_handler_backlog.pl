@@ -1,5 +1,6 @@
 # A handler's short calls, each of which takes the next job in its own transaction.
 # tier: more
+# servers: all
 use strict;
 use warnings;
 

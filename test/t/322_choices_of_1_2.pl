@@ -24,6 +24,9 @@ is(sql($timeouts), '00:00:00 00:00:00 00:05:00 00:05:00', 'a timeout that was ch
 sql("$old; ALTER EXTENSION queen UPDATE TO '1.3'; ALTER EXTENSION queen UPDATE");
 is(sql($timeouts), join(' ', ('00:05:00') x 4), 'queues that have run under 1.3 keep its default');
 
+is(sql(q{ALTER TABLE queen.messages ALTER message_text TYPE json USING message_text::json;
+	SELECT message_text ->> 'to' FROM queen.messages; SELECT message ->> 'to' FROM queen.dequeue('plain')}), "ann\nann", 'message_text can become json again');
+
 my $dump = PostgreSQL::Test::Utils::tempdir . '/dump';
 my @restore = ('pg_restore', '--single-transaction', '-d', $node->connstr('restored'), $dump);
 

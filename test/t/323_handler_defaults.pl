@@ -33,7 +33,7 @@ is(attempts("'safer'"), '25|library', 'with the defaults of 1.4, jobs outlive th
 $node->wait_for_log(qr/queue "plain" has used up the default retries.*\n.*"defaults": "1.4"/);
 unlike(slurp_file($node->logfile), qr/queue "safer" has used up/, 'only a handler without them gets the warning');
 
-is(sql_as('modest', (declaration('plain', $safer) . ';') x 2), "t\nf", 'adding them to a handler is a change, once');
+is(sql_as('modest', join(';', (declaration('plain', $safer)) x 2)), "t\nf", 'adding them to a handler is a change, once');
 sql(q{SELECT queen.configure('plain', '{"max_delivery_attempts": 3}')});
 is(attempts("'plain'"), '3|admin', "an admin's option prevails");
 

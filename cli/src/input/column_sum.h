@@ -15,11 +15,13 @@ class ColumnSum
   public:
 	void add(std::string_view cell);
 
-	/* Is this number the sum, allowing for rounding? Durations and exponents cannot be added up, so they may be. */
+	/* Is this number the sum, allowing for rounding? */
 	bool may_be(std::string_view number) const;
 
   private:
 	std::array<double, 2> sums_ = {}; /* with a decimal point, and with a decimal comma */
+	double terms_ = 0;				  /* other than zero */
+	bool counts_rows_ = true;
 };
 
 } // namespace queen::cli

@@ -205,8 +205,7 @@ TableReader::looks_like_totals(const Cells &cells) const
 	/* without a label, they lack a cell that all other rows have; a lone number may also be an average or a count */
 	return first - cells.begin() > most_leading_blanks_ && rows_ > 1 && is_number(label) && has_only_numbers() &&
 		   (!reading_.options.is_in_a_hurry || in_.bytes.size >= 0) &&
-		   (!footers_.empty() || has_a_sum(cells) ||
-			(cells.size() > 2 && std::all_of(first + 1, cells.end(), is_blank)));
+		   (!footers_.empty() || has_a_sum(cells) || std::all_of(first + 1, cells.end(), is_blank));
 }
 
 /* A footnote is a phrase that stands apart, or says what it is. */
@@ -261,7 +260,10 @@ TableReader::check_width(std::int64_t line, const Cells &cells)
 
 	if (cells.size() < columns_.size())
 	{
-		if (!accepted.short_rows && (!reading_.options.allows_omitted_cells || may_be_cut_off))
+		/* a lone cell is more likely the rest of a text that lacks its quotes */
+		const bool looks_damaged = may_be_cut_off || (cells.size() == 1 && columns_.size() > 2);
+
+		if (!accepted.short_rows && (!reading_.options.allows_omitted_cells || looks_damaged))
 			return error(
 				columns_.size(),
 				"The file may be cut off, or a cell with a line break may lack its quotes. Say --accept short-rows to send such rows without their last columns, or --skip-bad to leave them out.");
@@ -373,6 +375,9 @@ TableReader::add(std::int64_t line, std::int64_t last_line, const Cells &cells)
 		ends_with_footer_ = layout_.has_names && kind_of_footer(cells, follows_gap) != nullptr;
 	for (size_t i = 0; i < std::min(cells.size(), columns_.size()); i++)
 		columns_[i].sum.add(cells[i]);
+	ends_with_bare_numbers_ =
+		rows_ > 1 && std::ranges::find_if_not(cells, is_blank) - cells.begin() > most_leading_blanks_ &&
+		std::ranges::all_of(cells, [](std::string_view cell) { return is_blank(cell) || is_number(cell); });
 	take_footers();
 	take_row(line, cells);
 }
@@ -403,6 +408,9 @@ TableReader::finish()
 	if (ends_with_footer_)
 		reading_.notes.emplace_back(
 			"the last row looks like totals or a footnote, but with --header-line it is a message");
+	else if (ends_with_bare_numbers_ && !reading_.options.accepted.totals)
+		reading_.notes.emplace_back(
+			"the last row has only numbers and no first cell; it has no sum, so it is a message");
 	for (const Oddity &oddity : {short_, long_, repeated_, drawn_})
 		if (oddity.count > 0)
 			reading_.notes.push_back(

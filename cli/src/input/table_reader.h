@@ -84,6 +84,7 @@ class TableReader
 	std::vector<Footer> footers_;
 	size_t footers_size_ = 0;
 	bool ends_with_footer_ = false;
+	bool ends_with_bare_numbers_ = false;
 	Oddity short_ = {"with fewer cells than there are columns"};
 	Oddity long_ = {"with more cells than there are columns; the rest is called \"column N\""};
 	Oddity repeated_ = {"with the column names once more; left out"};

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import celery
 import pytest
-from workers import PATIENCE, Worker, create_queue, dead_letter, job_of, runs, states, unique, until
+from workers import PATIENCE, Worker, create_queue, job_of, runs, states, unique, until
 
 pytestmark = pytest.mark.any_celery
 since_5_7 = pytest.mark.skipif(celery.VERSION < (5, 7), reason="not available: Celery 5.7")
@@ -23,7 +23,7 @@ def changed_celery(folder, file, old, new):
     "file, old, new, named",
     [
         ("concurrency/asynpool.py", "_recv_message", "_receive", "_recv_message"),
-        ("worker/request.py", "(self, soft, timeout)", "(self, soft, timeout, pid)", "on_timeout"),
+        ("worker/request.py", "(self, soft, timeout)", "(self, soft, timeout, pid=None)", "on_timeout"),
         ("worker/request.py", "_already_cancelled", "_is_cancelled", "_already_cancelled"),
         ("app/trace.py", "on_error", "report_error", "build_tracer"),
     ],
@@ -60,7 +60,8 @@ def test_a_process_that_dies_after_storing_success_fails_only_a_task_with_next_s
 
 @since_5_7
 def test_acks_on_timeout_decides_whether_a_task_runs_again(app):
-    queue = create_queue(max_delivery_attempts=2, retry_delay=0, time_limit="200 ms")
+    queue = create_queue(retry_delay="1 hour", time_limit="200 ms")
     result = app.send_task("hold_again", [unique()], queue=queue)
     with Worker(queue, pool="threads"):
-        assert dead_letter(queue, result)["attempts"] == 2
+        until(lambda: job_of(queue, result)["last_error"])
+    assert states(queue) == ["retrying"]

@@ -7,6 +7,14 @@ module Queen
     module Resumption
       private
 
+      # Rails serializes a job here to resume it, while its callbacks' context, such as a tenant, is still set.
+      def continue
+        super
+      rescue Verdict, TimeLimitExceeded
+        @queen_state = queen_state if @queen && continuation.advanced?
+        raise
+      end
+
       def resume_job(reason)
         error = reason.is_a?(Hash) ? reason[:exception] : reason
         raise error if error.is_a?(Verdict) || error.is_a?(Lost)
@@ -57,20 +65,24 @@ module Queen
       is_a?(Resumption) && continuation.started? && @queen_data["queen_wait"] != wait
     end
 
-    def queen_keep_progress(wait = nil) # :nodoc:
-      # All that Rails or the class adds to a plain job is state, but a wait or verdict counts as no resumption.
-      state = serialize.except("resumptions", *ActiveJob::Core.instance_method(:serialize).bind_call(self).keys)
+    def queen_keep_progress(wait = nil, state = queen_state) # :nodoc:
       data = @queen_data.merge(state, { "queen_wait" => wait }.compact)
       @queen.progress = Envelope.seal(Codec.dump_job(data))
     end
 
     private
 
+    # All that Rails or the class adds to a plain job is state, but a wait or verdict counts as no resumption.
+    def queen_state
+      serialize.except("resumptions", *ActiveJob::Core.instance_method(:serialize).bind_call(self).keys)
+    end
+
     def queen_failed(error)
       return queen_discard(error) if @queen.fatal?(error)
       return unless error.is_a?(Verdict) || error.is_a?(TimeLimitExceeded)
+      return unless is_a?(Resumption) && continuation.advanced?
 
-      queen_keep_progress if is_a?(Resumption) && continuation.advanced?
+      queen_keep_progress(nil, @queen_state || serialize.slice("continuation", "attributes"))
     end
 
     # An error in after_discard must not bring the job back.

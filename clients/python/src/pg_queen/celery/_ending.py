@@ -53,9 +53,11 @@ class Ending:
     result: str | None = None
     result_error: str | None = None
 
-    def is_discarded(self, buries_throws: bool | None) -> bool:
-        """An error that the task has retried in vain leaves its work undone, even if it is expected."""
-        return self.has_expected_error and not (self.has_given_up if buries_throws is None else buries_throws)
+    def is_discarded(self, job: Job, buries_throws: bool | None) -> bool:
+        """An expected error that was retried in vain leaves work undone. In a flow, the dependents learn of that."""
+        if buries_throws is None:
+            buries_throws = self.has_given_up and not job.is_needed
+        return self.has_expected_error and not buries_throws
 
     def fields(self) -> Report:
         """For a report. With `once`, a send that the server refuses makes a dead letter, not a second run."""

@@ -13,7 +13,8 @@ from kombu.utils.imports import symbol_by_name
 
 NEWEST_TESTED = 5, 7
 
-# Attributes by class. A method that is replaced by one with fixed parameters has their names, too.
+# Attributes by class. A method that is replaced by one with fixed parameters lists them, and must have as many.
+# "..." allows optional ones.
 _OF_ALL_POOLS = {
     "celery.worker.request:Request": """execute_using_pool:pool on_accepted:pid,time_accepted on_success on_failure
         on_timeout:soft,timeout reject:requeue terminate cancel time_limits worker_pid _already_cancelled _payload""",
@@ -23,7 +24,7 @@ _BY_POOL = {
     "celery.concurrency.prefork": {
         "celery.concurrency.prefork:TaskPool": "_pool",
         "celery.concurrency.asynpool:AsynPool": "_cache _result_handler",
-        "celery.concurrency.asynpool:ResultHandler": """_recv_message:add_reader,fd,callback fileno_to_outq
+        "celery.concurrency.asynpool:ResultHandler": """_recv_message:add_reader,fd,callback,... fileno_to_outq
             register_with_event_loop""",
         "billiard.pool:ApplyResult": "_accept_callback _accepted _write_to",
     },
@@ -37,6 +38,8 @@ _ADVICE = f'upgrade pg-queen, or install "celery>=5.2,<{NEWEST_TESTED[0]}.{NEWES
 def refuse_unknown(pool_class: type) -> None:
     """Exits, because Celery would only log an exception from a signal's receiver, and go on."""
     wanted = dict(_OF_ALL_POOLS)
+    if _release() >= (5, 7):
+        wanted["celery.worker.request:Request"] += " _retry_worker_lost _success_was_stored:"
     for base in pool_class.__mro__:
         wanted |= _BY_POOL.get(base.__module__, {})
     changed = [
@@ -53,8 +56,12 @@ def refuse_unknown(pool_class: type) -> None:
 
 
 def untested() -> Iterator[tuple[str, str]]:
-    if tuple(map(int, celery.__version__.split(".")[:2])) > NEWEST_TESTED:
+    if _release() > NEWEST_TESTED:
         yield f"pg-queen has not been tested with Celery {celery.__version__}", _ADVICE
+
+
+def _release() -> tuple[int, ...]:
+    return tuple(map(int, celery.__version__.split(".")[:2]))
 
 
 def _class_at(path: str) -> type:
@@ -68,9 +75,12 @@ def _has(owner: Any, name: str, parameters: str | None = None) -> bool:
         return parameters is None and any(name in code.co_names for code in _constructors(owner))
     if parameters is None:
         return True
-    signature, known = inspect.signature(getattr(owner, name)), parameters.split(",") if parameters else []
+    signature = inspect.signature(getattr(owner, name))
+    known = ["self", *filter(str.isidentifier, parameters.split(","))]
     with suppress(TypeError):
-        return bool(signature.bind(owner, **dict.fromkeys(known)))
+        signature.bind(*known)
+        named = [it for it in signature.parameters.values() if it.kind not in (it.VAR_POSITIONAL, it.VAR_KEYWORD)]
+        return parameters.endswith("...") or len(named) <= len(known)
     return False
 
 

@@ -257,11 +257,14 @@ class Watch:
         return self._original.reject(self._request, requeue=requeue)
 
     def _retry_worker_lost(self, *args: Any, **kwargs: Any) -> bool:
-        """The first task that it sends is the job's retry."""
-        self._is_retried_after_loss = self._original._retry_worker_lost(self._request, *args, **kwargs)
-        sends = self._ending.sends
-        self._ending.retries, self._ending.sends = sends[:1], sends[1:]
-        return self._is_retried_after_loss
+        """The first task that it sends is the job's retry, even if a hook raises afterwards."""
+        ending = self._ending
+        try:
+            self._is_retried_after_loss = self._original._retry_worker_lost(self._request, *args, **kwargs)
+            return self._is_retried_after_loss
+        finally:
+            ending.retries, ending.sends = ending.sends[:1], ending.sends[1:]
+            self._is_retried_after_loss |= bool(ending.retries)
 
     def _success_was_stored(self) -> Any:
         """The lost process has taken its next steps and its return value along, so a task with those is not done."""
@@ -288,7 +291,7 @@ class Watch:
                 self._complete_or_retry(text)
             elif is_killed or self._is_interrupted:
                 self._settle_killed()
-            elif self._ending.is_discarded(settings.buries_throws):
+            elif self._ending.is_discarded(lease.job, settings.buries_throws):
                 lease.discard(text, **self._ending.fields())
             elif not self._is_requeued:
                 if self._ending.has_given_up and settings.resets_retries is None:
