@@ -15,6 +15,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(sleep));    # it checks that no worker exits
+
 my $node = new_node('upgrade', no_extension => 1);
 my ($bindir) = run_command([ 'pg_config', '--bindir' ]);
 my ($sharedir) = run_command([ "$bindir/pg_config", '--sharedir' ]);

@@ -14,6 +14,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # it compares whole tables, and runs the cleanup by hand
+
 my $source = dump_node('source', preload => 'queen_test, queen');
 my $other = dump_node('other');
 my $backups = $source->backup_dir;

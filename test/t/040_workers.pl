@@ -13,6 +13,8 @@ use Queen;
 use Test::More;
 use Workers;
 
+turn_off(qw(cleanup collector sleep));    # it follows single workers, and turns their tasks on itself
+
 my $node = new_node('workers', settings => "max_prepared_transactions = 5\nmax_worker_processes = 32\nrestart_after_crash = on\n");
 my $sql = sub { my ($what, $db) = @_; return $node->safe_psql($db // 'postgres', $what) };
 my $set = sub { $sql->("ALTER SYSTEM SET $_[0]"); $sql->('SELECT pg_reload_conf()') };

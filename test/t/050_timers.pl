@@ -12,6 +12,8 @@ use Pulse;
 use Queen;
 use Test::More;
 
+turn_off(qw(sleep));    # it counts the runs of one pulse; 246_sleep_deadlines has timers with sleep
+
 # Without queen.flush_timeout, only the pulse's own limit ends its waits for locks. Autovacuum would use transaction ids.
 my $node = with_clock(sub {
 	new_node('timers', streaming => 1, settings => clock_settings() . "restart_after_crash = on\nqueen.max_workers = 8\nautovacuum = off\nqueen.flush_timeout = 0\nqueen.wait_poll_interval = 1h\n");

@@ -12,6 +12,7 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(sleep));    # it counts the runs of one keeper
 turn_off(qw(cleanup collector));    # the test runs them by hand
 
 my $node = with_clock(sub {

@@ -11,6 +11,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # it would date a message from the future, whose window then begins anew
+
 my $node = with_clock(sub { new_node('clock_steps', settings => "queen.hotlist_reseed_interval = 0\n" . clock_settings()) });
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 my $popped = sub { return $sql->("SELECT count(*) FROM queen.pop('$_[0]', auto_ack => true)") };

@@ -12,6 +12,7 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(sleep));    # it checks where one keeper's next pass begins
 $KeptSession::enabled = 0;    # pages are counted for a new session
 turn_off(qw(cleanup));    # the test runs it by hand
 

@@ -11,6 +11,7 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(sleep));    # it counts the runs of one keeper
 turn_off(qw(collector));    # the test runs it by hand
 
 my $node = with_clock(sub { new_node('throughput', settings => "autovacuum = off\nwal_level = minimal\nmax_wal_senders = 0\nqueen.throughput_size = 16kB\n" . clock_settings()) });

@@ -11,6 +11,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(sleep));    # a keeper that starts would collect
+$KeptSession::enabled = 0;    # a session counts as a consumer until it ends
 turn_off(qw(cleanup collector));    # the test runs them by hand
 
 # The keeper collects once, and then leaves it to the test.

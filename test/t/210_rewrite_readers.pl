@@ -9,6 +9,8 @@ use PostgreSQL::Test::Cluster;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup));    # it compares exports, which the cleanup would change
+
 my $node = new_node('rewrite', streaming => 1, settings => "autovacuum = off\nhot_standby_feedback = on\n");
 
 sub sql { return $node->safe_psql('postgres', $_[0]); }

@@ -11,6 +11,7 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(sleep));    # it counts the runs of one keeper
 turn_off(qw(cleanup));    # the test runs it by hand
 
 my $node = with_clock(sub { new_node('clock_ahead', settings => "queen.maintain_interval = 60\n" . clock_settings()) });

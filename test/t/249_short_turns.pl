@@ -10,6 +10,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(cleanup collector));    # it turns the collector on at a chosen point
+
 my $node = new_node('short', settings => "queen.sleep_after = 0\nqueen.wake_interval = 300ms\nqueen.max_workers = 2\nautovacuum = off\n");
 my $sql = sub { $node->safe_psql($_[1] // 'postgres', $_[0]) };
 my $set = sub { $sql->("ALTER SYSTEM SET $_[0]; SELECT pg_reload_conf()") };
@@ -24,7 +26,7 @@ $sql->(q{SELECT queen.create_queue('n' || i, 'work', '{"notify": true}') FROM ge
 my $listener = background($node);
 
 $listener->query_safe('LISTEN ' . $sql->(q{SELECT queen.notify_channel('n310')}) . q{; SELECT queen.enqueue('n310', '1')});
-$node->poll_query_until('postgres', $sleeps);
+wait_for_sql($node, $sleeps, 'the workers to sleep');
 $listener->query('SELECT 1');
 $set->(q{queen.partition_expiry = '8 d'});
 ok(eval { wait_until(sub { $listener->query('SELECT 1') =~ /Asynchronous notification/ }, 'a notification') }, 'a short visit gets to the last queue');

@@ -10,6 +10,8 @@ use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
+turn_off(qw(sleep));    # it meets the compactor at chosen points
+
 my $node = new_node('space_rebuilds', settings => "autovacuum = off\nwal_receiver_status_interval = 60\nqueen.maintain_interval = 1\n");
 my ($reader, $writer, $admin) = map { background($node) } 1 .. 3;
 my $rebuild = 'REINDEX INDEX CONCURRENTLY queen.messages_ready_idx';

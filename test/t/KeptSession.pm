@@ -9,7 +9,7 @@ use warnings;
 
 use File::Temp ();
 use IO::Select;
-use IPC::Open3;
+use POSIX ();
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
 
@@ -62,10 +62,19 @@ sub session_for
 	return $session if $session && $session->{key} eq $key && defined exchange($session, '');
 	close_session($node->port);
 	$session = { key => $key, errors => File::Temp->new };
-	open(my $errors, '>>', $session->{errors}->filename) or die "could not open a file: $!";
-	local %ENV = $node->_get_env;
-	$session->{pid} = open3($session->{in}, $session->{out}, '>&' . fileno($errors),
-		$node->installed_command('psql'), qw(-XAtq -v ON_ERROR_STOP=1 -f -), @arguments);
+	pipe(my $input, $session->{in}) && pipe($session->{out}, my $output) or die "could not create a pipe: $!";
+	$session->{pid} = fork // die "could not fork: $!";
+	if ($session->{pid} == 0)
+	{
+		local %ENV = $node->_get_env;
+
+		POSIX::dup2(fileno($input), 0);
+		POSIX::dup2(fileno($output), 1);
+		POSIX::dup2(POSIX::open($session->{errors}->filename, POSIX::O_WRONLY | POSIX::O_APPEND), 2);
+		# the pipes of IPC::Run are inherited, and its programs would never see the end of their input
+		POSIX::close($_) foreach grep { $_ > 2 } map { /(\d+)$/ } glob('/dev/fd/*');
+		exec($node->installed_command('psql'), qw(-XAtq -v ON_ERROR_STOP=1 -f -), @arguments) or POSIX::_exit(127);
+	}
 	return $sessions{ $node->port } = $session;
 }
 

@@ -111,7 +111,7 @@ class Cluster(Router):
                     raise Error("the Cluster is closed")
                 if pid not in self._maps:
                     self._maps[pid] = BucketMap(*self._settings)
-                    weakref.finalize(self, self._maps[pid].closing.set).atexit = False  # type: ignore[misc]
+                    weakref.finalize(self, self._maps[pid].closing.set).atexit = False
                 known = self._maps[pid]
         await known.load(is_async)
         return known

@@ -29,7 +29,7 @@ class Transport(base.Transport):
     implements = base.Transport.implements.extend(
         asynchronous=True, exchange_type=frozenset(["direct", "topic", "fanout"])
     )
-    connection_errors = (*base.Transport.connection_errors, ConnectionLost)
+    connection_errors: Any = (*base.Transport.connection_errors, ConnectionLost)
     recoverable_connection_errors = connection_errors
 
     def __init__(self, client: Any, **kwargs: Any) -> None:

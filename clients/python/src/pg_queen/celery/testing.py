@@ -6,10 +6,10 @@ import json
 from collections.abc import Iterable
 from typing import Any
 
-import kombu
 from celery import states
 from celery.app.trace import build_tracer
 from celery.worker.request import Request
+from kombu.message import Message
 from kombu.serialization import prepare_accept_content
 
 from .._app import App
@@ -77,7 +77,7 @@ def _run_task(conn: Connection, app: Any, job: Job[Any], broker: str, raise_erro
         execute(conn, _calls.report_in_test(verdict_on(row, outcome)))
 
     parts = _format.decode(row, None)
-    message = kombu.Message(
+    message = Message(
         parts.body,
         content_type=parts.content_type,
         content_encoding=parts.content_encoding,
