@@ -4,7 +4,7 @@
 #   REPS, SECONDS_EACH, SYNC: see bench/common.sh. A difference of a few per cent needs more pairs: REPS=9 SECONDS_EACH=2
 #   RELEASE=COMMIT            what to compare with; by default, the last release in sql/released/COMMITS
 #   RELEASE_TREE, RELEASE_BIN a build of it that exists: see use_release in bench/common.sh
-#   CASES="jobs_1 jobs_100 keyed_1 log_1 log_100"
+#   CASES="jobs_1 jobs_100 keyed_1 log_1 log_100 reports_100 leases_100"
 #
 # Each version has a server of its own and one client. Both run at once on one core, so that a slow moment of that core hits both.
 # A round adds, takes and completes one message or a batch of 100, in three commits. Speed is by the processor time of the whole
@@ -42,6 +42,12 @@ job_script jobs_100 100 "SELECT count(*) FROM queen.enqueue_batch('jobs_100', :m
 job_script keyed_1 1 "SELECT queen.enqueue('keyed_1', :message, key => (random() * 200)::int::text);"
 log_script log_1 1 "SELECT queen.push('log_1', :message);"
 log_script log_100 100 "SELECT count(*) FROM queen.push_batch('log_100', :messages);"
+# as a library's worker ends jobs, and the leases of as many partitions
+report="SELECT queen.worker_report(NULL, ('[' || :reports || ']')::json);"
+script reports_100 "SELECT count(*) FROM queen.enqueue_batch('reports_100', :messages);" \
+	"SELECT string_agg(format('{\"id\":\"%s\",\"lease\":\"%s\",\"outcome\":\"complete\"}', message_id, receipt), ',') AS reports FROM queen.dequeue('reports_100', 100) \\gset" "$report"
+script leases_100 "SELECT count(queen.push('leases_100', :message, n::text)) FROM generate_series(1, 100) n;" \
+	"SELECT string_agg(format('{\"lease\":\"%s\",\"outcome\":\"complete\",\"offset\":%s}', lease, msg_offset), ',') AS reports FROM queen.pop('leases_100', 'g', 100, max_partitions => 100) \\gset" "$report"
 
 make_messages
 message=$(answer "SELECT message FROM messages WHERE n = 1")
@@ -60,7 +66,7 @@ rounds() (
 
 head_row queue synchronous_commit batch "messages a processor second" "queen $(control_version "$RELEASE_TREE/queen.control")" ratio range bar
 for sync in $syncs; do
-	for name in ${CASES:-jobs_1 jobs_100 keyed_1 log_1 log_100}; do
+	for name in ${CASES:-jobs_1 jobs_100 keyed_1 log_1 log_100 reports_100 leases_100}; do
 		forget
 		for ((n = 0; n < reps; n++)); do
 			rounds released "$name" "${name#*_}" "$sync" &

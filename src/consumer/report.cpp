@@ -179,6 +179,21 @@ is_dropped(const Report *report, std::string_view name)
 	return report->result_refusal != nullptr && name == report_fields[field_result].name;
 }
 
+NullableDatum
+value_of_field(const JsonField &field, std::string_view json)
+{
+	constexpr Size max_digits = 18;
+
+	/* by way of numeric, an offset would cost more than the rest of its report */
+	if (field.type == INT8OID && json.size() <= max_digits &&
+		json.find_first_not_of("0123456789") == std::string_view::npos)
+		return {Int64GetDatum(strtoll(json.data(), nullptr, 10)), false};
+
+	JsonbValue value = json_value_leniently(json);
+
+	return json_field_value(&value, field, "field");
+}
+
 void
 read_fields(const Report *report, NullableDatum *fields)
 {
@@ -190,9 +205,8 @@ read_fields(const Report *report, NullableDatum *fields)
 			return;
 
 		const Size index = json_field_index(name, report_fields, "field");
-		JsonbValue value = json_value_leniently(json);
 
-		fields[index] = json_field_value(&value, report_fields[index], "field");
+		fields[index] = value_of_field(report_fields[index], json);
 	});
 }
 
