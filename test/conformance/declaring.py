@@ -207,7 +207,7 @@ def released(t: Trial, release: Release = RELEASED) -> None:
         t.sql("SELECT queen.run_job(queue, message_id) FROM queen.list_jobs(%s, 'scheduled, retrying')", JOBS)
         t.drain()
         if other:
-            retried.append(name := f"jobs-{label}{release.number}-framework")
+            retried.append(name := f"jobs-{label}{release.commit[:4]}-framework")
             t.service.answers[name] = RETRY._replace(retry_after=3600)
             t.send([name], version=other)
             t.wait_for("the job waits for its retry", lambda: t.jobs("state").get(name) in ("scheduled", "retrying"))
@@ -217,7 +217,7 @@ def released(t: Trial, release: Release = RELEASED) -> None:
             f"workers of {release.number} and of today run what the other has sent or retried", t.counts(retried))
 
     t.add_worker(variables={"WORK_URL": t.service.url + "new"})
-    names = [f"{queue}-shared{release.number}-{n}" for n in range(150) for queue in t.queues]
+    names = [f"{queue}-shared{release.commit[:4]}-{n}" for n in range(150) for queue in t.queues]
     t.service.hold(*names)
     t.send(names)
     t.wait_for("both have work", lambda: answered_by(names) == {"old", "new"})

@@ -182,6 +182,17 @@ def make_app(url="queen://", **settings):
     def invoice(self):
         raise ConnectionError("the accounting service is down")
 
+    @task("invoice_directly", throws=(ConnectionError,))
+    def invoice_directly(self):
+        invoice()
+
+    @task("invoice_by_hand", throws=(ConnectionError,), max_retries=1)
+    def invoice_by_hand(self):
+        try:
+            self.retry(countdown=0)
+        except self.MaxRetriesExceededError:
+            raise ConnectionError("the accounting service is down") from None
+
     @task("die_once", retry_on_worker_lost=True, default_retry_delay=0)
     def die_once(self, token):
         if note(token) == 1:

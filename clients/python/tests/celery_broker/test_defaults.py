@@ -1,12 +1,14 @@
 import pytest
 from shop import make_app, sql
-from workers import Worker, dead_letter, jobs, runs, unique, until
+from workers import Worker, dead_letter, job_of, jobs, runs, unique, until
 
 
 def test_an_error_in_throws_that_has_used_up_its_retries_makes_a_dead_letter(app, prefork):
-    for _ in range(2):
-        assert "is down" in dead_letter(prefork.queue, app.send_task("invoice", queue=prefork.queue))["last_error"]
+    for name in ("invoice", "invoice_by_hand"):
+        assert "is down" in dead_letter(prefork.queue, app.send_task(name, queue=prefork.queue))["last_error"]
     assert prefork.log().count('"defaults" to "1.4"') == 1
+    never_retried = app.send_task("invoice_directly", queue=prefork.queue)
+    until(lambda: not job_of(prefork.queue, never_retried))
 
 
 @pytest.mark.any_celery

@@ -10,7 +10,7 @@ from kombu import Connection, Exchange, Producer, Queue
 from shop import sql
 from sqlalchemy import create_engine, event, orm, text
 from sqlalchemy.exc import DBAPIError
-from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, create_async_engine
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from workers import jobs, unique
 
 from pg_queen import Error
@@ -31,6 +31,8 @@ def with_sqlalchemy(kind, test, **options):
     async def run():
         engine = create_async_engine("postgresql+asyncpg://", **options)
         if kind == "scoped":
+            from sqlalchemy.ext.asyncio import async_scoped_session  # from 1.4.19 on
+
             conn = async_scoped_session(lambda: AsyncSession(engine), asyncio.current_task)
         else:
             conn = AsyncSession(engine) if kind == "session" else await engine.connect()
@@ -44,7 +46,7 @@ def with_sqlalchemy(kind, test, **options):
     asyncio.run(run())
 
 
-@pytest.mark.parametrize("kind", ["session", "scoped", "connection"])
+@pytest.mark.parametrize("kind", ["session", pytest.param("scoped", marks=pytest.mark.any_celery), "connection"])
 def test_a_task_follows_the_transactions_and_savepoints_of_asynchronous_sqlalchemy(send, sent, kind):
     async def test(conn):
         send("rolled back")

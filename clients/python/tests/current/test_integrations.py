@@ -1,6 +1,7 @@
 """Packages that only the tests with the current Python have."""
 
 import asyncio
+import logging
 from contextlib import asynccontextmanager, suppress
 
 import asyncpg
@@ -111,7 +112,7 @@ def test_sentry_gets_each_first_failure_once_with_its_exception(db, q, other, jo
     sentry_sdk.init(
         dsn="",
         default_integrations=False,
-        integrations=[LoggingIntegration()],
+        integrations=[LoggingIntegration(event_level=logging.ERROR)],
         before_send=lambda event, hint: events.append(event),
     )
     once = {"retry_delay": "1 hour"}

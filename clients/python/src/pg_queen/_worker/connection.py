@@ -232,7 +232,9 @@ def await_sockets(sockets: Sequence[_Awaited], seconds: float) -> list[_Awaited]
         return [numbered[-1]]
     if not hasattr(select, "poll"):  # Windows and eventlet. Elsewhere, select fails on high descriptors.
         sending = [number for number, it in numbered.items() if it.is_sending]
-        return [numbered[number] for found in select.select(list(numbered), sending, [], seconds) for number in found]
+        readable, writable, _ = select.select(list(numbered), sending, [], seconds)
+        # If two sockets become ready together, eventlet reports the second to the next wait, whatever that is for.
+        return [numbered[number] for number in readable + writable if number in numbered]
     poller = select.poll()
     for number, it in numbered.items():
         poller.register(number, select.POLLIN | (select.POLLOUT if it.is_sending else 0))

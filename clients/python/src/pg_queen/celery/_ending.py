@@ -42,7 +42,7 @@ class Ending:
     is_over: bool = False
     # The task has raised one of the exceptions in its `throws`.
     has_expected_error: bool = False
-    # Task.retry has raised the error, because no retry is left.
+    # Task.retry has raised the error or its cause, because no retry is left.
     has_given_up: bool = False
     sends: list[Element] = field(default_factory=list)
     # There is one for each queue that the retry is routed to.
@@ -97,7 +97,7 @@ class Ending:
 
 
 class Ended(NamedTuple):
-    """Stands in for the result of a task whose end has sent something, or was an expected or unpicklable error."""
+    """Stands in for the result of a task whose end has sent something, or was an error."""
 
     result: Any
     ending: Ending
@@ -112,6 +112,8 @@ class Ended(NamedTuple):
             info.exception = Reject(repr(error.reason), error.requeue) if isinstance(error, Reject) else Ignore()
         elif isinstance(error, UnpickleableExceptionWrapper):
             info.exception = error
+        elif error is not None and (fit := get_pickleable_exception(error)) is not error:
+            info.exception = fit  # when Celery 5.2 logs an error, it puts an unpicklable copy in the wrapper's place
         return Ended, tuple(self)
 
 
@@ -146,10 +148,9 @@ def run(broker: str, trace: Callable[..., Any], *args: Any, **kwargs: Any) -> An
     context, ending = copy_context(), Ending(broker)
     context.run(_current.set, ending)
     result = context.run(trace, *args, **kwargs)
-    has_news = ending.sends or ending.retries or ending.pushes or ending.has_expected_error or ending.has_given_up
-    has_news = bool(has_news or ending.result or ending.result_error)
-    error = exception_of(result[1]) if hasattr(result[1], "exception") else None
-    return Ended(result, ending) if has_news or isinstance(error, UnpickleableExceptionWrapper) else result
+    has_news = ending.sends or ending.retries or ending.pushes or ending.result or ending.result_error
+    has_raised = ending.has_expected_error or hasattr(result[1], "exception")
+    return Ended(result, ending) if has_news or has_raised else result
 
 
 @signals.task_failure.connect
@@ -157,8 +158,13 @@ def _note_expected_error(sender: Any, **_: Any) -> None:
     """The signal and the main process may get only a stand-in for an exception that cannot be pickled."""
     ending = _current.get()
     if ending and not ending.is_over and not sender.request.is_eager:
-        ending.has_expected_error = isinstance(sys.exc_info()[1], sender.throws or ())
-        ending.has_given_up = any(_name_of(frame) == _RETRY for frame, _ in walk_tb(sys.exc_info()[2]))
+        error = sys.exc_info()[1]
+        ending.has_expected_error = isinstance(error, sender.throws or ())
+        ending.has_given_up = bool(error and sender.request.retries and _is_from_retry(error, error.__context__))
+
+
+def _is_from_retry(*errors: BaseException | None) -> bool:
+    return any(_name_of(frame) == _RETRY for error in errors if error for frame, _ in walk_tb(error.__traceback__))
 
 
 @signals.task_success.connect
