@@ -33,3 +33,9 @@ def test_the_defaults_of_1_4_give_a_dead_letter_its_retries_back(app, queue):
 def test_an_unknown_version_of_the_defaults_is_refused():
     with make_app(broker_transport_options={"defaults": "1.5"}) as app, pytest.raises(ValueError, match="not '1.5'"):
         app.send_task("add", [1, 2])
+
+
+def test_transport_options_have_the_defaults_of_the_releases(app):
+    settings = app.connection_for_write().transport.settings
+    assert (settings.joins_atomic, settings.pool_size, settings.lowest_first) == (True, 10, False)
+    assert not settings.resets_retries
