@@ -8,7 +8,6 @@ use strict;
 use warnings;
 
 use File::Temp ();
-use IO::Select;
 use POSIX ();
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
@@ -36,13 +35,17 @@ sub close_session
 sub exchange
 {
 	my ($session, $script, $timeout) = @_;
-	my $output = '';
+	my ($output, $awaited) = ('', '');
 
+	vec($awaited, fileno($session->{out}), 1) = 1;
 	local $SIG{PIPE} = 'IGNORE';
 	syswrite($session->{in}, "$script\n;\n\\echo $end_mark\n");
 	until ($output =~ s/\n?\Q$end_mark\E\n\z//)
 	{
-		if (defined $timeout && !IO::Select->new($session->{out})->can_read($timeout))
+		my $ready = select(my $readable = $awaited, undef, undef, $timeout);
+
+		next if $ready < 0 && $!{EINTR};    # the test modules of PostgreSQL 18 have a handler for SIGCHLD
+		if ($ready == 0)
 		{
 			kill 'KILL', $session->{pid};
 			die "psql timed out: $script";

@@ -21,3 +21,9 @@ class DefaultsTests(TestCase):
     def test_an_unknown_version_of_the_defaults_is_refused(self):
         with self.assertRaisesMessage(ImproperlyConfigured, "not '1.5'"):
             QueenBackend("default", tasks_with(defaults="1.5")["default"])
+
+    def test_options_have_the_defaults_of_the_releases(self):
+        backend = QueenBackend("default", tasks_with()["default"])
+        self.assertEqual((backend.database, backend.codec), ("default", None))
+        self.assertEqual(backend.queue_options("default"), {"keep_finished": "7 days"})
+        self.assertEqual(backend.job_options(tasks.note.using(dedup_key="k"))["dedup_key"], "k")
