@@ -11,9 +11,10 @@ mk -s
 [ $# -gt 0 ] || mapfile -t all < <(names test/cli/*_test.py test/cli/*_test.js | sed 's/_test$//')
 
 run_file() {
-	local file=${CLI_TESTS:-test/cli}/$1_test.py program=(/usr/bin/python3 -B) output rc=0
+	local file=${CLI_TESTS:-test/cli}/$1_test.py program=(/usr/bin/python3 -B) settings=(-c fsync=off -c queen.collect_interval=1s) output rc=0
 	[ -e "$file" ] || file=test/cli/$1_test.js program=(node)
-	output=$(tools/with_server.sh -c fsync=off -c queen.collect_interval=1s "${program[@]}" "$file" 2>&1) || rc=1
+	[ "$1" != metrics ] || settings+=(-c shared_buffers=256MB) # it needs more job types than a stock server counts
+	output=$(tools/with_server.sh "${settings[@]}" "${program[@]}" "$file" 2>&1) || rc=1
 	[ -n "${ONLY:-}" ] || grep -qE '^(not )?ok ' <<<"$output" || rc=1 output+=$'\n'"no test has run"
 	[ "$rc" = 0 ] || grep -q '^not ok ' <<<"$output" || output+=$'\n'"not ok $file"
 	echo "$output"

@@ -10,8 +10,6 @@ use Queen;
 use Sleep;
 use Test::More;
 
-turn_off(qw(cleanup));    # the test runs it by hand
-
 my ($node, $session) = start_sleepy_node('completions');
 my $hour = 3600;
 
