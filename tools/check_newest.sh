@@ -8,11 +8,15 @@ python=$("$TOP/tools/need_conda.sh" python-newest) node=$("$TOP/tools/need_conda
 cd "$TOP/tools/pinned/python-newest"
 "$python/uv" pip compile --quiet --upgrade --no-header --no-annotate --python "$python/python" requirements.in -o requirements.txt
 
-cd ../npm-newest
-mapfile -t packages < <("$node/node" -p 'Object.keys(require("./package.json").dependencies).join("\n")')
-rm package-lock.json
-PATH=$node:$PATH npm install --loglevel=error --no-audit --no-fund --package-lock-only --save-exact --omit-lockfile-registry-resolved "${packages[@]/%/@latest}"
+# In an empty project, npm picks the newest releases that accept each other as peers.
+pinned=$TOP/tools/pinned/npm-newest scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+mapfile -t packages < <("$node/node" -p 'Object.keys(require(process.argv[1]).dependencies).join("\n")' "$pinned/package.json")
+"$node/node" -p 'JSON.stringify({ ...require(process.argv[1]), dependencies: {} }, null, 2)' "$pinned/package.json" >"$scratch/package.json"
+cd "$scratch"
+PATH=$node:$PATH npm install --loglevel=error --no-audit --no-fund --package-lock-only --save-exact --omit-lockfile-registry-resolved "${packages[@]}"
+cp package{,-lock}.json "$pinned"
 
 cd "$TOP"
 git --no-pager diff --unified=0 tools/pinned/{python-newest/requirements.txt,npm-newest/package.json} || true
-SUITES=${SUITES:-build clients_more clients_lint conformance_more} exec tools/check.sh
+SUITES=${SUITES:-build clients_more clients_lint conformance_more} tools/check.sh
