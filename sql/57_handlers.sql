@@ -15,6 +15,7 @@ CREATE TABLE queen.handlers (
 	max_messages    integer     NOT NULL,
 	timeout         bigint      NOT NULL,               -- microseconds; 0: not chosen
 	declared_at     timestamptz NOT NULL,
+	step_options    jsonb,
 	PRIMARY KEY (tenant, queue, consumer_group)
 );
 SELECT pg_catalog.pg_extension_config_dump('queen.handlers', '');
@@ -33,7 +34,10 @@ COMMENT ON FUNCTION queen.declare_handler(text, regprocedure, text, jsonb) IS
 - max_messages: the largest array, by default 100 and at most 10,000.
 - "timeout": the time limit of a call, at most queen.max_handler_timeout. It defaults to the queue''s time_limit, then the role''s statement_timeout, then 5 minutes.
 - "role": the role to run as, instead of the current one. You must be able to SET ROLE to it.
-- "start": where a new group begins, as in queen.subscribe; by default "earliest".';
+- "start": where a new group begins, as in queen.subscribe; by default "earliest".
+- write_after_wait: what happens if a function for one job writes after its job has begun to wait: "warn" (the default), "allow", or "refuse", which rolls the call back and makes a dead letter.
+- save_failures: an error that an EXCEPTION block has caught for a step is saved once the function goes on to another step or wait. Each later call of that step raises it again.
+- reset_attempts, wake_on, on_child_failure, "duplicates": the defaults of its calls of queen.save_step, queen.await_step, queen.enqueue_children (on_failure) and queen.enqueue_flow.';
 
 CREATE FUNCTION queen.drop_handler(queue text, consumer_group text DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_drop_handler';

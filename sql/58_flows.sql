@@ -3,8 +3,8 @@
 CREATE TABLE queen.job_steps (
 	queue_id        bigint      NOT NULL,
 	job_id          uuid        NOT NULL,
-	step            text        NOT NULL COLLATE "C",   -- '' holds the end of a job that others need
-	kind            text        NOT NULL COLLATE "C",   -- saved, signal, sleep, children, needs or end
+	step            text        NOT NULL COLLATE "C",   -- '' holds the end of a job that others need; see also step_names.h
+	kind            text        NOT NULL COLLATE "C",   -- saved, signal, sleep, children, failure, needs or end
 	created_at      timestamptz NOT NULL,
 	deadline        timestamptz,                        -- of a wait; for needs, the end of the job's delay
 	written_at      timestamptz,
@@ -68,7 +68,9 @@ COMMENT ON FUNCTION queen.enqueue_flow(jsonb, jsonb) IS
 - "needs", the names of the jobs to wait for. Their results are in the step "needs".
 - on_failure, which is "wait" (the default) or "run".
 
-A cycle, an unknown or repeated name, or a dedup_key on a needed job raises 22023. The limits are 1,000,000 jobs and 2,000,000 needs (54000). If a job is dropped as a duplicate, those that it needs are still enqueued.';
+A cycle, an unknown or repeated name, or a dedup_key on a needed job raises 22023. The limits are 1,000,000 jobs and 2,000,000 needs (54000).
+
+If a job is dropped as a duplicate, the option "duplicates" decides what else is. With "flow", so are all jobs that needs connect it with, and their message_id is null. With "job", the default, they are enqueued.';
 
 CREATE FUNCTION queen.enqueue_children(message_id uuid, receipt uuid, step text, jobs jsonb, options jsonb DEFAULT NULL,
 	OUT name text, OUT message_id uuid, OUT queue text, OUT duplicate boolean)
@@ -79,7 +81,10 @@ COMMENT ON FUNCTION queen.enqueue_children(uuid, uuid, text, jsonb, jsonb) IS
 CREATE FUNCTION queen.save_step(message_id uuid, receipt uuid, step text, result jsonb DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_save_step';
 COMMENT ON FUNCTION queen.save_step(uuid, uuid, text, jsonb, jsonb) IS
-'Saves a step of a running job, as part of your transaction. Returns false if the step is already saved, the receipt is invalid, or the job was cancelled: skip the step''s work then, or roll it back.
+'Saves a step of a running job, as part of your transaction. Returns false if the step is already saved, the receipt is invalid, or the job was cancelled: skip the step''s work then, or roll it back. The options are:
+
+- reset_attempts: if the step is new, attempts and backoff count anew, with this attempt as the first.
+- "failure": a number from 1. Saves "result" as that failure of the step, which can still be saved itself.
 
 A job can have 10,000 steps, each with a result of up to 16 MB (54000). The name "needs", or that of another kind of step, raises 42809.';
 
@@ -92,14 +97,41 @@ COMMENT ON FUNCTION queen.await_step(uuid, uuid, text, interval, jsonb) IS
 - "waiting": the delivery has ended, and the job runs again once the step is written.
 - "lost": the receipt is invalid, or the job was cancelled.
 
-"timeout" counts from the first call for this step, and is at most ten years; null waits forever. The option "sleep" says that no signal is expected. With the option "wait" set to false, the job keeps running, and the outcome is "pending" for an unwritten step, or "absent" for an unknown one.
+"timeout" counts from the first call for this step, and is at most ten years; null waits forever. The option "sleep" says that no signal is expected. With the option "wait" set to false, the job keeps running, and the outcome is "pending" for an unwritten step, or "absent" for an unknown one. The other options are:
+
+- "round": 2 for the second wait for this name, and so on.
+- "also": further waits that begin now, as objects with "step", "timeout", "sleep" and "round". The job runs again when any of them ends.
+- wake_on: with "any", so does a signal of any other name. The default is "step".
+- "failure": reads that saved failure of the step, with the outcome "failed".
 
 For children and needs, the result has the counts "total", "ended" and "completed", and the array "jobs", with each job''s "name", "queue", message_id, "state" and "result", in enqueue order. The state is completed, dead, cancelled, replaced, expired, discarded, deleted, erased, purged, dropped or, after a timeout, unfinished. Beyond 10,000 jobs or 16 MB, the result has resume_after; pass that as the option "after".';
+
+CREATE FUNCTION queen.load_steps(message_id uuid, receipt uuid, options jsonb DEFAULT NULL)
+RETURNS json LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_load_steps';
+COMMENT ON FUNCTION queen.load_steps(uuid, uuid, jsonb) IS
+'Returns all steps of a running job for a replay, or "lost" as queen.await_step does. The array "steps" has each one''s "step", "round", "kind", "outcome" and "result", in the order in which they ended. One that is marked "large" has a result that you must read with queen.await_step. woken_by names the wait that has ended last, unless the job has saved or begun a step since.';
+
+CREATE FUNCTION queen.step_key(idempotency_key uuid, step text, options jsonb DEFAULT NULL)
+RETURNS uuid LANGUAGE C STABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_step_key';
+COMMENT ON FUNCTION queen.step_key(uuid, text, jsonb) IS
+'Returns an idempotency key for one step, from the job''s queen.idempotency_key. It is a UUID of version 8, made of the SHA-256 hash of that key''s bytes and the name in UTF-8.';
 
 CREATE FUNCTION queen.signal_job(queue text, message_id uuid, step text, result jsonb DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_signal_job';
 COMMENT ON FUNCTION queen.signal_job(text, uuid, text, jsonb, jsonb) IS
-'Writes a job''s step, as part of your transaction, and wakes the job if it waits for that step. The signal is kept if the job is not waiting yet, or is dead. Returns "signalled", too_late (already signalled or timed out), "finished" or "absent". Waits up to queen.flush_timeout (QN002) for a transaction that is adding the job or writing the step. Limits and errors are those of queen.save_step.';
+'Writes a job''s step, as part of your transaction, and wakes the job if it waits for that step. The signal is kept if the job is not waiting yet, or is dead. Returns "signalled", too_late (already signalled or timed out), "finished" or "absent". Waits up to queen.flush_timeout (QN002) for a transaction that is adding the job or writing the step. Limits and errors are those of queen.save_step.
+
+If the job waits for the name again, that wait gets the signal. With the option "keep", a signal that would be too late is stored for the next such wait, and the result is "kept".';
+
+CREATE FUNCTION queen.signal_by_key(queue text, dedup_key text, step text, result jsonb DEFAULT NULL, options jsonb DEFAULT NULL)
+RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_signal_by_key';
+COMMENT ON FUNCTION queen.signal_by_key(text, text, text, jsonb, jsonb) IS
+'Like queen.signal_job, for the last job that was enqueued with this dedup_key.';
+
+CREATE FUNCTION queen.forget_failure(queue text, message_id uuid, step text, options jsonb DEFAULT NULL)
+RETURNS integer LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_forget_failure';
+COMMENT ON FUNCTION queen.forget_failure(text, uuid, text, jsonb) IS
+'Deletes the saved failures of a dead job''s step, so that a retry runs the step again. Returns their number, which is 0 unless the job is dead.';
 
 CREATE FUNCTION queen.list_steps(queue text, message_id uuid, options jsonb DEFAULT NULL,
 	OUT step text, OUT kind text, OUT state text, OUT result jsonb, OUT total integer, OUT ended integer, OUT completed integer,
@@ -107,7 +139,7 @@ CREATE FUNCTION queen.list_steps(queue text, message_id uuid, options jsonb DEFA
 	OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_steps';
 COMMENT ON FUNCTION queen.list_steps(text, uuid, jsonb) IS
-'Lists a job''s steps, oldest first, then its children and needs (of the kind "job"), then the jobs that need it ("dependent"). A step''s kind is "saved", "signal", "sleep", "children" or "needs", and its state is an outcome of queen.await_step. For children and needs, "total", "ended" and "completed" count the step''s jobs. Steps last as long as their job.
+'Lists a job''s steps, oldest first, then its children and needs (of the kind "job"), then the jobs that need it ("dependent"). A step''s kind is "saved", "signal", "sleep", "children", "needs" or "failure", and its state is an outcome of queen.await_step. A second wait or failure has a name such as "approval#2". For children and needs, "total", "ended" and "completed" count the step''s jobs. Steps last as long as their job.
 
 The option "step" selects one step and its jobs. "only" selects "steps", "jobs", "unfinished" jobs, "dead" jobs or "dependents". max_rows (1,000 by default) and "after" work as in queen.list_jobs.';
 
@@ -115,4 +147,4 @@ CREATE PROCEDURE queen.wait_job(queue text, message_id uuid, timeout interval DE
 	INOUT state text DEFAULT NULL, INOUT result jsonb DEFAULT NULL, INOUT last_error text DEFAULT NULL)
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_wait_job';
 COMMENT ON PROCEDURE queen.wait_job(text, uuid, interval, jsonb, text, jsonb, text) IS
-'Sleeps until a job has finished or died, or until the timeout (at most a day), and returns its state and result. It holds no snapshot, so it cannot run in a transaction block (2D000). Without keep_finished, a finished job is "absent", with a NOTICE.';
+'Sleeps until a job has finished or died, or until the timeout (at most a day), and returns its state and result once they are on disk. It holds no snapshot, so it cannot run in a transaction block (2D000). Without keep_finished, a finished job is "absent", with a NOTICE.';

@@ -300,7 +300,7 @@ FROM (VALUES ('queues', 24), ('log_partitions', 4), ('log_starts', 3), ('log_dro
 		AND (k.name, a.attname) NOT IN (('log_cursors', 'delivery_tag'), ('log_cursors', 'completions'), ('log_groups', 'library_defaults'))
 		AND (k.name, a.attname) NOT IN (('log_txns', 'blob'), ('log_segments', 'pushed_at'), ('log_timers', 'message_text'))
 		AND NOT (k.name IN ('messages', 'log_timers', 'dead_letters') AND a.attname = 'dedup_hash')
-		AND (k.name, a.attname) NOT IN (('messages', 'flow'), ('messages', 'awaited_step'), ('dead_letters', 'flow'))
+		AND (k.name, a.attname) NOT IN (('messages', 'flow'), ('messages', 'awaited_step'), ('dead_letters', 'flow'), ('handlers', 'step_options'))
 		AND NOT (k.name = 'log_timer_rules' AND a.attname IN ('payload', 'options', 'last_message_id', 'ahead', 'skipped', 'last_skipped_at'))
 UNION ALL
 SELECT h.item, h.object, h.problem,
@@ -309,7 +309,7 @@ FROM halves h
 UNION ALL
 -- rows of counts, whole before they are compared with messages
 -- waits that nothing would end; a job with a timeout writes a missing step itself
-SELECT 'flow', format('job %s of queue %s', m.message_id, q.queue_id), format('waits for step "%s", which %s', m.awaited_step, w.fault), false
+SELECT 'flow', format('job %s of queue %s', m.message_id, q.queue_id), format('waits for step "%s", which %s', replace(m.awaited_step, chr(31), '#'), w.fault), false
 FROM queen.messages m JOIN queen.queues q USING (log_id)
 	LEFT JOIN queen.job_steps s ON (s.queue_id, s.job_id, s.step) = (q.queue_id, m.message_id, m.awaited_step),
 	LATERAL (

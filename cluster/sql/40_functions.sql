@@ -67,7 +67,7 @@ BEGIN
 		LEFT JOIN (VALUES
 			('{push, push_batch, push_bytes, schedule, schedule_bytes, schedule_cron, declare_cron, peek, skip}'::text[], 'key', NULL),
 			('{ack, nack, extend, release}', 'token', 'lease'),
-			('{acknowledge, change_visibility, reject, requeue, complete, retry, postpone, fail, save_step, await_step}', 'token', 'receipt'),
+			('{acknowledge, change_visibility, reject, requeue, complete, retry, postpone, fail, save_step, await_step, load_steps}', 'token', 'receipt'),
 			('{enqueue, enqueue_bytes}', 'spread', 'CASE WHEN (delay > ''0'') IS NOT TRUE AND num_nonnulls(deliver_at, key, dedup_key, headers -> ''queen_key'') = 0
 				THEN queen_proxy.random_node(queue) ELSE queen_cluster.node_of(queue) END'),
 			('{enqueue_batch}', 'spread', 'CASE WHEN num_nonnulls(key, keys, dedup_keys) = 0 THEN queen_proxy.random_node(queue) ELSE queen_cluster.node_of(queue) END'),
@@ -80,6 +80,8 @@ BEGIN
 			('{enqueue_flow}', 'spread', 'queen_proxy.with_queues(queen_proxy.node_of_flow(jobs), jobs)'),
 			('{get_job}', 'find', 'true'),
 			('{cancel_job, run_job, signal_job}', 'find', $$r.result <> 'absent'$$),
+			('{signal_by_key}', 'find', $$r.result <> 'absent'$$),
+			('{forget_failure}', 'find', 'r.result > 0'),
 			('{dequeue, dequeue_any, dequeue_many}', 'take', $$'default', NULL$$),
 			('{pop, pop_many}', 'take', 'consumer_group, queen_proxy.refuse_auto_ack(auto_ack, partition)'),
 			('{ack_all}', 'split', 'SELECT sum(r.result)::bigint FROM queen_proxy.each_ack_all($1) r'),
@@ -192,7 +194,7 @@ BEGIN
 				SELECT priority, sum(ready)::bigint, sum(in_flight)::bigint, sum(exhausted)::bigint, sum(expired)::bigint, min(oldest_at)
 				FROM %2$s GROUP BY priority ORDER BY array_position('{high, medium, low}', priority)$$),
 			('{has_right}', 'read', 'SELECT bool_and(result) FROM %2$s'),
-			('{idempotency_key, job_type, job_arguments, error_cause}', 'local', NULL),
+			('{idempotency_key, step_key, job_type, job_arguments, error_cause}', 'local', NULL),
 			('{export_queue}', 'refuse', 'Call queen.export_queue() on each node, while no buckets are moving.'),
 			('{import_queue}', 'refuse', 'Import into the first node before it joins the cluster.'),
 			('{worker_take, worker_wait, worker_report}', 'refuse', 'A worker connects to each node, so that the node notices when it dies.'),
@@ -395,7 +397,7 @@ BEGIN
 						END;
 					END LOOP;
 				END$$, CASE WHEN f.proretset THEN 'RETURN QUERY SELECT ' || columns ELSE 'SELECT r.result INTO verdict' END, f.name, arguments, f.how,
-				CASE WHEN NOT f.proretset THEN 'verdict' END, CASE WHEN NOT f.proretset THEN $$'absent'$$ END);
+				CASE WHEN NOT f.proretset THEN 'verdict' END, CASE WHEN f.name = 'forget_failure' THEN '0' WHEN NOT f.proretset THEN $$'absent'$$ END);
 		WHEN 'read', 'change' THEN
 			PERFORM queen_proxy.install_broadcast(f.routine, f.route = 'change', f.name <> ALL (need_all));
 			body := concat(CASE f.route WHEN 'change' THEN format('SELECT queen_proxy.check_writable(%L); ', f.name) END,

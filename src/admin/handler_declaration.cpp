@@ -14,6 +14,7 @@
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
+#include "workqueue/flows/step_options.h"
 
 namespace queen
 {
@@ -48,25 +49,27 @@ raise_bad_option(const char *message, const char *hint)
 	pg_unreachable();
 }
 
-/* Does an option with two valid values have the second? */
-bool
-is_second_choice(const NullableDatum *options, Option option, const char *first, const char *second)
-{
-	const char *name = handler_option_fields[option].name;
-	const char *value = options[option].isnull ? first : name_to_cstring(json_field_name(options[option], name));
-
-	if (strcmp(value, first) != 0 && strcmp(value, second) != 0)
-		raise_bad_option(psprintf("invalid value for option \"%s\": \"%s\"", name, value),
-						 psprintf("Valid values are \"%s\" and \"%s\".", first, second));
-	return strcmp(value, second) == 0;
-}
-
-/* The option "defaults" only chooses values for the options that were left out. */
+/* Move the options of steps to the row, and read the others. "defaults" only chooses values for those that were left out. */
 void
-add_versioned_defaults(NullableDatum *options)
+read_handler_options(Jsonb *given, HandlerRow *row, NullableDatum *options)
 {
-	if (is_second_choice(options, option_defaults, "1.3", "1.4") && options[option_retries].isnull)
-		options[option_retries] = {CStringGetTextDatum("standard"), false};
+	const bool is_object = given != nullptr && JB_ROOT_IS_OBJECT(given);
+	Jsonb *others = given;
+
+	for (const JsonField &field : step_option_fields)
+		if (is_object)
+			others = jsonb_without(others, field.name);
+	json_object_read(others, "options", handler_option_fields, options, "option");
+	if (json_option_choice(options[option_defaults], "defaults", {"1.3", "1.4"}) == 1)
+	{
+		row->step_options = DatumGetJsonbP(jsonb_parse(step_options_of_1_4));
+		if (options[option_retries].isnull)
+			options[option_retries] = {CStringGetTextDatum("standard"), false};
+	}
+	for (const JsonField &field : step_option_fields)
+		if (JsonbValue *value = jsonb_member(given, field.name); value != nullptr && value->type != jbvNull)
+			row->step_options = jsonb_with(row->step_options, field.name, json_of(value));
+	(void) step_options_read(row->step_options);
 }
 
 /* Store them as a library's worker would. Returns whether they are new. */
@@ -171,9 +174,13 @@ is_same(const HandlerRow &a, const HandlerRow &b)
 {
 	const auto names = {&HandlerRow::schema, &HandlerRow::function, &HandlerRow::argument,
 						&HandlerRow::owner,	 &HandlerRow::role,		&HandlerRow::search_path};
+	const auto steps_of = [](const HandlerRow &row) {
+		return row.step_options != nullptr ? JsonbToCString(nullptr, &row.step_options->root, 0) : "";
+	};
 
 	return std::ranges::all_of(names, [&](auto name) { return strcmp(a.*name, b.*name) == 0; }) &&
-		   a.workers == b.workers && a.max_messages == b.max_messages && a.timeout == b.timeout;
+		   a.workers == b.workers && a.max_messages == b.max_messages && a.timeout == b.timeout &&
+		   strcmp(steps_of(a), steps_of(b)) == 0;
 }
 
 /* A declaration that was meant to replace another may have left out its group. */
@@ -213,8 +220,7 @@ queen_declare_handler(PG_FUNCTION_ARGS)
 
 	if (PG_ARGISNULL(1))
 		raise_null_argument("handler");
-	json_object_read(json_field_jsonb(fcinfo->args[3]), "options", handler_option_fields, options, "option");
-	add_versioned_defaults(options);
+	read_handler_options(json_field_jsonb(fcinfo->args[3]), &row, options);
 
 	const HandlerSignature *signature = handler_set_function(&row, PG_GETARG_OID(1));
 
@@ -225,7 +231,7 @@ queen_declare_handler(PG_FUNCTION_ARGS)
 	set_options(&row, signature, options);
 	raise_if_obstacle(handler_check_rights(&row, &target));
 
-	const bool is_standard = is_second_choice(options, option_retries, "queue", "standard");
+	const bool is_standard = json_option_choice(options[option_retries], "retries", {"queue", "standard"}) == 1;
 	/* like queen.drop_queue, lock an existing queue or group before its handlers */
 	bool has_new_retries = is_standard && handler_resolve(&row, &target).message == nullptr && target.has_queue &&
 						   set_standard_retries(&row, &target);

@@ -163,7 +163,12 @@ batch_lock(const Batch *batch, BatchItems items)
 		receipt_reader_open(&reader);
 		for (const BatchItem &item : items)
 			if (receipt_lock(&reader, &item.job_id, &item.lease) && !delivery_end_if_cancelled(&reader))
-				held.append(item)->is_needed = (reader.row.flow & flow_is_needed) != 0;
+			{
+				BatchItem *locked = held.append(item);
+
+				locked->is_needed = (reader.row.flow & flow_is_needed) != 0;
+				locked->has_steps = (reader.row.flow & flow_has_steps) != 0;
+			}
 		receipt_reader_close(&reader);
 	}
 	return {held.items, (Size) held.count};

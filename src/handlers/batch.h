@@ -20,6 +20,7 @@ struct BatchItem
 	int32 attempt;
 	bool ends_lease; /* no later item has this lease */
 	bool is_needed;	 /* by another job, which gets its result; set by batch_lock */
+	bool has_steps;	 /* likewise */
 };
 
 using BatchItems = std::span<const BatchItem>;

@@ -7,7 +7,9 @@
 
 #include "server/calls/clipping.h"
 #include "server/calls/sql_call.h"
+#include "server/calls/uuids.h"
 #include "workqueue/end/history.h"
+#include "workqueue/rows/receipts.h"
 
 namespace queen
 {
@@ -70,6 +72,42 @@ evaluate(const HandlerRow *row, const HandlerTarget *target, BatchItems items)
 	return keeps_result && !is_null ? result : 0;
 }
 
+/* Unless the function has given the job a verdict of its own. */
+void
+warn_of_unreached_wait(const HandlerRow *row, const BatchItem &item, const char *step)
+{
+	ReceiptReader reader;
+
+	receipt_reader_open(&reader);
+	if (receipt_find(&reader, &item.job_id, &item.lease))
+		ereport(WARNING, (errcode(ERRCODE_WARNING),
+						  errmsg("job %s of queue \"%s\" has completed without coming back to its wait \"%s\"",
+								 uuid_text(&item.job_id), row->queue, step_name_shown(step)),
+						  errhint("After a wait, the function runs again from its start. Check for an early RETURN.")));
+	receipt_reader_close(&reader);
+}
+
+/* A function that takes several jobs goes on with the next one after a wait, so only its failures are watched. */
+Datum
+evaluate_watched(const HandlerRow *row, const HandlerTarget *target, BatchItems items, StepWatch *watch)
+{
+	const bool is_single_job = !row->is_of_log() && !target->signature->is_array;
+	Datum result = 0;
+	auto call = [&] { result = evaluate(row, target, items); };
+
+	watch->options = step_options_read(row->step_options);
+	if (is_single_job && items[0].has_steps)
+		watch->unreached =
+			wait_that_woke(steps_of_job({target->queue.queue_id, uuid_from_datum(UUIDPGetDatum(&items[0].job_id))}));
+	step_watch_run(
+		watch, [](void *fn) { (*(decltype(call) *) fn)(); }, &call);
+	if (is_single_job)
+		step_watch_check_wait(watch, row->queue);
+	if (watch->unreached != nullptr)
+		warn_of_unreached_wait(row, items[0], watch->unreached);
+	return result;
+}
+
 /* Aggregates the commands that would remove the session's objects, except for those in an array. */
 const char *
 removals(const char *aggregate, const char *except)
@@ -97,7 +135,7 @@ removals(const char *aggregate, const char *except)
 } // namespace
 
 Datum
-handler_call(const HandlerRow *row, const HandlerTarget *target, BatchItems items, bool is_last)
+handler_call(const HandlerRow *row, const HandlerTarget *target, BatchItems items, bool is_last, StepWatch *watch)
 {
 	const int level = NewGUCNestLevel();
 
@@ -105,7 +143,7 @@ handler_call(const HandlerRow *row, const HandlerTarget *target, BatchItems item
 	(void) set_config_option("search_path", row->search_path, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0,
 							 false);
 
-	const Datum result = evaluate(row, target, items);
+	const Datum result = evaluate_watched(row, target, items, watch);
 
 	CommandCounterIncrement();
 	if (is_last)

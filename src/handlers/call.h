@@ -5,6 +5,7 @@
 #define QUEEN_HANDLERS_CALL_H
 
 #include "handlers/batch.h"
+#include "workqueue/flows/step_watch.h"
 
 namespace queen
 {
@@ -13,7 +14,8 @@ namespace queen
  * Returns the job's result as jsonb, or 0. The function's changes of settings end with the call. With is_last, nothing else of
  * the user's follows in this transaction, so deferred triggers fire.
  */
-Datum handler_call(const HandlerRow *row, const HandlerTarget *target, BatchItems items, bool is_last);
+Datum handler_call(const HandlerRow *row, const HandlerTarget *target, BatchItems items, bool is_last,
+				   StepWatch *watch);
 
 /* In a handler's process, between calls: as DISCARD ALL, but plans and the cached values of sequences are kept. Needs a transaction and a snapshot. */
 void handler_reset_session();

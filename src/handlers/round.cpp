@@ -51,6 +51,7 @@ struct Round
 	bool has_limits;
 	bool has_failed;
 	bool is_broken_off;
+	StepWatch watch; /* of the last call */
 	const char *first_error;
 	ErrorData *cancel; /* by the client */
 };
@@ -205,7 +206,7 @@ attempt(Round *round, BatchItems items)
 			if (items.empty())
 				return;
 
-			const Datum result = handler_call(&run->row, &round->target, items, run->commits);
+			const Datum result = handler_call(&run->row, &round->target, items, run->commits, &round->watch);
 
 			/* the function has caught the cancel */
 			if (watchdog_interruption() != Interruption::none)
@@ -287,11 +288,12 @@ warn_of_short_retries(const Round *round, const BatchItem &item)
 }
 
 void
-fail(Round *round, BatchItems item, const ErrorData *error)
+fail(Round *round, BatchItems item, ErrorData *error)
 {
 	const HandlerRow *row = &round->run->row;
+	const bool is_final = step_watch_is_final(&round->watch, error);
 
-	report(round, item, DeliveryEnd::retry, handler_error_text(error));
+	report(round, item, is_final ? DeliveryEnd::fail : DeliveryEnd::retry, handler_error_text(error));
 	round->run->failed++;
 	round->has_failed = true;
 	ereport(WARNING, (errcode(error->sqlerrcode), errmsg("handler %s of queue \"%s\" failed: %s",
@@ -330,6 +332,7 @@ handle(Round *round, BatchItems items)
 		}
 		if (my_handler_slot != nullptr)
 			SetCurrentStatementStartTimestamp();
+		round->watch = {memory};
 		watchdog_begin_call(round->timeout);
 		error = attempt(round, items);
 		interruption = watchdog_end_call();

@@ -14,6 +14,7 @@
 #include "server/memory/row_context.h"
 #include "server/rights/rights.h"
 #include "workqueue/flows/job_finder.h"
+#include "workqueue/steps/step_names.h"
 
 namespace queen
 {
@@ -109,11 +110,11 @@ put_step(StepList *list, const JobStep &step, int number)
 	const auto count = [&](int32 value) { return null_if(!step.has_links(), value); };
 
 	put_row(list->fcinfo,
-			{step.name, step_kind_name(step.kind), state, datum_cell(step.result, step.result == 0), count(step.total),
-			 count(step.ended), count(step.completed), nullptr, nullptr, nullptr, step.created_at,
+			{step_name_shown(step.name), step_kind_name(step.kind), state, datum_cell(step.result, step.result == 0),
+			 count(step.total), count(step.ended), count(step.completed), nullptr, nullptr, nullptr, step.created_at,
 			 step_time_cell(step.written_at),
 			 null_if(step.kind == StepKind::needs || step.outcome != nullptr, step_time_cell(step.deadline)),
-			 position_text('f', {only_steps, number, 0}, step.name)});
+			 position_text('f', {only_steps, number, 0}, step_name_shown(step.name))});
 	list->rows_left--;
 }
 
@@ -125,7 +126,9 @@ put_steps(StepList *list)
 
 	for (index_scan_start(scan, {list->job.queue_id, &list->job.id}); index_scan_next(scan);)
 		if (const JobStep step = step_read(scan->slot);
-			step.kind != StepKind::end && (list->step == nullptr || strcmp(step.name, list->step) == 0))
+			step.kind != StepKind::end &&
+			(list->step == nullptr || strcmp(step_name_parse(step.name).base, list->step) == 0 ||
+			 strcmp(step_name_shown(step.name), list->step) == 0))
 			steps.append(step);
 	steps.sort_by(&JobStep::created_at);
 	for (int64 i = Max(list->after[1], 0); i < steps.count && list->rows_left > 0; i++)

@@ -1,5 +1,5 @@
 /*
- * signal.cpp: queen.signal_job. ../workqueue/flows/README.md has the protocol.
+ * signal.cpp: queen.signal_job and signal_by_key. ../workqueue/flows/README.md has the protocol.
  *
  * Raises. Locks, to the end of the transaction: the step; then, without waiting, the row of a job that waits for it. Runs
  * in backends, at any isolation level.
@@ -11,6 +11,9 @@
 #include "server/rights/rights.h"
 #include "workqueue/end/waiting_jobs.h"
 #include "workqueue/flows/running_job.h"
+#include "workqueue/put/dedup.h"
+#include "workqueue/put/key_holder.h"
+#include "workqueue/steps/step_names.h"
 
 namespace queen
 {
@@ -18,29 +21,133 @@ namespace queen
 namespace
 {
 
-Steered
-write_signal(const JobRef &job, const char *name, Datum result)
+/* The arguments that both functions have. */
+struct Signal
 {
-	JobStep step = step_new(job, name, StepKind::signal);
-	bool is_late = false;
+	const char *step;
+	Datum result;
+	bool is_kept;
+};
 
-	step.write("signalled", result);
+Signal
+signal_arguments(FunctionCallInfo fcinfo)
+{
+	constexpr JsonField fields[] = {{"keep", BOOLOID}};
+	Signal signal = {name_to_cstring(name_argument(fcinfo, 2, "step")), PG_ARGISNULL(3) ? 0 : PG_GETARG_DATUM(3)};
+	NullableDatum keep;
+
+	json_object_read(json_field_jsonb(fcinfo->args[4]), "options", fields, &keep, "option");
+	signal.is_kept = json_option_flag(keep);
+	step_check_result(signal.result);
+	return signal;
+}
+
+/* Returns too_late if this wait has ended, and absent if it has not begun and the signal must not be kept for it. */
+Steered
+write_signal(const JobRef &job, const Signal &signal, int32 round)
+{
+	JobStep step = step_new(job, step_name_stored({signal.step, round}), StepKind::signal);
+	Steered verdict = round == 1 ? Steered::signalled : Steered::kept;
+
+	if (round > 1 && !signal.is_kept && !step_has_begun(job, step.name))
+		return Steered::absent;
+	step.write("signalled", signal.result);
+	step.created_at = step.written_at;
 	if (!step_insert_or_lock(&step))
 	{
 		if (step.outcome != nullptr)
 			return Steered::too_late;
+
 		/* the answer must not depend on whether a consumer has come by */
-		is_late = step.deadline <= GetCurrentTimestamp();
-		step.write(is_late ? "timed_out" : "signalled", is_late ? 0 : result);
+		const bool is_late = step.deadline <= GetCurrentTimestamp();
+
+		verdict = is_late ? Steered::too_late : Steered::signalled;
+		step.write(is_late ? "timed_out" : "signalled", is_late ? 0 : signal.result);
 		step_update(step);
 	}
-	job_resume(job, name);
-	return is_late ? Steered::too_late : Steered::signalled;
+	job_resume(job, step.name);
+	return verdict;
+}
+
+/* After a deployment has renamed a signal, the job would otherwise wait for the old name without a word. */
+void
+notice_other_wait(const JobRef &job, const char *awaited, const char *sent)
+{
+	IndexScan scan;
+	JobStep step;
+
+	steps_open(&scan, RowExclusiveLock);
+	if (step_find(&scan, job, awaited, &step) && step.kind == StepKind::signal && step.outcome == nullptr)
+		ereport(NOTICE, (errmsg("the job waits for the signal \"%s\", not \"%s\"", step_name_shown(awaited), sent),
+						 errdetail("The signal is kept, and the job goes on waiting."),
+						 errhint("With the defaults of version 1.4, any signal wakes a job.")));
+	index_scan_close(&scan);
+}
+
+/* Closes the reader. */
+Datum
+send_signal(JobReader *reader, const core::Uuid &id, const Signal &signal)
+{
+	const char *awaited = nullptr;
+	Steered verdict = job_steer(reader, id, [&](const Job *job) {
+		/* in a cluster, a timer moves with its bucket, and takes only committed signals along */
+		if (job->place == JobPlace::timer)
+			node_check_bucket(reader->name, default_partition);
+		if (job->state == JobState::waiting && (job->flow & flow_wakes_on_any) == 0)
+			awaited = TextDatumGetCString(job->row.values[message_col_awaited_step]);
+		return job->state > JobState::dead ? Steered::finished : Steered::too_late;
+	});
+
+	job_reader_close(reader);
+	if (verdict != Steered::too_late)
+		return steered_datum(verdict);
+	if (!reader->has_queue)
+		raise_unknown_queue(reader->name);
+
+	const JobRef job = {reader->queue.queue_id, id};
+
+	for (int32 round = 1; verdict == Steered::too_late; round++)
+		verdict = write_signal(job, signal, round);
+	if (verdict == Steered::signalled && awaited != nullptr)
+		notice_other_wait(job, awaited, signal.step);
+	return steered_datum(verdict == Steered::absent ? Steered::too_late : verdict);
+}
+
+/* A webhook may overtake the commit of its order, so wait for a transaction that is adding the key. */
+bool
+find_key_holder(JobReader *reader, Name dedup_key, core::Uuid *id)
+{
+	const core::Uuid hash = dedup_hash_of(dedup_key);
+	bool found = false;
+	const auto find = [&] {
+		for (bool is_open = true; is_open;)
+		{
+			IndexScan keys;
+			IndexScan scan;
+
+			index_scan_open(&keys, Table::job_keys, {job_key_col_log_id + 1, job_key_col_hash + 1}, RowExclusiveLock);
+			index_scan_open_dirty(&scan, keys.table, keys.index);
+			found = index_scan_first(&scan, {reader->queue.log_id, &hash});
+			is_open = found && (TransactionIdIsValid(scan.dirty.xmin) || TransactionIdIsValid(scan.dirty.xmax));
+			if (is_open)
+				wait_for_row_owner(&scan);
+			else if (found)
+				*id = job_key_read(scan.slot).id;
+			index_scan_close(&scan);
+			index_scan_close(&keys);
+		}
+	};
+
+	job_reader_require_queue(reader);
+	if (reader->has_queue && !within_flush_timeout(find))
+		raise_dedup_key_locked(dedup_key, reader->queue.name);
+	return found;
 }
 
 } // namespace
 
 QUEEN_FUNCTION(queen_signal_job)
+QUEEN_FUNCTION(queen_signal_by_key)
 
 /* queen.signal_job(queue, message_id, step, result, options) returns text */
 Datum
@@ -50,27 +157,33 @@ queen_signal_job(PG_FUNCTION_ARGS)
 
 	const Name queue = queue_argument(fcinfo, Right::producer);
 	const core::Uuid id = message_id_argument(fcinfo, 1);
-	const char *step = name_to_cstring(name_argument(fcinfo, 2, "step"));
-	const Datum result = PG_ARGISNULL(3) ? 0 : PG_GETARG_DATUM(3);
+	const Signal signal = signal_arguments(fcinfo);
 	JobReader reader;
 
-	check_no_options(fcinfo);
-	step_check_result(result);
 	job_reader_open(&reader, queue, RowExclusiveLock);
+	return send_signal(&reader, id, signal);
+}
 
-	const Steered found = job_steer(&reader, id, [&](const Job *job) {
-		/* in a cluster, a timer moves with its bucket, and takes only committed signals along */
-		if (job->place == JobPlace::timer)
-			node_check_bucket(queue, default_partition);
-		return job->state > JobState::dead ? Steered::finished : Steered::signalled;
-	});
+/* queen.signal_by_key(queue, dedup_key, step, result, options) returns text */
+Datum
+queen_signal_by_key(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.signal_by_key()");
 
-	job_reader_close(&reader);
-	if (found != Steered::signalled)
-		return steered_datum(found);
-	if (!reader.has_queue)
-		raise_unknown_queue(queue);
-	return steered_datum(write_signal({reader.queue.queue_id, id}, step, result));
+	const Name queue = queue_argument(fcinfo, Right::producer);
+	const Name dedup_key = name_argument(fcinfo, 1, "dedup_key");
+	const Signal signal = signal_arguments(fcinfo);
+	JobReader reader;
+	core::Uuid id;
+
+	job_reader_open(&reader, queue, RowExclusiveLock);
+	if (!find_key_holder(&reader, dedup_key, &id))
+	{
+		job_reader_close(&reader);
+		return steered_datum(Steered::absent);
+	}
+	job_reader_refresh(&reader);
+	return send_signal(&reader, id, signal);
 }
 
 } // namespace queen

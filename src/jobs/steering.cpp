@@ -13,8 +13,8 @@ namespace queen
 Datum
 steered_datum(Steered verdict)
 {
-	constexpr const char *names[] = {"cancelled", "cancelling", "ready", "scheduled", "running", "finished",
-									 "absent",	  "waiting",	"dead",	 "signalled", "too_late"};
+	constexpr const char *names[] = {"cancelled", "cancelling", "ready", "scheduled", "running",  "finished",
+									 "absent",	  "waiting",	"dead",	 "signalled", "too_late", "kept"};
 
 	Assert(verdict != Steered::moved);
 	return CStringGetTextDatum(names[(int) verdict]);

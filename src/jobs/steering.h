@@ -27,6 +27,7 @@ enum class Steered
 	dead,
 	signalled,
 	too_late,
+	kept,
 	moved, /* no answer yet: the job has changed since it was read */
 };
 

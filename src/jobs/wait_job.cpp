@@ -9,6 +9,7 @@
 #include "server/clock.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
+#include "server/transactions/shared_flush.h"
 #include "wakeup/waiting.h"
 #include "workqueue/end/history.h"
 #include "workqueue/steps/news.h"
@@ -128,6 +129,7 @@ queen_wait_job(PG_FUNCTION_ARGS)
 	if (SPI_connect_ext(SPI_OPT_NONATOMIC) != SPI_OK_CONNECT)
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not connect to SPI")));
 	(void) wait_for_work(&calls, timeout);
+	flush_commits_of_others();
 	transaction_clock_start();
 	SPI_finish();
 	return watch.answer;

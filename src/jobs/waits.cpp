@@ -15,6 +15,7 @@
 #include "workqueue/rows/job_notes.h"
 #include "workqueue/rows/leases.h"
 #include "workqueue/steps/link_rows.h"
+#include "workqueue/steps/step_names.h"
 
 namespace queen
 {
@@ -101,9 +102,9 @@ wait_for_step(const JobReader *reader, const Job *job, const Session *holder)
 		return job->held ? wait_for_transaction(holder)
 						 : JobWait{"due", psprintf("Its wait is about to end.%s", unattended)};
 	if (step.kind == StepKind::sleep)
-		return {"sleep", psprintf("It sleeps in step \"%s\".", name), job->run_at};
+		return {"sleep", psprintf("It sleeps in step \"%s\".", step_name_shown(name)), job->run_at};
 	if (!step.has_links())
-		return {"signal", psprintf("It waits for the signal \"%s\".", name), job->run_at};
+		return {"signal", psprintf("It waits for the signal \"%s\".", step_name_shown(name)), job->run_at};
 	if (const char *dead = dead_need_of(reader, step))
 		return {"needs_dead_job", psprintf("It needs %s, which is dead. Retry that to go on.", dead), job->run_at};
 	return {"needs_jobs",

@@ -394,6 +394,7 @@ job_line(const Export *out, TupleTableSlot *slot)
 	line.set(job_line_requeued, BoolGetDatum(row.returns.requeued));
 	line.set(job_line_regained, BoolGetDatum(row.returns.regained));
 	line_set_flow(&line, row.flow);
+	line.set(job_line_wakes_on_any, BoolGetDatum((row.flow & flow_wakes_on_any) != 0));
 	row.tag.unreported -= state == JobLineState::running;
 	set_crashes(&line, job_line_crashes, row.tag, !row.nulls[message_col_receipt]);
 	line.message_is_text = !row.nulls[message_col_message_text];

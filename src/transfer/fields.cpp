@@ -122,7 +122,8 @@ constexpr Field job_fields[] = {
 	{"has_steps", job_line_has_steps, boolean},
 	{"is_needed", job_line_is_needed, boolean},
 	{"needs_unmet", job_line_needs_unmet, boolean},
-	{"awaited_step", message_col_awaited_step, name},
+	{"awaited_step", message_col_awaited_step, step},
+	{"wakes_on_any", job_line_wakes_on_any, boolean},
 	{"headers", message_col_headers, object},
 	{"message", message_col_message, message},
 	{"payload", message_col_payload, payload},
@@ -166,7 +167,7 @@ constexpr Field attempt_fields[] = {
 
 constexpr Field step_fields[] = {
 	{"message_id", step_col_job_id, id, required},
-	{"step", step_col_step, name},
+	{"step", step_col_step, step},
 	{"kind", step_col_kind, name, required},
 	{"created_at", step_col_created_at, time, required},
 	{"deadline", step_col_deadline, time},

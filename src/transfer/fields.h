@@ -13,6 +13,7 @@ namespace queen
 enum class FieldKind
 {
 	name,
+	step, /* a stored name of workqueue/steps/step_names.h */
 	text,
 	message, /* any JSON, even null; the line has either this or a payload */
 	payload,

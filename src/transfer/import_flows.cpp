@@ -8,6 +8,7 @@
 #include "transfer/import.h"
 #include "workqueue/steps/link_rows.h"
 #include "workqueue/steps/news.h"
+#include "workqueue/steps/step_names.h"
 
 namespace queen
 {
@@ -47,15 +48,20 @@ namespace
 using FlowMember = FlowImport::Member;
 
 /* In the order of StepKind. */
-constexpr const char *step_kinds[] = {"saved", "signal", "sleep", "children", "needs", "end"};
+constexpr const char *step_kinds[] = {"saved", "signal", "sleep", "children", "failure", "needs", "end"};
+constexpr const char *failure_outcomes[] = {"failed"};
 constexpr const char *saved_outcomes[] = {"saved"};
 constexpr const char *signal_outcomes[] = {"signalled", "timed_out"};
 constexpr const char *linked_outcomes[] = {"ended", "timed_out"};
 constexpr const char *need_ends[] = {"dead",	  "completed", "cancelled", "replaced", "expired",
 									 "discarded", "deleted",   "erased",	"purged",	"dropped"};
-constexpr std::span<const char *const> outcomes_by_kind[] = {saved_outcomes,  signal_outcomes,
-															 signal_outcomes, linked_outcomes,
-															 linked_outcomes, std::span(need_ends).subspan(1)};
+constexpr std::span<const char *const> outcomes_by_kind[] = {saved_outcomes,
+															 signal_outcomes,
+															 signal_outcomes,
+															 linked_outcomes,
+															 failure_outcomes,
+															 linked_outcomes,
+															 std::span(need_ends).subspan(1)};
 
 constexpr const char *hint_for_edits = "Keep or remove all lines of a flow, and leave them in their order.";
 
@@ -110,6 +116,8 @@ step_of_line(const Import *in, const Line *line)
 		(void) line_word(line, step_col_outcome, outcomes_by_kind[(int) kind]);
 	if (line->has(step_col_step) == (kind == StepKind::end) ||
 		(strcmp(step.name, needs_step) == 0) != (kind == StepKind::needs) ||
+		step_name_parse(step.name).is_failure != (kind == StepKind::failure) ||
+		(step_name_parse(step.name).round > 1 && (kind == StepKind::saved || step.has_links())) ||
 		(!step.has_links() && ((step.total | step.ended | step.completed) != 0 || step.failure != nullptr)))
 		raise_bad_line(psprintf("step, failure or the counts do not fit kind \"%s\"", step_kind_name(kind)));
 	if (line->has(step_col_written_at) != is_written || (!is_written && (!can_be_written || step.result != 0)))
@@ -220,8 +228,10 @@ import_flow_of(const Import *in, const Line *line, int id_column)
 	/* twice, since the clocks of the two servers may differ */
 	const bool is_endless =
 		awaited != nullptr && line->int8(message_col_visible_at) > in->state->began + 2 * max_step_timeout;
-	const auto flow = (int16) (line->is_true(job_line_has_steps) * flow_has_steps |
-							   line->is_true(job_line_is_needed) * flow_is_needed | needs_unmet * flow_needs_unmet);
+	const auto flow =
+		(int16) (line->is_true(job_line_has_steps) * flow_has_steps |
+				 line->is_true(job_line_is_needed) * flow_is_needed | needs_unmet * flow_needs_unmet |
+				 (awaited != nullptr && !needs_unmet && line->is_true(job_line_wakes_on_any)) * flow_wakes_on_any);
 
 	if (((awaited != nullptr || needs_unmet) && (flow & flow_has_steps) == 0) ||
 		(is_job && needs_unmet && (!is_endless || strcmp(awaited, needs_step) != 0)) ||

@@ -20,6 +20,7 @@
 #include "server/calls/json_split.h"
 #include "server/calls/uuids.h"
 #include "transfer/fields.h"
+#include "workqueue/steps/step_names.h"
 
 namespace queen
 {
@@ -200,6 +201,9 @@ datum_from(Text value, const Field &field)
 	{
 		case FieldKind::name:
 			return name_datum(name_from_text(string_from(value), "name"));
+		case FieldKind::step:
+			step_name_check(string_from(value));
+			[[fallthrough]];
 		case FieldKind::text:
 			return PointerGetDatum(string_from(value));
 		case FieldKind::object:

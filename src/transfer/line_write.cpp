@@ -81,6 +81,7 @@ write_value(JsonWriter *out, const char *key, FieldKind kind, Datum value)
 	switch (kind)
 	{
 		case FieldKind::name:
+		case FieldKind::step:
 		case FieldKind::text:
 			return out->string(key, varlena_bytes(value));
 		case FieldKind::message:

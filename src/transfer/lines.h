@@ -134,9 +134,10 @@ enum JobLine : int
 	job_line_has_steps, /* these three also of a dead letter */
 	job_line_is_needed,
 	job_line_needs_unmet,
+	job_line_wakes_on_any,
 };
 
-inline constexpr int max_line_columns = job_line_needs_unmet + 1;
+inline constexpr int max_line_columns = job_line_wakes_on_any + 1;
 
 struct Line
 {

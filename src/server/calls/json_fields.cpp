@@ -228,6 +228,27 @@ json_array_read(Jsonb *array, const char *name)
 	return elements;
 }
 
+int
+json_option_choice(NullableDatum option, const char *name, std::initializer_list<const char *> words, int otherwise)
+{
+	if (option.isnull)
+		return otherwise;
+
+	const char *value = name_to_cstring(json_field_name(option, name));
+	const char *valid = "";
+
+	for (const char *const &word : words)
+	{
+		if (strcmp(value, word) == 0)
+			return (int) (&word - words.begin());
+		valid = psprintf("%s%s\"%s\"", valid, *valid == '\0' ? "" : &word + 1 == words.end() ? " and " : ", ", word);
+	}
+	ereport(ERROR,
+			(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid value for option \"%s\": \"%s\"", name, value),
+			 errhint("Valid values are %s.", valid)));
+	pg_unreachable();
+}
+
 int32
 json_option_count(NullableDatum option, const char *name, int32 most, int32 otherwise)
 {

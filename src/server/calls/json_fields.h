@@ -42,6 +42,16 @@ Jsonb *jsonb_with_string(Jsonb *object, const char *key, Name value);
 /* An option of type integer, from 1 to most (22023). */
 int32 json_option_count(NullableDatum option, const char *name, int32 most, int32 otherwise);
 
+/* An option of type text: the index of its value among the words (22023). */
+int json_option_choice(NullableDatum option, const char *name, std::initializer_list<const char *> words,
+					   int otherwise = 0);
+
+inline bool
+json_option_flag(NullableDatum option, bool otherwise = false)
+{
+	return option.isnull ? otherwise : DatumGetBool(option.value);
+}
+
 /* A field of type jsonb; null if it is missing. */
 inline Jsonb *
 json_field_jsonb(NullableDatum field)

@@ -60,7 +60,7 @@ constexpr const char *const names[name_count] = {
 constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 5,	9,	4, 3,  15, 19, 17, 20,
 											20, 4, 7, 4, 7, 16, 11, 7, 14, 13, 9,  8};
 
-/* version 1.3 has added columns to these, from the named one on */
+/* version 1.3, or 1.4 for the last, has added columns to these, from the named one on */
 constexpr struct
 {
 	Table table;
@@ -68,7 +68,8 @@ constexpr struct
 	int count = 1;
 } columns_of_1_3[] = {{Table::log_segments, "pushed_at"},	   {Table::log_groups, "library_defaults"},
 					  {Table::log_cursors, "delivery_tag", 2}, {Table::messages, "delivery_tag", 4},
-					  {Table::log_timers, "dedup_hash", 2},	   {Table::dead_letters, "dedup_hash", 2}};
+					  {Table::log_timers, "dedup_hash", 2},	   {Table::dead_letters, "dedup_hash", 2},
+					  {Table::handlers, "step_options"}};
 
 constexpr std::array<int, table_count> count_of_1_3 = [] {
 	std::array<int, table_count> counts = {};

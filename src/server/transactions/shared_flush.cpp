@@ -31,4 +31,18 @@ SharedFlush::settle() const
 		XLogFlush(owed);
 }
 
+void
+flush_commits_of_others()
+{
+	if (synchronous_commit == SYNCHRONOUS_COMMIT_OFF || RecoveryInProgress())
+		return;
+
+	const XLogRecPtr next = GetXLogInsertRecPtr();
+	const uint64 header =
+		XLogSegmentOffset(next, wal_segment_size) < XLOG_BLCKSZ ? SizeOfXLogLongPHD : SizeOfXLogShortPHD;
+
+	/* if the last record has filled its page, the next page's header does not exist yet */
+	XLogFlush(next % XLOG_BLCKSZ == header ? next - header : next);
+}
+
 } // namespace queen

@@ -2,7 +2,7 @@
  * shared_flush.h: a procedure's commit whose flush is put off until the procedure returns.
  *
  * A procedure that sleeps after its commit is usually woken by another commit, which has then flushed both. Otherwise the
- * WAL writer does. The client learns nothing before the commit is durable. Both functions raise.
+ * WAL writer does. The client learns nothing before the commit is durable. All functions raise.
  */
 #ifndef QUEEN_SERVER_TRANSACTIONS_SHARED_FLUSH_H
 #define QUEEN_SERVER_TRANSACTIONS_SHARED_FLUSH_H
@@ -22,6 +22,9 @@ struct SharedFlush
 	/* Before the procedure returns. */
 	void settle() const;
 };
+
+/* Before a client learns of what others have committed: their flush may be put off, too. */
+void flush_commits_of_others();
 
 } // namespace queen
 

@@ -161,6 +161,8 @@ put_back(ReceiptReader *reader, MessageRow *row, const JobVerdict *verdict, int6
 	const QueueRow *queue = &reader->queue;
 	const JobRevision *revision = verdict->revision;
 
+	if (verdict->wakes_on_any)
+		row->flow |= flow_wakes_on_any;
 	if (verdict->awaited_step != nullptr)
 		message_begin_wait(queue, row, verdict->awaited_step, delay);
 	else

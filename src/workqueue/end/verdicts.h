@@ -40,6 +40,7 @@ struct JobVerdict
 	Datum handled_error = 0;					  /* of a job that has failed, but that its framework completes */
 	const char *lost_result = nullptr;			  /* why the result of a completion was left out */
 	const char *awaited_step = nullptr;			  /* of a postponement, whose delay is the timeout */
+	bool wakes_on_any = false;					  /* step that is written, not only that one */
 	ReportAnswer answer = {};					  /* set by deliveries_end */
 
 	/* Was the receipt valid? */

@@ -59,13 +59,16 @@ resume_row(MessageTable *messages, const IndexScan *scan, const JobRef &job, con
 	if (!message_is_waiting(&row, now) || !queue_find_by_log(row.log_id, &queue) || queue.queue_id != job.queue_id)
 		return true;
 
-	const char *name = TextDatumGetCString(row.values[message_col_awaited_step]);
+	const bool wakes_on_any = (row.flow & flow_wakes_on_any) != 0;
+	const char *awaited = TextDatumGetCString(row.values[message_col_awaited_step]);
+	const char *name = wanted != nullptr ? wanted : awaited;
 
-	if (wanted != nullptr && strcmp(name, wanted) != 0)
+	if (!wakes_on_any && strcmp(name, awaited) != 0)
 		return true;
 	if (const StepLock lock = step_lock(job, name, false, &step); lock != StepLock::locked)
 		return lock == StepLock::missing;
-	if ((step.outcome == nullptr && !step.dooms_job()) || row.expires_at <= now)
+	/* without a name, only the job itself can tell whether one of its other waits has ended */
+	if ((step.outcome == nullptr && !step.dooms_job() && !(wakes_on_any && wanted == nullptr)) || row.expires_at <= now)
 		return true;
 	if (!message_lock(messages, &row, scan->snapshot, queue.queue_id, false))
 		return false;
@@ -115,7 +118,7 @@ void
 job_resume(const JobRef &job, const char *step)
 {
 	if (!job_try_resume(job, step))
-		job_news_append({NewsTopic::step_changed, job});
+		job_news_append({NewsTopic::step_changed, job, {}, step});
 }
 
 bool

@@ -10,7 +10,7 @@ namespace queen
 {
 
 /*
- * If the job waits for this step, or for any if that is null, wake or bury it as the step says. Returns false at once if
+ * If the job waits for this step or wakes on any, or if step is null, wake or bury it as the step says. Returns false at once if
  * another transaction is in the way.
  */
 bool job_try_resume(const JobRef &job, const char *step);

@@ -6,6 +6,7 @@
  */
 #include <algorithm>
 #include <tuple>
+#include <utility>
 
 #include "message/arguments.h"
 #include "queue/node.h"
@@ -15,9 +16,11 @@
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/tables/disk_reserve.h"
+#include "server/transactions/subtransaction.h"
 #include "workqueue/flows/flow_plan.h"
 #include "workqueue/flows/job_finder.h"
 #include "workqueue/flows/running_job.h"
+#include "workqueue/flows/step_watch.h"
 #include "workqueue/put/new_job.h"
 #include "workqueue/rows/keys.h"
 
@@ -32,14 +35,14 @@ add_job(PutTarget *target, DelayedWriter *delayed, PlannedJob *planned)
 {
 	NewJob job = job_of_object(&planned->value, target->now, true);
 	WorkMessage *message = &job.message;
-	JobStep needs = step_new({target->queue.queue_id, planned->job.id}, needs_step, StepKind::needs);
+	JobStep needs = step_new({target->queue.queue_id, planned->own_id}, needs_step, StepKind::needs);
 
-	message->id = planned->job.id;
+	message->id = planned->own_id;
 	message->order = planned->order;
 	message->flow = (int16) ((planned->is_needed ? flow_is_needed : 0) |
 							 (planned->need_count > 0 ? flow_has_steps | flow_needs_unmet : 0));
-	/* a job that is running already cannot stand for one that must follow others */
-	message->scheduled |= planned->need_count > 0;
+	/* a job that is running already cannot stand for one that must follow others, unless those go too */
+	message->scheduled |= planned->need_count > 0 && planned->part == nullptr;
 	/* a timer has no place for these marks */
 	if (message->flow != 0 && message->deliver_at != 0)
 	{
@@ -53,7 +56,7 @@ add_job(PutTarget *target, DelayedWriter *delayed, PlannedJob *planned)
 		node_check_bucket(planned->queue, default_partition);
 	new_job_add(target, delayed, &job);
 	planned->is_duplicate = message->duplicate;
-	planned->is_dropped = message->id != planned->job.id;
+	planned->is_dropped = message->id != planned->own_id;
 	planned->job = {target->queue.queue_id, message->id};
 	needs.total = planned->need_count;
 	if (needs.total > 0 && !planned->is_dropped)
@@ -110,20 +113,14 @@ add_links(const FlowPlan &plan, const JobLink *of_parent, MemoryContext per_job)
 	CommandCounterIncrement();
 }
 
-/* of_parent is the link that each job gets, or null. */
 void
-add_flow(FunctionCallInfo fcinfo, const FlowPlan &plan, const JobLink *of_parent)
+add_jobs(FunctionCallInfo fcinfo, const FlowPlan &plan, bool are_children, MemoryContext per_job)
 {
-	MemoryContext per_job = AllocSetContextCreate(CurrentMemoryContext, "queen enqueue", ALLOCSET_DEFAULT_SIZES);
-	const uint64 ms = message_id_time();
 	LocalArray<PlannedJob *> sorted = {};
 
-	disk_admit(Table::messages);
 	for (PlannedJob &job : plan.jobs)
-	{
-		job.job.id = message_id_mint(ms);
-		sorted.append(&job);
-	}
+		if (job.part == nullptr || !job.part->is_left_out)
+			sorted.append(&job);
 	std::ranges::sort(sorted, {}, [](const PlannedJob *job) { return std::tuple(name_view(job->queue), job); });
 	for (PlannedJob **first = sorted.begin(); first != sorted.end();)
 	{
@@ -131,7 +128,7 @@ add_flow(FunctionCallInfo fcinfo, const FlowPlan &plan, const JobLink *of_parent
 		PlannedJob **end = std::find_if(
 			first, sorted.end(), [&](const PlannedJob *job) { return name_view(job->queue) != name_view(queue); });
 
-		if (of_parent == nullptr)
+		if (!are_children)
 			check_queue_right(fcinfo, Right::producer, queue, nullptr);
 		else if (!OidIsValid(grantee_for("enqueue_flow", Right::producer, queue)))
 			ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
@@ -140,10 +137,103 @@ add_flow(FunctionCallInfo fcinfo, const FlowPlan &plan, const JobLink *of_parent
 		add_to_queue(plan, {first, end}, per_job);
 		first = end;
 	}
+}
+
+bool
+leaves_needs_behind(const PlannedJob &job)
+{
+	return job.is_dropped && job.need_count > 0;
+}
+
+/*
+ * Leave out the parts that have a duplicate, and return whether there are any. A job of this call counts as the original
+ * only if it is sure to stay, so those that duplicate earlier jobs go first.
+ */
+bool
+leave_out_duplicates(const FlowPlan &plan)
+{
+	struct Original
+	{
+		core::Uuid id;
+		const PlannedJob *part;
+	};
+	LocalHash<Original, core::Uuid> originals;
+	bool found = false;
+
+	originals.create("queen flow keys");
+	for (const PlannedJob &job : plan.jobs)
+		if (job.dedup_key.data != nullptr)
+			originals.enter(job.own_id)->part = job.part;
+	for (int pass = 0; pass < 2 && !found; pass++)
+		for (const PlannedJob &job : plan.jobs)
+		{
+			if (!leaves_needs_behind(job) || job.part->is_left_out)
+				continue;
+			if (const Original *original = originals.find(job.job.id);
+				original == nullptr || (pass == 1 && original->part != job.part && !original->part->is_left_out))
+				found = job.part->is_left_out = true;
+		}
+	originals.destroy();
+	return found;
+}
+
+/* Which keys are taken shows only when they are locked, and by then other jobs of their parts have been added. */
+void
+add_jobs_without_duplicates(FunctionCallInfo fcinfo, const FlowPlan &plan, MemoryContext per_job)
+{
+	flow_plan_find_parts(plan);
+	for (bool has_duplicates = true; has_duplicates;)
+	{
+		has_duplicates = false;
+
+		ErrorData *error = try_in_subtransaction([&] {
+			add_jobs(fcinfo, plan, false, per_job);
+			has_duplicates = leave_out_duplicates(plan);
+			if (has_duplicates)
+				ereport(ERROR, (errcode(ERRCODE_UNIQUE_VIOLATION), errmsg("the flow is a duplicate")));
+		});
+
+		if (error != nullptr && !has_duplicates)
+			ReThrowError(error);
+	}
+	for (PlannedJob &job : plan.jobs)
+		if (job.part->is_left_out)
+			job.is_duplicate = job.is_dropped = true;
+}
+
+void
+warn_of_needs_left_behind(const FlowPlan &plan)
+{
+	static constinit bool has_warned = false;
+
+	if (std::ranges::any_of(plan.jobs, leaves_needs_behind) && !std::exchange(has_warned, true))
+		ereport(WARNING, (errcode(ERRCODE_WARNING),
+						  errmsg("a job was dropped as a duplicate, but those that it needs were enqueued again"),
+						  errhint("To drop them too, pass the option \"duplicates\": \"flow\".")));
+}
+
+/* of_parent is the link that each job gets, or null. */
+void
+add_flow(FunctionCallInfo fcinfo, const FlowPlan &plan, const JobLink *of_parent, bool drops_whole_flows = false)
+{
+	MemoryContext per_job = AllocSetContextCreate(CurrentMemoryContext, "queen enqueue", ALLOCSET_DEFAULT_SIZES);
+	const uint64 ms = message_id_time();
+	const auto has_key_and_needs = [](const PlannedJob &job) {
+		return job.dedup_key.data != nullptr && job.need_count > 0;
+	};
+
+	disk_admit(Table::messages);
+	for (PlannedJob &job : plan.jobs)
+		job.own_id = message_id_mint(ms);
+	if (drops_whole_flows && std::ranges::any_of(plan.jobs, has_key_and_needs))
+		add_jobs_without_duplicates(fcinfo, plan, per_job);
+	else
+		add_jobs(fcinfo, plan, of_parent != nullptr, per_job);
 	add_links(plan, of_parent, per_job);
 	for (const PlannedJob &job : plan.jobs)
 		with_row_context(per_job, [&] {
-			put_row(fcinfo, {job.name.data != nullptr ? Cell(job.name) : nullptr, (const pg_uuid_t *) job.job.id.bytes,
+			put_row(fcinfo, {job.name.data != nullptr ? Cell(job.name) : nullptr,
+							 null_if(job.is_dropped && job.job.id == job.own_id, (const pg_uuid_t *) job.job.id.bytes),
 							 job.queue, job.is_duplicate});
 		});
 	MemoryContextDelete(per_job);
@@ -180,10 +270,19 @@ QUEEN_FUNCTION(queen_enqueue_children)
 Datum
 queen_enqueue_flow(PG_FUNCTION_ARGS)
 {
+	constexpr JsonField option_fields[] = {{"duplicates", TEXTOID}};
+	NullableDatum duplicates;
+
 	guard_write("queen.enqueue_flow()");
-	check_no_options(fcinfo);
+	json_object_read(json_field_jsonb(fcinfo->args[1]), "options", option_fields, &duplicates, "option");
 	InitMaterializedSRF(fcinfo, 0);
-	add_flow(fcinfo, flow_plan_read(fcinfo->args[0], nullptr), nullptr);
+
+	const bool drops_whole_flows = option_drops_whole_flows(duplicates, step_watch_options().drops_whole_flows);
+	const FlowPlan plan = flow_plan_read(fcinfo->args[0], nullptr);
+
+	add_flow(fcinfo, plan, nullptr, drops_whole_flows);
+	if (duplicates.isnull && !drops_whole_flows)
+		warn_of_needs_left_behind(plan);
 	return (Datum) 0;
 }
 
@@ -207,10 +306,12 @@ queen_enqueue_children(PG_FUNCTION_ARGS)
 	const JobLink link = {running.job,
 						  running.step,
 						  {},
-						  !on_failure.isnull && on_failure_is_strict(json_field_name(on_failure, "on_failure"))};
+						  on_failure.isnull ? step_watch_options().children_are_strict
+											: on_failure_is_strict(json_field_name(on_failure, "on_failure"))};
 	const FlowPlan plan = flow_plan_read(fcinfo->args[3], running.reader.queue.name);
 	JobStep step = step_new(running.job, running.step, StepKind::children);
 
+	step_watch_go_on(running.job, running.step);
 	running_job_go_on(&running);
 	receipt_reader_close(&running.reader);
 	step.total = plan.jobs.count;

@@ -168,7 +168,8 @@ flow_plan_read(NullableDatum jobs, const char *parent_queue)
 	FlowPlan plan = {};
 
 	if (array == nullptr)
-		raise_null_argument("jobs");
+		ereport(ERROR, (errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED), errmsg("jobs must not be null"),
+						errhint("Over no rows, jsonb_agg() is null. Write coalesce(jsonb_agg(...), '[]').")));
 	if (!JB_ROOT_IS_ARRAY(array) || JB_ROOT_IS_SCALAR(array))
 		refuse("jobs must be a JSON array");
 	check_size(JB_ROOT_COUNT(array), max_flow_jobs, "jobs");
@@ -196,6 +197,24 @@ flow_plan_read(NullableDatum jobs, const char *parent_queue)
 			});
 	refuse_cycles(plan);
 	return plan;
+}
+
+void
+flow_plan_find_parts(const FlowPlan &plan)
+{
+	const auto root_of = [](PlannedJob *job) {
+		while (job->part != job)
+			job = job->part = job->part->part;
+		return job;
+	};
+
+	for (PlannedJob &job : plan.jobs)
+		job.part = &job;
+	for (PlannedJob &job : plan.jobs)
+		for (const int need : plan.needs_of(job))
+			root_of(&plan.jobs.items[need])->part = root_of(&job);
+	for (PlannedJob &job : plan.jobs)
+		job.part = root_of(&job);
 }
 
 bool

@@ -25,7 +25,11 @@ struct PlannedJob
 	bool is_strict;
 	bool is_needed;
 
+	PlannedJob *part; /* see flow_plan_find_parts */
+
 	/* for the caller */
+	bool is_left_out; /* with all of its part, if it stands for that */
+	core::Uuid own_id;
 	bool is_duplicate;
 	bool is_dropped;
 	int64 order;
@@ -62,6 +66,9 @@ name_view(Name name)
 
 /* With a parent_queue, the jobs are children: all are needed, and that is their default queue. 22023, 54000. */
 FlowPlan flow_plan_read(NullableDatum jobs, const char *parent_queue);
+
+/* Point the jobs that needs connect to the same one among them. */
+void flow_plan_find_parts(const FlowPlan &plan);
 
 /* Is this value of on_failure "wait"? 22023. */
 bool on_failure_is_strict(Name value);

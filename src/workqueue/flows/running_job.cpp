@@ -5,11 +5,14 @@
  */
 #include "workqueue/flows/running_job.h"
 
+#include "server/calls/json.h"
 #include "server/calls/uuids.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/transactions/timed_wait.h"
+#include "workqueue/end/ending.h"
 #include "workqueue/end/verdicts.h"
+#include "workqueue/steps/step_names.h"
 
 namespace queen
 {
@@ -24,10 +27,24 @@ found(RunningJob *running)
 	return true;
 }
 
+/* The number of attempts goes on, since the history and rollbacks are kept by it. Returns whether the row has changed. */
+bool
+excuse_earlier_attempts(MessageRow *row)
+{
+	Jsonb *headers = row->nulls[message_col_headers] ? nullptr : DatumGetJsonbP(row->values[message_col_headers]);
+
+	if (row->attempts - 1 <= job_header_count(headers, retries_header))
+		return false;
+	row->values[message_col_headers] =
+		JsonbPGetDatum(jsonb_with(headers, retries_header, psprintf("%d", row->attempts - 1)));
+	row->nulls[message_col_headers] = false;
+	return true;
+}
+
 } // namespace
 
 void
-running_job_open(RunningJob *running, FunctionCallInfo fcinfo, const char *function)
+running_job_open(RunningJob *running, FunctionCallInfo fcinfo, const char *function, bool has_step)
 {
 	guard_write(function);
 	check_receipt_right(fcinfo);
@@ -35,7 +52,7 @@ running_job_open(RunningJob *running, FunctionCallInfo fcinfo, const char *funct
 		raise_null_argument(PG_ARGISNULL(0) ? "message_id" : "receipt");
 	running->message_id = PG_GETARG_UUID_P(0);
 	running->receipt = PG_GETARG_UUID_P(1);
-	running->step = name_to_cstring(name_argument(fcinfo, 2, "step"));
+	running->step = has_step ? name_to_cstring(name_argument(fcinfo, 2, "step")) : nullptr;
 	receipt_reader_open(&running->reader);
 }
 
@@ -62,14 +79,14 @@ running_job_lock(RunningJob *running)
 }
 
 void
-running_job_go_on(RunningJob *running)
+running_job_go_on(RunningJob *running, bool resets_attempts)
 {
 	ReceiptReader *reader = &running->reader;
 	const MarkKey mark = message_mark(&reader->messages, &reader->row);
 	MessageRow row = reader->row;
 
 	row.flow |= flow_has_steps;
-	if (row.flow != reader->row.flow)
+	if ((resets_attempts && excuse_earlier_attempts(&row)) || row.flow != reader->row.flow)
 		return message_update(&reader->messages, &reader->row, &row, reader->queue.queue_id, false);
 	/* scans pass the locked row if its lease ends before our commit; message_leave would wake a consumer for each step */
 	scan_mark_note_inserted(&mark, message_key(&row), 0, 0);
@@ -90,13 +107,13 @@ step_insert_or_lock(JobStep *step)
 						errhint("That step holds the results of the jobs that a job needs. Choose another name.")));
 	if (!within_flush_timeout(claim))
 		ereport(ERROR, (errcode(errcode_flush_timeout),
-						errmsg("could not lock step \"%s\" of job %s within queen.flush_timeout", wanted.name,
-							   uuid_text(wanted.job.id)),
+						errmsg("could not lock step \"%s\" of job %s within queen.flush_timeout",
+							   step_name_shown(wanted.name), uuid_text(wanted.job.id)),
 						errdetail("Another open transaction has signalled or awaited it."),
 						errhint("Retry the transaction.")));
 	if (wanted.kind != (step->kind == StepKind::sleep ? StepKind::signal : step->kind))
 		ereport(ERROR, (errcode(ERRCODE_WRONG_OBJECT_TYPE),
-						errmsg("step \"%s\" of job %s is of kind \"%s\", not \"%s\"", wanted.name,
+						errmsg("step \"%s\" of job %s is of kind \"%s\", not \"%s\"", step_name_shown(wanted.name),
 							   uuid_text(wanted.job.id), step_kind_name(step->kind), step_kind_name(wanted.kind)),
 						errhint("Give each step of a job a name of its own.")));
 	return inserted;

@@ -20,14 +20,14 @@ struct RunningJob
 };
 
 /* Check the call and those arguments, and open the reader, which the caller closes. */
-void running_job_open(RunningJob *running, FunctionCallInfo fcinfo, const char *function);
+void running_job_open(RunningJob *running, FunctionCallInfo fcinfo, const char *function, bool has_step = true);
 
 /* Returns false if the receipt is not valid. The second also ends a job that was cancelled. */
 bool running_job_find(RunningJob *running);
 bool running_job_lock(RunningJob *running);
 
-/* The locked job's delivery goes on, and it has steps now. */
-void running_job_go_on(RunningJob *running);
+/* The locked job's delivery goes on, and it has steps now. With resets_attempts, this attempt counts as its first. */
+void running_job_go_on(RunningJob *running, bool resets_attempts = false);
 
 /* Insert a step and return true, or lock the one of that name, which must be of the same kind. 42809, QN002. */
 bool step_insert_or_lock(JobStep *step);

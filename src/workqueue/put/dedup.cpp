@@ -182,6 +182,16 @@ dedup_hash_of(Name dedup_key)
 	return core::key_hash({(const uint8 *) dedup_key.data, (Size) dedup_key.size});
 }
 
+void
+raise_dedup_key_locked(Name dedup_key, const char *queue)
+{
+	ereport(ERROR, (errcode(errcode_flush_timeout),
+					errmsg("could not lock dedup_key \"%s\" of queue \"%s\" within queen.flush_timeout",
+						   name_to_cstring(dedup_key), queue),
+					errdetail("Another open transaction has used the same key."), errhint("Retry the transaction.")));
+	pg_unreachable();
+}
+
 bool
 work_dedup_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMessage *message)
 {
@@ -189,11 +199,7 @@ work_dedup_claim(PutTarget *target, Name dedup_key, DuplicateJob action, WorkMes
 
 	message->dedup_hash = dedup_hash_of(dedup_key);
 	if (!within_flush_timeout([&] { refused = claim(target, action, message); }))
-		ereport(ERROR,
-				(errcode(errcode_flush_timeout),
-				 errmsg("could not lock dedup_key \"%s\" of queue \"%s\" within queen.flush_timeout",
-						name_to_cstring(dedup_key), target->queue.name),
-				 errdetail("Another open transaction has used the same key."), errhint("Retry the transaction.")));
+		raise_dedup_key_locked(dedup_key, target->queue.name);
 	if (refused && action == DuplicateJob::error)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNIQUE_VIOLATION), errmsg("duplicate message in queue \"%s\"", target->queue.name),
@@ -310,16 +316,18 @@ work_dedup_expire_step(BlockNumber *next)
 
 		if ((by_window || is_note) && !has_outlived(key.enqueued_at, queue.options.dedup_window, GetCurrentTimestamp()))
 			return false;
-		if (by_window && !is_note)
-			return true;
 
+		/* also after its window, since signals find the job by it */
 		const TimerName name = job_timer_name(&queue, key.id);
 
 		if (index_count_rows(timers.table, timers.by_key, {name.tenant, name.queue, name.key}) > 0 ||
 			index_count_rows(messages.table, messages.by_id, {&key.id}) > 0)
 			return false;
-		/* only this row knows the key of a job from before version 1.3 */
-		return is_note || !index_scan_first(&letters, {&key.id}) || dead_dedup_hash(letters.slot) != core::Uuid{};
+		if (is_note || !index_scan_first(&letters, {&key.id}))
+			return true;
+		/* a dead job with steps can get signals, and only this row knows the key of a job from before version 1.3 */
+		return (dead_flow(letters.slot) & flow_has_steps) == 0 &&
+			   (by_window || dead_dedup_hash(letters.slot) != core::Uuid{});
 	};
 
 	more = sweep_step(Table::job_keys, next, is_expired, blocks);

@@ -21,6 +21,8 @@ DuplicateJob duplicate_job_argument(FunctionCallInfo fcinfo, int argno);
 
 core::Uuid dedup_hash_of(Name dedup_key);
 
+[[noreturn]] void raise_dedup_key_locked(Name dedup_key, const char *queue);
+
 /*
  * Give a dedup_key to a message that the caller then adds. For a duplicate that is dropped, returns false and sets
  * message->id to the earlier message's. Waits up to queen.flush_timeout for another producer of the key (QN002).

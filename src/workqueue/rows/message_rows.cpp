@@ -144,6 +144,8 @@ fill_state(MessageTable *messages, MessageRow *row)
 	if (!row->in_flight)
 		row->nulls[message_col_delivered_at] = row->nulls[message_col_receipt] = true;
 	row->nulls[message_col_awaited_step] |= !message_is_postponed(row);
+	if (row->nulls[message_col_awaited_step])
+		row->flow &= ~flow_wakes_on_any;
 	row->values[message_col_flow] = Int16GetDatum(row->flow);
 	row->nulls[message_col_flow] = row->flow == 0;
 	row->values[message_col_attempts] = Int16GetDatum((int16) Min(row->attempts, PG_INT16_MAX));

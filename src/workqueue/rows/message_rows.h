@@ -52,6 +52,7 @@ enum MessageColumn : int
 inline constexpr int16 flow_has_steps = 1;
 inline constexpr int16 flow_is_needed = 2;
 inline constexpr int16 flow_needs_unmet = 4;
+inline constexpr int16 flow_wakes_on_any = 8; /* only while it waits */
 
 /* The delay of a job that waits without a timeout. It ends before the year 9999. */
 inline constexpr int64 endless_wait = 7000 * 365 * USECS_PER_DAY;

@@ -14,7 +14,7 @@ namespace queen
 namespace
 {
 
-constexpr const char *kind_names[] = {"saved", "signal", "sleep", "children", "needs", "end"};
+constexpr const char *kind_names[] = {"saved", "signal", "sleep", "children", "failure", "needs", "end"};
 
 struct StepValues
 {
@@ -134,6 +134,57 @@ job_has_steps(const JobRef &job)
 	return found;
 }
 
+bool
+step_has_begun(const JobRef &job, const char *name)
+{
+	IndexScan scan;
+
+	steps_open(&scan, RowExclusiveLock);
+
+	const bool found = has_arrived(&scan, job, name, false);
+
+	index_scan_close(&scan);
+	return found;
+}
+
+LocalArray<JobStep>
+steps_of_job(const JobRef &job)
+{
+	LocalArray<JobStep> steps = {};
+	IndexScan scan;
+
+	steps_open(&scan, AccessShareLock);
+	for (index_scan_start(&scan, {job.queue_id, &job.id}); index_scan_next(&scan);)
+		if (const JobStep step = step_read(scan.slot); step.kind != StepKind::end)
+			steps.append(step);
+	index_scan_close(&scan);
+	return steps;
+}
+
+const char *
+wait_that_woke(const LocalArray<JobStep> &steps)
+{
+	const TimestampTz now = GetCurrentTimestamp();
+	TimestampTz last_begun = DT_NOBEGIN;
+	TimestampTz last_ended = DT_NOBEGIN;
+	const char *name = nullptr;
+
+	for (const JobStep &step : steps)
+	{
+		const TimestampTz ended = Min(step.written_at, step.deadline);
+
+		if (step.kind == StepKind::needs || (step.kind == StepKind::signal && step.created_at == step.written_at))
+			continue;
+		last_begun = Max(last_begun, step.created_at);
+		if (step.kind != StepKind::saved && step.kind != StepKind::failure && ended <= now && ended > last_ended)
+		{
+			last_ended = ended;
+			name = step.name;
+		}
+	}
+	return last_begun <= last_ended ? name : nullptr;
+}
+
 StepLock
 step_lock(const JobRef &job, const char *name, bool wait, JobStep *step)
 {
@@ -177,6 +228,17 @@ step_update(const JobStep &step)
 
 	update_row(table, step.tid, step_cols, row.values, row.nulls);
 	table_close(table, NoLock);
+}
+
+void
+step_time_out_if_due(JobStep *step)
+{
+	if (step->outcome == nullptr && step->deadline <= GetCurrentTimestamp() &&
+		step_lock(step->job, step->name, false, step) == StepLock::locked && step->outcome == nullptr)
+	{
+		step->write("timed_out");
+		step_update(*step);
+	}
 }
 
 void

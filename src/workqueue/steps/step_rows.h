@@ -4,6 +4,7 @@
 #ifndef QUEEN_WORKQUEUE_STEPS_STEP_ROWS_H
 #define QUEEN_WORKQUEUE_STEPS_STEP_ROWS_H
 
+#include "server/memory/containers.h"
 #include "server/tables/table_access.h"
 
 namespace queen
@@ -52,6 +53,7 @@ enum class StepKind
 	signal,
 	sleep,
 	children,
+	failure,
 	needs,
 	end,
 };
@@ -64,7 +66,7 @@ struct JobStep
 	JobRef job;
 	const char *name;
 	StepKind kind;
-	TimestampTz created_at;
+	TimestampTz created_at; /* equals written_at for a signal that came before its wait */
 	TimestampTz deadline = DT_NOEND;
 	TimestampTz written_at = DT_NOEND;
 	int32 total;
@@ -85,6 +87,13 @@ struct JobStep
 	dooms_job() const
 	{
 		return failure != nullptr && *failure != '\0';
+	}
+
+	/* A timeout is written only when somebody looks. */
+	TimestampTz
+	ended_at() const
+	{
+		return outcome != nullptr ? Min(written_at, deadline) : DT_NOEND;
 	}
 
 	void
@@ -109,6 +118,15 @@ JobStep step_read(TupleTableSlot *slot);
 bool step_find(IndexScan *scan, const JobRef &job, const char *name, JobStep *step);
 bool job_has_steps(const JobRef &job);
 
+/* Has any transaction inserted it, even an open one? */
+bool step_has_begun(const JobRef &job, const char *name);
+
+/* All but its end. Their results stay toasted. */
+LocalArray<JobStep> steps_of_job(const JobRef &job);
+
+/* The name of the wait that has ended last, unless the job has saved or begun anything since; or null. */
+const char *wait_that_woke(const LocalArray<JobStep> &steps);
+
 enum class StepLock
 {
 	locked,
@@ -124,6 +142,9 @@ bool step_insert(const JobStep &step);
 
 /* Write a locked step, once. */
 void step_update(const JobStep &step);
+
+/* Time out a wait whose deadline has passed, unless another transaction has it. */
+void step_time_out_if_due(JobStep *step);
 
 /* 54000 unless a step can hold this jsonb, which may be 0. */
 void step_check_result(Datum result);

@@ -1,0 +1,10 @@
+-- ---- steps ----
+
+ALTER TABLE queen.handlers ADD step_options jsonb;
+
+-- as installed: load_steps
+-- as installed: step_key
+-- as installed: signal_by_key
+-- as installed: forget_failure
+-- as installed: verify
+

@@ -1,0 +1,58 @@
+/*
+ * forget_failure.cpp: queen.forget_failure.
+ *
+ * Raises. Locks, to the end of the transaction: the job's dead letter, then the failures. Runs in backends.
+ */
+#include "jobs/steering.h"
+#include "server/calls/json_fields.h"
+#include "server/rights/guards.h"
+#include "server/rights/rights.h"
+#include "workqueue/steps/step_names.h"
+#include "workqueue/steps/step_rows.h"
+
+namespace queen
+{
+
+QUEEN_FUNCTION(queen_forget_failure)
+
+/* queen.forget_failure(queue, message_id, step, options) returns integer */
+Datum
+queen_forget_failure(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.forget_failure()");
+
+	const Name queue = queue_argument(fcinfo, Right::admin);
+	const core::Uuid id = message_id_argument(fcinfo, 1);
+	const char *step = name_to_cstring(name_argument(fcinfo, 2, "step"));
+	int32 forgotten = 0;
+	JobReader reader;
+
+	check_no_options(fcinfo);
+	job_reader_open(&reader, queue, RowExclusiveLock);
+
+	/* the lock keeps the job from running, which would see only some of its failures */
+	const Steered verdict = job_steer(&reader, id, [&](const Job *job) {
+		if (job->place != JobPlace::dead)
+			return Steered::running;
+		return job_lock_letter(&reader, job) ? Steered::dead : Steered::moved;
+	});
+
+	if (verdict == Steered::dead && reader.has_queue)
+	{
+		IndexScan scan;
+		JobStep failure;
+
+		steps_open(&scan, RowExclusiveLock);
+		while (step_find(&scan, {reader.queue.queue_id, id}, step_name_stored({step, forgotten + 1, true}), &failure))
+		{
+			delete_row(scan.table, &failure.tid);
+			forgotten++;
+		}
+		index_scan_close(&scan);
+		CommandCounterIncrement();
+	}
+	job_reader_close(&reader);
+	PG_RETURN_INT32(forgotten);
+}
+
+} // namespace queen

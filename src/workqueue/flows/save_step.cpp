@@ -1,0 +1,78 @@
+/*
+ * save_step.cpp: queen.save_step and step_key. README.md has the protocol.
+ *
+ * Raises. Locks, to the end of the transaction: the job's row, then the step. Runs in backends, at any isolation level.
+ */
+#include "server/calls/uuids.h"
+#include "workqueue/flows/running_job.h"
+#include "workqueue/flows/step_watch.h"
+
+namespace queen
+{
+
+QUEEN_FUNCTION(queen_save_step)
+QUEEN_FUNCTION(queen_step_key)
+
+/* queen.save_step(message_id, receipt, step, result, options) returns boolean */
+Datum
+queen_save_step(PG_FUNCTION_ARGS)
+{
+	constexpr JsonField fields[] = {{"reset_attempts", BOOLOID}, {"failure", INT4OID}};
+	const Datum result = PG_ARGISNULL(3) ? 0 : PG_GETARG_DATUM(3);
+	NullableDatum options[std::size(fields)];
+	RunningJob running;
+	bool saved = false;
+
+	running_job_open(&running, fcinfo, "queen.save_step()");
+	json_object_read(json_field_jsonb(fcinfo->args[4]), "options", fields, options, "option");
+
+	const auto [reset_attempts, failure] = options;
+	const StepName name = {running.step, json_option_count(failure, "failure", max_steps, 1), !failure.isnull};
+
+	step_check_result(result);
+	if (running_job_lock(&running))
+	{
+		JobStep step =
+			step_new(running.job, step_name_stored(name), name.is_failure ? StepKind::failure : StepKind::saved);
+
+		step_watch_go_on(running.job, running.step);
+		if (!name.is_failure && (running.reader.row.flow & flow_has_steps) != 0)
+			step_watch_replay(running.job, running.step);
+		step.write(name.is_failure ? "failed" : "saved", result);
+		saved = step_insert_or_lock(&step);
+		running_job_go_on(&running, saved && json_option_flag(reset_attempts, step_watch_options().resets_attempts));
+		if (saved && !name.is_failure)
+			step_watch_note_saved(running.job, running.step);
+	}
+	receipt_reader_close(&running.reader);
+	PG_RETURN_BOOL(saved);
+}
+
+/* queen.step_key(idempotency_key, step, options) returns uuid */
+Datum
+queen_step_key(PG_FUNCTION_ARGS)
+{
+	if (PG_ARGISNULL(0))
+		raise_null_argument("idempotency_key");
+	check_no_options(fcinfo);
+
+	const Name step = name_argument(fcinfo, 1, "step");
+	const char *utf8 = pg_server_to_any(name_to_cstring(step), step.size, PG_UTF8);
+	StringInfoData input;
+	core::Uuid key;
+
+	initStringInfo(&input);
+	appendBinaryStringInfo(&input, (const char *) PG_GETARG_UUID_P(0)->data, UUID_LEN);
+	appendStringInfoString(&input, utf8);
+
+	const Datum hash =
+		DirectFunctionCall1(sha256_bytea, PointerGetDatum(cstring_to_text_with_len(input.data, input.len)));
+
+	memcpy(key.bytes, VARDATA(DatumGetByteaP(hash)), UUID_LEN);
+	/* version 8, and the variant of RFC 9562 */
+	key.bytes[6] = (uint8) ((key.bytes[6] & 0x0f) | 0x80);
+	key.bytes[8] = (uint8) ((key.bytes[8] & 0x3f) | 0x80);
+	return uuid_to_datum(key);
+}
+
+} // namespace queen
