@@ -26,6 +26,8 @@ while read -r file; do
 		test/unit/*_test.cpp) chosen[suites]+=" unit" ;;
 		test/conformance/*.py) chosen[suites]+=" conformance conformance_more" ;;
 		test/bad_day/*.py) chosen[suites]+=" short_day" ;;
+		test/steps/*) chosen[suites]+=" slips" ;;
+		test/orders/*) chosen[suites]+=" orders" ;;
 		test/soak/*.py) chosen[suites]+=" soak" ;;
 		test/cli/*_test.*) chosen[program]+=" ${name%_test}" ;;
 		clients/node/test/*.test.js) chosen[node]+=" ${name%.test}" ;;

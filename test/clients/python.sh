@@ -2,7 +2,8 @@
 # python.sh [test|test-current|test-oldest|cluster|lint|package]: checks clients/python. Runs inside tools/with_server.sh.
 #
 #   test          its tests and the manual's examples, with Debian's Python and psycopg
-#   test-current  the same with the newest Python, drivers and frameworks, and tests/current, tests/speed and tests/flows
+#   test-current  the same with the newest Python, drivers and frameworks, and tests/current, tests/speed and tests/flows,
+#                 and the examples that need those drivers
 #   test-oldest   its tests with the oldest ones
 #   cluster       its tests with several servers, which they start; further arguments are for pytest
 #   lint          ruff and mypy, also on the Celery transport and the Django backend
@@ -79,6 +80,7 @@ case ${1:-test} in
 	test-current)
 		use_conda "python, current"
 		run_tests "$bin/python" "python, current" tests/current tests/speed tests/flows
+		[ -n "${TESTS:-}" ] || DOCS_PYTHON=$bin/python "$TOP/tools/with_server.sh" "$TOP/test/docs/examples.py" --suite python_current || failed=1
 		;;
 	test-oldest)
 		use_conda "python, oldest" python-oldest

@@ -28,7 +28,8 @@ def search_path(name: str, *first: object) -> str:
 
 
 class Project:
-    def __init__(self, directory: Path | None = None) -> None:
+    def __init__(self, directory: Path | None = None, python: str = PYTHON) -> None:
+        self.python = python
         self.scratch = Path(tempfile.mkdtemp(prefix="queen."))
         self.dir, self.bin = directory or self.scratch / "project", self.scratch / "bin"
         self.dir.mkdir(exist_ok=True)
@@ -62,14 +63,14 @@ class Project:
         (self.bin / name).chmod(0o755)
 
     def install_python(self) -> None:
-        self.install_command("python", PYTHON)
-        self.install_command("python3", PYTHON)
+        self.install_command("python", self.python)
+        self.install_command("python3", self.python)
         for manifest in CLIENTS.glob("python/pyproject.toml"):
             for name, entry in tomllib.loads(manifest.read_text("utf-8"))["project"].get("scripts", {}).items():
                 module, function = entry.split(":")
                 script = self.scratch / name
                 script.write_text(f"import sys\nfrom {module} import {function}\nsys.exit({function}())\n")
-                self.install_command(name, PYTHON, script)
+                self.install_command(name, self.python, script)
 
     def install_node(self) -> None:
         # A copy, because Node looks for a package's dependencies beside its real path.

@@ -32,10 +32,13 @@ define conformance_all    long  lines   $libraries,examples "all workers in all 
 define conformance_pooled long  lines   $libraries,examples "the same, through a pooler"
 define bad_day            long  lines   $libraries,examples "workers with default settings, through deployments, outages and a failover"
 define upgrade_day        long  lines   $libraries "the workers of the last release, while their server is upgraded"
+define orders_pooled      long  lines   $libraries "the guide's order, through a pooler"
 define tap_long           long  prove   test,network "load, clusters, updates, and what else takes its time"
 define clients_more       more  lines   $libraries "the libraries for Node and Rails, Celery, Django, and the oldest and newest Python"
 define released_tests     more  lines   $libraries,promtool "the tests of the last release's libraries and program, on those of today"
 define short_day          more  lines   $libraries "a short bad day"
+define orders             more  lines   $libraries "the guide's order in each language, through kills, deployments and a crash"
+define slips              more  lines   $libraries "each slip with steps, in each language"
 define tap_more           more  prove   test       "standbys, dumps, and what tap tests, in more detail"
 define cli_more           more  lines   test,sanitizers,promtool "all commands of the program"
 define pages              more  lines   test,sanitizers,browser "the pages of queen ui, in Chromium"
@@ -59,7 +62,7 @@ define conformance        quick lines   docs       "queen work and Python's work
 define compatibility      quick lines   test       "commands, output, addresses and exports of the released program"
 
 # These only repeat other suites in another setting, so CI leaves them to "make check-release".
-repeated_suites="clang asan tsan regress isolation conformance_all conformance_pooled bad_day upgrade_day compatibility_all"
+repeated_suites="clang asan tsan regress isolation conformance_all conformance_pooled bad_day upgrade_day orders_pooled compatibility_all"
 
 has_servers() { [ "${suite_servers[$1]}" = yes ]; }
 list_suites() { for suite in "${all_suites[@]}"; do printf '%-20s %-6s %s\n' "$suite" "${suite_tier[$suite]}" "${suite_about[$suite]}"; done; }
@@ -121,6 +124,9 @@ suite_conformance_pooled() { served test/conformance/run.py --pooled; }
 suite_bad_day() { served test/bad_day/run.py --keep "$out/bad_day"; }
 suite_short_day() { served test/bad_day/run.py --short --jobs 500 --keep "$out/short_day"; }
 suite_upgrade_day() { served test/bad_day/run.py --upgrade --jobs 4000 --keep "$out/upgrade_day"; }
+suite_slips() { served test/steps/run.py; }
+suite_orders() { tools/with_server.sh test/orders/run.py; }
+suite_orders_pooled() { tools/with_server.sh test/orders/run.py --pooled; }
 
 suite_compatibility() { served test/compatibility/run.sh program; }
 suite_compatibility_more() { served test/compatibility/run.sh libraries; }

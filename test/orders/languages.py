@@ -1,0 +1,157 @@
+"""The guide's pages on steps, and how the code of each is run."""
+import os
+import select
+import signal
+import subprocess
+
+from blocks import blocks_of
+from processes import Process
+from project import BASH, TOP, Project
+from servers import PATIENCE
+from subjects import SUBJECTS, conda_python
+from trial import Failure
+from versions import need
+
+import psycopg2
+
+ROLE = "shop"
+RAILS = {"SHOP_DATABASE": "app", "RAILS_ENV": "production",
+         "DATABASE_URL": "postgresql:///app?prepared_statements=false",     # for the pooler
+         "RUBY_GC_HEAP_INIT_SLOTS": "1000000", "RUBY_GC_MALLOC_LIMIT": "64000000"}  # it starts faster
+
+
+class Application:
+    """A page's code with its shop, in a directory of its own. Its files, workers and senders are the page's."""
+
+    runs_in_server = False
+
+    def __init__(self, name: str, page: str, like: str, queue: str = "orders", order: str = "message",
+                 command: int = 0) -> None:
+        """`like` is the conformance subject with the same needs, and `order` finds the order in a row of list_jobs."""
+        self.name, self.like, self.queue, self.order, self.command = name, SUBJECTS[like], queue, order, command
+        self.page = TOP / "docs/guide" / page
+        self.workers: dict[str, Process] = {}
+        self.started = 0
+        self.sender: Process | None = None
+
+    def install(self, port: int, defaults: str) -> None:
+        self.blocks = blocks_of(self.page.read_text("utf-8").replace('"1.4"', f'"{defaults}"')
+                                .replace("'1.4'", f"'{defaults}'"))
+        suite = self.blocks[0].suites[0]
+        if suite == "node":
+            need("npm")
+        self.project = Project(python=conda_python()) if self.like.name == "django" else Project()
+        self.project.install(suite)
+        self.project.variables |= {"PGHOST": "127.0.0.1", "PGPORT": str(port), "PGUSER": ROLE, "PGDATABASE": "app"}
+        if suite == "ruby":
+            self.project.variables |= RAILS
+        shop = next(block for block in self.blocks if block.name == "sh project")
+        if (done := self.project.run([*BASH, shop.text])).returncode:
+            raise Failure(f"the shop cannot be set up\n{done.stderr}")
+        for block in self.blocks:
+            if block.path:
+                self.project.write(block)
+
+    def spawn(self, name: str, command: str, **streams: int) -> Process:
+        return Process([*BASH, command], self.project.env | {"PGAPPNAME": name}, self.project.dir / f"{name}.log",
+                       **streams)
+
+    def start_worker(self) -> None:
+        command = [block for block in self.blocks if block.name == "sh background"][self.command].text.strip()
+        self.started += 1
+        self.workers[f"worker{self.started}"] = self.spawn(f"worker{self.started}", command)
+
+    def check_running(self) -> None:
+        for name, worker in self.workers.items():
+            if worker.poll() is not None:
+                raise Failure(f"{name} has ended by itself, with status {worker.returncode}")
+
+    def kill(self, pids: list[int], count: int) -> None:
+        """`pids` are the server's processes that are in a step."""
+        for name in list(self.workers)[:count]:
+            self.workers.pop(name).kill()
+
+    def deploy(self) -> list[Process]:
+        """Returns the old workers, which have got SIGTERM."""
+        old, self.workers = list(self.workers.values()), {}
+        for worker in old:
+            self.start_worker()
+            worker.send_signal(signal.SIGTERM)
+        return old
+
+    def send(self, verb: str, order: int) -> str:
+        self.sender = self.sender or self.spawn("sender", "./send", stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        self.sender.stdin.write(f"{verb} {order}\n".encode())
+        self.sender.stdin.flush()
+        if not select.select([self.sender.stdout], [], [], PATIENCE)[0] or not (line := self.sender.stdout.readline()):
+            raise Failure(f"the sender does not answer: {verb} {order}")
+        return line.decode().strip()
+
+    def disconnect(self) -> None:
+        if self.sender:
+            self.sender.kill()
+            self.sender = None
+
+    def last_words(self) -> str:
+        """The ends of the logs, without the indented lines of stack traces."""
+        words = ""
+        for path in sorted(self.project.dir.glob("*.log")):
+            lines = [line for line in path.read_text("utf-8", "replace").splitlines() if line[:1].strip()]
+            words += "".join(f"\n    {path.stem}: {line[:300]}" for line in lines[-5:])
+        return words
+
+    def remove(self) -> None:
+        self.disconnect()
+        for worker in self.workers.values():
+            worker.kill()
+        self.project.remove()
+
+
+class SqlHandler(Application):
+    """Its workers are processes of the server, and its deployments are migrations."""
+
+    runs_in_server = True
+    conn = None
+
+    def install(self, port: int, defaults: str) -> None:
+        super().install(port, defaults)
+        self.port = port
+        self.deploy()
+
+    def run(self, marker: str, order: int = 17) -> str:
+        """Runs the page's block that has this text."""
+        if not self.conn:
+            self.conn = psycopg2.connect(host="127.0.0.1", port=self.port, user=ROLE, dbname="app")
+        with self.conn, self.conn.cursor() as cursor:
+            cursor.execute(next(block.text for block in self.blocks if marker in block.text).replace("17", str(order)))
+            return cursor.fetchone()[0]
+
+    def start_worker(self) -> None:
+        pass
+
+    def kill(self, pids: list[int], count: int) -> None:
+        """The server restarts then."""
+        os.kill(pids[0], signal.SIGKILL)
+
+    def deploy(self) -> list[Process]:
+        self.run("declare_handler")
+        return []
+
+    def send(self, verb: str, order: int) -> str:
+        return self.run({"place": "queen.enqueue(", "approve": "queen.signal_by_key("}[verb], order)
+
+    def disconnect(self) -> None:
+        if self.conn:
+            self.conn.close()
+            self.conn = None
+
+
+LANGUAGES = {language.name: language for language in (
+    SqlHandler("sql", "steps.md", like="python"),
+    Application("python", "steps-python.md", like="django"),
+    Application("asyncio", "steps-python.md", like="django", command=1),
+    Application("django", "steps-django.md", like="django", queue="default", order="message #> '{args,0}'"),
+    Application("node", "steps-node.md", like="node"),
+    Application("rails", "steps-rails.md", like="activejob", queue="default",
+                order="split_part(message #>> '{arguments,0,_aj_globalid}', '/', -1)"),
+)}

@@ -1,0 +1,44 @@
+-- The application's side of the guide's order. Its functions in all languages call act().
+
+CREATE TABLE orders (
+	id int PRIMARY KEY,
+	holds_reminder boolean NOT NULL DEFAULT false	-- its reminder fails meanwhile
+);
+INSERT INTO orders VALUES (17), (18);
+
+CREATE TABLE order_events (id serial, order_id int, step text);
+
+-- How the first calls of a step end. A sequence counts them, since it outlasts a rollback.
+CREATE TABLE troubles (order_id int, step text, outcomes text[], calls regclass, PRIMARY KEY (order_id, step));
+
+-- Returns "ok", "error" or "out of stock". It writes its event in any case, so a failure has to be rolled back.
+-- The server's log keeps the calls that are rolled back, too.
+CREATE FUNCTION act(id int, step text, key uuid DEFAULT NULL) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+	outcome text := coalesce(
+		(SELECT 'error' FROM orders o WHERE o.id = act.id AND holds_reminder AND step = 'remind'),
+		(SELECT outcomes[n] FROM troubles t, nextval(calls) n WHERE (order_id, t.step) = (act.id, act.step)),
+		'ok');
+BEGIN
+	INSERT INTO order_events (order_id, step) VALUES (id, step);
+	RAISE LOG 'shop: %', json_build_array(id, step, outcome, key, pg_current_xact_id());
+	PERFORM pg_advisory_lock_shared(1), pg_advisory_unlock_shared(1);	-- a gate, at which the test can hold the step
+	RETURN outcome;
+END $$;
+
+CREATE FUNCTION shipped(id int) RETURNS boolean
+	RETURN array(SELECT step FROM order_events WHERE order_id = shipped.id ORDER BY step) = '{charge,ship}';
+
+-- The shop of the SQL handler.
+CREATE FUNCTION insist(outcome text) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+	CASE outcome
+		WHEN 'out of stock' THEN RAISE check_violation USING MESSAGE = outcome;
+		WHEN 'error' THEN RAISE 'a passing error';
+		ELSE NULL;
+	END CASE;
+END $$;
+CREATE FUNCTION charge(id int, key uuid) RETURNS void RETURN insist(act(id, 'charge', key));
+CREATE FUNCTION remind(id int) RETURNS void RETURN insist(act(id, 'remind'));
+CREATE FUNCTION ship(id int) RETURNS void RETURN insist(act(id, 'ship'));
+CREATE FUNCTION refund(id int) RETURNS void RETURN insist(act(id, 'refund'));

@@ -1,0 +1,12 @@
+import os
+import sys
+
+import django
+
+os.environ["DJANGO_SETTINGS_MODULE"] = "mysite.settings"
+django.setup()
+from shop import models, tasks  # noqa: E402
+
+for line in sys.stdin:
+    verb, order = line.split()
+    print(getattr(tasks, verb)(models.Order(pk=int(order))), flush=True)
