@@ -67,12 +67,14 @@ __all__ = [
     "enqueue_flow",
     "enqueue_many",
     "enqueue_outbox",
+    "forget_failure",
     "get_job",
     "list_steps",
     "push",
     "push_many",
     "push_outbox",
     "set_default_codec",
+    "signal_by_key",
     "signal_job",
     "unschedule_cron",
     "wait_job",
@@ -89,6 +91,8 @@ cancel_job = _blocking(_calls.cancel_job)
 enqueue_flow = _blocking(_flows.enqueue_flow)
 list_steps = _blocking(_flows.list_steps)
 signal_job = _blocking(_flows.signal_job)
+signal_by_key = _blocking(_flows.signal_by_key)
+forget_failure = _blocking(_flows.forget_failure)
 declare_queue = _blocking(_calls.declare_queue)
 declare_cron = _blocking(_calls.declare_cron)
 unschedule_cron = _blocking(_calls.unschedule_cron)

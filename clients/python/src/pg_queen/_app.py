@@ -8,17 +8,23 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property
-from typing import Any, Concatenate, Literal, ParamSpec, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Concatenate, Literal, ParamSpec, TypeAlias, TypeVar, cast
 from weakref import WeakSet
 
 import psycopg
 
 from . import _calls
 from ._codec import DEFAULT, Codec, CodecOption, check_option, default_codec
-from ._defaults import defaults_of
+from ._defaults import StepOptions, defaults_of, step_options
 from ._deliveries import Delivery, Job, Message
 from ._encoding import Duration, seconds, timestamp, to_name
+from ._exactly_once import in_transaction
+from ._threads import is_async_function
+from ._using import Using
 from .errors import warn
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 Conninfo: TypeAlias = str | Callable[[], psycopg.Connection[Any]]
 Middleware: TypeAlias = Callable[[Sequence[Delivery[Any]]], AbstractContextManager[Any]]
@@ -28,10 +34,10 @@ Start: TypeAlias = Literal["earliest", "latest"] | datetime
 
 P = ParamSpec("P")
 F = TypeVar("F", bound=Callable[..., object])
-OfJob = TypeVar("OfJob", bound=Callable[[Job[Any]], object])
+OfJob = TypeVar("OfJob", bound="Callable[Concatenate[Job[Any], ...], object]")
 OfJobs = TypeVar("OfJobs", bound=Callable[[list[Job[Any]]], object])
-OfMessage = TypeVar("OfMessage", bound=Callable[[Message[Any]], object])
-OfMessages = TypeVar("OfMessages", bound=Callable[[list[Message[Any]]], object])
+OfMessage = TypeVar("OfMessage", bound="Callable[Concatenate[Message[Any], ...], object]")
+OfMessages = TypeVar("OfMessages", bound="Callable[Concatenate[list[Message[Any]], ...], object]")
 M = TypeVar("M", bound=Middleware)
 
 LARGEST_BATCH = 10000
@@ -57,6 +63,7 @@ class Handler:
     max_partitions: int = 1
     middleware: Sequence[Middleware] = field(default_factory=list)
     own_codec: CodecOption = field(default=DEFAULT, repr=False)
+    step_options: Options = field(default_factory=dict)
 
     @property
     def codec(self) -> Codec | None:
@@ -64,7 +71,7 @@ class Handler:
 
     @cached_property
     def is_async(self) -> bool:
-        return inspect.iscoroutinefunction(self.function) or inspect.iscoroutinefunction(type(self.function).__call__)
+        return is_async_function(self.function)
 
     @cached_property
     def leases_per_task(self) -> int:
@@ -98,12 +105,20 @@ class App:
 
     conninfo is for its workers: a connection string or URL, which the PG* variables complete, or a function that opens
     a psycopg connection. codec is for its messages, results and cron rules, and for what its handlers send.
-    defaults="1.4" chooses the safer defaults of that version; without it, QUEEN_DEFAULTS decides.
+    defaults="1.4" chooses the safer defaults of that version; without it, QUEEN_DEFAULTS decides. The options of
+    steps, such as strict_steps, override those.
     """
 
-    def __init__(self, conninfo: Conninfo = "", *, codec: CodecOption = DEFAULT, defaults: str | None = None) -> None:
+    def __init__(
+        self,
+        conninfo: Conninfo = "",
+        *,
+        codec: CodecOption = DEFAULT,
+        defaults: str | None = None,
+        **steps: Unpack[StepOptions],
+    ) -> None:
         self.conninfo = conninfo
-        self._defaults = defaults_of(defaults)
+        self._step_options = step_options(defaults_of(defaults), steps)
         self._codec = check_option(codec)
         self._handlers: list[Handler] = []
         self._middleware: list[Middleware] = []
@@ -118,12 +133,16 @@ class App:
         decode: Decode | None = None,
         timeout: Duration | None = None,
         concurrency: int | None = None,
+        transaction: Using = None,
+        **steps: Unpack[StepOptions],
     ) -> Callable[[OfJob], OfJob]:
         """Makes a function the handler of a work queue. It gets a Job, and returns the job's result or None.
 
         A call that takes longer than timeout is a failed attempt. concurrency limits its calls at once in a worker.
+        With transaction, such as a sessionmaker or a pool, it also gets a session or connection, whose writes commit
+        together with the job's completion.
         """
-        return self._decorator(queue, None, None, options, decode, timeout, concurrency)
+        return self._decorator(queue, None, None, options, decode, timeout, concurrency, using=transaction, steps=steps)
 
     def work_batch(
         self,
@@ -134,9 +153,10 @@ class App:
         decode: Decode | None = None,
         timeout: Duration | None = None,
         concurrency: int | None = None,
+        **steps: Unpack[StepOptions],
     ) -> Callable[[OfJobs], OfJobs]:
         """Like work, for a function that gets a list of jobs. It may return a result or an exception for each."""
-        return self._decorator(queue, None, batch_size, options, decode, timeout, concurrency)
+        return self._decorator(queue, None, batch_size, options, decode, timeout, concurrency, steps=steps)
 
     def consume(
         self,
@@ -148,9 +168,11 @@ class App:
         decode: Decode | None = None,
         timeout: Duration | None = None,
         concurrency: int | None = None,
+        transaction: Using = None,
     ) -> Callable[[OfMessage], OfMessage]:
         """Makes a function a group's handler of a log. It gets each Message of a partition after the one before."""
-        return self._decorator(queue, to_name(group), None, options, decode, timeout, concurrency, start)
+        settings = (options, decode, timeout, concurrency, start)
+        return self._decorator(queue, to_name(group), None, *settings, using=transaction)
 
     def consume_batch(
         self,
@@ -164,6 +186,7 @@ class App:
         decode: Decode | None = None,
         timeout: Duration | None = None,
         concurrency: int | None = None,
+        transaction: Using = None,
     ) -> Callable[[OfMessages], OfMessages]:
         """Like consume, for a function that gets a list of up to batch_size messages.
 
@@ -172,7 +195,7 @@ class App:
         if not isinstance(max_partitions, int) or not 1 <= max_partitions <= _MOST_PARTITIONS:
             raise ValueError(f"max_partitions must be an integer between 1 and {_MOST_PARTITIONS}")
         settings = (options, decode, timeout, concurrency, start, max_partitions)
-        return self._decorator(queue, to_name(group), batch_size, *settings)
+        return self._decorator(queue, to_name(group), batch_size, *settings, using=transaction)
 
     def middleware(self, function: M) -> M:
         """Wraps every call of a handler in the context manager that the function returns for its deliveries."""
@@ -192,6 +215,9 @@ class App:
         concurrency: int | None,
         start: Start = "earliest",
         max_partitions: int = 1,
+        *,
+        using: Using = None,
+        steps: Options | None = None,
     ) -> Callable[[F], F]:
         if not isinstance(queue, str):
             raise TypeError('a handler needs the name of its queue, as in @app.work("mail")')
@@ -204,6 +230,7 @@ class App:
             raise ValueError("concurrency must be at least 1")
         queue, options = to_name(queue), options or {}
         since = str(timestamp(start)) if isinstance(start, datetime) else start
+        chosen = step_options(self._step_options, steps or {})
 
         def register(function: F) -> F:
             if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
@@ -213,8 +240,9 @@ class App:
                     raise ValueError(f"queue {queue!r} already has the handler {other.function!r}")
             if self._running_workers:
                 warn(f"the worker that is already running will not serve queue {queue!r}: add handlers first")
-            settings = (options, decode, limit, concurrency, since, max_partitions)
-            self._handlers.append(Handler(function, queue, group, batch_size, *settings, self._middleware, self._codec))
+            call = function if using is None else in_transaction(function, using)
+            settings = (options, decode, limit, concurrency, since, max_partitions, self._middleware, self._codec)
+            self._handlers.append(Handler(call, queue, group, batch_size, *settings, chosen))
             return function
 
         return register

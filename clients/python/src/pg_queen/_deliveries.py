@@ -2,23 +2,32 @@
 
 from __future__ import annotations
 
+import hashlib
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar, cast
 from uuid import UUID
 
 from . import _calls
 from ._calls import OnFailure
 from ._codec import Codec
 from ._drivers import Connection, commits_at_once, execute, execute_async
-from ._encoding import Duration, type_in
+from ._encoding import Duration, to_name, type_in
 from ._steps import JobResult, Steps
 from ._threads import run_now
+from ._using import Transaction, Using
 from .errors import Lost, NotAllowed, NotInstalled, TransactionWarning, WrongNode, sqlstate, warn
 
 T = TypeVar("T")
+
+
+class _Default(str):
+    """Tells an argument that was left out from one with the same text."""
+
+
+_RUN = cast(OnFailure, _Default("run"))
 
 
 @dataclass(eq=False, kw_only=True)
@@ -40,6 +49,7 @@ class Delivery(Generic[T]):
     _token: str = field(repr=False)
     _completing: Callable[[], AbstractContextManager[None]] = field(repr=False)
     _codec: Codec | None = field(default=None, repr=False)
+    _is_settled: bool = field(default=False, init=False, repr=False)
 
     @property
     def id(self) -> UUID:
@@ -83,6 +93,7 @@ class Delivery(Generic[T]):
     def _check(self, is_held: bool) -> None:
         if not is_held:
             raise Lost(f"{self._id} of queue {self.queue!r} is no longer this worker's")
+        self._is_settled = True
 
 
 @dataclass(eq=False, kw_only=True)
@@ -120,26 +131,53 @@ class Job(Delivery[T]):
         with self._settling(conn, _calls.complete(self.id, self._token, result, self._codec)) as call:
             self._check(not self._token or await execute_async(conn, call))
 
-    def step(self, name: str, function: Callable[[], object], conn: Connection | None = None) -> Any:
-        """Calls the function unless an earlier run of this job has saved this step. Returns its result, as JSON has it.
+    def step(
+        self,
+        name: str,
+        function: Callable[[], object],
+        conn: Connection | None = None,
+        *,
+        transaction: bool | None = None,
+    ) -> Any:
+        """Calls the function unless an earlier run of this job has saved this step. Returns its result, as it is saved.
 
-        With conn, the step commits with what the function writes there: in the open transaction, or else in a new one.
+        With conn, the step commits with what the function writes there. In a Django task, transaction says whether
+        the step is atomic; by default it is with strict_steps.
         """
-        return run_now(self._steps.step(name, function, conn, False))
+        own = None if conn is None else Transaction(conn)
+        return run_now(self._steps.step(name, function, own, transaction, False))
+
+    def transaction(self, name: str, function: Callable[[Any], object], using: Using) -> Any:
+        """A step whose function gets a connection or session. What it writes there commits with the step, exactly once.
+
+        using is a sessionmaker, an Engine, a pool, a Cluster, a connection, or a function that opens one.
+        """
+        return run_now(self._steps.step(name, function, Transaction(using, self), None, False))
+
+    def step_key(self, name: str | None = None) -> UUID:
+        """An idempotency key for a step's calls to the outside. Without a name, it is that of the step under way."""
+        if (step := self._steps.current_step if name is None else to_name(name)) is None:
+            raise ValueError("outside a step, step_key needs the name of one")
+        key = bytearray(hashlib.sha256(self.idempotency_key.bytes + step.encode()).digest()[:16])
+        key[6], key[8] = key[6] & 0x0F | 0x80, key[8] & 0x3F | 0x80  # as queen.step_key: a UUID of version 8
+        return UUID(bytes=bytes(key))
 
     def sleep(self, name: str, seconds: Duration) -> None:
         """Frees the worker for so long. As after each wait, the handler then runs again from its start."""
         run_now(self._steps.sleep(name, seconds, False))
 
     def wait_for_signal(self, name: str, timeout: Duration | None = None) -> Any:
-        """Waits for signal_job. Returns the signal's value, True if it has none, or None after the timeout."""
+        """Waits for signal_job. Returns the signal's value, True if it has none, or None after the timeout.
+
+        Called again with the same name, it waits for another signal.
+        """
         return run_now(self._steps.wait_for_signal(name, timeout, False))
 
     def children(
-        self, name: str, jobs: Iterable[object], *, on_failure: OnFailure = "run", timeout: Duration | None = None
+        self, name: str, jobs: Iterable[object], *, on_failure: OnFailure = _RUN, timeout: Duration | None = None
     ) -> list[JobResult]:
         """Enqueues each message or NewJob once, by default in this queue. Waits, and returns how they have ended."""
-        return run_now(self._steps.children(name, jobs, on_failure, timeout, False))
+        return run_now(self._steps.children(name, jobs, None if on_failure is _RUN else on_failure, timeout, False))
 
     def needs(self) -> dict[str, JobResult]:
         """Returns how the jobs that this one needs have ended, by their names."""
@@ -147,7 +185,10 @@ class Job(Delivery[T]):
 
     async def step_async(self, name: str, function: Callable[[], object], conn: Connection | None = None) -> Any:
         """Like step. What the function returns is awaited if it can be."""
-        return await self._steps.step(name, function, conn, True)
+        return await self._steps.step(name, function, None if conn is None else Transaction(conn), None, True)
+
+    async def transaction_async(self, name: str, function: Callable[[Any], object], using: Using) -> Any:
+        return await self._steps.step(name, function, Transaction(using, self), None, True)
 
     async def sleep_async(self, name: str, seconds: Duration) -> None:
         await self._steps.sleep(name, seconds, True)
@@ -156,9 +197,9 @@ class Job(Delivery[T]):
         return await self._steps.wait_for_signal(name, timeout, True)
 
     async def children_async(
-        self, name: str, jobs: Iterable[object], *, on_failure: OnFailure = "run", timeout: Duration | None = None
+        self, name: str, jobs: Iterable[object], *, on_failure: OnFailure = _RUN, timeout: Duration | None = None
     ) -> list[JobResult]:
-        return await self._steps.children(name, jobs, on_failure, timeout, True)
+        return await self._steps.children(name, jobs, None if on_failure is _RUN else on_failure, timeout, True)
 
     async def needs_async(self) -> dict[str, JobResult]:
         return await self._steps.needs(True)

@@ -57,6 +57,12 @@ def atomic(conn: Any) -> Any:
     return transaction.atomic(conn.alias)
 
 
+def connection_named(alias: str) -> Any:
+    from django.db import connections
+
+    return connections[alias]
+
+
 def is_proxy(conn: Any) -> bool:
     """django.db.connection stands for the current transaction; connections[alias] is an explicit choice."""
     return type(conn).__name__.endswith("ConnectionProxy")

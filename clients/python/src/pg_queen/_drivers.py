@@ -30,6 +30,11 @@ T = TypeVar("T")
 # Most of the classes that are accepted belong to packages that need not be installed.
 Connection: TypeAlias = Any
 
+_DRIVERS = ("asyncpg", "psycopg", "psycopg2", "sqlalchemy")
+_CONNECTION_CLASSES = (
+    "AsyncConnection AsyncSession Connection PoolConnectionProxy Session async_scoped_session connection scoped_session"
+).split()
+
 # A server that has vanished is noticed within half a minute, instead of after hours.
 _CONNECTION_DEFAULTS = {
     "connect_timeout": 10,
@@ -57,7 +62,7 @@ def _is_instance(conn: object, module: str, *names: str) -> bool:
     return found is not None and isinstance(conn, tuple(getattr(found, name, ()) for name in names))
 
 
-def _is_psycopg2(conn: object) -> bool:
+def is_psycopg2(conn: object) -> bool:
     return _is_instance(conn, "psycopg2.extensions", "connection")
 
 
@@ -65,7 +70,7 @@ def _is_asyncpg(conn: object) -> bool:
     return _is_instance(conn, "asyncpg", "Connection")
 
 
-def _is_django(conn: object) -> bool:
+def is_django(conn: object) -> bool:
     """django.db.connection is a proxy, so its class says nothing."""
     return bool(getattr(conn, "vendor", None))
 
@@ -77,6 +82,32 @@ def _is_sqlalchemy(conn: object) -> bool:
 
 def _is_async_sqlalchemy(conn: object) -> bool:
     return _is_instance(conn, "sqlalchemy.ext.asyncio", "AsyncSession", "AsyncConnection", "async_scoped_session")
+
+
+def is_of_sqlalchemy(conn: object) -> bool:
+    return _is_sqlalchemy(conn) or _is_async_sqlalchemy(conn)
+
+
+def is_async_connection(conn: object) -> bool:
+    return isinstance(conn, psycopg.AsyncConnection) or _is_async_sqlalchemy(conn) or _is_asyncpg(conn)
+
+
+def is_connection_class(kind: type) -> bool:
+    """Of a driver or SQLAlchemy. Unlike isinstance, this runs no code of any object."""
+    return any(
+        base.__name__ in _CONNECTION_CLASSES and str(base.__module__).partition(".")[0] in _DRIVERS
+        for base in kind.__mro__
+    )
+
+
+def nesting(conn: Connection) -> tuple[object, object]:
+    """Returns what identifies the connection, and something that changes with each transaction block on it."""
+    if is_django(conn):
+        return conn.alias, len(conn.savepoint_ids)
+    if is_of_sqlalchemy(conn):
+        conn = _sqlalchemy.synchronous(conn)
+        return id(conn), conn and conn.get_nested_transaction()
+    return id(conn), getattr(conn, "_num_transactions", None)
 
 
 def _with_binary_arrays(call: Call[Any]) -> str:
@@ -95,11 +126,11 @@ def _on_cursor(cursor: Any, sql: str, call: Call[Any]) -> Rows:
 def _rows(conn: Connection, call: Call[Any]) -> Rows:
     if isinstance(conn, psycopg.Connection):
         return _on_cursor(psycopg.Cursor(conn, row_factory=tuple_row), _with_binary_arrays(call), call)
-    if _is_psycopg2(conn):
+    if is_psycopg2(conn):
         return _on_cursor(conn.cursor(cursor_factory=sys.modules["psycopg2.extensions"].cursor), call.sql, call)
     if _is_sqlalchemy(conn):
         return _sqlalchemy.run(conn, call)
-    if not _is_django(conn):
+    if not is_django(conn):
         raise _refusal(conn)
     if _django.is_proxy(conn):
         conn = _django.connection_for(conn.alias, only_looks=call.only_looks)
@@ -123,11 +154,11 @@ async def _rows_async(conn: Connection, call: Call[Any]) -> Rows:
 
 def commits_at_once(conn: Connection) -> bool:
     """Is the connection known to be in autocommit mode, outside any transaction?"""
-    if isinstance(conn, psycopg.BaseConnection) or _is_psycopg2(conn):
+    if isinstance(conn, psycopg.BaseConnection) or is_psycopg2(conn):
         return bool(conn.autocommit and conn.info.transaction_status == psycopg.pq.TransactionStatus.IDLE)
     if _is_asyncpg(conn):
         return not conn.is_in_transaction()
-    return _is_django(conn) and _django.commits_at_once(conn)
+    return is_django(conn) and _django.commits_at_once(conn)
 
 
 async def begin(stack: AsyncExitStack, conn: Connection, is_async: bool) -> bool:
@@ -140,10 +171,10 @@ async def begin(stack: AsyncExitStack, conn: Connection, is_async: bool) -> bool
         block = conn.begin_nested() if is_open else conn.begin()
     elif is_async and _is_asyncpg(conn):
         is_open, block = conn.is_in_transaction(), conn.transaction()
-    elif not is_async and _is_psycopg2(conn):
+    elif not is_async and is_psycopg2(conn):
         is_open = conn.info.transaction_status != psycopg.pq.TransactionStatus.IDLE
-        block = _savepoint(conn) if is_open else conn
-    elif not is_async and _is_django(conn):
+        block = savepoint(conn) if is_open else conn
+    elif not is_async and is_django(conn):
         is_open, block = not _django.commits_at_once(conn), _django.atomic(conn)
     else:
         raise _refusal(conn)
@@ -162,7 +193,7 @@ async def begin(stack: AsyncExitStack, conn: Connection, is_async: bool) -> bool
 
 
 @contextmanager
-def _savepoint(conn: Connection) -> Iterator[None]:
+def savepoint(conn: Connection) -> Iterator[None]:
     execute(conn, Call("SAVEPOINT pg_queen_step", [], has_rows=False))
     try:
         yield
@@ -174,12 +205,12 @@ def _savepoint(conn: Connection) -> Iterator[None]:
 
 def _refusal(conn: object) -> TypeError:
     kind = type(conn).__name__
-    if isinstance(conn, psycopg.AsyncConnection) or _is_async_sqlalchemy(conn) or _is_asyncpg(conn):
+    if is_async_connection(conn):
         return TypeError(
             "this connection is asynchronous: await the function in pg_queen.aio, or the one named *_async"
         )
-    if isinstance(conn, psycopg.Connection) or _is_psycopg2(conn) or _is_sqlalchemy(conn) or _is_django(conn):
-        how = "through sync_to_async" if _is_django(conn) else "without await"
+    if isinstance(conn, psycopg.Connection) or is_psycopg2(conn) or _is_sqlalchemy(conn) or is_django(conn):
+        how = "through sync_to_async" if is_django(conn) else "without await"
         return TypeError(f"this {kind} is not asynchronous: call the plain function of pg_queen, {how}")
     text = (
         "expected a connection to PostgreSQL of psycopg, psycopg2, asyncpg, SQLAlchemy or Django,"

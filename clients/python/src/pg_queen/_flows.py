@@ -12,12 +12,14 @@ from uuid import UUID
 from . import _calls
 from ._calls import Call, JobInfo, NewJob, Rows
 from ._codec import DEFAULT, Codec, CodecOption, peek, resolve_codec, seal
+from ._defaults import defaults_of, warn_of_trap
 from ._drivers import Connection, awaitable, blocking, execute, execute_async
 from ._encoding import Duration, interval, seconds, to_choice, to_content, to_json, to_name
 from ._tracing import with_trace
+from ._values import unpack
 from .errors import warn
 
-Signalling: TypeAlias = Literal["signalled", "too_late", "finished", "absent"]
+Signalling: TypeAlias = Literal["signalled", "kept", "too_late", "finished", "absent"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,34 +60,81 @@ def flow_json(jobs: Iterable[object], queue: str | None, codec: Codec | None) ->
     return f"[{','.join(element(it if isinstance(it, NewJob) else NewJob(it)) for it in _calls.listed(jobs))}]"
 
 
-def enqueue_flow(jobs: Iterable[NewJob], *, queue: str | None = None, codec: CodecOption = DEFAULT) -> Call[list[UUID]]:
+def enqueue_flow(
+    jobs: Iterable[NewJob],
+    *,
+    queue: str | None = None,
+    codec: CodecOption = DEFAULT,
+    duplicates: Literal["job", "flow"] | None = None,
+) -> Call[list[UUID | Any]]:
     """Adds jobs that need each other in the connection's transaction, and returns their ids in the same order.
 
-    queue is for those that name none.
+    queue is for those that name none. With duplicates="flow", a duplicate also drops the jobs that are connected with
+    it, whose ids are then None. Without the argument, QUEEN_DEFAULTS decides.
     """
     elements = _calls.listed(jobs)
     if not all(isinstance(job, NewJob) for job in elements):
         raise TypeError("each job of a flow must be a NewJob: write NewJob(message, name=..., needs=[...])")
     queues = {getattr(job, "queue", None) or queue for job in elements}
+    chosen = defaults_of(None).get("duplicates") if duplicates is None else to_choice(duplicates, "job", "flow")
+    keyed = [job for job in elements if isinstance(job, NewJob) and job.dedup_key is not None]
+
+    def parse(rows: Rows) -> list[UUID | Any]:
+        for job, (_, its_queue, is_duplicate) in zip(elements, rows, strict=True):
+            if is_duplicate and not chosen and getattr(job, "needs", None):
+                warn_of_trap(its_queue, "duplicates", "the jobs that a duplicate needs are enqueued again")
+        return [row[0] and UUID(row[0]) for row in rows]
+
     return Call(
-        "SELECT message_id::text FROM queen.enqueue_flow(%s::text::jsonb)",
-        [flow_json(elements, queue, resolve_codec(codec))],
-        lambda rows: [UUID(row[0]) for row in rows],
+        "SELECT message_id::text, queue, duplicate FROM queen.enqueue_flow(%s::text::jsonb, %s::text::jsonb)",
+        [flow_json(elements, queue, resolve_codec(codec)), _options(duplicates=keyed and chosen == "flow" and chosen)],
+        parse,
         route=("flow", [to_name(name) for name in queues if name]),
     )
 
 
 def signal_job(
-    queue: str, job_id: UUID | str, name: str, value: object = None, *, codec: CodecOption = DEFAULT
+    queue: str, job_id: UUID | str, name: str, value: object = None, *, codec: CodecOption = DEFAULT, keep: bool = False
 ) -> Call[Signalling]:
-    """Sends a job a signal in the connection's transaction. One that comes before Job.wait_for_signal is kept."""
-    known = _calls.id_text(job_id)
+    """Sends a job a signal in the connection's transaction. One that comes before Job.wait_for_signal is kept.
+
+    With keep, one that would be too late is kept for the job's next wait of that name.
+    """
+    return _signal("signal_job(%s::text, %s::text::uuid", queue, _calls.id_text(job_id), name, value, codec, keep)
+
+
+def signal_by_key(
+    queue: str, dedup_key: str, name: str, value: object = None, *, codec: CodecOption = DEFAULT, keep: bool = False
+) -> Call[Signalling]:
+    """Like signal_job, for the job that holds the dedup_key."""
+    return _signal("signal_by_key(%s::text, %s::text", queue, to_name(dedup_key), name, value, codec, keep)
+
+
+def _signal(
+    start: str, queue: str, job: str | None, name: str, value: object, codec: CodecOption, keep: bool
+) -> Call[Signalling]:
     text = None if value is None else seal(resolve_codec(codec), to_json(value))[0]
     return Call(
-        "SELECT queen.signal_job(%s::text, %s::text::uuid, %s::text, %s::text::jsonb)" if known else "",
-        [to_name(queue), known, to_name(name), text],
+        f"SELECT queen.{start}, %s::text, %s::text::jsonb, %s::text::jsonb)" if job else "",
+        [to_name(queue), job, to_name(name), text, _options(keep=bool(keep))],
         lambda rows: rows[0][0] if rows else "absent",
     )
+
+
+def forget_failure(queue: str, job_id: UUID | str, step: str) -> Call[int]:
+    """Deletes the saved failures of a dead job's step, so that a retry runs the step again. Returns their number."""
+    known = _calls.id_text(job_id)
+    return Call(
+        "SELECT queen.forget_failure(%s::text, %s::text::uuid, %s::text)" if known else "",
+        [to_name(queue), known, to_name(step)],
+        lambda rows: rows[0][0] if rows else 0,
+    )
+
+
+def _options(**options: object) -> str | None:
+    """Leaves out those that are not in use, since version 1.3 would refuse them."""
+    used = {name: value for name, value in options.items() if value}
+    return to_json(used) if used else None
 
 
 def list_steps(
@@ -104,7 +153,8 @@ def list_steps(
     def parse(rows: Rows) -> list[StepInfo]:
         steps = [_calls.with_times(json.loads(row[0])) for row in rows]
         for it in steps:
-            it.update(id=it["message_id"] and UUID(it["message_id"]), result=peek(chosen, it["result"]))
+            result = unpack(it["step"], peek(chosen, it["result"]))
+            it.update(id=it["message_id"] and UUID(it["message_id"]), result=result)
         return [StepInfo(*(it[field.name] for field in fields(StepInfo))) for it in steps]
 
     return Call(

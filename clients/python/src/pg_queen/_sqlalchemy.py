@@ -29,6 +29,53 @@ def run(conn: Any, call: Call[Any]) -> Rows:
     return result.fetchall() if call.has_rows else []
 
 
+def synchronous(conn: Any) -> Any:
+    """Returns the Session or Connection behind a scoped or asynchronous one."""
+    conn = conn() if callable(conn) else conn
+    return getattr(conn, "sync_session", getattr(conn, "sync_connection", conn))
+
+
+def open_transactions(conn: Any) -> list[Any]:
+    """Returns the connections on which a Session or Connection has a transaction with PostgreSQL."""
+    if not conn.in_transaction():
+        return []
+    return list(filter(_is_postgresql, [conn] if hasattr(conn, "exec_driver_sql") else _enlisted(conn)))
+
+
+def bind_of(session: Any) -> Any:
+    """Returns the Engine or Connection on which a session that has not begun would call queen."""
+    bind = _default_bind(synchronous(session))
+    if session is synchronous(session):
+        return bind
+    return sys.modules["sqlalchemy.ext.asyncio"].AsyncEngine(bind) if hasattr(bind, "dispose") else session.bind
+
+
+def confine(session: Any, conn: Any) -> None:
+    """Makes the session work in savepoints of the connection's transaction, whatever it commits or rolls back."""
+    from sqlalchemy import event
+
+    def get_bind(*args: Any, **kwargs: Any) -> Any:
+        bind = type(session).get_bind(session, *args, **kwargs)
+        return conn if bind is conn.engine else bind
+
+    def renew_savepoint(*_: object) -> None:
+        if conn.in_transaction() and conn.get_nested_transaction() is outer:
+            conn.begin_nested()
+
+    session.get_bind = get_bind
+    if hasattr(session, "join_transaction_mode"):
+        session.join_transaction_mode = "create_savepoint"
+    else:  # version 1.4
+        outer = conn.get_nested_transaction()
+        renew_savepoint()
+        event.listen(session, "after_transaction_end", renew_savepoint)
+
+
+def _enlisted(session: Any) -> list[Any]:
+    """SQLAlchemy has no public list of these."""
+    return list(dict.fromkeys(entry[0] for entry in session.get_transaction()._connections.values()))
+
+
 def _connection_of(session: Any, only_looks: bool) -> Any:
     from sqlalchemy import event
 
@@ -95,8 +142,7 @@ def _candidates(session: Any, own: Any) -> list[Candidate]:
     is_sharded = session.connection_callable is not None  # then a model alone has no bind
     models = set() if is_sharded else {type(it) for it in (*session.new, *session.dirty, *session.deleted)}
     unflushed = {_enlist(session, session.get_bind(inspect(model), clause=_any_write())) for model in models}
-    # SQLAlchemy has no public list of these.
-    conns = dict.fromkeys(entry[0] for entry in session.get_transaction()._connections.values())
+    conns = _enlisted(session)
     if len(conns) == 1:
         return []
     candidates = [examine(conn, run) if _can_ask(conn, own) else Candidate(conn) for conn in conns]

@@ -11,11 +11,13 @@ __all__ = [
     "enqueue_flow",
     "enqueue_many",
     "enqueue_outbox",
+    "forget_failure",
     "get_job",
     "list_steps",
     "push",
     "push_many",
     "push_outbox",
+    "signal_by_key",
     "signal_job",
     "unschedule_cron",
     "wait_job",
@@ -32,6 +34,8 @@ cancel_job = awaitable(_calls.cancel_job)
 enqueue_flow = awaitable(_flows.enqueue_flow)
 list_steps = awaitable(_flows.list_steps)
 signal_job = awaitable(_flows.signal_job)
+signal_by_key = awaitable(_flows.signal_by_key)
+forget_failure = awaitable(_flows.forget_failure)
 wait_job = _flows.wait_job_async
 declare_queue = awaitable(_calls.declare_queue)
 declare_cron = awaitable(_calls.declare_cron)

@@ -19,11 +19,13 @@ from ._app import App, Handler
 from ._calls import Call, JobInfo, Priority
 from ._codec import DEFAULT, CodecOption, is_envelope
 from ._deliveries import Job, Message
-from ._drivers import Connection, awaitable, blocking, execute, execute_async
+from ._drivers import Connection, awaitable, blocking, execute, execute_async, nesting
 from ._encoding import Headers, to_name, with_type
+from ._steps import Test
+from ._steps.store import LOAD
 from ._threads import run_now
 from ._worker.handling import Resolve, awaited, handle
-from ._worker.leases import STEP_LOST, UNSTARTED, WAITING, Lease
+from ._worker.leases import STEP_LOST, STOPPED, UNSTARTED, WAITING, Lease
 from ._worker.protocol import Result, encode, explain
 from ._worker.task import Task
 from .errors import Error, Lost, NotAllowed, Outdated, sqlstate, warn
@@ -46,6 +48,9 @@ _Run: TypeAlias = Callable[[Call[Any]], Awaitable[Any]]
 
 _WAITING = "scheduled, ready, retrying"
 _ANY: Any = object()
+_ABOUT_TEST: Call[Any] = Call(
+    "SELECT txid_current()::text, has_function_privilege(to_regproc('queen.load_steps'), 'EXECUTE')", []
+)
 
 
 def _of_type(jobs: list[JobInfo], name: str | None) -> list[JobInfo]:
@@ -128,10 +133,10 @@ async def _command(run: _Run, sql: str) -> str | None:
     return None
 
 
-async def _handle_in_savepoint(conn: Connection, run: _Run, resolve: Resolve, task: Task) -> None:
+async def _handle_in_savepoint(conn: Connection, run: _Run, resolve: Resolve, task: Task, replay: bool) -> None:
     """Undoes a handler that breaks the test's transaction. Others keep what they wrote, even if they fail."""
     has_savepoint = not await _command(run, "SAVEPOINT pg_queen_job")
-    await handle(task, resolve)
+    await handle(task, resolve, lambda: replay and any(it.steps and it.steps.has_worked for it in task.leases))
     if not has_savepoint:
         return
     if is_broken := getattr(conn, "needs_rollback", False):  # Django's own mark
@@ -174,8 +179,11 @@ async def _run_jobs(
     queues: Iterable[str] | None,
     scheduled: bool,
     raise_errors: bool,
+    replay: bool,
 ) -> int:
     handlers = [handler for handler in app._handlers_of(queues) if handler.group is None]
+    if replay:
+        handlers = [replace(it, step_options={**it.step_options, "stop_between_steps": True}) for it in handlers]
     if not handlers:
         warn("run_jobs has no handler of a work queue to run. For a log, commit and run Worker(app, burst=True)")
     for handler in handlers if scheduled else ():
@@ -194,7 +202,7 @@ async def _run_jobs(
                 taken = await _take(run, handler)
                 taken_again += [lease for lease in taken if lease.contents[0].id in resting]
                 if leases := [lease for lease in taken if lease.contents[0].id not in resting]:
-                    await _run_task(conn, run, resolve, Task(handler, leases), raise_errors)
+                    await _run_task(conn, run, resolve, Task(handler, leases), raise_errors, replay)
                 count += len(leases)
                 resting.update(lease.contents[0].id for lease in leases if not _may_run_again(lease))
     finally:
@@ -204,18 +212,21 @@ async def _run_jobs(
 
 
 def _may_run_again(lease: Lease) -> bool:
-    if lease.outcome is WAITING:
+    if lease.outcome in (WAITING, STOPPED):
         return True
     return lease.outcome is not None and lease.outcome.kind == "retry" and lease.outcome.delay == 0
 
 
-async def _handle_with_steps(conn: Connection, run: _Run, resolve: Resolve, task: Task) -> None:
+async def _handle_with_steps(conn: Connection, run: _Run, resolve: Resolve, task: Task, replay: bool) -> None:
     """Repeats the calls that a wait has rolled back on its way out, since a worker would have made them elsewhere."""
     calls: list[Call[Any]] = []
+    ((transaction_id, can_load),) = await run(_ABOUT_TEST)
 
     async def run_step(call: Call[Any], is_async: bool) -> Any:
         if not is_async and resolve is awaited:
             raise TypeError("run_jobs_async needs the steps named *_async; for a plain handler, use run_jobs")
+        if call.sql == LOAD and not can_load:  # the server's own error would end the test's transaction
+            raise Outdated
         if is_async and resolve is not awaited and (asgiref := sys.modules.get("asgiref.sync")):
             answer = await asgiref.sync_to_async(execute)(conn, call)
         else:
@@ -224,8 +235,8 @@ async def _handle_with_steps(conn: Connection, run: _Run, resolve: Resolve, task
         return answer
 
     for lease in task.leases:
-        lease.run_step = run_step
-    await _handle_in_savepoint(conn, run, resolve, task)
+        lease.run_step, lease.test = run_step, Test(int(transaction_id), nesting(conn))
+    await _handle_in_savepoint(conn, run, resolve, task, replay)
     for lease in task.leases:
         if lease.outcome is STEP_LOST:
             lease.outcome = STEP_LOST._replace(exception=Lost(STEP_LOST.text))
@@ -235,10 +246,12 @@ async def _handle_with_steps(conn: Connection, run: _Run, resolve: Resolve, task
                     await run(call)
 
 
-async def _run_task(conn: Connection, run: _Run, resolve: Resolve, task: Task, raise_errors: bool) -> None:
+async def _run_task(
+    conn: Connection, run: _Run, resolve: Resolve, task: Task, raise_errors: bool, replay: bool
+) -> None:
     is_recorded = False
     try:
-        await _handle_with_steps(conn, run, resolve, task)
+        await _handle_with_steps(conn, run, resolve, task, replay)
         await run(_report(task.leases))
         is_recorded = True
     finally:
@@ -265,18 +278,19 @@ def run_jobs(
     *,
     scheduled: bool = False,
     raise_errors: bool = True,
+    replay: bool = False,
 ) -> int:
     """Runs the ready jobs in this thread, and those that they enqueue. Returns the number of attempts made.
 
     With scheduled, the jobs that are scheduled or retrying at the call run, too, and sleeps and the timeouts of signals
     pass. The first error of a handler is raised; without raise_errors it is only recorded. A handler that breaks the
-    transaction is undone.
+    transaction is undone. With replay, a job starts again between any two steps, as when its worker is stopped.
     """
 
     async def run(call: Call[T]) -> T:
         return execute(conn, call)
 
-    return run_now(_run_jobs(conn, run, _resolve_without_loop, app, queues, scheduled, raise_errors))
+    return run_now(_run_jobs(conn, run, _resolve_without_loop, app, queues, scheduled, raise_errors, replay))
 
 
 async def run_jobs_async(
@@ -286,9 +300,10 @@ async def run_jobs_async(
     *,
     scheduled: bool = False,
     raise_errors: bool = True,
+    replay: bool = False,
 ) -> int:
     """Like run_jobs, on an asynchronous connection."""
-    return await _run_jobs(conn, partial(execute_async, conn), awaited, app, queues, scheduled, raise_errors)
+    return await _run_jobs(conn, partial(execute_async, conn), awaited, app, queues, scheduled, raise_errors, replay)
 
 
 def _made_up(queue: str, attempt: int, headers: Headers | None) -> dict[str, Any]:

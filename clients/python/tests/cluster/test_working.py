@@ -4,6 +4,7 @@ import os
 import threading
 from collections import defaultdict
 from contextlib import suppress
+from functools import partial
 
 import psycopg
 import pytest
@@ -301,6 +302,23 @@ def test_clients_follow_an_address_that_moves_while_the_old_primary_runs(rig, cl
     until(lambda: any(owner.node.number == 0 and owner.epoch > epoch for owner in known.owners))
     pg_queen.push(cluster, name, 2, partition=key)
     assert ports.next() == new.port
+
+
+@pytest.mark.parametrize("as_step", [True, False])
+def test_a_cluster_lends_the_transaction_of_a_step_or_handler(rig, name, jobs, start, cluster, as_step):
+    def write(conn):
+        return conn.execute("INSERT INTO effects VALUES (%s, 1)", [name]).rowcount
+
+    work = partial(jobs.work, name, options={"keep_finished": "1 day"}, strict_steps=True)
+    if as_step:
+        work()(lambda job: [job.transaction("write", write, using=cluster), job.wait_for_signal("go")][0])
+    else:
+        work(transaction=cluster)(lambda job, conn: write(conn))
+    await_waits(start(cluster=True))
+    job_id = pg_queen.enqueue(cluster, name, 1, dedup_key="key")
+    assert pg_queen.signal_by_key(cluster, name, "key", "go") == "signalled" or not as_step
+    assert pg_queen.wait_job(cluster, name, job_id, PATIENCE).result == 1
+    assert sorted(rig.on_nodes("SELECT n FROM effects WHERE queue = %s", name)) == [[], [1]]
 
 
 def test_a_flow_runs_on_its_node(rig, name, jobs, start, cluster):

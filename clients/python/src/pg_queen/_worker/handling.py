@@ -15,7 +15,7 @@ import traceback
 import types
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextlib import ExitStack
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, TypeAlias, TypeVar
 
 from .. import _tracing
@@ -24,10 +24,10 @@ from .._codec import DEFAULT, defaulting_to, seal, unseal
 from .._deliveries import Delivery, Job, Message
 from .._encoding import to_json
 from .._running import own_jobs
-from .._steps import Steps, Suspended
+from .._steps import Steps, Suspended, supervise
 from .._verdicts import Fail, Postpone, Retry
-from ..errors import DecodeError, EncodeError, Lost, describe, storable
-from .leases import COMPLETED, STEP_LOST, UNSTARTED, WAITING, Content, Lease, Outcome
+from ..errors import DecodeError, EncodeError, Lost, describe, storable, warn
+from .leases import COMPLETED, STEP_LOST, STOPPED, UNSTARTED, WAITING, Content, Lease, Outcome
 from .logbook import log, take_reported_mark
 from .task import Task
 
@@ -40,6 +40,8 @@ _LONGEST_TURN = 1.0
 # In characters. What is far beyond these would fail the whole call that reports it, again and again.
 _LONGEST_REASON = 100_000
 _LARGEST_RESULT = 64 << 20
+
+_ENDS = {"waiting": WAITING, "lost": STEP_LOST, "stopped": STOPPED}
 
 
 async def awaited(awaitable: Awaitable[T]) -> T:
@@ -67,7 +69,7 @@ async def handle(task: Task, resolve: Resolve, is_stopping: Callable[[], bool] =
     """Gives each lease of the task its outcome. resolve waits for what an async handler returns."""
     try:
         if task.handler.group is None:
-            await _handle_jobs(task, resolve)
+            await _handle_jobs(task, resolve, is_stopping)
         else:
             await _handle_partitions(task, resolve, is_stopping)
     except (Exception, SystemExit) as error:  # as from an exception's own __str__; without an attempt, it would recur
@@ -98,7 +100,12 @@ def _message(handler: Handler, content: Content) -> Any:
         raise _Undeliverable(Outcome("fail", text, exception=error)) from None
 
 
-def _delivery(lease: Lease, index: int) -> Delivery[Any]:
+def _count_anew(lease: Lease, job: Job[Any]) -> None:
+    job.is_last_attempt = False
+    lease.taken.pop("is_last", None)
+
+
+def _delivery(lease: Lease, index: int, is_stopping: Callable[[], bool] = bool) -> Delivery[Any]:
     handler, taken, content = lease.handler, lease.taken, lease.contents[index]
     common: dict[str, Any] = {
         "queue": handler.queue,
@@ -116,8 +123,12 @@ def _delivery(lease: Lease, index: int) -> Delivery[Any]:
     if handler.group is None:
         place = content.id, taken["lease"], handler.queue, lease.node
         marks = "has_steps" in taken, "is_needed" in taken, handler.batch_size is not None
-        lease.steps = Steps(lease.run_step, *place, handler.codec, lease.cancelled, *marks)
-        return Job(**common, _steps=lease.steps, priority=taken["priority"], is_last_attempt="is_last" in taken)
+        steps = lease.steps = Steps(lease.run_step, *place, handler.codec, lease.cancelled, *marks)
+        steps.options, steps.test, steps.is_stopping = handler.step_options, lease.test, is_stopping
+        job: Job[Any] = Job(**common, _steps=steps, priority=taken["priority"], is_last_attempt="is_last" in taken)
+        if job.attempt > 1:
+            steps.on_reset = partial(_count_anew, lease, job)
+        return job
     return Message(**common, group=handler.group, partition=taken["partition"], offset=taken["offset"] + index)
 
 
@@ -133,7 +144,9 @@ async def _call(task: Task, deliveries: list[Delivery[Any]], resolve: Resolve) -
             for middleware in handler.middleware:
                 wrappers.enter_context(middleware(deliveries))
             value = handler.function(deliveries[0] if handler.batch_size is None else list(deliveries))
-            result = await resolve(value) if value is not None and inspect.isawaitable(value) else value
+            if value is not None and inspect.isawaitable(value):
+                value = await resolve(supervise(value, [lease.steps for lease in task.leases if lease.steps]))
+            result = value
             # Until a generator or a map is read, its work is not done.
             if handler.batch_size is not None and isinstance(result, (tuple, Generator, map)):
                 result = list(result)
@@ -210,7 +223,7 @@ def _may_start(lease: Lease) -> bool:
     return not lease.cancelled.is_set() and not lease.is_lost and time.monotonic() < lease.held_until
 
 
-async def _handle_jobs(task: Task, resolve: Resolve) -> None:
+async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], bool]) -> None:
     leases, jobs = [], []
     task.deadline = time.monotonic() + task.time_limit
     for lease in task.leases:
@@ -219,7 +232,7 @@ async def _handle_jobs(task: Task, resolve: Resolve) -> None:
             continue
         lease.is_started = True
         try:
-            jobs.append(_delivery(lease, 0))
+            jobs.append(_delivery(lease, 0, is_stopping))
             leases.append(lease)
         except Exception as undecodable:
             lease.outcome = _undecodable(undecodable)
@@ -241,13 +254,31 @@ async def _handle_jobs(task: Task, resolve: Resolve) -> None:
         error = ValueError(f"the handler returned {len(result)} results for {len(jobs)} jobs")
     failure = None if error is None else _failure(error)
     for lease, value in zip(leases, results, strict=True):
-        if lease.steps and lease.steps.end:
-            lease.outcome = WAITING if lease.steps.end == "waiting" else STEP_LOST
+        steps, raised = lease.steps, error or (value if isinstance(value, BaseException) else None)
+        assert steps
+        if steps.end:
+            lease.outcome = _ENDS[steps.end]
         elif lease.cancelled.is_set():
             lease.outcome = task.cut_short(lease, _stack(error))
+        elif (verdict := steps.verdict(raised)) is None:
+            if steps.has_steps and not steps.is_in_batch:
+                await _warn_of_skipped_wait(lease, steps, resolve is awaited)
+            lease.outcome = _success(lease, value)
+        elif failure and verdict is error:
+            lease.outcome, failure = failure, failure._replace(is_reported=True)  # one exception is one event
         else:
-            lease.outcome = failure or (_failure(value) if isinstance(value, BaseException) else _success(lease, value))
-            failure = failure and failure._replace(is_reported=True)  # one exception is one event
+            lease.outcome = _failure(verdict)
+
+
+async def _warn_of_skipped_wait(lease: Lease, steps: Steps, is_async: bool) -> None:
+    if name := await steps.skipped_wait(is_async):
+        text = (
+            f"{lease} has completed without coming back to the wait {name!r}, which has woken it. A handler runs again"
+            " from its start, so a condition that its own steps change belongs in a step"
+        )
+        log.warning("%s", text)
+        if lease.test:
+            warn(text)
 
 
 def _next_messages(lease: Lease, most: int) -> list[Delivery[Any]]:

@@ -13,7 +13,7 @@ from time import monotonic
 from typing import Any, NamedTuple
 
 from .._app import Handler
-from .._steps import RunStep, Steps
+from .._steps import RunStep, Steps, Test
 from .._verdicts import Retry
 from ..errors import Lost
 from .protocol import OUTCOME_PATIENCE, Answer, Kind, Report, Taken
@@ -41,6 +41,7 @@ COMPLETED = Outcome("complete")
 UNSTARTED = Outcome("requeue")
 INTERRUPTED = Outcome("interrupt", "its worker stopped while it was running")
 WAITING = Outcome("requeue", "it is waiting")
+STOPPED = Outcome("requeue", "its worker stopped between two steps")
 # If the server accepts this report, the job was still held, and the step's connection could not see it.
 STEP_LOST = Outcome("retry", "a step could not be saved: the job was lost, or the step's connection cannot see it")
 RUN_OUT = Outcome("retry", "timed out: the lease could not be extended in time", delay=0)
@@ -76,6 +77,7 @@ class Lease:
     """Equal for leases that must not run beside each other."""
 
     run_step: RunStep | None = None
+    test: Test | None = None
     steps: Steps | None = None
 
     done: int = 0

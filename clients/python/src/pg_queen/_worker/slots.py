@@ -175,6 +175,9 @@ class Slots:
         if now >= task.deadline and not task.is_interrupted:
             self._log.warning("%s has reached its time limit; telling its handler to stop", task.leases[0])
             task.interrupt(task.leases)
+        if not task.is_interrupted and (steps := task.leases[0].steps) and steps.is_stuck:
+            self._log.warning("the handler of %s keeps catching Suspended; telling it to stop", task.leases[0])
+            task.interrupt(task.leases)
         live = [lease for lease in task.leases if not (lease.is_ended or lease.outcome or lease.cancelled.is_set())]
         gone = [lease for lease in live if lease.is_lost or lease.held_until <= now]
         for lease in gone:

@@ -1,10 +1,10 @@
 """A backend for Django's tasks framework, django.tasks. It needs Django 6."""
 
 from ._backend import QueenBackend
-from ._flows import enqueue_flow, list_steps, new_job, signal_job, wait_job
+from ._flows import enqueue_flow, list_steps, new_job, signal_by_key, signal_job, wait_job
 from ._results import Cancelled, Expired, WorkerLost
 from ._runner import current_job
-from ._task import QueenTask, cron, options
+from ._task import QueenTask, cron, exactly_once, options
 
 __all__ = [
     "Cancelled",
@@ -15,9 +15,11 @@ __all__ = [
     "cron",
     "current_job",
     "enqueue_flow",
+    "exactly_once",
     "list_steps",
     "new_job",
     "options",
+    "signal_by_key",
     "signal_job",
     "wait_job",
 ]

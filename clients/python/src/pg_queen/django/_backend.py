@@ -21,7 +21,7 @@ from django.utils.module_loading import import_string
 import pg_queen
 from pg_queen._calls import Priority
 from pg_queen._codec import check_codec, default_codec, is_envelope
-from pg_queen._defaults import defaults_of
+from pg_queen._defaults import STEP_CHOICES, defaults_of
 from pg_queen._django import connection_for
 from pg_queen._encoding import TYPE_HEADER, to_name
 from pg_queen.errors import sqlstate
@@ -36,11 +36,13 @@ OPTIONS = (
     "database",
     "dedup_scope",
     "defaults",
+    "duplicates",
     "imports",
     "join_transactions",
     "keep_finished",
     "max_attempts",
     "queue_options",
+    *STEP_CHOICES,
 )
 MAX_ID_LENGTH = 63  # as Django promises
 NO_SUCH_WORK_QUEUE = ("42704", "42809")
@@ -143,6 +145,9 @@ class QueenBackend(BaseTaskBackend):
             options["dedup_key"] = scoped_key(options["dedup_key"], scope, task.module_path)
         options["headers"] = {TYPE_HEADER: task.module_path, **(options.get("headers") or {})}
         return options
+
+    def _step_options(self) -> dict[str, Any]:
+        return {name: value for name, value in self.options.items() if name in STEP_CHOICES}
 
     def _dedup_scope(self, task: Task) -> str | None:
         return task.job_options.get("dedup_scope") or self.options.get("dedup_scope")
@@ -262,7 +267,8 @@ class QueenBackend(BaseTaskBackend):
             if value and isinstance(value, str):
                 text = f"{setting} has a string for {name}, which is read letter by letter."
                 yield checks.Warning(text, hint=f"Write [{value!r}].", id="queen.W003")
-        for name, choices in (("dedup_scope", ("task", "queue")), ("join_transactions", (True, False))):
+        own = {"dedup_scope": ("task", "queue"), "duplicates": ("job", "flow"), "join_transactions": (True, False)}
+        for name, choices in {**own, **STEP_CHOICES}.items():
             if self.options.get(name, choices[0]) not in choices:
                 text = f"The option {name!r} of {setting} must be {choices[0]!r} or {choices[1]!r}."
                 yield checks.Error(text, id="queen.E006")

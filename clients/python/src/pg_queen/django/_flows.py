@@ -2,7 +2,7 @@
 
 import dataclasses
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
+from typing import Any, Literal
 
 from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, Task, TaskResult
 from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
@@ -41,17 +41,24 @@ def new_job(
     return TaskJob(**fields, name=name, needs=needs, on_failure=on_failure, task=task)
 
 
-def enqueue_flow(jobs: Iterable[TaskJob]) -> list[TaskResult]:
-    """Enqueues tasks that need each other in the current transaction, and returns their results in the same order."""
+def enqueue_flow(jobs: Iterable[TaskJob], *, duplicates: Literal["job", "flow"] | None = None) -> list[TaskResult]:
+    """Enqueues tasks that need each other in the current transaction, and returns their results in the same order.
+
+    A task that is dropped because it is connected with a duplicate has None.
+    """
     if not (jobs := list(jobs)):
         return []
     if not all(isinstance(job, TaskJob) for job in jobs):
         raise TypeError("enqueue_flow needs a list of new_job(task, args).")
     backend = queen_backend(jobs[0].task.backend)
     _check_backend(backend, jobs)
-    ids = pg_queen.enqueue_flow(backend._joined_connection(), jobs, codec=backend.codec)
-    results = []
+    duplicates = duplicates or backend.options.get("duplicates", "job" if "defaults" in backend.options else None)
+    ids = pg_queen.enqueue_flow(backend._joined_connection(), jobs, codec=backend.codec, duplicates=duplicates)
+    results: list[TaskResult | None] = []
     for job, job_id in zip(jobs, ids, strict=True):
+        if job_id is None:
+            results.append(None)
+            continue
         call, result_id = decode_call(job.message), backend.result_id(job.task.queue_name, job_id)
         results.append(new_result(job.task, result_id, job_id, call.args, call.kwargs))
         task_enqueued.send(type(backend), task_result=results[-1])
@@ -59,7 +66,7 @@ def enqueue_flow(jobs: Iterable[TaskJob]) -> list[TaskResult]:
 
 
 def signal_job(
-    result_id: str, name: str, value: object = None, *, backend: str = DEFAULT_TASK_BACKEND_ALIAS
+    result_id: str, name: str, value: object = None, *, backend: str = DEFAULT_TASK_BACKEND_ALIAS, keep: bool = False
 ) -> Signalling:
     """Sends a task a signal in the current transaction. One that comes before Job.wait_for_signal is kept."""
     found = queen_backend(backend)
@@ -67,7 +74,15 @@ def signal_job(
         job = found._find_job(_checked(result_id))
     except TaskResultDoesNotExist:
         return "absent"
-    return pg_queen.signal_job(found._joined_connection(), job.queue, job.id, name, value, codec=found.codec)
+    return pg_queen.signal_job(found._joined_connection(), job.queue, job.id, name, value, codec=found.codec, keep=keep)
+
+
+def signal_by_key(task: Task, dedup_key: str, name: str, value: object = None, *, keep: bool = False) -> Signalling:
+    """Like signal_job, for the call of the task that holds the dedup_key."""
+    found = queen_backend(task.backend)
+    key = found.job_options(task.using(dedup_key=dedup_key))["dedup_key"]
+    connection = found._joined_connection()
+    return pg_queen.signal_by_key(connection, task.queue_name, key, name, value, codec=found.codec, keep=keep)
 
 
 def list_steps(result_id: str, *, backend: str = DEFAULT_TASK_BACKEND_ALIAS, **options: Any) -> list[pg_queen.StepInfo]:
@@ -102,9 +117,14 @@ def _check_backend(backend: QueenBackend, jobs: Iterable[object]) -> None:
 
 
 class TaskSteps(Framework):
+    own_transaction = "call the step outside atomic(), since it opens its own transaction with strict_steps"
+
     def __init__(self, backend: QueenBackend) -> None:
         self._backend = backend
         self._savepoint: str | None = None
+
+    def connection(self) -> Any:
+        return self._backend.connection
 
     def open_transaction(self) -> Any:
         """A step that was saved apart from the task's atomic block would outlive the rollback of its work."""

@@ -16,6 +16,9 @@ from django.tasks.signals import task_finished, task_started
 from django.utils import timezone
 
 import pg_queen
+from pg_queen._exactly_once import settle_with
+from pg_queen._steps import supervise
+from pg_queen._threads import run_now
 from pg_queen._worker.logbook import mark_reported
 from pg_queen._worker.runner import interruptible, timeout_error
 from pg_queen.errors import describe
@@ -43,7 +46,7 @@ class TaskRunner:
 
     def register(self, app: pg_queen.App, queues: Iterable[str]) -> None:
         for queue in queues:
-            app.work(queue, options=self.backend.queue_options(queue))(self.run)
+            app.work(queue, options=self.backend.queue_options(queue), **self.backend._step_options())(self.run)
 
     def run(self, job: pg_queen.Job[Any]) -> Any:
         try:
@@ -61,7 +64,9 @@ class TaskRunner:
         context = [TaskContext(task_result=result)] if result.task.takes_context else []
         value = result.task.func(*context, *result.args, **result.kwargs)
         # An async task also gets a thread, so that its ORM calls have a connection to themselves.
-        return async_to_sync(interruptible)(value) if inspect.isawaitable(value) else value
+        if not inspect.isawaitable(value):
+            return value
+        return async_to_sync(interruptible)(supervise(value, [job._steps] if (job := _job.get()) else []))
 
     def report(self, result: TaskResult, error: BaseException) -> None:
         """Logs a failure that will be retried as Django logs a final one, but mails each kind of error only once."""
@@ -83,7 +88,7 @@ class TaskRunner:
     def _attempt(self, job: pg_queen.Job[Any], result: TaskResult) -> Any:
         task_started.send_robust(type(self.backend), task_result=result)
         try:
-            stored = _storable(self.call(result))
+            stored = self._result(job, result)
         except pg_queen.Postpone:
             raise
         except BaseException as error:
@@ -104,6 +109,22 @@ class TaskRunner:
                 self._finish(result, TaskResultStatus.FAILED, errors=[*result.errors, task_error(timeout)])
         if not (job.cancelled.is_set() or job._steps.end):
             self._finish(result, TaskResultStatus.SUCCESSFUL, value=decode_result(stored))
+        return stored
+
+    def _result(self, job: pg_queen.Job[Any], result: TaskResult) -> Any:
+        """Returns what to store. Raises what decides the outcome, so that Django's signals agree with that."""
+        steps, stored, error = job._steps, None, None
+        steps.options = {**steps.options, **getattr(result.task, "_step_options", {})}
+        try:
+            if getattr(result.task.func, "_queen_exactly_once", False):
+                connection = self.backend.connection
+                stored = run_now(settle_with(lambda _: _storable(self.call(result)), job, connection, False))
+            else:
+                stored = _storable(self.call(result))
+        except BaseException as raised:
+            error = raised
+        if error := steps.verdict(error):
+            raise error
         return stored
 
     def _finish(self, result: TaskResult, status: TaskResultStatus, value: Any = None, **changes: Any) -> None:

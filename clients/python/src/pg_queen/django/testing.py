@@ -62,17 +62,20 @@ def run_tasks(
     queues: Iterable[str] | None = None,
     scheduled: bool = False,
     raise_errors: bool = True,
+    replay: bool = False,
 ) -> int:
     """Runs the tasks that are ready, and those that they enqueue, in this thread. Returns how many it ran.
 
-    With scheduled, it also runs those that wait for their time or for a retry, and ends sleeps and timeouts.
+    With scheduled, it also runs those that wait for their time or for a retry, and ends sleeps and timeouts. With
+    replay, a task starts again between any two steps, as when its worker is stopped.
     """
     found = queen_backend(backend)
     names = _queues(found, queues)
     declare_queues(found, names)
     app = pg_queen.App(codec=found.codec, defaults=found.options.get("defaults"))
     _TestRunner(found, "run_tasks").register(app, names)
-    return pg_queen.testing.run_jobs(found.connection, app, scheduled=scheduled, raise_errors=raise_errors)
+    chosen = {"scheduled": scheduled, "raise_errors": raise_errors, "replay": replay}
+    return pg_queen.testing.run_jobs(found.connection, app, None, **chosen)
 
 
 def clear_tasks(*, backend: str = DEFAULT_TASK_BACKEND_ALIAS, queues: Iterable[str] | None = None) -> None:

@@ -1,0 +1,66 @@
+"""The asyncio tasks in which one handler runs steps and waits beside each other."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Any, TypeAlias
+
+Branch: TypeAlias = "asyncio.Task[Any] | None"
+
+PAUSE = 0.005
+# In pauses: how long a branch may work outside any step, before the others go on without it.
+PATIENCE = 200
+
+
+@dataclass(eq=False, slots=True)
+class Branches:
+    root: Branch = None
+    """The task of the handler itself."""
+    is_closed: bool = False
+    """The handler has ended, so the branches that it has left behind begin nothing more."""
+    calls: int = 0
+    """The steps and waits in progress."""
+    parked: dict[Branch, dict[str, Any]] = field(default_factory=dict)
+    """The waits among them that are about to end the delivery."""
+    _seen: set[asyncio.Task[Any]] = field(default_factory=set)
+    _ranks: tuple[int, ...] = ()
+
+    @contextmanager
+    def calling(self, branch: Branch) -> Iterator[None]:
+        if branch and branch is not self.root and branch not in self._seen:
+            self._seen.add(branch)
+            branch.add_done_callback(self._seen.discard)
+        self.calls += 1
+        try:
+            yield
+        finally:
+            self.calls -= 1
+
+    @property
+    def are_between_calls(self) -> bool:
+        """Is a branch at work that may yet come to a step or wait?"""
+        return not self._seen <= self.parked.keys()
+
+    async def take_turn(self, rank: int) -> None:
+        """Waits that have ended return in the order of their ends, so that a race has the same winner in each run."""
+        self._ranks += (rank,)
+        try:
+            await asyncio.sleep(PAUSE)
+            while rank > min(self._ranks):
+                await asyncio.sleep(PAUSE)
+            await let_results_arrive()
+        finally:
+            self._ranks = tuple(it for it in self._ranks if it != rank)
+
+
+async def let_results_arrive() -> None:
+    """That of a branch takes some turns of the event loop to reach the handler."""
+    for _ in range(10):
+        await asyncio.sleep(0)
+
+
+def current(is_async: bool) -> Branch:
+    return asyncio.current_task() if is_async else None

@@ -1,0 +1,498 @@
+"""The rules for the steps and waits of one delivery."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import json
+import time
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack, contextmanager, suppress
+from contextvars import ContextVar
+from dataclasses import dataclass, field, replace
+from shlex import quote
+from typing import Any, NamedTuple, NoReturn, TypeVar
+from uuid import UUID
+
+from .._calls import Call, listed, only_on
+from .._codec import seal, unseal
+from .._defaults import warn_of_trap
+from .._drivers import Connection, execute, execute_async, nesting
+from .._encoding import Duration, interval, to_choice, to_json, to_name
+from .._flows import flow_json
+from .._using import Transaction, called
+from .._values import pack, pack_error, unpack, unpack_error
+from .._verdicts import Fail
+from ..errors import EncodeError, WrongNode, describe, sqlstate
+from .branches import PATIENCE, PAUSE, Branch, Branches, current, let_results_arrive
+from .store import STEP, Store, Suspended, json_call
+from .writes import connections_near, has_writes
+
+T = TypeVar("T")
+
+_ADD_CHILDREN = f"SELECT count(*)::text FROM queen.enqueue_children({STEP}, %s::text::jsonb, %s::text::jsonb)"
+# A test helper makes this call in that very transaction.
+_IS_OPEN = "SELECT (txid_status(%s::text::bigint) = 'in progress' AND txid_current_if_assigned() IS NULL)::text"
+_TRANSACTION_ID = json_call("SELECT txid_current()::text")
+# After so many calls past the end of its delivery, a handler is taken to be in a loop that catches Suspended.
+_MOST_LATE_CALLS = 100
+
+
+@dataclass(frozen=True, slots=True)
+class JobResult:
+    """How a child or a needed job has ended. Only one whose state is "completed" has a result."""
+
+    name: str | None
+    queue: str | None
+    id: UUID
+    state: str
+    result: Any
+
+
+class Framework:
+    """What an integration adds to the steps of its jobs."""
+
+    own_transaction = "use job.transaction(name, function, using=...), which opens one for the step"
+
+    def connection(self) -> Connection | None:
+        """The one on which steps write."""
+        return None
+
+    def open_transaction(self) -> Connection | None:
+        return None
+
+    def is_still_open(self) -> bool:
+        """Of the savepoint that stands for the last open_transaction in a test, where the server cannot tell."""
+        return False
+
+    def check_children(self, jobs: list[object]) -> None:
+        pass
+
+    def read_result(self, stored: Any) -> Any:
+        return stored
+
+
+class Test(NamedTuple):
+    """The transaction of a test helper, which does not count as the handler's."""
+
+    transaction_id: int
+    nesting: tuple[object, object]
+
+    def is_nested(self, conn: Connection) -> bool:
+        """Has the handler opened a block of its own on the test's connection?"""
+        identity, depth = nesting(conn)
+        return identity == self.nesting[0] and depth != self.nesting[1]
+
+
+class _Failure(NamedTuple):
+    step: str
+    number: int
+    error: Exception
+    branch: Branch
+
+
+_PLAIN = Framework()
+_IN_STEP: ContextVar[tuple[Steps, str] | None] = ContextVar("pg_queen_step", default=None)
+
+
+@dataclass(eq=False, slots=True)
+class Steps(Store):
+    options: Mapping[str, Any] = field(default_factory=dict)
+    framework: Framework = _PLAIN
+    test: Test | None = None
+    is_stopping: Callable[[], bool] = bool
+    on_reset: Callable[[], None] | None = None
+    """Only after a failed attempt: called when a step has made the attempts count anew."""
+    is_one_transaction: bool = False
+    refusal: Fail | None = None
+    """Decides the outcome, even if the handler catches it."""
+    has_worked: bool = False
+    waits_in_progress: int = 0
+    _branches: Branches = field(default_factory=Branches)
+    _rounds: dict[str, int] = field(default_factory=dict)  # the names in use; 0 unless it is that of a signal
+    _failures: tuple[_Failure, ...] = ()  # all that the handler has got
+    _unsaved: tuple[_Failure, ...] = ()
+    _held: tuple[Connection, ...] = ()  # by the transactions of steps in progress
+    _uncommitted: tuple[str, int] | None = None  # a step that has joined a transaction, and the id of that
+    _late_calls: int = 0
+
+    @property
+    def current_step(self) -> str | None:
+        inside = _IN_STEP.get()
+        return inside[1] if inside and inside[0] is self else None
+
+    @property
+    def is_stuck(self) -> bool:
+        return self._late_calls > _MOST_LATE_CALLS
+
+    async def step(
+        self, name: str, function: Callable[..., Any], own: Transaction | None, is_atomic: bool | None, is_async: bool
+    ) -> Any:
+        if not callable(function):  # it was probably called already, and each retry would call it again
+            self.refuse(f"step {name!r} needs a function, such as a lambda, not a {type(function).__name__}")
+        await self._admit(is_async)
+        with self._claiming(name, is_async) as name:
+            number = 1 + sum(it.step == name for it in self._failures)
+            if self.options.get("save_failures") or await self._load(is_async):
+                outcome, stored = await self._recall((name, number, True), is_async)
+                if outcome == "failed":
+                    self._failures += (_Failure(name, number, unpack_error(unseal(self.codec, stored)), None),)
+                    raise self._failures[-1].error
+            outcome, stored = await self._recall((name, 1, False), is_async, "saved", "absent")
+            if outcome == "absent":
+                await self._go_on(name, is_async)
+                self._stop_if_asked()
+                token = _IN_STEP.set((self, name))
+                try:
+                    stored = await self._do(name, function, own, is_atomic, is_async)
+                except Exception as error:
+                    self._failures += (failure := _Failure(name, number, error, current(is_async)),)
+                    self._unsaved += (failure,)
+                    raise
+                finally:
+                    _IN_STEP.reset(token)
+            return unpack(name, unseal(self.codec, stored))
+
+    async def sleep(self, name: str, duration: Duration, is_async: bool) -> None:
+        await self._admit(is_async)
+        with self._claiming(name, is_async) as name:
+            if self.run:
+                await self._wait(name, duration, is_async, "signalled", sleep=True)
+
+    async def wait_for_signal(self, name: str, timeout: Duration | None, is_async: bool) -> Any:
+        await self._admit(is_async)
+        with self._claiming(name, is_async, is_signal=True) as name:
+            again = {"round": self._rounds[name]} if self._rounds[name] > 1 else {}
+            outcome, stored = await self._wait(name, timeout, is_async, "signalled", **again)
+            value = unseal(self.codec, stored)
+            return None if outcome == "timed_out" else True if value is None else value
+
+    async def children(
+        self, name: str, jobs: Iterable[object], on_failure: str | None, timeout: Duration | None, is_async: bool
+    ) -> list[JobResult]:
+        chosen = self.options.get("on_child_failure") if on_failure is None else to_choice(on_failure, "run", "wait")
+        await self._admit(is_async)
+        with self._claiming(name, is_async) as name:
+            outcome, page = await self._recall((name, 1, False), is_async, "absent", "pending", "ended", "timed_out")
+            if outcome == "absent":
+                await self._check_can_wait(name, is_async)
+                await self._go_on(name, is_async)
+                self.framework.check_children(elements := listed(jobs))
+                text, options = flow_json(elements, self.queue, self.codec), to_json({"on_failure": chosen or "run"})
+                call = json_call(_ADD_CHILDREN, self.job_id, self.receipt, name, text, options)
+                await self._run(replace(call, route=("flow", ())), is_async)
+            if page is None:
+                _, page = await self._wait(name, timeout, is_async, "ended")
+            results = await self._results(name, page, is_async)
+            if not chosen and any(it.state == "dead" for it in results):
+                self._warn("on_child_failure", f"a child of {name!r} is dead, and stays so for its parent if retried")
+            return results
+
+    async def needs(self, is_async: bool) -> dict[str, JobResult]:
+        if not self.has_steps:
+            return {}
+        with self._branches.calling(current(is_async)):
+            _, page = await self._look("needs", is_async, "ended", "timed_out", "pending")
+            if page is None:
+                _, page = await self._wait("needs", None, is_async, "ended")
+            return {str(it.name): it for it in await self._results("needs", page, is_async)}
+
+    def verdict(self, error: BaseException | None) -> BaseException | None:
+        """Returns what counts as the handler's exception. A retry would only replay a saved failure."""
+        if self.refusal or not (error and self._failures):
+            return self.refusal or error
+        causes = [error]
+        for cause in causes:
+            inner = getattr(cause, "exceptions", None)  # of a TaskGroup
+            links = cause.__cause__, *(inner if isinstance(inner, tuple) else ())
+            causes += [it for it in links if isinstance(it, BaseException) and it not in causes]
+        for failure in self._failures:
+            if failure.error in causes and failure not in self._unsaved:
+                summary = describe(error).partition("\n")[0]
+                self.refusal = Fail(
+                    f"step {failure.step!r} has failed, and the job has gone on, so a retry would only replay this:"
+                    f" {summary}\nTo run the step again, use queen.forget_failure, or queen dead"
+                    f" {quote(self.queue)} {self.job_id} --retry --forget {quote(failure.step)}"
+                )
+                self.refusal.__cause__ = error
+                return self.refusal
+        return error
+
+    async def skipped_wait(self, is_async: bool) -> str | None:
+        """For a handler that has returned: names the wait that has woken the job, unless it has come back to that."""
+        end = self.end
+        with suppress(Exception, Suspended):  # the handler may have completed the job itself
+            await self._load(is_async)
+        self.end = end
+        return self.woken_by and self.woken_by[0]
+
+    def refuse(self, text: str, cause: Exception | None = None) -> NoReturn:
+        """Makes a dead letter of a mistake that each retry would repeat."""
+        error = Fail(text)
+        if self.options.get("strict_steps") or self.is_one_transaction:  # "except Exception" must not compensate it
+            self.refusal = error
+        raise error from cause
+
+    def _warn(self, option: str, text: str) -> None:
+        if option not in self.options and self.run:
+            warn_of_trap(self.queue, option, text)
+
+    async def _admit(self, is_async: bool) -> None:
+        while is_async and self.waits_in_progress:
+            await asyncio.sleep(PAUSE)
+        if self.end or self.refusal or self._branches.is_closed or (self.cancelled and self.cancelled.is_set()):
+            self._late_calls += 1
+            if self.is_stuck:  # it must leave the event loop and the processor to others
+                await called(lambda: (asyncio.sleep if is_async else time.sleep)(0.1), is_async)
+            self._check_goes_on()
+
+    def _check_goes_on(self) -> None:
+        if self.refusal:
+            self._stop("is about to become a dead letter")
+        is_nested = self.current_step is not None  # a step under way may finish
+        if self.end and not (is_nested and self.end == "stopped"):
+            self._unwind(self.end)
+        if self.cancelled and self.cancelled.is_set():
+            self._stop("was told to stop")
+        if self._branches.is_closed and not is_nested:
+            self._stop("has left its handler")
+
+    @contextmanager
+    def _claiming(self, name: str, is_async: bool, is_signal: bool = False) -> Iterator[str]:
+        if (name := to_name(name)) in (None, "needs"):
+            raise ValueError(f"a step cannot be named {name!r}")
+        if self.is_one_transaction:
+            self.refuse(
+                f"this job is one transaction, so it cannot have the step or wait {name!r}: remove transaction= or"
+                f" @exactly_once, and {self.framework.own_transaction}"
+            )
+        if name in self._rounds and not (is_signal and self._rounds[name]):
+            raise ValueError(f"this job already has a step named {name!r}: in a loop, add the item to the name")
+        self._rounds[name] = self._rounds.get(name, 0) + is_signal
+        try:
+            with self._branches.calling(current(is_async)):
+                yield name
+        except BaseException:
+            if (rounds := self._rounds.pop(name, 0)) > 1:  # the handler may try it again
+                self._rounds[name] = rounds - 1
+            raise
+
+    async def _go_on(self, name: str, is_async: bool) -> None:
+        """Saves the failures that the handler has gone past, so that each later run takes the same way."""
+
+        def passed() -> list[_Failure]:
+            return [it for it in self._unsaved if it.step != name]
+
+        if not (self._unsaved and passed() and self.run):
+            return
+        if not self.options.get("save_failures"):
+            return self._warn("save_failures", f"step {passed()[0].step!r} has failed, and a replay would run it again")
+        # The error of another branch may be on its way out of the handler, for an ordinary retry.
+        for _ in range(PATIENCE if is_async and (branch := current(True)) is not self._branches.root else 0):
+            if self._branches.is_closed or all(it.branch is branch for it in passed()):
+                break
+            await asyncio.sleep(PAUSE)
+        self._check_goes_on()
+        for failure in () if await self._is_locked(is_async) else passed():
+            text = str(seal(self.codec, pack_error(failure.error))[0])
+            if not (await self._run(self._saving(failure.step, text, failure=failure.number), is_async))[0]:
+                await self._look(failure.step, is_async, "failed", failure=failure.number)
+            self._unsaved = tuple(it for it in self._unsaved if it is not failure)
+
+    def _stop_if_asked(self) -> None:
+        if self.is_stopping() and not (self.is_in_batch or self.current_step):
+            if self.options.get("stop_between_steps"):
+                self._unwind("stopped")
+            self._warn("stop_between_steps", "a stopping worker begins a step, which its stop timeout may cut short")
+
+    async def _do(
+        self, name: str, function: Callable[..., Any], own: Transaction | None, is_atomic: bool | None, is_async: bool
+    ) -> Any:
+        if not is_async:
+            conn = self.framework.open_transaction()
+            if conn is None and (self.options.get("strict_steps") if is_atomic is None else is_atomic):
+                conn = self.framework.connection()
+            own = own or (None if conn is None else Transaction(conn))
+        newer = {"reset_attempts": True} if self.on_reset and self.options.get("reset_attempts") else None
+        if own:
+            stored = await self._do_in(own, name, function, newer, is_async)
+        else:
+            await self._check_unlocked(name, is_async)
+            try:
+                text = await self._work(name, function, None, is_async)
+            except Exception:
+                if is_atomic is None and not is_async and self.framework.connection():
+                    self._warn("strict_steps", f"step {name!r} has failed outside a transaction, so its writes stay")
+                raise
+            stored = await self._save(name, text, newer, is_async)
+        self.has_worked = True
+        if self.on_reset and newer:
+            self.on_reset()
+        elif self.on_reset:
+            self._warn("reset_attempts", f"step {name!r} is saved, but the job's attempts and backoff count on")
+        return stored
+
+    async def _work(self, name: str, function: Callable[..., Any], own: Transaction | None, is_async: bool) -> str:
+        """Calls the function, and returns what to save."""
+        is_watched = self.run and self.options.get("strict_steps") is not False
+        near = connections_near(function, self._branches.root) if is_watched else []
+        if not own:
+            await self._check_writes(near, f"step {name!r} is inside a transaction with uncommitted writes", is_async)
+        elif near:  # those from before are not the step's
+            near = [it for it in near if it is not own.conn and not await has_writes(it, is_async, None)]
+        value = await (own.call(function, is_async) if own else called(function, is_async))
+        if inspect.isawaitable(value):
+            raise TypeError(f"the function of step {name!r} is asynchronous: await job.step_async")
+        if self.refusal:
+            raise self.refusal
+        if self.cancelled and self.cancelled.is_set():  # it may have returned early
+            self._stop("was told to stop")
+        await self._check_writes(near, f"step {name!r} has left its writes uncommitted", is_async)
+        try:
+            return str(seal(self.codec, pack(name, value))[0])
+        except EncodeError as error:
+            hint = f"return None or a JSON value instead of this {type(value).__name__}"
+            self.refuse(f"step {name!r} has run, but its result cannot be saved: {hint}", error)
+
+    async def _check_writes(self, near: list[Connection], text: str, is_async: bool) -> None:
+        for conn in near:
+            is_of_sibling = any(conn is it for it in self._held)
+            if not is_of_sibling and await has_writes(conn, is_async, self.test and self.test.transaction_id):
+                self._object_to(f"{text}, and would stay saved if a wait or an error rolled them back")
+
+    def _object_to(self, text: str) -> None:
+        if self.options.get("strict_steps"):
+            self.refuse(f"{text}: {self.framework.own_transaction}")
+        self._warn("strict_steps", f"{text}: {self.framework.own_transaction}")
+
+    async def _save(self, name: str, text: str, newer: Mapping[str, object] | None, is_async: bool) -> Any:
+        if not self.run:
+            return json.loads(text)
+        try:
+            is_saved, stored, _ = await self._run(self._saving(name, text, newer), is_async)
+        except Exception as error:
+            if sqlstate(error) == "54000":
+                self.refuse(f"step {name!r} has run, but its result cannot be saved: {error}", error)
+            raise
+        # A call that was repeated after its answer got lost finds its own step.
+        return stored if is_saved else (await self._look(name, is_async, "saved"))[1]
+
+    async def _do_in(
+        self, own: Transaction, name: str, work: Callable[..., Any], newer: Mapping[str, object] | None, is_async: bool
+    ) -> Any:
+        async def run(call: Call[Any]) -> Any:
+            call = call if self.node is None else only_on(self.node, self.queue, call)
+            try:
+                return await execute_async(own.conn, call) if is_async else execute(own.conn, call)
+            except Exception as error:
+                if sqlstate(error) == "QN005":
+                    raise WrongNode(f"step {name!r} belongs on node {self.node}: use Cluster.transaction") from error
+                raise
+
+        def release() -> None:
+            self._held = tuple(it for it in self._held if it is not given)
+
+        given = own.conn
+        is_nested_in_test = self.test and self.test.is_nested(given)
+        async with AsyncExitStack() as stack:
+            self._held += (given,)
+            stack.callback(release)
+            await own.open(stack, is_async)
+            if own.has_joined and self.run:
+                if not self.test or is_nested_in_test or await run(_TRANSACTION_ID) != self.test.transaction_id:
+                    self._object_to(f"step {name!r} is inside an open transaction, which could undo it")
+            if self._uncommitted and self._uncommitted[1] != await run(_TRANSACTION_ID):
+                await self._check_unlocked(name, is_async)
+            text = await self._work(name, work, own, is_async)
+            if not self.run or (self.test and own.is_borrowed):  # only the test's connection may see the job
+                return await self._save(name, text, newer, is_async)
+            is_saved, stored, transaction = await run(self._saving(name, text, newer))
+            if not is_saved:
+                self._unwind("lost")
+            if own.has_joined:
+                self._uncommitted = name, transaction
+        return stored
+
+    async def _is_locked(self, is_async: bool) -> bool:
+        """Has the open transaction of an earlier step locked the job? Another connection would wait for it forever."""
+        if self._uncommitted and not self.framework.is_still_open():
+            if not await self._run(json_call(_IS_OPEN, str(self._uncommitted[1])), is_async):
+                self._uncommitted = None
+        return self._uncommitted is not None
+
+    async def _check_unlocked(self, name: str, is_async: bool) -> None:
+        if (earlier := self._uncommitted) and await self._is_locked(is_async):
+            self.refuse(f"the transaction of step {earlier[0]!r} is still open: commit it before step {name!r}")
+
+    async def _check_can_wait(self, name: str, is_async: bool) -> None:
+        if self.is_in_batch:
+            raise TypeError("a job cannot wait in the handler of a batch: use @app.work")
+        if self.current_step:
+            self.refuse(f"the wait {name!r} is inside a step, whose work it would repeat: move it out")
+        await self._check_unlocked(name, is_async)
+
+    async def _wait(
+        self, name: str, timeout: Duration | None, is_async: bool, expected: str, **options: Any
+    ) -> tuple[str, Any]:
+        await self._check_can_wait(name, is_async)
+        key, branch, parked = (name, options.get("round", 1), False), current(is_async), self._branches.parked
+        if loaded := await self._load(is_async):
+            outcome, stored = await self._recall(key, is_async, "absent", "pending", expected, "timed_out")
+            if outcome not in ("absent", "pending"):
+                if branch and branch is not self._branches.root:
+                    await self._branches.take_turn(list(loaded).index(key))
+                return outcome, stored
+        await self._go_on(name, is_async)
+        parked[branch] = {"step": name, "timeout": interval(timeout), **options}
+        try:
+            if is_async:
+                await self._until_all_wait()
+            newer: dict[str, object] = {"wake_on": "any"} if self.options.get("wake_on") == "any" else {}
+            # Without load_steps, the next run would not see which of them has ended.
+            if loaded is not None and (others := [wait for it, wait in parked.items() if it is not branch]):
+                newer["also"] = others
+            self.waits_in_progress += 1
+            try:
+                answer = await self._run(self.awaiting(name, timeout, newer, **options), is_async)
+            finally:
+                self.waits_in_progress -= 1
+            return self._read(name, answer, expected, "timed_out")
+        finally:
+            parked.pop(branch, None)
+
+    async def _until_all_wait(self) -> None:
+        """Once the delivery has ended, no other branch could save a step or begin a wait."""
+        branches, idle = self._branches, 0
+        is_branch = current(True) is not branches.root
+        while True:
+            await let_results_arrive()
+            self._check_goes_on()
+            is_expecting = branches.are_between_calls or (is_branch and self.woken_by)
+            if self.waits_in_progress or branches.calls > len(branches.parked):
+                idle = 0
+            elif (idle := idle + 1) > (PATIENCE if is_expecting else 1 if is_branch else 0):
+                return
+            await asyncio.sleep(PAUSE)
+
+    async def _results(self, name: str, page: Any, is_async: bool) -> list[JobResult]:
+        results = []
+        while True:
+            for job in page["jobs"]:
+                value = self.framework.read_result(unseal(self.codec, job["result"]))
+                results.append(JobResult(job["name"], job["queue"], UUID(job["message_id"]), job["state"], value))
+            if "resume_after" not in page:
+                return results
+            _, page = await self._look(name, is_async, "ended", "timed_out", after=page["resume_after"])
+
+
+async def supervise(handler: Awaitable[T], of_jobs: Sequence[Steps]) -> T:
+    """Awaits an async handler, and then the steps that it has left under way, which could not be saved later."""
+    for steps in of_jobs:
+        steps._branches.root = current(True)
+    try:
+        return await handler
+    finally:
+        for steps in of_jobs:
+            steps._branches.is_closed = True
+        while any(it._branches.calls and not (it.cancelled and it.cancelled.is_set()) for it in of_jobs):
+            await asyncio.sleep(PAUSE)

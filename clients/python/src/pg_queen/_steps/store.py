@@ -1,0 +1,149 @@
+"""What the server has of a job's steps, and how the delivery ends.
+
+These calls run apart from the handler's transactions, so that no rollback can undo a wait.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import threading
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from time import monotonic
+from typing import Any, Literal, NoReturn, TypeAlias
+
+from .._calls import Call
+from .._codec import Codec
+from .._encoding import Duration, interval, to_json
+from ..errors import Error, Lost, NotAllowed, Outdated, sqlstate
+from .branches import PAUSE
+
+# Takes a call that can safely be repeated, and whether to suspend rather than block.
+RunStep: TypeAlias = Callable[[Call[Any], bool], Awaitable[Any]]
+End: TypeAlias = Literal["waiting", "lost", "stopped"]
+# A step's name, its round or the number of its failure, and whether it is a failure.
+Key: TypeAlias = tuple[str, int, bool]
+
+STEP = "%s::text::uuid, %s::text::uuid, %s::text"
+LOAD = "SELECT queen.load_steps(%s::text::uuid, %s::text::uuid)::text"
+
+_WHY = {"waiting": "is waiting", "lost": "is no longer this worker's", "stopped": "goes on in another worker"}
+_LOAD_PAUSE = 60
+_load_again_at: dict[str, float] = {}  # for the queues whose server has refused load_steps
+
+
+class Suspended(BaseException):
+    """Unwinds the handler of a job that now waits, or is no longer this worker's. Let it pass."""
+
+    __module__ = "pg_queen"
+
+
+def json_call(sql: str, *params: str | None) -> Call[Any]:
+    return Call(sql, params, lambda rows: json.loads(rows[0][0]))
+
+
+def _options(options: Mapping[str, object], newer: Mapping[str, object] | None) -> tuple[str, list[str]]:
+    """Returns SQL and its parameters. Version 1.3 would refuse the newer options, and a step can do without them."""
+    if not newer:
+        return "%s::text::jsonb", [to_json(options)]
+    sql = "CASE WHEN to_regproc('queen.load_steps') IS NULL THEN %s::text ELSE %s::text END::jsonb"
+    return sql, [to_json(options), to_json({**options, **newer})]
+
+
+@dataclass(eq=False, slots=True)
+class Store:
+    """The defaults are for a job of make_job."""
+
+    run: RunStep | None = None
+    job_id: str = ""
+    receipt: str = ""
+    queue: str = ""
+    node: int | None = None
+    codec: Codec | None = None
+    cancelled: threading.Event | None = None
+    has_steps: bool = False
+    is_needed: bool = False
+    is_in_batch: bool = False
+    end: End | None = None
+    """Decides the outcome, even if the handler catches Suspended."""
+    woken_by: Key | None = None
+    """The wait that has woken the job, until the handler comes back to it."""
+    _loaded: dict[Key, dict[str, Any]] | None = None
+    _is_loading: bool = False
+
+    def awaiting(
+        self, name: str, timeout: Duration | None = None, newer: Mapping[str, object] | None = None, **options: object
+    ) -> Call[Any]:
+        given, texts = _options(options, newer)
+        sql = f"SELECT to_json(it)::text FROM queen.await_step({STEP}, %s::text::interval, {given}) it"
+        return json_call(sql, self.job_id, self.receipt, name, interval(timeout), *texts)
+
+    def _saving(self, name: str, text: str, newer: Mapping[str, object] | None = None, **options: object) -> Call[Any]:
+        """The result comes back as later runs will get it: jsonb reorders keys."""
+        given, texts = _options(options, newer)
+        sql = (
+            f"SELECT json_build_array(queen.save_step({STEP}, result, {given}), result, txid_current())::text"
+            " FROM (SELECT %s::text::jsonb) given (result)"
+        )
+        return json_call(sql, self.job_id, self.receipt, name, *texts, text)
+
+    async def _load(self, is_async: bool) -> Mapping[Key, dict[str, Any]] | None:
+        """Returns the steps of earlier runs in the order of their writing, or None if each has to be looked up."""
+        if not self.has_steps:
+            return {}
+        while is_async and self._is_loading:
+            await asyncio.sleep(PAUSE)
+        if self._loaded is None and _load_again_at.get(self.queue, 0) <= monotonic():
+            self._is_loading = True
+            try:
+                answer = await self._run(json_call(LOAD, self.job_id, self.receipt), is_async)
+            except (Outdated, NotAllowed):
+                _load_again_at[self.queue] = monotonic() + _LOAD_PAUSE
+                return None
+            finally:
+                self._is_loading = False
+            if answer.get("lost"):
+                self._unwind("lost")
+            self._loaded = {(it["step"], it["round"], it["kind"] == "failure"): it for it in answer["steps"]}
+            if (wait := answer.get("woken_by")) and wait["step"] != "needs":
+                self.woken_by = wait["step"], wait["round"], False
+        return self._loaded
+
+    async def _recall(self, key: Key, is_async: bool, *expected: str) -> tuple[str, Any]:
+        """Returns a step's outcome and result, as earlier runs have left them."""
+        name, number, is_failure = key
+        loaded = await self._load(is_async)
+        if key == self.woken_by:
+            self.woken_by = None
+        if loaded is not None and not (known := loaded.get(key, {"outcome": "absent"})).get("large"):
+            return self._read(name, known, *expected)
+        newer = {"failure": number} if is_failure else {"round": number} if number > 1 else None
+        return await self._look(name, is_async, *expected, newer=newer)
+
+    async def _look(self, name: str, is_async: bool, *expected: str, **options: Any) -> tuple[str, Any]:
+        return self._read(name, await self._run(self.awaiting(name, wait=False, **options), is_async), *expected)
+
+    def _read(self, name: str, answer: dict[str, Any], *expected: str) -> tuple[str, Any]:
+        if answer["outcome"] in ("waiting", "lost"):
+            self._unwind(answer["outcome"])
+        if expected and answer["outcome"] not in expected:
+            raise ValueError(f"this job already has a step of another kind named {name!r}")
+        return answer["outcome"], answer.get("result")
+
+    async def _run(self, call: Call[Any], is_async: bool) -> Any:
+        if not self.run:
+            raise Error("a job of make_job cannot wait for a signal or for children: enqueue it, and use run_jobs")
+        try:
+            return await self.run(call, is_async)
+        except Exception as error:
+            if sqlstate(error) != "QN001":
+                raise
+        self._unwind("lost")
+
+    def _unwind(self, end: End) -> NoReturn:
+        self.end = "waiting" if self.end == "waiting" else end
+        self._stop(_WHY[self.end])
+
+    def _stop(self, why: str) -> NoReturn:
+        raise (Lost if self.is_in_batch else Suspended)(f"job {self.job_id} {why}")

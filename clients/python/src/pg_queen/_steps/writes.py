@@ -1,0 +1,119 @@
+"""Finds uncommitted writes around a step. It would stay saved when a wait or an error rolls them back."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import lru_cache, partial
+from types import FrameType, FunctionType, MethodType, ModuleType
+from typing import Any
+
+from psycopg.pq import TransactionStatus
+
+from .. import _sqlalchemy
+from .._calls import Call
+from .._drivers import Connection, execute, execute_async, is_async_connection, is_connection_class, is_of_sqlalchemy
+from .branches import Branch
+
+# SELECT FOR UPDATE also gives a transaction an id, but takes no stronger lock on its table.
+_STATE: Call[tuple[int | None, bool]] = Call(
+    "SELECT id::text, CASE WHEN id IS NOT NULL THEN (SELECT bool_or(mode <> 'RowShareLock') IS NOT FALSE FROM pg_locks"
+    " WHERE pid = pg_backend_pid() AND locktype = 'relation' AND mode <> 'AccessShareLock') END"
+    " FROM txid_current_if_assigned() id",
+    [],
+    lambda rows: (rows[0][0] and int(rows[0][0]), bool(rows[0][1])),
+)
+_ABOVE_HANDLERS = ("pg_queen._worker.", "pg_queen.django.", "asyncio.")
+_MOST_ATTRIBUTES = 50
+
+
+def connections_near(function: object, root: Branch) -> list[Connection]:
+    """Those that the function or the handler's frames refer to: directly, by an attribute, or through functions."""
+    found, seen = [], set()
+    pending = [(function, 1), *((it, 1) for frame in _frames(root) for it in list(frame.f_locals.values()))]
+    for value, depth in pending:
+        kind: Any = type(value)  # isinstance would wake lazy objects
+        if (role := _role(kind)) and id(value) not in seen:
+            seen.add(id(value))
+            if role == "connection":
+                found.append(value)
+            elif role == "function":
+                pending += [(it, depth) for it in _captured(value)]
+            elif depth and len(attributes := object.__getattribute__(value, "__dict__")) <= _MOST_ATTRIBUTES:
+                pending += [(it, 0) for it in list(attributes.values())]
+                if state := attributes.get("_sa_instance_state"):  # an object of SQLAlchemy's ORM
+                    pending.append((state.session, 0))
+    return found
+
+
+@lru_cache(maxsize=1000)
+def _role(kind: type) -> str | None:
+    if is_connection_class(kind):
+        return "connection"
+    if kind in (FunctionType, MethodType, partial):
+        return "function"
+    is_foreign = issubclass(kind, (type, ModuleType)) or str(kind.__module__).startswith("pg_queen.")
+    return "object" if not is_foreign and any("__dict__" in vars(base) for base in kind.__mro__) else None
+
+
+def _captured(function: Any) -> Iterator[object]:
+    if isinstance(function, partial):
+        yield from (function.func, *function.args, *function.keywords.values())
+    elif isinstance(function, MethodType):
+        yield function.__self__
+    else:
+        yield from function.__defaults__ or ()
+        for cell in function.__closure__ or ():
+            with suppress(ValueError):  # not yet assigned
+                yield cell.cell_contents
+        # Of the globals, only a scoped session is sure to be this handler's alone. Flask has it in db.session.
+        if orm := sys.modules.get("sqlalchemy.orm"):
+            for value in map(function.__globals__.get, function.__code__.co_names):
+                kind: Any = type(value)
+                if _role(kind) == "object":
+                    value = object.__getattribute__(value, "__dict__").get("session")
+                if issubclass(type(value), orm.scoped_session):
+                    yield value
+
+
+def _frames(root: Branch) -> Iterator[FrameType]:
+    frame: FrameType | None = sys._getframe()
+    while frame and not (module := frame.f_globals.get("__name__", "")).startswith(_ABOVE_HANDLERS):
+        if not module.startswith("pg_queen."):
+            yield frame
+        frame = frame.f_back
+    coroutine: Any = root and root.get_coro()  # a branch's stack does not reach the handler
+    while frame := getattr(coroutine, "cr_frame", None):
+        if not frame.f_globals.get("__name__", "").startswith("pg_queen."):
+            yield frame
+        coroutine = coroutine.cr_await
+
+
+async def has_writes(conn: Connection, is_async: bool, ignored: int | None) -> bool:
+    """Asks the server only about an open transaction. ignored is the id of one that does not count."""
+    with suppress(Exception):  # it is broken or busy, which is for its own user to find out
+        if not is_async and is_async_connection(conn):
+            return False
+        if is_of_sqlalchemy(conn):
+            conn = conn() if callable(conn) else conn
+            states = await conn.run_sync(_ask_sqlalchemy) if is_async_connection(conn) else _ask_sqlalchemy(conn)
+        elif not _is_open(conn):
+            return False
+        elif is_async_connection(conn):
+            states = [await execute_async(conn, _STATE, may_route=False)]
+        else:
+            states = [execute(conn, _STATE, may_route=False)]
+        return any(has for _, has in states) and not (ignored and ignored in dict(states))
+    return False
+
+
+def _is_open(conn: Any) -> bool:
+    is_asyncpg = hasattr(conn, "is_in_transaction")
+    return bool(conn.is_in_transaction() if is_asyncpg else conn.info.transaction_status == TransactionStatus.INTRANS)
+
+
+def _ask_sqlalchemy(conn: Any) -> list[tuple[int | None, bool]]:
+    states = [_STATE.parse(_sqlalchemy.run(it, _STATE)) for it in _sqlalchemy.open_transactions(conn)]
+    is_unflushed = hasattr(conn, "dirty") and (conn.new or conn.deleted or any(map(conn.is_modified, conn.dirty)))
+    return [*states, (None, bool(is_unflushed))]

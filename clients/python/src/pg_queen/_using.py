@@ -1,0 +1,156 @@
+"""The transaction that queen opens for a function, and commits together with a step or a completion."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, AsyncExitStack, closing, contextmanager
+from functools import partial
+from typing import Any, TypeAlias
+
+import psycopg
+
+from . import _django, _sqlalchemy
+from ._drivers import (
+    Connection,
+    Router,
+    begin,
+    is_async_connection,
+    is_connection_class,
+    is_django,
+    is_of_sqlalchemy,
+    is_psycopg2,
+    savepoint,
+)
+from .errors import Error
+
+# A sessionmaker, an Engine, a pool, a Cluster, a connection, or a function that opens a connection or session.
+Using: TypeAlias = Any
+
+
+class Transaction:
+    """It ends with the stack that it was opened on."""
+
+    conn: Connection
+    """For queen's own statement."""
+    has_joined: bool
+    """It is only a savepoint in a transaction of the caller."""
+
+    def __init__(self, using: Using, delivery: object = None) -> None:
+        """Without a delivery, using must be a connection, which the function has already."""
+        is_connection = (is_connection_class(type(using)) and not callable(using)) or is_django(using)
+        self.is_borrowed = delivery is not None and not is_connection
+        self.conn, self._delivery = using, delivery
+        self._session: Any = None
+
+    async def open(self, stack: AsyncExitStack, is_async: bool) -> None:
+        if self.is_borrowed:
+            self.conn = await _borrow(stack, self.conn, self._delivery, is_async)
+            is_session = is_of_sqlalchemy(self.conn) and hasattr(self.conn, "flush")
+            if is_session and is_async_connection(self.conn) == is_async and not self.conn.in_transaction():
+                self._session, bind = self.conn, _sqlalchemy.bind_of(self.conn)
+                self.conn = await _enter(stack, bind.connect(), is_async) if hasattr(bind, "dispose") else bind
+        self.has_joined = await begin(stack, self.conn, is_async) and not self.is_borrowed
+        if self._session:
+            await _enter(stack, self._session, is_async)  # so that it closes before the transaction ends
+            if is_async:
+                await self._session.run_sync(_sqlalchemy.confine, self.conn.sync_connection)
+            else:
+                _sqlalchemy.confine(self._session, self.conn)
+
+    async def call(self, function: Callable[..., Any], is_async: bool) -> Any:
+        """A commit() of the function takes effect only with the whole transaction."""
+        with _deferring_commit(self.conn) as conn:
+            value = await called(partial(function, self._session or conn) if self._delivery else function, is_async)
+            if self._session:
+                await called(self._session.commit, is_async)
+        return value
+
+
+async def called(function: Callable[[], Any], is_async: bool) -> Any:
+    value = function()
+    return await value if is_async and inspect.isawaitable(value) else value
+
+
+async def _enter(stack: AsyncExitStack, block: Any, is_async: bool) -> Any:
+    if not hasattr(block, "__aenter__" if is_async else "__enter__"):
+        wanted = "an asynchronous" if is_async else "a synchronous"
+        raise TypeError(f"this transaction needs {wanted} connection or session, not a {type(block).__name__}")
+    return await stack.enter_async_context(block) if is_async else stack.enter_context(block)
+
+
+async def _borrow(stack: AsyncExitStack, using: Any, delivery: object, is_async: bool) -> Connection:
+    if isinstance(using, Router):
+        cluster: Any = using
+        return await _enter(stack, (cluster.transaction_async if is_async else cluster.transaction)(delivery), is_async)
+    if is_of_sqlalchemy(using):  # a scoped session, which means a new one for so long
+        stack.callback(using.registry.set, using())
+        using.registry.clear()
+        return await _enter(stack, using(), is_async)
+    if hasattr(using, "getconn") and not hasattr(using, "connection"):  # a pool of psycopg2
+        stack.callback(using.putconn, conn := using.getconn())
+        return conn
+    # These are of an Engine, and of the pools of psycopg and asyncpg.
+    lend = next((getattr(using, it) for it in ("connect", "connection", "acquire") if hasattr(using, it)), using)
+    if not callable(lend):
+        raise TypeError(f"expected a sessionmaker, an Engine, a pool or a function, not a {type(using).__name__}")
+    block = lend()
+    if is_async and inspect.iscoroutine(block):
+        block = await block
+    if is_async and hasattr(block, "is_in_transaction"):  # a connection of asyncpg is no context manager
+        stack.push_async_callback(block.close)
+        return block
+    return await _enter(stack, closing(block) if is_psycopg2(block) else block, is_async)
+
+
+async def _nothing_async() -> None:
+    pass
+
+
+@contextmanager
+def _deferring_commit(conn: Connection) -> Iterator[Connection]:
+    """Hides the method on the object itself, since the function may have that from its closure."""
+    target = conn
+    if is_django(conn):
+        target = _django.connection_named(conn.alias)
+    elif is_of_sqlalchemy(conn):
+        target = _sqlalchemy.synchronous(conn)
+    if is_psycopg2(conn) or not hasattr(target, "commit") or "commit" in vars(target):
+        yield _Psycopg2Connection(conn) if is_psycopg2(conn) else conn
+        return
+    is_async = isinstance(target, psycopg.AsyncConnection)
+    members: Any = vars(target)
+    members["commit"] = _nothing_async if is_async else getattr(target, "flush", lambda: None)
+    try:
+        yield conn
+    finally:
+        members.pop("commit", None)
+
+
+class _Psycopg2Connection:
+    """Stands for one, whose own methods cannot be hidden."""
+
+    def __init__(self, conn: Connection) -> None:
+        self._conn = conn
+        self._blocks: list[AbstractContextManager[None]] = []
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        return type(self._conn)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._conn, name)
+
+    def commit(self) -> None:
+        pass
+
+    def rollback(self) -> None:
+        raise Error("queen ends this transaction: raise an exception to roll it back")
+
+    def __enter__(self) -> Connection:
+        self._blocks.append(savepoint(self._conn))
+        self._blocks[-1].__enter__()
+        return self
+
+    def __exit__(self, *exception: Any) -> None:
+        self._blocks.pop().__exit__(*exception)

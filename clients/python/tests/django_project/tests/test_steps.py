@@ -1,0 +1,94 @@
+from django.tasks.signals import task_finished
+from django.test import TestCase, TransactionTestCase, override_settings
+from shop import tasks
+from shop.models import Note
+from shop.tasks import steps
+
+import pg_queen
+from pg_queen.django import enqueue_flow, exactly_once, list_steps, new_job, signal_by_key, signal_job, wait_job
+from pg_queen.django.testing import clear_tasks, enqueued_tasks, run_tasks
+
+from .support import PATIENCE, tasks_with, worker
+
+
+def notes():
+    return sorted(Note.objects.values_list("text", flat=True))
+
+
+@override_settings(TASKS=tasks_with(defaults="1.4"))
+class StepTests(TestCase):
+    def test_a_step_is_atomic_and_keeps_its_types(self):
+        result = steps.charge.enqueue()
+        run_tasks(raise_errors=False)
+        self.assertEqual((wait_job(result.id).return_value, notes()), ("19.80", ["charged 2"]))
+
+    def test_a_step_or_a_task_can_opt_out_of_the_transaction(self):
+        steps.charge.enqueue(transaction=False)
+        steps.charge_loosely.enqueue()
+        run_tasks(raise_errors=False)
+        self.assertEqual(notes(), ["charged 1", "charged 2", "loose 1", "loose 2"])
+
+    @override_settings(TASKS=tasks_with(defaults="1.3", reset_attempts=False))
+    def test_without_the_defaults_a_step_that_fails_outside_a_transaction_warns(self):
+        pg_queen._defaults._traps_met.clear()
+        steps.charge.enqueue()
+        with self.assertWarnsMessage(RuntimeWarning, "its writes stay"):
+            run_tasks(raise_errors=False)
+
+    def test_a_step_inside_atomic_is_refused(self):
+        steps.charge_in_atomic.enqueue()
+        with self.assertRaisesMessage(pg_queen.Fail, "outside atomic()"):
+            run_tasks()
+
+    def test_exactly_once_undoes_a_failed_attempt_and_refuses_a_wait(self):
+        steps.credit.enqueue()
+        run_tasks(raise_errors=False)
+        steps.credit.enqueue(waits=True)
+        with self.assertRaisesMessage(pg_queen.Fail, "one transaction"):
+            run_tasks()
+        self.assertEqual(notes(), ["before", "credited 2"])
+        with self.assertRaisesMessage(TypeError, "plain function"):
+            exactly_once(steps.wait_for_both)
+
+    def test_a_caught_failure_is_replayed_and_a_task_is_signalled_by_its_key(self):
+        result = steps.fulfil.using(dedup_key="order-17").enqueue()
+        run_tasks()
+        self.assertEqual(signal_by_key(steps.fulfil, "order-17", "approval"), "signalled")
+        self.assertEqual(signal_job(result.id, "approval", keep=True), "kept")
+        run_tasks(replay=True)
+        self.assertEqual(wait_job(result.id).return_value, "refunded")
+
+    def test_a_saved_failure_that_escapes_finishes_the_task(self):
+        def note(task_result, **_):
+            finished.append(task_result.status)
+
+        finished = []
+        task_finished.connect(note)
+        self.addCleanup(task_finished.disconnect, note)
+        result = steps.fulfil.enqueue()
+        signal_job(result.id, "approval", "give up")
+        run_tasks(raise_errors=False)
+        self.assertIn("--forget ship", wait_job(result.id).errors[0].traceback)
+        self.assertEqual(finished, ["FAILED"])
+
+    def test_an_async_task_opens_all_its_waits(self):
+        result = steps.wait_for_both.enqueue()
+        run_tasks()
+        self.assertEqual({it.step for it in list_steps(result.id)}, {"a", "b"})
+
+    def test_a_duplicate_flow_adds_nothing(self):
+        flow = [new_job(tasks.echo, name="first"), new_job(tasks.echo.using(dedup_key="key"), needs=["first"])]
+        _, last = enqueue_flow(flow)
+        self.assertEqual([it and it.id for it in enqueue_flow(flow)], [None, last.id])
+        self.assertEqual(len(enqueued_tasks()), 2)
+
+
+class StepWorkerTests(TransactionTestCase):
+    def test_the_worker_commits_writes_with_their_step_or_task(self):
+        self.addCleanup(clear_tasks)
+        with worker(options={"defaults": "1.4"}):
+            results = [wait_job(it.enqueue().id, PATIENCE) for it in (steps.charge, steps.credit)]
+            refused = wait_job(steps.charge_in_atomic.enqueue().id, PATIENCE)
+        self.assertEqual(repr([it.return_value for it in results]), "['19.80', {'long': 1, 'a': 2}]")
+        self.assertEqual((refused.status, refused.attempts), ("FAILED", 1))
+        self.assertEqual(notes(), ["before", "charged 2", "credited 2"])

@@ -1,0 +1,344 @@
+"""Writes that commit with a step or a completion, and those that only seem to."""
+
+import asyncio
+from contextlib import asynccontextmanager, closing, contextmanager, nullcontext, suppress
+from functools import partial
+from types import SimpleNamespace
+
+import psycopg
+import pytest
+from support import need
+
+import pg_queen
+from pg_queen import enqueue, get_job, list_steps, signal_job
+from pg_queen.testing import run_jobs
+
+
+@pytest.fixture
+def jobs():
+    return pg_queen.App(defaults="1.4")
+
+
+@pytest.fixture(autouse=True)
+def history(q):
+    q.create(keep_finished="1 day", retry_delay="1 hour", visibility_timeout="1 hour")
+
+
+def effects(db, table):
+    return [n for (n,) in db.execute(f"SELECT n FROM {table} ORDER BY n")]
+
+
+def engine():
+    alchemy = need("sqlalchemy")
+    return alchemy.create_engine("postgresql+psycopg2://", poolclass=alchemy.pool.NullPool, future=True)
+
+
+def session():
+    return need("sqlalchemy.orm").Session(engine())
+
+
+def write(conn, table, n=1):
+    sql = f"INSERT INTO {table} VALUES ({n})"
+    if type(conn).__module__.startswith("sqlalchemy"):
+        return conn.execute(need("sqlalchemy").text(sql))
+    return conn.execute(sql) if hasattr(conn, "execute") else conn.cursor().execute(sql)
+
+
+SOURCES = {
+    "function": lambda: psycopg.connect,
+    "psycopg2": lambda: partial(need("psycopg2").connect, ""),
+    "psycopg2 pool": lambda: need("psycopg2.pool").ThreadedConnectionPool(0, 1, ""),
+    "engine": engine,
+    "sessionmaker": lambda: need("sqlalchemy.orm").sessionmaker(engine()),
+    "sessionmaker.begin": lambda: need("sqlalchemy.orm").sessionmaker(engine()).begin,
+    "scoped_session": lambda: need("sqlalchemy.orm").scoped_session(need("sqlalchemy.orm").sessionmaker(engine())),
+}
+FLASK = type("SQLAlchemy", (), {"session": None})()
+CONNECTIONS = {"psycopg": psycopg.connect, "psycopg2": lambda: need("psycopg2").connect(""), "session": session}
+
+
+@pytest.mark.parametrize("as_step", [True, False])
+@pytest.mark.parametrize("source", SOURCES)
+def test_a_commit_inside_takes_effect_only_with_the_whole(db, q, jobs, drain, table, source, as_step):
+    using = SOURCES[source]()
+
+    def charge(job, conn):
+        write(conn, table, job.attempt)
+        conn.commit()
+        if job.attempt == 1:
+            raise pg_queen.Retry(0)
+        write(conn, table, 10)
+        pg_queen.declare_queue(conn, q.name)
+        return "charged"
+
+    if as_step:
+        jobs.work(q.name)(lambda job: job.transaction("charge", partial(charge, job), using=using))
+    else:
+        jobs.work(q.name, transaction=using)(charge)
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    assert (get_job(db, q.name, job_id).result, effects(db, table)) == ("charged", [2, 10])
+
+
+def test_a_session_can_begin_commit_and_roll_back(db, q, jobs, drain, table):
+    def charge(session):
+        with session.begin():
+            write(session, table, 1)
+        write(session, table, 2)
+        session.rollback()
+        write(session, table, 3)
+
+    jobs.work(q.name)(lambda job: job.transaction("charge", charge, using=SOURCES["sessionmaker"]()))
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    assert (get_job(db, q.name, job_id).state, effects(db, table)) == ("completed", [1, 3])
+
+
+@pytest.mark.parametrize("kind", ["psycopg", "session"])
+def test_a_commit_on_the_connection_of_a_step_is_deferred(db, q, drain, jobs, table, kind):
+    @jobs.work(q.name, strict_steps=False)
+    def handler(job):
+        with closing(CONNECTIONS[kind]()) as conn:
+            job.step("charge", lambda: write(conn, table) and conn.commit(), conn)
+
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    assert (get_job(db, q.name, job_id).state, effects(db, table)) == ("completed", [1])
+
+
+@asynccontextmanager
+async def async_source(kind):
+    if kind == "psycopg":
+        yield psycopg.AsyncConnection.connect
+    elif kind == "asyncpg":
+        async with need("asyncpg").create_pool(min_size=0) as pool:
+            yield pool
+    else:
+        alchemy = need("sqlalchemy.ext.asyncio")
+        bind = alchemy.create_async_engine("postgresql+asyncpg://")
+        yield bind if kind == "engine" else need("sqlalchemy.orm").sessionmaker(bind, class_=alchemy.AsyncSession)
+        await bind.dispose()
+
+
+@pytest.mark.parametrize("as_step", [True, False])
+@pytest.mark.parametrize("kind", ["psycopg", "asyncpg", "engine", "sessionmaker"])
+def test_asynchronous_handlers_have_transactions(db, q, jobs, table, kind, as_step):
+    async def charge(job, conn):
+        await write(conn, table, job.attempt)
+        if kind != "asyncpg":
+            await conn.commit()
+        if job.attempt == 1:
+            raise pg_queen.Retry(0)
+
+    async def main():
+        async def handler(job):
+            await job.transaction_async("charge", partial(charge, job), using=using)
+
+        async with async_source(kind) as using:
+            jobs.work(q.name, transaction=None if as_step else using)(handler if as_step else charge)
+            await pg_queen.Worker(jobs, burst=True).run_async()
+
+    job_id = enqueue(db, q.name, 1)
+    asyncio.run(main())
+    assert (get_job(db, q.name, job_id).state, effects(db, table)) == ("completed", [2])
+
+
+def test_the_writes_of_a_job_that_was_cancelled_roll_back(db, q, jobs, drain, table):
+    @jobs.work(q.name, transaction=psycopg.connect)
+    def handler(job, conn):
+        write(conn, table)
+        pg_queen.cancel_job(db, q.name, job.id, force=True)
+
+    enqueue(db, q.name, 1)
+    drain()
+    assert effects(db, table) == []
+
+
+@pytest.mark.parametrize("handler", [lambda job, conn: job.complete(conn), lambda job, conn: {"no JSON"}])
+def test_a_transaction_commits_despite_an_own_completion_or_a_bad_result(db, q, jobs, drain, table, handler):
+    jobs.work(q.name, transaction=psycopg.connect)(lambda job, conn: write(conn, table) and handler(job, conn))
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    assert (get_job(db, q.name, job_id).state, effects(db, table)) == ("completed", [1])
+
+
+@pytest.mark.parametrize("is_batch", [False, True])
+def test_the_handler_of_a_log_has_a_transaction(db, other, jobs, drain, table, is_batch):
+    lags = []
+
+    def handler(given, conn):
+        for message in given if is_batch else [given]:
+            write(conn, table, message.message)
+
+    @contextmanager
+    def connect():
+        with psycopg.connect() as conn:
+            yield conn
+        lags.append(other.lag())
+
+    (jobs.consume_batch if is_batch else jobs.consume)(other.name, transaction=connect)(handler)
+    pg_queen.push_many(db, other.name, [1, 2])
+    drain()
+    assert (effects(db, table), lags) == ([1, 2], [0] if is_batch else [1, 0])
+
+
+def test_a_job_that_is_one_transaction_has_no_steps(db, q, jobs, drain, table):
+    @jobs.work(q.name, transaction=psycopg.connect, strict_steps=False)
+    def handler(job, conn):
+        write(conn, table)
+        with suppress(Exception):
+            job.sleep("rest", 3600)
+
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    job = get_job(db, q.name, job_id)
+    assert (job.state, effects(db, table)) == ("dead", []) and "job.transaction" in job.last_error
+
+
+def test_a_wait_in_the_transaction_of_a_step_rolls_it_back(db, q, jobs, drain, table):
+    @jobs.work(q.name)
+    def handler(job):
+        job.transaction("charge", lambda conn: [write(conn, table), job.sleep("rest", 3600)], using=psycopg.connect)
+
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    assert (get_job(db, q.name, job_id).state, effects(db, table)) == ("dead", [])
+
+
+@pytest.mark.parametrize("in_test", [False, True])
+def test_a_step_in_an_open_transaction_is_refused_before_its_work(db, q, jobs, drain, in_test):
+    charges = []
+
+    @jobs.work(q.name)
+    def handler(job):
+        job.step("fine", int, db)
+        with db.transaction():
+            job.step("charge", lambda: charges.append(1), db)
+
+    with db.transaction(force_rollback=True) if in_test else nullcontext():
+        job_id = enqueue(db, q.name, 1)
+        run_jobs(db, jobs, raise_errors=False) if in_test else drain()
+        job = get_job(db, q.name, job_id)
+    assert (job.state, charges) == ("dead", []) and "'charge' is inside an open transaction" in job.last_error
+
+
+@pytest.mark.parametrize("way", ["closure", "attribute", "frame", "before", "enqueue"])
+@pytest.mark.parametrize("kind", CONNECTIONS)
+def test_a_plain_step_with_uncommitted_writes_is_not_saved(db, q, jobs, drain, table, kind, way):
+    registry, calls = [], []
+
+    def by_attribute(job, orders):
+        job.step("charge", lambda: write(orders.conn, table) and None)
+
+    @jobs.work(q.name)
+    def handler(job):
+        registry.append(CONNECTIONS[kind]())
+        if way == "attribute":
+            return by_attribute(job, SimpleNamespace(conn=registry[0]))
+        conn = registry[0]
+        if way == "before":
+            write(conn, table)
+        functions = {
+            "closure": lambda: write(conn, table) and None,
+            "frame": lambda: write(registry[0], table) and None,
+            "before": lambda: calls.append(1),
+            "enqueue": lambda: enqueue(conn, q.name, 2),
+        }
+        job.step("charge", functions[way])
+
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    registry[0].close()
+    job = get_job(db, q.name, job_id)
+    assert (job.state, list_steps(db, q.name, job_id), calls) == ("dead", [], [])
+    assert "uncommitted" in job.last_error and "job.transaction" in job.last_error
+
+
+@pytest.mark.parametrize("way", ["object", "global"])
+def test_the_unflushed_changes_of_a_scoped_session_count_as_writes(db, q, jobs, table, way, monkeypatch):
+    alchemy, orm = need("sqlalchemy"), need("sqlalchemy.orm")
+    monkeypatch.setattr(FLASK, "session", SOURCES["scoped_session"]())
+
+    class Effect(orm.declarative_base()):
+        __tablename__ = table
+        n = alchemy.Column(alchemy.Integer, primary_key=True)
+
+    @jobs.work(q.name)
+    def handler(job):
+        FLASK.session.query(Effect).count()
+        job.transaction("add", lambda _: FLASK.session.add(Effect(n=1)), using=FLASK.session)
+        if way == "object":
+            effect = FLASK.session.query(Effect).one()
+            job.step("change", lambda: setattr(effect, "n", 2))
+        else:
+            job.step("change", lambda: FLASK.session.add(Effect(n=2)))
+
+    enqueue(db, q.name, 1)
+    with closing(FLASK.session), pytest.raises(pg_queen.Fail, match="'change' has left its writes uncommitted"):
+        run_jobs(db, jobs)
+    assert effects(db, table) == [1]
+
+
+def test_a_branch_sees_the_connection_of_its_handler(db, q, jobs, drain, table):
+    registry = []
+
+    async def charge():
+        await write(registry[0], table)
+
+    @jobs.work(q.name)
+    async def handler(job):
+        async with await psycopg.AsyncConnection.connect() as conn:
+            registry.append(conn)
+            await asyncio.gather(job.step_async("charge", charge))
+
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    assert "uncommitted" in get_job(db, q.name, job_id).last_error
+
+
+def test_without_the_defaults_uncommitted_writes_give_a_warning(db, q, table):
+    app = pg_queen.App(defaults="1.3")
+
+    @app.work(q.name)
+    def handler(job):
+        with psycopg.connect() as conn:
+            job.step("charge", lambda: write(conn, table).rowcount)
+
+    job_id = enqueue(db, q.name, 1)
+    with pytest.warns(RuntimeWarning, match="uncommitted.*strict_steps"):
+        run_jobs(db, app)
+    assert get_job(db, q.name, job_id).state == "completed"
+
+
+def test_reads_locks_commits_and_the_transaction_of_a_test_raise_no_alarm(db, q, jobs, table):
+    write(db, table)
+
+    @jobs.work(q.name)
+    def handler(job):
+        with psycopg.connect() as conn:
+            job.step("commit", lambda: write(conn, table, 2) and conn.commit())
+            job.step("read", lambda: conn.execute(f"SELECT FROM {table} FOR UPDATE").rowcount)
+        job.step("test", lambda: write(db, table, 3).rowcount)
+        job.transaction("own", lambda conn: write(conn, table, 4).rowcount, using=psycopg.connect)
+        job.transaction("shared", lambda conn: write(conn, table, 5).rowcount, using=db)
+        return job.wait_for_signal("go")
+
+    with db.transaction(force_rollback=True):
+        job_id = enqueue(db, q.name, 1)
+        run_jobs(db, jobs)
+        signal_job(db, q.name, job_id, "go")
+        run_jobs(db, jobs)
+        assert (get_job(db, q.name, job_id).result, effects(db, table)) == (True, [1, 2, 3, 4, 5])
+    assert effects(db, table) == [1, 2, 4]
+
+
+def test_sessions_can_be_bound_to_the_connection_of_a_test(db, q, jobs, table):
+    with engine().connect() as conn, conn.begin() as transaction:
+        using = need("sqlalchemy.orm").sessionmaker(conn)
+        jobs.work(q.name)(lambda job: job.transaction("a", lambda it: write(it, table) and it.commit(), using=using))
+        job_id = enqueue(conn, q.name, 1)
+        run_jobs(conn, jobs)
+        assert get_job(conn, q.name, job_id).state == "completed"
+        assert conn.exec_driver_sql(f"TABLE {table}").fetchall() == [(1,)]
+        transaction.rollback()
+    assert effects(db, table) == []
