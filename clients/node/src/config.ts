@@ -26,7 +26,7 @@ function check(given: unknown): void {
   // This comes from `condition && url`.
   if (given === false) return;
   const config = Object(given) as Record<string, unknown>;
-  const names = Object.keys(config).filter((name) => name !== 'codec' && name !== 'defaults'
+  const names = Object.keys(config).filter((name) => !['codec', 'defaults', 'duplicates'].includes(name)
     && (config[name] !== undefined || SCALAR_SETTINGS.includes(name))
     // pg-connection-string leaves sslmode and the like beside the ssl that it has made of them.
     && !(/^(ssl.|uselibpqcompat)/.test(name) && 'ssl' in config));

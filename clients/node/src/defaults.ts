@@ -1,5 +1,6 @@
 /** The option `defaults`: a version of queen, whose safer values apply to the options that are left out. */
 import { inspect } from 'node:util';
+import { warnOnce } from './checks';
 
 const VERSIONS = ['1.3', '1.4'] as const;
 
@@ -12,4 +13,9 @@ export function defaultsVersion(given: string | number | undefined): DefaultsVer
   if (version) return version;
   const source = value === given ? 'defaults' : 'QUEEN_DEFAULTS';
   throw new RangeError(`${source} must be '${VERSIONS.join("' or '")}', not ${inspect(value)}`);
+}
+
+/** @internal For a program that has chosen neither the option nor the version. */
+export function warnOfTrap(option: string, what: string): void {
+  warnOnce(`${what}; pass defaults: '1.4', or ${option}`);
 }

@@ -30,6 +30,12 @@ export class Interruption extends Error {
   }
 }
 
+/** @internal Code that cannot be made safe is refused once, as a dead letter. */
+export class Misplaced extends TypeError {}
+
+/** @internal */
+export class SavedFailure extends Error {}
+
 export function notInstalled(database?: string, extension = 'queen'): string {
   const where = database === undefined ? 'this database' : `database "${database}"`;
   return `the extension ${extension} is not installed in ${where}; run CREATE EXTENSION ${extension}`;

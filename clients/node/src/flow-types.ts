@@ -1,3 +1,4 @@
+import type { ClientBase, PoolClient } from 'pg';
 import type { Duration } from './duration';
 import type { Database } from './sql/drivers';
 import type { AnyQueues, EnqueueOptions, QueueName } from './types';
@@ -26,13 +27,41 @@ export interface WaitOptions {
 }
 
 export interface ChildrenOptions extends WaitOptions {
-  /** The default is `run`. */
+  /** The default is the handler's `onChildFailure`. */
   onFailure?: OnFailure;
 }
 
 export interface StepOptions {
   /** The step is saved in this transaction, so it commits with the work or not at all. */
   transaction?: Database;
+}
+
+/**
+ * What opens transactions: a pool or an ORM, a function such as `(work) => prisma.$transaction(work, options)`, or in a
+ * cluster `'node'`, for the node that has the job.
+ */
+export type TransactionSource =
+  | Database
+  | { transaction: (...parameters: never[]) => unknown }
+  | ((work: (transaction: Database) => Promise<void>) => PromiseLike<unknown>)
+  | 'node';
+
+/* eslint-disable @typescript-eslint/no-explicit-any -- only `any` fits the signatures of all libraries */
+/** The transactions that a source hands out. Of a method with overloads, TypeScript infers from the last one. */
+export type TransactionOf<Source> =
+  Source extends 'node' ? ClientBase
+  : Source extends { idleCount: number } ? PoolClient
+  : Source extends { $transaction(work: (tx: infer Tx) => any, ...rest: any[]): any } ? Tx
+  : Source extends { begin(options: string, work: (tx: infer Tx) => any): any } ? Tx
+  : Source extends { withoutPlugins: any; transaction(): { execute(work: (tx: infer Tx) => any): any } } ? Tx
+  : Source extends { getQueryInterface: any; transaction(): Promise<infer Tx> } ? Tx
+  : Source extends { manager: infer Tx } ? Tx
+  : Source extends { transaction(work: (tx: infer Tx) => any, ...rest: any[]): any } ? unknown extends Tx ? any : Tx
+  : any;
+/* eslint-enable @typescript-eslint/no-explicit-any */
+
+export interface TransactionOptions<Source = TransactionSource> {
+  using: Source;
 }
 
 /** What is left of a value that has been stored as JSON. */
@@ -47,7 +76,12 @@ export type JobEnd<Result = unknown> = { name: string | null; queue: string; id:
     result: null;
   });
 
-export type SignalResult = 'signalled' | 'too_late' | 'finished' | 'absent';
+export type SignalResult = 'signalled' | 'kept' | 'too_late' | 'finished' | 'absent';
+
+export interface SignalOptions {
+  /** A signal that would be `too_late` is `kept` for the job's next wait of that name. */
+  keep?: boolean;
+}
 
 export interface ListStepsOptions {
   /** Only this step and its jobs. */
@@ -62,7 +96,7 @@ export interface ListStepsOptions {
 /** A step, a job that it waits for, or a dependent. The fields are the columns of `queen.list_steps`. */
 export interface StepInfo {
   step: string;
-  kind: 'saved' | 'signal' | 'sleep' | 'children' | 'needs' | 'job' | 'dependent';
+  kind: 'saved' | 'signal' | 'sleep' | 'children' | 'needs' | 'failure' | 'job' | 'dependent';
   state: string;
   result: unknown;
   total: number | null;

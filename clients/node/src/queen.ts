@@ -9,7 +9,7 @@ import { defaultsVersion } from './defaults';
 import { milliseconds, SECOND } from './duration';
 import { encode, toJson, type Encoded } from './encoding';
 import { QueenError } from './errors';
-import type { FlowJob, ListStepsOptions, SignalResult, StepInfo, WaitOptions } from './flow-types';
+import type { FlowJob, ListStepsOptions, SignalOptions, SignalResult, StepInfo, WaitOptions } from './flow-types';
 import { OwnPool } from './pool';
 import { noteDuplicates, workerCodec } from './running';
 import { bind, type Begin } from './sql/database';
@@ -34,9 +34,14 @@ function checkArray(messages: unknown): void {
 /** @internal A configuration may have these options, too. */
 export function optionsOf(options: QueenOptions, config?: unknown): QueenOptions {
   const inherited = Object(config) as QueenOptions;
-  const { codec = inherited.codec, defaults = inherited.defaults } = checked(options, ['codec', 'defaults']);
-  return { codec: codec === null ? null : checkCodec(codec), defaults: defaultsVersion(defaults) };
+  const { codec = inherited.codec, defaults = inherited.defaults, duplicates = inherited.duplicates } =
+    checked(options, ['codec', 'defaults', 'duplicates']);
+  if (![undefined, 'job', 'flow'].includes(duplicates)) throw new TypeError("duplicates must be 'job' or 'flow'");
+  return { codec: codec === null ? null : checkCodec(codec), defaults: defaultsVersion(defaults), duplicates };
 }
+
+/** Unlike a message, a signal cannot be bytes. */
+const asSignal = (value: unknown): unknown => JSON.parse(toJson(value, 'the signal'));
 
 function callsOn(database: Database, caller?: string): Begin<ProducerCalls> {
   const begin = bind(database, caller);
@@ -64,7 +69,7 @@ export class Queen<Queues = AnyQueues> {
   /** @internal The calls under way that have a codec. The pool does not know those that still wait for it. */
   private pending?: Set<Promise<unknown>>;
   /** @internal */
-  private readonly defaults: QueenOptions['defaults'];
+  private readonly options: Omit<QueenOptions, 'codec'>;
   private ownPool?: OwnPool;
 
   /**
@@ -75,9 +80,9 @@ export class Queen<Queues = AnyQueues> {
   /** @internal */
   constructor(calls: ProducerCalls, options: QueenOptions);
   constructor(database?: Database | string | PoolConfig | ProducerCalls, options: QueenOptions = {}) {
-    const { codec, defaults } = optionsOf(options, isDatabase(database) ? undefined : database);
+    const { codec, ...rest } = optionsOf(options, isDatabase(database) ? undefined : database);
     this.ownCodec = () => codec;
-    this.defaults = defaults;
+    this.options = rest;
     if (database instanceof ProducerCalls) {
       this.begin = () => database;
     } else if (isDatabase(database)) {
@@ -98,7 +103,7 @@ export class Queen<Queues = AnyQueues> {
    */
   using(transaction: Database, options: QueenOptions = {}): Queen<Queues> {
     const begin = callsOn(transaction, 'using()');
-    const inherited = { codec: this.ownCodec(), defaults: this.defaults };
+    const inherited = { codec: this.ownCodec(), ...this.options };
     const client = new Queen<Queues>(transaction, optionsOf(options, inherited));
     client.begin = begin;
     return client;
@@ -135,12 +140,14 @@ export class Queen<Queues = AnyQueues> {
     return each.every(({ dedupKey }) => dedupKey === undefined) ? ids : noteDuplicates(messages, ids);
   }
 
-  /** Adds jobs that need each other, all or none, and returns their ids in order. */
+  /** Adds jobs that need each other, all or none, and returns their ids in order; `''` for one that is not added. */
   async enqueueFlow(jobs: readonly FlowJob<Queues>[]): Promise<string[]> {
     lastArgument(undefined, arguments[1]);
     const own = checkedFlow(jobs);
     if (own.length === 0) return [];
-    return this.sendEncoded(own.map(({ message }) => message), (calls, encoded) => calls.enqueueFlow(encoded, own));
+    const { defaults, duplicates = defaults === '1.4' ? 'flow' : undefined } = this.options;
+    return this.sendEncoded(own.map(({ message }) => message),
+      (calls, encoded) => calls.enqueueFlow(encoded, own, duplicates));
   }
 
   /** Appends a message to a partition of a log queue, and returns its id. */
@@ -181,11 +188,25 @@ export class Queen<Queues = AnyQueues> {
   }
 
   /** Gives `value` to the job's `waitForSignal(name)`. It is kept if the job is not waiting yet. */
-  async signalJob(queue: QueueName<Queues>, id: string, name: string, value: unknown = null): Promise<SignalResult> {
-    lastArgument(undefined, arguments[4]);
-    // Unlike a message, a signal cannot be bytes.
-    const plain: unknown = JSON.parse(toJson(value, 'the signal'));
-    return this.sendEncoded([plain], (calls, [encoded]) => calls.signalJob(queue, id, name, encoded?.json));
+  async signalJob(
+    queue: QueueName<Queues>, id: string, name: string, value: unknown = null, options: SignalOptions = {},
+  ): Promise<SignalResult> {
+    const { keep } = checked(lastArgument(options, arguments[5]), ['keep']);
+    return this.sendEncoded([asSignal(value)], (calls, [sent]) => calls.signalJob(queue, id, name, sent?.json, keep));
+  }
+
+  /** Like `signalJob`, for the job that holds this `dedupKey`. */
+  async signalByKey(
+    queue: QueueName<Queues>, dedupKey: string, name: string, value: unknown = null, options: SignalOptions = {},
+  ): Promise<SignalResult> {
+    const { keep } = checked(lastArgument(options, arguments[5]), ['keep']);
+    return this.sendEncoded([asSignal(value)],
+      (calls, [sent]) => calls.signalByKey(queue, dedupKey, name, sent?.json, keep));
+  }
+
+  /** Lets a dead job's step run again when the job is retried, and returns how many failures it has deleted. */
+  async forgetFailure(queue: QueueName<Queues>, id: string, step: string): Promise<number> {
+    return this.begin().forgetFailure(queue, id, step);
   }
 
   /** Returns a job's steps, then the jobs that they wait for, and then its dependents. */

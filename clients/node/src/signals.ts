@@ -29,8 +29,8 @@ export class Waiting extends Postpone {
   override name = 'Waiting';
 
   /** @internal */
-  constructor(step: string) {
-    super(0, `the handler waits for step "${step}"`);
+  constructor(step?: string) {
+    super(0, step === undefined ? 'the job goes on in its next run' : `the handler waits for step "${step}"`);
   }
 }
 

@@ -8,6 +8,7 @@ import { checked, checkOptions, textOf, warnOnce } from './checks';
 import { isEnvelope, peek, peekJob } from './codec';
 import { clientConfig } from './config';
 import { decode, toJson } from './encoding';
+import { ignore } from './errors';
 import { typeField } from './job-type';
 import { optionsOf } from './queen';
 import { Retry } from './signals';
@@ -15,6 +16,7 @@ import { AdminCalls } from './sql/admin';
 import { executorOf } from './sql/database';
 import { isDatabase, type Database } from './sql/drivers';
 import { sql } from './sql/statement';
+import type { Open } from './sql/transactions';
 import type { ClusterNode, JobInfo, QueenOptions } from './types';
 import { declarationOf, errorOf } from './worker/declaration';
 import { JobHold } from './worker/hold';
@@ -132,7 +134,7 @@ export interface JobReport {
 /**
  * Runs the worker's handlers and middleware on the jobs that are ready, and on those that the handlers enqueue in the
  * transaction. Each job runs once, and again after each wait that ends. The worker need not be started.
- * `job.node.transaction` is a savepoint here, in which a handler sends with `new Queen(tx)`.
+ * `job.transaction`, the option `transaction` and `job.node.transaction` hand over a savepoint of this transaction.
  */
 export async function runJobs<Queues>(
   transaction: Database, worker: Worker<Queues>, options: RunJobsOptions = {},
@@ -144,7 +146,8 @@ export async function runJobs<Queues>(
   const admin = new AdminCalls(execute);
   const { middleware, log, failures, sources: all } = worker.settingsFor({ queues });
   const node = nodeWithin(transaction);
-  const sources = all.filter(({ group }) => group === undefined).map((source) => ({ ...source, node }));
+  const test = { transaction, open: oneByOne((work) => node.transaction(work)) };
+  const sources = all.filter(({ group }) => group === undefined).map((source) => ({ ...source, node, test }));
   if (queues && sources.length < all.length) warnOnce('runJobs runs no handlers of logs');
 
   for (const { queue } of scheduled ? sources : []) {
@@ -230,6 +233,12 @@ function nodeWithin(transaction: Database): ClusterNode {
       }
     },
   };
+}
+
+/** The savepoints of steps that run side by side would end each other. */
+function oneByOne(open: Open): Open {
+  let last: Promise<unknown> = Promise.resolve();
+  return (work) => last = last.catch(ignore).then(() => open(work));
 }
 
 const OUTCOMES = {

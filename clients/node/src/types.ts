@@ -28,6 +28,8 @@ export interface QueenOptions {
   defaults?: DefaultsVersion;
   /** In a handler, the default is the codec of its worker. Null turns that off. */
   codec?: Codec | null;
+  /** What `enqueueFlow` drops with a duplicate: only that `job`, or with the defaults of 1.4 its whole `flow`. */
+  duplicates?: 'job' | 'flow';
 }
 
 export interface EnqueueOptions {

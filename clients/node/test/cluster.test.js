@@ -125,6 +125,25 @@ test('a flow runs on its node, with a step in a transaction, children in a new q
   assert.deepEqual([results, await doneOn(node, queue)], [[11, 'yes'], [2]]);
 });
 
+test("a step and a handler own transactions on their job's node, and a key finds the job", async (t) => {
+  const [steps, plain, cluster] = [unique(), unique(), createCluster(t)];
+  await clusterWorker(t, { defaults: '1.4' })
+    .work(steps, async (job) => {
+      await job.transaction('book', async (client) => { await record(client, job); }, { using: 'node' });
+      await Promise.race([job.waitForSignal('go'), job.sleep('patience', HOUR)]);
+      return job.node.number;
+    }, { queueOptions })
+    .work(plain, (job, client) => record(client, job).then(() => job.node.number),
+      { queueOptions, transaction: 'node' })
+    .start();
+  const ids = [await cluster.enqueue(steps, 1, { dedupKey: 'k' }), await cluster.enqueue(plain, 1)];
+  assert.equal(await cluster.signalByKey(steps, 'k', 'go'), 'signalled');
+  for (const [i, queue] of [steps, plain].entries()) {
+    assert.deepEqual(await doneOn((await cluster.waitJob(queue, ids[i], { timeout: HOUR })).result, queue), [1]);
+  }
+  assert.equal(await cluster.forgetFailure(steps, ids[0], 'book'), 0);
+});
+
 test("a codec covers the nodes, the outbox, and a handler's transaction", async (t) => {
   const codec = { name: 'mirror', encode: async (data) => data.reverse(), decode: (data) => data.reverse() };
   const decode = t.mock.method(codec, 'decode').mock;

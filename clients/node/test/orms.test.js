@@ -1,6 +1,6 @@
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
-const { Queen, Worker } = require('pg-queen');
+const { Queen, Retry, Worker } = require('pg-queen');
 const { assertEnqueued, runJobs } = require('pg-queen/testing');
 const libraries = require('./libraries');
 const {
@@ -142,6 +142,51 @@ for (const [name, { module, open, ended = '25P01' }] of Object.entries(libraries
     assert.deepEqual((await own.listSteps(queue, id)).map(({ step }) => step), ['book']);
   });
 
+  // An adapter has no way to open a transaction, so a function does that.
+  const sourceOf = ({ database, transaction }) => (name === 'an adapter' ? transaction : database);
+
+  test(`${name}: a step and a handler own transactions, which a COMMIT does not end`, needs(module), async (t) => {
+    const library = await open(t);
+    const [steps, plain, using] = [await workQueue(), await workQueue(), sourceOf(library)];
+    await rows(`CREATE TABLE ${steps} (n integer)`);
+    const book = async (job, tx) => {
+      await library.run(tx, `INSERT INTO ${steps} VALUES (${job.message * job.attempt})`);
+      // With node-postgres, a COMMIT by itself is harmless.
+      if (job.message < 0) await library.run(tx, name === 'node-postgres' ? 'SELECT; COMMIT' : 'COMMIT');
+      await tx.commit?.();
+      if (job.attempt === 1) throw new Retry(0);
+      return [job.attempt];
+    };
+    await createWorker(t)
+      .work(steps, (job) => job.transaction('book', (tx) => book(job, tx), { using }))
+      .work(plain, book, { transaction: using })
+      .start();
+    for (const [queue, n] of [[steps, 1], [plain, 10]]) {
+      assert.deepEqual((await reaches(queue, await queen.enqueue(queue, n), 'completed')).result, [2]);
+      const { attempts, lastError } = await reaches(queue, await queen.enqueue(queue, -n), 'dead');
+      assert.deepEqual([attempts, /remove its COMMIT/.test(lastError)], [1, true]);
+    }
+    assert.deepEqual(await column(`TABLE ${steps}`), [2, 20]);
+    await library.transaction(async (tx) => {
+      assert.throws(() => new Worker().work(plain, book, { transaction: tx }), /not a client or a transaction/);
+    });
+  });
+
+  test(`${name}: the helpers for tests replay a job with transactions`, needs(module), async (t) => {
+    const library = await open(t);
+    const queue = unique();
+    const worker = new Worker({ defaults: '1.4' }).work(queue, async (job) => {
+      await job.transaction('create', async (tx) => { await library.run(tx, `CREATE TABLE ${queue} ()`); },
+        { using: sourceOf(library) });
+      await job.sleep('nap', 0);
+    });
+    await rolledBack(library.transaction, async (tx) => {
+      await queen.using(tx).enqueue(queue, 1);
+      assert.equal((await runJobs(tx, worker)).at(-1).outcome, 'completed');
+    });
+    assert.deepEqual(await column('SELECT to_regclass($1)', queue), [null]);
+  });
+
   test(`${name}: the helpers for tests work in a transaction`, needs(module), async (t) => {
     const queue = unique();
     const worker = new Worker().work(queue, (job) => (job.message.n === 1 ? 'one' : job.fail('no')));
@@ -163,6 +208,12 @@ test('node-postgres: a client works without a transaction, and using warns of a 
   const stale = await transaction((tx) => queen.using(tx));
   await transaction(() => stale.enqueue(queue, 2));
   assert.match(warnings.join(), /was released/);
+});
+
+test('Knex: a step that rolls back does not pass for done', needs('knex'), async (t) => {
+  const [queue, { database: using }] = [await workQueue(), libraries.Knex.open(t)];
+  await createWorker(t).work(queue, (job) => job.transaction('book', (tx) => tx.rollback(), { using })).start();
+  assert.match((await reaches(queue, await queen.enqueue(queue, 1), 'dead')).lastError, /remove its COMMIT or ROLL/);
 });
 
 test("Drizzle: a late first call stays out of the connection's next transaction", needs('drizzle-orm'), async (t) => {

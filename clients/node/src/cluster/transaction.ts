@@ -7,6 +7,7 @@ import { ConsumerCalls } from '../sql/consumer';
 import { executorOf, type Execute } from '../sql/database';
 import type { Database } from '../sql/drivers';
 import { ProducerCalls, type Sending } from '../sql/producer';
+import { onClient } from '../sql/transactions';
 import type { ClusterNode } from '../types';
 import type { BucketMap } from './map';
 import type { Member } from './member';
@@ -92,19 +93,8 @@ export class HandlerNode implements ClusterNode {
     const client = await this.#member.connect();
     const producer = new NodeProducer(this.#map, this.#member, client);
     nodeTransactions.set(client, producer);
-    let isBroken = false;
-    try {
-      await client.query('BEGIN ISOLATION LEVEL READ COMMITTED');
-      const result = await Promise.resolve(client).then(work).finally(() => { producer.isOpen = false; });
-      // Otherwise a handler that has caught an error would return, and its job would be completed without the work.
-      if ((await client.query('COMMIT')).command === 'COMMIT') return result;
-      throw new QueenError('the transaction has rolled back, because one of its statements has failed', '25P02');
-    } catch (error) {
-      await client.query('ROLLBACK').catch(() => { isBroken = true; });
-      throw error;
-    } finally {
-      client.release(isBroken);
-    }
+    return onClient(client, 'BEGIN ISOLATION LEVEL READ COMMITTED',
+      () => Promise.resolve(client).then(work).finally(() => { producer.isOpen = false; }));
   }
 
   /** For children: the node itself would accept keys that another node looks after, and queues that others lack. */

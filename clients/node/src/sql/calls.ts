@@ -17,11 +17,11 @@ export abstract class Calls {
   }
 
   /** On the application's connections, a statement must have a single column. */
-  protected async rows<Row>(statement: Sql, execute = this.execute): Promise<Row[]> {
+  protected async rows<Row>(statement: Sql, execute = this.execute, right = this.right): Promise<Row[]> {
     try {
       return await execute(statement) as Row[];
     } catch (error) {
-      throw translate(error, this.right, this.extension);
+      throw translate(error, right, this.extension);
     }
   }
 

@@ -14,12 +14,21 @@ export interface Receipt {
 export interface Wait {
   name: string;
   timeout?: string;
-  options?: { wait?: false; sleep?: true; after?: string };
+  options?: {
+    wait?: false; sleep?: true; after?: string; round?: number; failure?: number; also?: object[]; wake_on?: 'any';
+  };
 }
 
 export interface Step {
-  outcome: 'saved' | 'signalled' | 'ended' | 'timed_out' | 'waiting' | 'lost' | 'pending' | 'absent';
+  outcome: 'saved' | 'signalled' | 'ended' | 'timed_out' | 'waiting' | 'lost' | 'pending' | 'absent' | 'failed';
   result?: unknown;
+}
+
+/** The answer of queen.load_steps. */
+export interface LoadedSteps {
+  lost?: boolean;
+  steps?: (Step & { step: string; kind: string; round: number; large?: boolean })[];
+  woken_by?: { step: string; round: number };
 }
 
 /** A consumer's statements besides the protocol of workers: for a new connection, and in a handler's transaction. */
@@ -51,9 +60,30 @@ export class ConsumerCalls extends Calls {
       SELECT queen.complete(${id}::uuid, ${lease}::uuid, ${result}::jsonb)::text AS value${this.guard}`) === 'true';
   }
 
-  async saveStep({ id, lease }: Receipt, name: string, result: string | undefined): Promise<boolean> {
-    return await this.value(sql`SELECT queen.save_step(${id}::uuid, ${lease}::uuid, ${name}, ${result}::jsonb)::text
-      AS value${this.guard}`) === 'true';
+  /** Returns the id of the transaction, unless the step is saved already or the job is lost. */
+  async saveStep(
+    { id, lease }: Receipt, name: string, result: string | undefined, options: object,
+  ): Promise<string | undefined> {
+    return await this.value(sql`
+      SELECT CASE WHEN queen.save_step(${id}::uuid, ${lease}::uuid, ${name}, ${result}::jsonb,
+        ${JSON.stringify(options)}::jsonb) THEN txid_current()::text ELSE '' END AS value${this.guard}`) || undefined;
+  }
+
+  /** The transaction of a test helper, in which this statement runs, does not count. */
+  async isOpenElsewhere(xid: string): Promise<boolean> {
+    return await this.value(sql`SELECT (txid_status(xid) = 'in progress'
+      AND xid IS DISTINCT FROM txid_current_if_assigned())::text AS value
+      FROM (VALUES (${xid}::bigint)) given (xid)`) === 'true';
+  }
+
+  async canLoadSteps(): Promise<boolean> {
+    return await this.value(sql`
+      SELECT has_function_privilege(to_regproc('queen.load_steps'), 'EXECUTE')::text AS value`) === 'true';
+  }
+
+  async loadSteps({ id, lease }: Receipt): Promise<LoadedSteps> {
+    return JSON.parse(
+      await this.value(sql`SELECT queen.load_steps(${id}::uuid, ${lease}::uuid)::text AS value`)) as LoadedSteps;
   }
 
   async awaitStep({ id, lease }: Receipt, { name, timeout, options = {} }: Wait): Promise<Step> {

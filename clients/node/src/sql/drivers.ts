@@ -49,7 +49,8 @@ export interface Driver extends Adapter {
 type Rows = Promise<unknown[] | { rows: unknown[] }>;
 type Run = (text: string, values: unknown[]) => Rows;
 
-function has(candidate: unknown, method: string): boolean {
+/** @internal */
+export function has(candidate: unknown, method: string): boolean {
   return typeof (candidate as Record<string, unknown> | null | undefined)?.[method] === 'function';
 }
 

@@ -1,4 +1,5 @@
 import { checked, kindOf, textOf, warnOnce } from '../checks';
+import { warnOfTrap } from '../defaults';
 import { interval } from '../duration';
 import { toJson, type Encoded } from '../encoding';
 import { QueenError } from '../errors';
@@ -12,7 +13,7 @@ import type {
 import { Calls } from './calls';
 import { IS_PROXY } from './cluster';
 import type { Receipt } from './consumer';
-import type { Execute } from './database';
+import { firstColumn, type Execute } from './database';
 import { JOB, STEP, toJobInfo, toStepInfo } from './job';
 import { array, cast, ifAny, jsonTexts, named, repeated, sql, type Sql } from './statement';
 
@@ -141,6 +142,7 @@ function partitionsOf(jobs: EnqueueOptions[]): string[] {
 
 const joined = (ids: Sql) => sql`SELECT array_to_string(${ids}, ',') AS value`;
 const first = (ids: Sql) => sql`SELECT (${ids})[1]::text AS value`;
+const keeping = (keep?: boolean) => (keep ? sql`, '{"keep": true}'::jsonb` : sql``);
 
 /** The statements that need the producer right. */
 export class ProducerCalls extends Calls {
@@ -172,9 +174,18 @@ export class ProducerCalls extends Calls {
     });
   }
 
-  async enqueueFlow(messages: Encoded[], jobs: ChildJob[]): Promise<string[]> {
-    return this.values(sql`
-      SELECT message_id::text AS value FROM ${this.schema}.enqueue_flow(${jobsJson(messages, jobs)}::jsonb)`);
+  /** A job that is dropped with the rest of its flow has an empty id. */
+  async enqueueFlow(messages: Encoded[], jobs: ChildJob[], duplicates?: 'job' | 'flow'): Promise<string[]> {
+    const mayBeDropped = (job: ChildJob | undefined) => job?.dedupKey !== undefined && Boolean(job.needs?.length);
+    const options = duplicates === 'flow' && jobs.some(({ dedupKey }) => dedupKey !== undefined)
+      ? cast(JSON.stringify({ duplicates }), 'jsonb') : undefined;
+    const rows = (await this.values(sql`SELECT concat(message_id, ' ', duplicate) AS value
+      FROM ${this.schema}.enqueue_flow(${jobsJson(messages, jobs)}::jsonb${named({ options })})`))
+      .map((row) => row.split(' '));
+    if (!duplicates && rows.some(([, isDuplicate], i) => isDuplicate === 't' && mayBeDropped(jobs[i]))) {
+      warnOfTrap("duplicates: 'flow'", 'a flow job was dropped as a duplicate, but those that it needs were added');
+    }
+    return rows.map(([id = '']) => id);
   }
 
   async enqueueChildren(parent: Receipt, step: string, messages: Encoded[], jobs: ChildJob[], onFailure?: OnFailure) {
@@ -242,10 +253,22 @@ export class ProducerCalls extends Calls {
       SELECT ${this.schema}.cancel_job(${queue}, ${id}::uuid, ${force}::boolean) AS value`) as CancelResult;
   }
 
-  async signalJob(queue: string, id: string, step: string, json: string | undefined): Promise<SignalResult> {
+  async signalJob(queue: string, id: string, step: string, json: string | undefined, keep?: boolean) {
     if (!MESSAGE_ID.test(textOf(id))) return 'absent';
-    return await this.value(sql`
-      SELECT ${this.schema}.signal_job(${queue}, ${id}::uuid, ${step}, ${json}::jsonb) AS value`) as SignalResult;
+    return await this.value(sql`SELECT ${this.schema}.signal_job(${queue}, ${id}::uuid, ${step},
+      ${json}::jsonb${keeping(keep)}) AS value`) as SignalResult;
+  }
+
+  async signalByKey(queue: string, key: string, step: string, json: string | undefined, keep?: boolean) {
+    return await this.value(sql`SELECT ${this.schema}.signal_by_key(${queue}, ${key}, ${step},
+      ${json}::jsonb${keeping(keep)}) AS value`) as SignalResult;
+  }
+
+  async forgetFailure(queue: string, id: string, step: string): Promise<number> {
+    if (!MESSAGE_ID.test(textOf(id))) return 0;
+    const [row] = await this.rows(
+      sql`SELECT ${this.schema}.forget_failure(${queue}, ${id}::uuid, ${step})::text AS value`, undefined, 'admin');
+    return Number(firstColumn(row));
   }
 
   async listSteps(queue: string, id: string, { maxRows, ...rest }: ListStepsOptions): Promise<StepInfo[]> {

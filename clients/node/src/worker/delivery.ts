@@ -2,8 +2,11 @@ import { warnOnce } from '../checks';
 import { sendSealed } from '../codec';
 import { milliseconds, type Duration } from '../duration';
 import { toJson } from '../encoding';
-import { Interruption, QueenError } from '../errors';
-import type { ChildJob, ChildrenOptions, JobEnd, StepOptions, Stored, WaitOptions } from '../flow-types';
+import { Interruption, messageOf, QueenError } from '../errors';
+import type {
+  ChildJob, ChildrenOptions, JobEnd, StepOptions, Stored, TransactionOf, TransactionOptions, TransactionSource,
+  WaitOptions,
+} from '../flow-types';
 import { typeField } from '../job-type';
 import type { Database } from '../sql/drivers';
 import type { ClusterNode, MessageHeaders, Priority } from '../types';
@@ -11,8 +14,8 @@ import type { Abort } from './abort';
 import type { JobHold, LeaseHold } from './hold';
 import type { Verdict } from './protocol';
 import { callsIn } from './source';
-import { Steps } from './steps';
-import { verdictFor } from './verdicts';
+import { Steps, type StepHost } from './steps';
+import { Unsaved, verdictFor } from './verdicts';
 
 /** A larger result could fail the statement, and with it the reports on other jobs. */
 const MAX_RESULT_BYTES = 128 * 2 ** 20;
@@ -71,6 +74,9 @@ export abstract class Delivery<T> {
     this.#choose(verdictFor('fail', error));
   }
 
+  /** @internal Completes it in the transaction in which its handler has run, unless that has done so. */
+  abstract finish(transaction: Database, result: unknown): Promise<void>;
+
   /** @internal Its handler has ended. */
   close(): void {
     this.#isClosed = true;
@@ -91,16 +97,18 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
   /** @internal */
   declare result?: string;
   readonly #hold: JobHold;
+  readonly #host: StepHost;
   #steps?: Steps;
 
   /** @internal */
-  constructor(hold: JobHold, message: T) {
+  constructor(hold: JobHold, message: T, host: StepHost) {
     const { id, type, headers } = hold.taken;
     super(hold, id, message, type === undefined ? headers : { queen_type: type }, hold.taken.idempotency_key);
     const key = this.headers.queen_key;
     this.priority = hold.taken.priority;
     this.key = typeof key === 'string' ? key : null;
     this.#hold = hold;
+    this.#host = host;
   }
 
   get type(): string | undefined {
@@ -116,9 +124,26 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
     return this.#steps;
   }
 
+  /** @internal */
+  get steps(): Steps {
+    return this.#steps ??= new Steps(this.#hold, this.#host);
+  }
+
   /** Runs `work` and saves what it returns, as JSON. Later deliveries skip it, and get the saved value. */
   step<Result>(name: string, work: () => Result, options: StepOptions = {}): Promise<Stored<Awaited<Result>>> {
-    return this.#useSteps().step(name, work, options) as Promise<Stored<Awaited<Result>>>;
+    return this.steps.step(name, work, options) as Promise<Stored<Awaited<Result>>>;
+  }
+
+  /** A step that opens a transaction for `work`, and is saved in that. So its writes take effect exactly once. */
+  transaction<Result, Source extends TransactionSource>(
+    name: string, work: (transaction: TransactionOf<Source>) => Result, options: TransactionOptions<Source>,
+  ): Promise<Stored<Awaited<Result>>> {
+    return this.steps.transaction(name, work, options) as Promise<Stored<Awaited<Result>>>;
+  }
+
+  /** Like `idempotencyKey`, but different for each step. Without a name, it is that of the step under way. */
+  stepKey(name?: string): string {
+    return this.steps.key(this.idempotencyKey, name);
   }
 
   /**
@@ -126,28 +151,24 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
    * swallows that error, the job still waits, and starts no further step.
    */
   sleep(name: string, time: Duration | Date): Promise<void> {
-    return this.#useSteps().sleep(name, time);
+    return this.steps.sleep(name, time);
   }
 
-  /** Waits for `signalJob`, and returns its value, or undefined after the timeout. */
+  /** Waits for `signalJob`, and returns its value, or undefined after the timeout. It may be called again. */
   waitForSignal<Value = unknown>(name: string, options: WaitOptions = {}): Promise<Value | undefined> {
-    return this.#useSteps().waitForSignal(name, options) as Promise<Value | undefined>;
+    return this.steps.waitForSignal(name, options) as Promise<Value | undefined>;
   }
 
   /** Adds these jobs once, waits for them, and returns their states and results in order. */
   children<Result = unknown>(
     name: string, jobs: readonly ChildJob<T, Queues>[], options: ChildrenOptions = {},
   ): Promise<JobEnd<Result>[]> {
-    return this.#useSteps().children(name, jobs, options) as Promise<JobEnd<Result>[]>;
+    return this.steps.children(name, jobs, options) as Promise<JobEnd<Result>[]>;
   }
 
   /** Returns the states and results of the jobs that this one needs, by their names. */
   needs<Results = Record<string, unknown>>(): Promise<{ [Name in keyof Results]: JobEnd<Results[Name]> }> {
-    return this.#useSteps().needs() as Promise<never>;
-  }
-
-  #useSteps(): Steps {
-    return this.#steps ??= new Steps(this.#hold);
+    return this.steps.needs() as Promise<never>;
   }
 
   /** Sets the result of a job in a batch. A handler of single jobs can return it instead. */
@@ -173,6 +194,19 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
     if (isCompleted) return;
     hold.lose(new Interruption('lost'));
     throw new QueenError(`job ${this.id} was cancelled, is completed already, or its delivery has ended`, 'QN001');
+  }
+
+  /** @internal */
+  async finish(transaction: Database, result: unknown): Promise<void> {
+    this.#steps?.throwIfExited();
+    if (this.#hold.maybeCompleted) return;
+    try {
+      if (result !== undefined) this.setResult(result);
+    } catch (error) {
+      // Any other job is completed without it, as usual.
+      if (this.#hold.taken.is_needed) throw new Unsaved(messageOf(error), { cause: error });
+    }
+    await this.complete(transaction);
   }
 }
 
@@ -204,5 +238,10 @@ export class Message<T = unknown> extends Delivery<T> {
     hold.acknowledged = Math.max(hold.acknowledged, this.offset - offset + 1);
     const ack = () => calls.ack(lease, this.offset);
     await (this.offset === offset + ids.length - 1 ? hold.completing(ack) : ack());
+  }
+
+  /** @internal */
+  async finish(transaction: Database): Promise<void> {
+    if (this.#hold.acknowledged <= this.offset - this.#hold.taken.offset) await this.ack(transaction);
   }
 }

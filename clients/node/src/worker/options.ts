@@ -1,6 +1,7 @@
 import type { ClientConfig } from 'pg';
 import type { DefaultsVersion } from '../defaults';
 import type { Duration } from '../duration';
+import type { OnFailure } from '../flow-types';
 import type { Codec, QueueOptions } from '../types';
 import type { Job, Message } from './delivery';
 
@@ -23,7 +24,25 @@ export interface Failure {
   offset?: number;
 }
 
-export interface WorkerOptions {
+/** A worker and each handler of jobs take these. `defaults: '1.4'` chooses the values that are described. */
+export interface StepRules {
+  /** A wait or step that would undo another step makes a dead letter at once. */
+  strictSteps?: boolean;
+  /** If the handler goes on after a step has failed, replays throw the same error instead of running that step. */
+  saveFailures?: boolean;
+  /** Attempts and backoff start over with each saved step. */
+  resetAttempts?: boolean;
+  /** A stopping worker gives a job back before its next step. */
+  stopBetweenSteps?: boolean;
+  /** With `any`, a signal of any name wakes a waiting job. */
+  wakeOn?: 'step' | 'any';
+  /** The default of `onFailure` in `job.children`. With `wait`, the job waits until a dead child is retried. */
+  onChildFailure?: OnFailure;
+  /** What `waitForSignal` returns for a signal without a value: true, rather than null. */
+  plainSignal?: true | null;
+}
+
+export interface WorkerOptions extends StepRules {
   /** `'1.4'` chooses the safer defaults of that version. Without it, `QUEEN_DEFAULTS` decides. */
   defaults?: DefaultsVersion;
   /** A URL or a configuration of node-postgres. The default is what the `PG…` variables say. */
@@ -65,7 +84,7 @@ export interface RunOptions
   burst?: boolean;
 }
 
-export interface WorkOptions<T> {
+export interface WorkOptions<T> extends StepRules {
   /** How many of the worker's handlers may be this one. */
   concurrency?: number;
   /** Interrupts a handler that takes longer, as a failed attempt. The default is the queue's `time_limit`. */
@@ -76,11 +95,16 @@ export interface WorkOptions<T> {
   queueOptions?: QueueOptions;
 }
 
-export interface ConsumeOptions<T> extends WorkOptions<T> {
+export interface ConsumeOptions<T> extends Omit<WorkOptions<T>, keyof StepRules> {
   /** The consumer group. The default is `default`. */
   group?: string;
   /** Where a new group starts. The default is `earliest`. */
   start?: 'earliest' | 'latest' | Date;
+}
+
+export interface InTransaction<Source> {
+  /** The handler gets a transaction of this pool or ORM, in which its writes and its completion commit together. */
+  transaction: Source;
 }
 
 export interface BatchOptions {

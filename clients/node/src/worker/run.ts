@@ -10,10 +10,12 @@ import type { Codec } from '../types';
 import { Abort } from './abort';
 import { Job, Message } from './delivery';
 import { leaseUsedAt, nameOf, type Hold, type JobHold, type LeaseHold } from './hold';
+import { callInTransaction } from './in-transaction';
 import { callThrough } from './middleware';
 import type { HandlerCall, Logger, Middleware } from './options';
 import type { Verdict } from './protocol';
 import type { Source } from './source';
+import type { StepHost } from './steps';
 import { Alarm } from './time';
 import { COMPLETE, verdictBeforeStart, verdictFor, verdictOf, verdictOnThrow, type Ending } from './verdicts';
 
@@ -99,6 +101,16 @@ export abstract class Run<H extends Hold = Hold> {
     this.settle?.({ error: this.abort.reason });
   }
 
+  /** Stops waiting for a handler that will never go on. */
+  giveUp(error: Error): void {
+    this.handling = undefined;
+    this.settle?.({ error });
+  }
+
+  isStopping(): boolean {
+    return this.context.isStopping;
+  }
+
   private signal(reason: Interruption): void {
     this.abort.fire(reason);
     if (this.settle) (this.graceTimers ??= []).push(setTimeout(() => { this.endGrace(reason); }, GRACE));
@@ -116,7 +128,9 @@ export abstract class Run<H extends Hold = Hold> {
   }
 
   protected call(deliveries: (Job | Message)[]): Promise<Ending> {
-    const { queue, group, handler, codec } = this.source;
+    const { source } = this;
+    const { queue, group, codec } = source;
+    const handler = source.transaction ? (own: HandlerCall) => callInTransaction(source, own) : source.handler;
     // The handler may change its array.
     const call = new Call(queue, group, deliveries.slice(), this.abort);
     const work = () => inSpan(queue, deliveries, () => callThrough(this.context.middleware, handler, call));
@@ -173,7 +187,7 @@ export abstract class Run<H extends Hold = Hold> {
   }
 }
 
-export class JobRun extends Run<JobHold> {
+export class JobRun extends Run<JobHold> implements StepHost {
   async start(): Promise<void> {
     const { holds } = this;
     const decoded = holds.some(isSealed) ? await this.decode(holds.map((hold) => hold.message())) : undefined;
@@ -186,7 +200,7 @@ export class JobRun extends Run<JobHold> {
       if ('message' in input) {
         if (hold.abort.reason) continue;
         started.push(hold);
-        jobs.push(new Job(hold, input.message));
+        jobs.push(new Job(hold, input.message, this));
       } else {
         hold.verdict = input.verdict;
         hold.thrown = { error: input.verdict.cause };
@@ -197,29 +211,42 @@ export class JobRun extends Run<JobHold> {
     const running = new RunningCall(jobs);
     const ending = await this.call(jobs);
     const hasSteps = jobs.some((job) => job.usedSteps);
-    // Steps that run beside a wait or an error would otherwise be repeated.
-    if (hasSteps && !this.abort.reason) {
-      await this.supervise(async () => { for (const job of jobs) await job.usedSteps?.settled(); });
+    if (hasSteps) {
+      const settled = Promise.all(jobs.map(async (job) => job.usedSteps?.end(ending)));
+      // Steps that run beside a wait or an error would otherwise be repeated.
+      if (!this.abort.reason) await this.supervise(() => settled);
     }
     running.end();
     const common = verdictOf(ending);
+    const resumed = [];
     for (let i = 0; i < jobs.length; i++) {
       const hold = started[i] as JobHold;
       const job = jobs[i] as Job;
       job.close();
+      if (job.verdict?.outcome === 'retry') job.usedSteps?.noteError(job.verdict.cause);
+      else if (!job.verdict && 'error' in ending) job.usedSteps?.noteError(ending.error);
       if (job.usedSteps?.hasExited) continue;
       const { reason } = hold.abort;
       hold.verdict = reason ? verdictOf(ending, reason) : job.verdict ?? common;
       if (hold.verdict === common && 'error' in ending) hold.thrown = ending;
       if (hold.verdict !== COMPLETE) continue;
+      if (hold.taken.has_steps) resumed.push(this.warnOfSkippedWait(hold, job));
       if (running.duplicates?.has(job.id) && !hold.maybeCompleted) this.warnOfDuplicate();
       if (this.source.batchSize === undefined && 'value' in ending) this.keepResult(hold, job, ending.value);
       if (job.result !== undefined && hold.verdict === COMPLETE) {
         hold.verdict = { outcome: 'complete', result: job.result };
       }
     }
+    if (resumed.length) await Promise.all(resumed);
     if (hasSteps) for (const { usedSteps } of jobs) if (usedSteps?.hasExited) await usedSteps.leave();
     if (this.source.codec) await this.sealResults(this.source.codec);
+  }
+
+  private async warnOfSkippedWait(hold: JobHold, job: Job): Promise<void> {
+    const name = await job.steps.skippedWait();
+    if (name === undefined) return;
+    this.context.log.warn(`${nameOf(hold)} is completed without coming back to its wait "${name}"; `
+      + 'a handler runs again from its start, so put the checks before a wait into steps');
   }
 
   private warnOfDuplicate(): void {

@@ -2,7 +2,7 @@ import type { ClientConfig } from 'pg';
 import type { DefaultsVersion } from '../defaults';
 import type { Codec } from '../types';
 import type { Failures } from './failures';
-import type { Logger, Middleware } from './options';
+import type { Logger, Middleware, StepRules } from './options';
 import type { Source } from './source';
 import type { Timing } from './time';
 
@@ -18,6 +18,7 @@ export interface Rule {
 /** A worker's options and handlers, checked and with their defaults. */
 export interface Settings {
   defaults: DefaultsVersion;
+  stepRules: StepRules;
   config: ClientConfig;
   cluster: boolean;
   concurrency: number;

@@ -2,7 +2,9 @@ import { ConsumerCalls } from '../sql/consumer';
 import { bind, type Begin, type Execute } from '../sql/database';
 import type { Database } from '../sql/drivers';
 import type { ProducerCalls } from '../sql/producer';
+import { openerOf, type Open } from '../sql/transactions';
 import type { ClusterNode, Codec, QueueOptions } from '../types';
+import type { StepRules } from './options';
 
 /** A queue with its handler, and what the worker knows about it. Each node of a cluster has a shallow copy. */
 export interface Source {
@@ -19,7 +21,12 @@ export interface Source {
   readonly codec?: Codec;
   readonly parse?: (message: unknown) => unknown;
   readonly queueOptions: QueueOptions;
-  readonly handler: (call: { deliveries: readonly unknown[]; signal: AbortSignal }) => unknown;
+  readonly rules: StepRules;
+  /** What opens the transaction in which the handler runs. */
+  readonly transaction?: unknown;
+  /** The transaction of a test helper, and what opens a savepoint in it. No other connection would see its jobs. */
+  readonly test?: { transaction: Database; open: Open };
+  readonly handler: (call: { deliveries: readonly unknown[]; signal: AbortSignal }, transaction?: Database) => unknown;
   readonly node?: ClusterNode & {
     /** The calls fail if the transaction is on another server. */
     callsIn?(transaction: Database, execute: Execute): ConsumerCalls;
@@ -51,4 +58,11 @@ export function callsIn(transaction: Database, caller: string, { node }: Source)
     const execute = begin(isDeferred);
     return node?.callsIn?.(transaction, execute) ?? new ConsumerCalls(execute);
   };
+}
+
+export function openerIn({ node, test }: Source, using: unknown, option: string): Open {
+  if (using === 'node' && !node) throw new TypeError('only a worker with the option cluster has nodes');
+  if (test && using === test.transaction) return test.open;
+  const open = openerOf(using === 'node' ? node : using, option);
+  return test?.open ?? open;
 }

@@ -1,26 +1,48 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { createHash } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
-import { checked, checkFunction, kindOf } from '../checks';
+import { checked, checkFunction, kindOf, warnOnce } from '../checks';
 import { seal, sendSealed, unseal } from '../codec';
-import { interval, milliseconds, SECOND, type Duration } from '../duration';
+import { warnOfTrap } from '../defaults';
+import { interval, milliseconds, type Duration } from '../duration';
 import { encode, toJson } from '../encoding';
-import { codeOf, ignore, Interruption, QueenError } from '../errors';
-import type { ChildJob, ChildrenOptions, JobEnd, StepOptions, WaitOptions } from '../flow-types';
+import { codeOf, ignore, Interruption, Misplaced, outdated, QueenError, SavedFailure } from '../errors';
+import type { ChildJob, ChildrenOptions, JobEnd, StepOptions, TransactionOptions, WaitOptions } from '../flow-types';
 import { Waiting } from '../signals';
-import { ConsumerCalls, type Step, type Wait } from '../sql/consumer';
-import type { Execute } from '../sql/database';
+import type { ConsumerCalls, Wait } from '../sql/consumer';
 import { isDatabase, type Database } from '../sql/drivers';
 import { checkedFlow, ProducerCalls } from '../sql/producer';
+import { atomically } from '../sql/transactions';
+import { Branches, type Call } from './branches';
 import { breaksConnection } from './connection';
-import { leaseUsedAt, type JobHold } from './hold';
-import { callsIn } from './source';
-import { REQUEUE, Unsaved, verdictFor } from './verdicts';
+import type { JobHold } from './hold';
+import { isWritten, Journal, keyOf } from './journal';
+import { callsIn, openerIn } from './source';
+import { StepFailures } from './step-failures';
+import { REQUEUE, Unsaved, verdictFor, verdictOnThrow, type Ending } from './verdicts';
 
-interface Page {
-  jobs: (Omit<JobEnd, 'id'> & { message_id: string })[];
-  resume_after?: string | null;
+/** What `Steps` needs of the run that has its job. */
+export interface StepHost {
+  isStopping(): boolean;
+  /** Stops waiting for the handler, as if it had thrown this. */
+  giveUp(error: Error): void;
 }
 
-const isWritten = ({ outcome }: Step) => outcome !== 'absent' && outcome !== 'pending';
+/** A step whose work is running. */
+interface Scope {
+  steps: Steps;
+  name: string;
+  call: Call;
+  isTransaction: boolean;
+}
+
+type Save = (value: unknown, calls: ConsumerCalls) => Promise<void>;
+
+/** After so many refused steps in a row, the handler is a loop that catches everything. */
+const MAX_REFUSALS = 1000;
+const NOT_SAVED = new Error('the step is saved already, or its job is lost');
+
+const scopes = new AsyncLocalStorage<Scope>();
 
 function resultJson(name: string, value: unknown): string {
   try {
@@ -30,9 +52,9 @@ function resultJson(name: string, value: unknown): string {
   }
 }
 
-function isOutage(error: unknown): boolean {
-  const cause = error instanceof QueenError ? error.cause : error;
-  return cause !== undefined && !(cause instanceof TypeError || cause instanceof RangeError) && breaksConnection(error);
+function checkName(name: unknown): void {
+  if (typeof name !== 'string') throw new TypeError(`a step needs a name first, not ${kindOf(name)}`);
+  if (name === '' || name === 'needs') throw new TypeError(`a step cannot be named "${name}"`);
 }
 
 /**
@@ -40,108 +62,205 @@ function isOutage(error: unknown): boolean {
  * unwound: its transactions have ended by then, steps beside the wait are saved, and no two deliveries overlap.
  */
 export class Steps {
-  private readonly names = new Set<string>();
-  private readonly pending = new Set<Promise<unknown>>();
-  private readonly execute: Execute = (statement) => this.repeating(() => this.hold.execute(statement));
-  private readonly calls = new ConsumerCalls(this.execute);
-  /** Why the handler must unwind. It holds even if the handler catches the error. */
-  private exit?: { error: Error; wait?: Wait };
+  private readonly journal: Journal;
+  private readonly failures: StepFailures;
+  private readonly branches: Branches;
+  /** How often each name is in use. Only that of a signal may be repeated. */
+  private readonly uses = new Map<string, number>();
+  private readonly signals = new Set<string>();
+  /** Those that have not ended. */
+  private readonly waits = new Map<string, Wait>();
+  /** What each further step throws, even if the handler catches it. */
+  private refusal?: Error;
+  private refusals = 0;
+  /** How the delivery ends, whatever the handler does. */
+  private exit?: 'wait' | 'requeue' | { error: unknown };
+  private ending?: Ending;
+  /** The last step that was saved in a transaction of the handler. */
+  private joined?: { name: string; xid: string };
+  private hasSaved = false;
+  private hasWaitInStep = false;
 
-  constructor(private readonly hold: JobHold) {}
+  constructor(private readonly hold: JobHold, private readonly host: StepHost) {
+    this.journal = new Journal(hold, () => this.lose());
+    this.failures = new StepFailures(hold, this.journal);
+    this.branches = new Branches(hold.taken.attempt > 1, () => { this.unwind('wait'); });
+  }
 
   get hasExited(): boolean {
     return this.exit !== undefined;
   }
 
+  private get rules() {
+    return this.hold.source.rules;
+  }
+
+  /** A wait has unwound the handler, and with it the branches beside that wait. */
+  private get isCutShort(): boolean {
+    return this.exit === 'wait' && !this.hasWaitInStep;
+  }
+
+  /** The step from whose work the caller comes. */
+  private get scope(): Scope | undefined {
+    const scope = scopes.getStore();
+    return scope?.steps === this && scope.call.isWorking ? scope : undefined;
+  }
+
   throwIfExited(): void {
-    if (this.exit) throw this.exit.error;
+    if (this.refusal) throw this.refusal;
+  }
+
+  /** The same as queen.step_key. */
+  key(idempotencyKey: string, name = this.scope?.name): string {
+    if (typeof name !== 'string') throw new TypeError('outside of a step, stepKey needs the name of one');
+    const bytes = createHash('sha256').update(idempotencyKey.replaceAll('-', ''), 'hex').update(name).digest();
+    bytes[6] = (bytes.readUInt8(6) & 0x0f) | 0x80;
+    bytes[8] = (bytes.readUInt8(8) & 0x3f) | 0x80;
+    return bytes.toString('hex', 0, 16).replace(/(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
   }
 
   step(name: string, work: () => unknown, options: StepOptions): Promise<unknown> {
-    return this.named(name, async () => {
-      const { source, taken } = this.hold;
+    return this.named(name, (call) => {
       checkFunction(work, `the work of step "${name}"`);
       if (isDatabase(options)) throw new TypeError('a step takes its transaction as { transaction }');
       const own = checked(options, ['transaction']);
-      const begin = 'transaction' in own ? callsIn(own.transaction as Database, 'step()', source) : undefined;
-      const calls = begin?.(true) ?? this.calls;
-      const saved = await this.recall(name, ['saved'], calls);
-      if (isWritten(saved)) return unseal(source.codec, saved.result);
+      const joined = 'transaction' in own
+        ? callsIn(own.transaction as Database, 'step()', this.hold.source)(true) : undefined;
+      return this.once(call, name, joined, async (save) => {
+        await save(await this.within({ name, call, isTransaction: false }, work), joined ?? this.journal.calls);
+      });
+    });
+  }
 
-      const value = await work();
-      // Work that returns after its signal may be incomplete.
-      if (this.hold.abort.reason) throw this.hold.abort.reason;
-      const json = value === undefined ? undefined : resultJson(name, value);
-      const stored = source.codec && json !== undefined ? (await seal(source.codec, { json })).json : json;
-      if (!await calls.saveStep(taken, name, stored)) {
-        // A call that was repeated after its answer got lost finds its own step.
-        const found = begin ? undefined : await this.look(name, ['saved']);
-        return found && isWritten(found) ? unseal(source.codec, found.result) : this.lose();
-      }
-      return json === undefined ? undefined : JSON.parse(json) as unknown;
+  transaction(name: string, work: (transaction: never) => unknown, options: TransactionOptions): Promise<unknown> {
+    return this.named(name, (call) => {
+      const { source } = this.hold;
+      checkFunction(work, `the work of step "${name}"`);
+      if (isDatabase(options)) throw new TypeError('transaction() takes its pool as { using }');
+      const open = openerIn(source, checked(options, ['using']).using, 'using');
+      return this.once(call, name, undefined, (save) => atomically(open,
+        (transaction) => this.within({ name, call, isTransaction: true }, () => work(transaction as never)),
+        (transaction, value) => save(value, callsIn(transaction, 'transaction()', source)())));
     });
   }
 
   sleep(name: string, time: Duration | Date): Promise<void> {
-    return this.named(name, async () => {
+    return this.named(name, async (call) => {
       const timeout = interval(Math.max(milliseconds(time instanceof Date ? time.getTime() - Date.now() : time), 0));
-      if (!isWritten(await this.recall(name, ['pending', 'timed_out', 'signalled']))) {
-        this.wait({ name, timeout, options: { sleep: true } });
-      }
+      call.isWait = true;
+      await this.goOn(name);
+      if (isWritten(await this.journal.recall(call, name, ['pending', 'timed_out', 'signalled']))) return;
+      await this.checkWait(name);
+      await this.wait(call, { name, timeout, options: { sleep: true } });
     });
   }
 
   waitForSignal(name: string, options: WaitOptions): Promise<unknown> {
-    return this.named(name, async () => {
+    return this.named(name, async (call, nth) => {
       const timeout = interval(checked(options, ['timeout']).timeout);
-      const step = await this.look(name, ['pending', 'timed_out', 'signalled']);
-      if (!isWritten(step)) this.wait({ name, timeout });
-      return step.outcome === 'timed_out' ? undefined : unseal(this.hold.source.codec, step.result ?? null);
-    });
+      const place = nth > 1 ? { round: nth } : {};
+      call.isWait = true;
+      await this.goOn(name);
+      let step = await this.journal.recall(call, name, ['pending', 'timed_out', 'signalled'], place);
+      if (!isWritten(step)) {
+        step = await this.journal.look(name, ['pending', 'timed_out', 'signalled'], place);
+        // Only the next run learns in which order it and the waits beside it have ended.
+        if (isWritten(step) && this.branches.hasRival(call)) throw this.unwind('requeue');
+      }
+      if (!isWritten(step)) {
+        await this.checkWait(name);
+        await this.wait(call, { name, timeout, options: place });
+      }
+      if (step.outcome === 'timed_out') return undefined;
+      const value = await unseal(this.hold.source.codec, step.result ?? null);
+      if (value === null && this.rules.plainSignal === undefined) {
+        warnOfTrap('plainSignal: true', 'waitForSignal has returned a falsy null for a signal without a value');
+      }
+      return value ?? this.rules.plainSignal ?? null;
+    }, true);
   }
 
   children(name: string, jobs: readonly ChildJob[], options: ChildrenOptions): Promise<JobEnd[]> {
-    return this.named(name, async () => {
-      const { source: { codec, node }, taken } = this.hold;
-      const { onFailure, timeout } = checked(options, ['onFailure', 'timeout']);
+    return this.named(name, async (call) => {
+      const { journal, hold: { source: { codec, node }, taken } } = this;
+      const { onFailure = this.rules.onChildFailure, timeout } = checked(options, ['onFailure', 'timeout']);
       const wait = { name, timeout: interval(timeout) };
       const own = checkedFlow(jobs);
-      const step = await this.recall(name, ['pending', 'timed_out', 'ended']);
-      if (isWritten(step)) return this.endsOf(name, step);
+      call.isWait = true;
+      await this.goOn(name);
+      const step = await journal.recall(call, name, ['pending', 'timed_out', 'ended']);
+      if (isWritten(step)) {
+        const ends = await journal.endsOf(name, step);
+        if (!onFailure && ends.some(({ state }) => state === 'dead')) {
+          warnOfTrap("onChildFailure: 'wait'", 'a job went on after its child had died, and will miss its retry');
+        }
+        return ends;
+      }
+      await this.checkWait(name);
       await sendSealed(codec, own.map(({ message }) => encode(message)),
-        () => node?.callsOnProxy?.() ?? new ProducerCalls(this.execute),
-        (calls, encoded) => this.repeating(() => calls.enqueueChildren(taken, name, encoded, own, onFailure)),
+        () => node?.callsOnProxy?.() ?? new ProducerCalls(journal.execute),
+        (calls, encoded) => journal.repeating(() => calls.enqueueChildren(taken, name, encoded, own, onFailure)),
       ).catch((error: unknown) => {
         if (codeOf(error) === 'QN001') this.lose();
         throw error;
       });
-      return own.length === 0 && step.outcome === 'absent' ? [] : this.wait(wait);
+      return own.length === 0 && step.outcome === 'absent' ? [] : this.wait(call, wait);
     });
   }
 
   needs(): Promise<Record<string, JobEnd>> {
-    return this.track(async () => {
-      const step = await this.recall('needs', ['pending', 'timed_out', 'ended']);
-      if (step.outcome === 'pending') this.wait({ name: 'needs' });
-      const ends = isWritten(step) ? await this.endsOf('needs', step) : [];
+    return this.track(async (call) => {
+      const step = await this.journal.recall(call, 'needs', ['pending', 'timed_out', 'ended']);
+      if (step.outcome === 'pending') await this.wait(call, { name: 'needs' });
+      const ends = isWritten(step) ? await this.journal.endsOf('needs', step) : [];
       return Object.fromEntries(ends.map((end) => [end.name ?? end.id, end]));
     });
   }
 
-  /** Ends with the steps that are under way. */
-  async settled(): Promise<void> {
-    while (this.pending.size) await Promise.allSettled(this.pending);
+  /** The handler has ended. The promise ends with the steps that are under way. */
+  end(ending: Ending): Promise<void> {
+    this.ending = ending;
+    if ('value' in ending && this.branches.wasImpatient && this.branches.isEmpty) this.warnOfHoldUp();
+    if (this.branches.hasWaits) this.unwindAtEnd(ending);
+    if (this.isCutShort && 'error' in ending && this.failures.isUnsaved(ending.error)) this.exit = ending;
+    // Another branch must not build on a failure that is not saved, nor save one that has ended the handler.
+    if (this.failures.hasUnsaved && this.rules.saveFailures) this.refusal ??= new Waiting();
+    return this.branches.settled();
   }
 
-  /** Ends the delivery of a handler that has unwound. If the step has been written meanwhile, the job runs again. */
+  /** The handler has failed with this error, and its steps have ended. */
+  noteError(error: unknown): void {
+    const escaped = this.failures.escaped(error);
+    if (escaped && !this.hold.abort.reason) this.exit ??= { error: escaped };
+    if (this.hasSaved && this.hold.taken.attempt > 1 && this.rules.resetAttempts === undefined && !this.exit
+      && verdictOnThrow(error, 'retry').outcome === 'retry') {
+      warnOfTrap('resetAttempts: true', 'a job has saved a step since its last failure, but its attempts still count');
+    }
+  }
+
+  skippedWait(): Promise<string | undefined> {
+    return this.journal.skippedWait().catch(ignore);
+  }
+
+  /** Ends the delivery of a handler that has unwound. If a step has been written meanwhile, the job runs again. */
   async leave(): Promise<void> {
-    const { hold } = this;
-    const wait = this.exit?.wait;
+    const { hold, exit, journal } = this;
+    if (typeof exit === 'object') {
+      const isFinal = exit.error instanceof Misplaced || exit.error instanceof SavedFailure;
+      hold.verdict = verdictOnThrow(exit.error, isFinal ? 'fail' : 'retry');
+      hold.thrown = exit;
+      return;
+    }
     hold.verdict = REQUEUE;
-    if (!wait) return;
-    hold.isWaiting = true;
+    hold.isWaiting = !(this.refusal instanceof Interruption);
+    const [first, ...others] = this.waits.values();
+    if (exit !== 'wait' || !first) return;
     try {
-      const { outcome } = await hold.completing(() => this.calls.awaitStep(hold.taken, wait));
+      await this.failures.save(() => journal.calls);
+      const also = others.length && await journal.isCurrent()
+        ? others.map(({ name, timeout, options }) => ({ step: name, timeout, ...options })) : undefined;
+      const options = { ...first.options, also, wake_on: this.rules.wakeOn === 'any' ? 'any' as const : undefined };
+      const { outcome } = await hold.completing(() => journal.calls.awaitStep(hold.taken, { ...first, options }));
       if (outcome === 'waiting') hold.isLost = true;
     } catch (error) {
       hold.isWaiting = false;
@@ -150,85 +269,207 @@ export class Steps {
     }
   }
 
-  /** Outlasts an outage for as long as the lease does, or a step's work would be done again. */
-  private async repeating<T>(call: () => Promise<T>): Promise<T> {
-    const { hold } = this;
-    for (let delay = 50; ; delay = Math.min(2 * delay, SECOND)) {
-      try {
-        return await call();
-      } catch (error) {
-        // A test helper renews no lease, and its connection does not come back.
-        if (hold.renewedAt === 0 || !isOutage(error)) throw error;
-        if (hold.abort.reason) throw hold.abort.reason;
-        if (hold.isLost || performance.now() > leaseUsedAt(hold, 1)) throw error;
-      }
-      await pause(delay);
+  /** Replays a step, or performs it. `joined` is the handler's own transaction, if the step is part of that. */
+  private async once(
+    call: Call, name: string, joined: ConsumerCalls | undefined, perform: (save: Save) => Promise<void>,
+  ): Promise<unknown> {
+    const { journal, hold: { source: { codec }, taken } } = this;
+    await this.goOn(name, joined);
+    await this.failures.replay(call, name);
+    const saved = await journal.recall(call, name, ['saved'], {}, joined);
+    if (isWritten(saved)) return unseal(codec, saved.result);
+    if (!joined) await this.checkCommitted(name);
+    await this.checkStop();
+
+    const state: { json?: string; mayBeSaved?: boolean } = {};
+    try {
+      await perform(async (value, calls) => {
+        // Work that returns after its signal may be incomplete.
+        if (this.hold.abort.reason) throw this.hold.abort.reason;
+        const json = state.json = value === undefined ? undefined : resultJson(name, value);
+        const stored = codec && json !== undefined ? (await seal(codec, { json })).json : json;
+        const xid = await calls.saveStep(taken, name, stored, this.rules.resetAttempts ? { reset_attempts: true } : {});
+        state.mayBeSaved = !joined;
+        if (xid === undefined) throw NOT_SAVED;
+        if (joined) this.joined = { name, xid };
+      });
+    } catch (error) {
+      // The answer to a save or a commit may have got lost.
+      const found = state.mayBeSaved ? await journal.look(name, ['saved']) : undefined;
+      if (found && isWritten(found)) return unseal(codec, found.result);
+      if (error === NOT_SAVED) this.lose();
+      call.onAnswer = () => { this.noteFailure(name, error); };
+      if (error instanceof Misplaced) this.refuse(error);
+      throw error;
+    }
+    this.hasSaved = true;
+    if (this.rules.resetAttempts && taken.attempt > 1) taken.is_last = false;
+    // The waits have not outlasted this step, whose branch can go on in the next run.
+    if (this.isCutShort && !joined) this.exit = 'requeue';
+    return state.json === undefined ? undefined : JSON.parse(state.json) as unknown;
+  }
+
+  private async within(scope: Omit<Scope, 'steps'>, work: () => unknown): Promise<unknown> {
+    scope.call.isWorking = true;
+    try {
+      const value = await scopes.run({ ...scope, steps: this }, work);
+      // The work has caught it.
+      if (this.refusal instanceof Misplaced) throw this.refusal;
+      return value;
+    } finally {
+      scope.call.isWorking = false;
     }
   }
 
-  private named<T>(name: string, work: () => Promise<T>): Promise<T> {
-    return this.track(async () => {
-      if (typeof name !== 'string') throw new TypeError(`a step needs a name first, not ${kindOf(name)}`);
-      if (name === '' || name === 'needs') throw new TypeError(`a step cannot be named "${name}"`);
-      if (this.names.has(name)) throw new TypeError(`step "${name}" is repeated; in a loop, add the index to its name`);
-      this.names.add(name);
+  private noteFailure(name: string, error: unknown): void {
+    if (error instanceof Waiting || error instanceof Misplaced || this.hold.abort.reason) return;
+    // The handler is unwinding, so it cannot deal with the error, and no wait would bring the job back for it.
+    if (this.isCutShort) this.exit = { error };
+    this.failures.note(name, error);
+    if (this.ending && this.rules.saveFailures) this.refusal ??= new Waiting();
+  }
+
+  /** The handler goes on to a step or a wait, so the failures that it has seen by now must stay true. */
+  private async goOn(name: string, joined?: ConsumerCalls): Promise<void> {
+    const { journal, rules: { saveFailures, resetAttempts, wakeOn } } = this;
+    await this.failures.save(async () => {
+      // An open transaction with a step has locked the job.
+      if (!joined) await this.checkCommitted(name);
+      return joined && await this.isJoinedOpen() ? joined : journal.calls;
+    });
+    if ((saveFailures || resetAttempts || wakeOn === 'any') && !await journal.isCurrent()) {
+      // It is no failure of a step, for which a handler should compensate.
+      this.refuse(new QueenError(`${outdated()}, and grant its consumers their right again`, '42883'));
+    }
+  }
+
+  private async isJoinedOpen(): Promise<boolean> {
+    const { joined } = this;
+    if (joined && await this.journal.calls.isOpenElsewhere(joined.xid)) return true;
+    if (this.joined === joined) this.joined = undefined;
+    return false;
+  }
+
+  /** A wait would roll back the open transaction of an earlier step, and a step would wait for its lock. */
+  private async checkCommitted(name: string): Promise<void> {
+    const { joined, rules: { strictSteps } } = this;
+    if (!joined || strictSteps === false) return;
+    // Another branch may be about to commit it.
+    for (let tries = strictSteps ? 20 : 0; await this.isJoinedOpen(); tries--) {
+      if (tries > 0) {
+        await pause(50);
+        continue;
+      }
+      this.misplaced(`"${name}" is inside the open transaction of step "${joined.name}"; commit that first`);
+      return;
+    }
+  }
+
+  private async checkWait(name: string): Promise<void> {
+    const { scope } = this;
+    if (scope) this.misplaced(`the wait "${name}" is inside step "${scope.name}"; move it out`);
+    await this.checkCommitted(name);
+  }
+
+  private misplaced(message: string): void {
+    if (this.rules.strictSteps) this.refuse(new Misplaced(message));
+    if (this.rules.strictSteps !== undefined) return;
+    warnOfTrap('strictSteps: true', 'a wait or step inside another step or its transaction makes that run again');
+  }
+
+  private async checkStop(): Promise<void> {
+    const { stopBetweenSteps } = this.rules;
+    if (!this.host.isStopping()) return;
+    if (stopBetweenSteps === undefined) {
+      warnOfTrap('stopBetweenSteps: true', 'a stopping worker has begun a step, which is repeated if it is cut short');
+    }
+    // Unwinding would undo the step or the transaction around this one.
+    if (stopBetweenSteps && !this.scope && !await this.isJoinedOpen()) throw this.unwind('requeue');
+  }
+
+  private named<T>(name: string, work: (call: Call, nth: number) => Promise<T>, mayRepeat = false): Promise<T> {
+    return this.track(async (call) => {
+      const { scope, uses } = this;
+      checkName(name);
+      if (this.hold.source.transaction) {
+        this.refuse(new Misplaced(`"${name}" is inside the transaction of its handler; `
+          + 'drop the option transaction, and use job.transaction for each step'));
+      }
+      if (scope?.isTransaction) {
+        this.refuse(new Misplaced(`"${name}" is inside the transaction of step "${scope.name}"; move it out`));
+      }
+      const nth = (uses.get(name) ?? 0) + 1;
+      if (nth > 1 && !(mayRepeat && this.signals.has(name))) {
+        throw new TypeError(`step "${name}" is repeated; in a loop, add the index to its name`);
+      }
+      if (mayRepeat) this.signals.add(name);
+      uses.set(name, nth);
       try {
-        return await work();
+        return await work(call, nth);
       } catch (error) {
         // The handler may try it again.
-        this.names.delete(name);
+        uses.set(name, nth - 1);
         throw error;
       }
     });
   }
 
-  private track<T>(work: () => Promise<T>): Promise<T> {
-    const refusal = this.exit?.error ?? this.hold.abort.reason;
-    const call = refusal ? Promise.reject(refusal) : work();
-    this.pending.add(call);
-    const result: Promise<T> = call.finally(() => {
-      this.pending.delete(call);
+  private track<T>(work: (call: Call) => Promise<T>): Promise<T> {
+    const refusal = this.refusal ?? this.hold.abort.reason;
+    if (refusal && this.branches.isEmpty && ++this.refusals > MAX_REFUSALS) {
+      if (!this.ending) this.host.giveUp(refusal);
+      return new Promise(ignore);
+    }
+    if (refusal && (this.ending ?? this.branches.wasImpatient)) this.warnOfHoldUp();
+    const result: Promise<T> = this.branches.run(refusal ? () => Promise.reject(refusal) : work).finally(() => {
       // A handler that unwinds never gets to await its other steps, whose rejections would end the process.
-      if (this.exit ?? this.hold.abort.reason) result.catch(ignore);
+      if (this.refusal ?? this.hold.abort.reason) result.catch(ignore);
     });
     return result;
   }
 
-  /** Looks at a step that only an earlier delivery can have begun. */
-  private async recall(name: string, expected: Step['outcome'][], calls?: ConsumerCalls): Promise<Step> {
-    return this.hold.taken.has_steps ? this.look(name, expected, calls) : { outcome: 'absent' };
+  private warnOfHoldUp(): void {
+    if (!this.isCutShort) return;
+    warnOnce(`a job of queue "${this.hold.source.queue}" is held up by the wait of another of its branches; `
+      + 'beside a wait or after a race, put slow work into steps');
   }
 
-  private async look(name: string, expected: Step['outcome'][], calls = this.calls, after?: string): Promise<Step> {
-    const step = await calls.awaitStep(this.hold.taken, { name, options: { wait: false, after } });
-    if (step.outcome === 'lost') this.lose();
-    if (step.outcome === 'absent' || expected.includes(step.outcome)) return step;
-    throw new QueenError(`the job has a step "${name}" of another kind`, '42809');
+  private wait(call: Call, wait: Wait): Promise<never> {
+    const { scope } = this;
+    const held = this.branches.hold(call);
+    this.waits.set(keyOf(wait.name, wait.options), wait);
+    if (scope) this.hasWaitInStep = true;
+    if (this.ending) this.unwindAtEnd(this.ending);
+    else if (scope ?? this.refusal) this.unwind('wait');
+    return held;
   }
 
-  private async endsOf(name: string, first: Step): Promise<JobEnd[]> {
-    const ends: JobEnd[] = [];
-    for (let step = first; ;) {
-      const { jobs, resume_after: after } = step.result as Page;
-      for (const job of jobs) {
-        const result = await unseal(this.hold.source.codec, job.result ?? null);
-        ends.push({ name: job.name ?? null, queue: job.queue, id: job.message_id, state: job.state, result } as JobEnd);
-      }
-      if (!after) return ends;
-      step = await this.look(name, [first.outcome], this.calls, after);
-    }
+  /** The job does not wait for what has lost a race, or has been overtaken by an error. */
+  private unwindAtEnd(ending: Ending): void {
+    const counts = 'error' in ending ? ending.error instanceof Waiting : !this.branches.hasOvertaken;
+    this.unwind(counts ? 'wait' : undefined);
   }
 
-  private wait(wait: Wait): never {
-    this.exit ??= { error: new Waiting(wait.name), wait };
-    throw this.exit.error;
+  private unwind(exit: 'wait' | 'requeue' | undefined): Error {
+    const [first] = this.waits.values();
+    this.exit ??= exit;
+    this.refusal ??= new Waiting(exit === 'requeue' ? undefined : first?.name);
+    this.branches.unwind(this.refusal);
+    return this.refusal;
+  }
+
+  private refuse(error: Error): never {
+    if (!(this.refusal instanceof Interruption)) [this.exit, this.refusal] = [{ error }, error];
+    this.branches.unwind(error);
+    throw error;
   }
 
   private lose(): never {
     // An earlier interruption decides the verdict.
     if (this.hold.abort.reason) throw this.hold.abort.reason;
     const error = new Interruption('lost');
-    this.exit = { error };
+    [this.exit, this.refusal] = ['requeue', error];
+    this.branches.unwind(error);
     this.hold.lose(error);
     throw error;
   }

@@ -6,8 +6,10 @@ import { clientConfig } from '../config';
 import { defaultsVersion } from '../defaults';
 import { milliseconds, SECOND } from '../duration';
 import { escapeCharacters, ignore, QueenError } from '../errors';
+import type { TransactionOf, TransactionSource } from '../flow-types';
 import { isDatabase } from '../sql/drivers';
 import { CRON_OPTIONS } from '../sql/producer';
+import { openerOf } from '../sql/transactions';
 import type { AnyQueues, CronOptions, QueueName } from '../types';
 import { ruleOf, sealRule, withOwner } from './declaration';
 import type { Job, Message } from './delivery';
@@ -16,17 +18,23 @@ import { Fleet } from './fleet';
 import { serveHealth } from './health';
 import { Loop } from './loop';
 import type {
-  BatchOptions, ConsumeOptions, Logger, Middleware, PartitionOptions, RunOptions, WorkerOptions, WorkOptions,
+  BatchOptions, ConsumeOptions, InTransaction, Logger, Middleware, PartitionOptions, RunOptions, StepRules,
+  WorkerOptions, WorkOptions,
 } from './options';
 import type { Settings } from './settings';
+import { STEP_RULES, stepRules } from './step-rules';
 import { DEFAULT_TIMING } from './time';
 
 const SHARED_OPTIONS = ['connection', 'cluster', 'concurrency', 'prefetch', 'stopTimeout'];
-const WORK_OPTIONS = ['concurrency', 'timeout', 'parse', 'queueOptions'];
-const CONSUME_OPTIONS = [...WORK_OPTIONS, 'group', 'start'];
+const HANDLER_OPTIONS = ['concurrency', 'timeout', 'parse', 'queueOptions'];
+const WORK_OPTIONS = [...HANDLER_OPTIONS, ...STEP_RULES];
+const CONSUME_OPTIONS = [...HANDLER_OPTIONS, 'group', 'start'];
 const DEFAULT_BATCH_SIZE = 100;
 const MAX_PARTITIONS = 1000;
 const MAX_PREFETCH = 10_000;
+
+/** It gets one delivery and perhaps a transaction, or a batch and a signal. */
+type Handler = (given: never, second: never) => unknown;
 
 const toStandardError = (message: string) => { console.error('pg-queen: %s', message); };
 
@@ -89,11 +97,13 @@ export class Worker<Queues = AnyQueues> {
   private unrecorded = Promise.resolve(0);
 
   constructor(options: WorkerOptions = {}) {
-    checkOptions(options, [...SHARED_OPTIONS, 'logger', 'onError', 'codec', 'defaults']);
+    checkOptions(options, [...SHARED_OPTIONS, 'logger', 'onError', 'codec', 'defaults', ...STEP_RULES]);
     if (options.onError) checkFunction(options.onError, 'onError');
     const log = safely(options.logger ?? { info: toStandardError, warn: toStandardError });
+    const defaults = defaultsVersion(options.defaults);
     this.settings = {
-      defaults: defaultsVersion(options.defaults),
+      defaults,
+      stepRules: stepRules(options, defaults),
       config: configOf(options.connection),
       cluster: flag(options.cluster ?? false, 'cluster'),
       concurrency: count(options.concurrency ?? 10, 'concurrency'),
@@ -109,16 +119,18 @@ export class Worker<Queues = AnyQueues> {
     };
   }
 
+  /** Handles each job in a transaction, in which the handler's writes and the job's completion commit together. */
+  work<Name extends QueueName<Queues>, Source extends TransactionSource>(
+    queue: Name, handler: (job: Job<Queues[Name], Queues>, transaction: TransactionOf<Source>) => unknown,
+    ...options: [WorkOptions<Queues[Name]> & InTransaction<Source>]): this;
   /** Handles the jobs of a work queue. What the handler returns is the job's result; if it throws, it is retried. */
   work<Name extends QueueName<Queues>>(
     queue: Name, handler: (job: Job<Queues[Name], Queues>) => unknown, options?: WorkOptions<Queues[Name]>): this;
   work<Name extends QueueName<Queues>>(
     // eslint-disable-next-line @typescript-eslint/unified-signatures -- with a union, `job` would not be inferred
     queue: Name, handler: (job: Job<Queues[Name]>) => unknown, options?: WorkOptions<Queues[Name]>): this;
-  work<Name extends QueueName<Queues>>(
-    queue: Name, handler: (job: Job<Queues[Name], Queues>) => unknown, options: WorkOptions<Queues[Name]> = {},
-  ): this {
-    checkOptions(options, WORK_OPTIONS);
+  work(queue: string, handler: Handler, options: WorkOptions<unknown> = {}): this {
+    checkOptions(options, [...WORK_OPTIONS, 'transaction']);
     return this.add(queue, handler, options);
   }
 
@@ -132,11 +144,15 @@ export class Worker<Queues = AnyQueues> {
     return this.add(queue, handler, { ...options, batchSize: options.batchSize ?? DEFAULT_BATCH_SIZE });
   }
 
+  /** Handles each message in a transaction, in which the handler's writes and its acknowledgement commit together. */
+  consume<Name extends QueueName<Queues>, Source extends TransactionSource>(
+    queue: Name, handler: (message: Message<Queues[Name]>, transaction: TransactionOf<Source>) => unknown,
+    ...options: [ConsumeOptions<Queues[Name]> & InTransaction<Source>]): this;
   /** Handles the messages of a log queue, each partition in order. If the handler throws, its partition waits. */
   consume<Name extends QueueName<Queues>>(
-    queue: Name, handler: (message: Message<Queues[Name]>) => unknown, options: ConsumeOptions<Queues[Name]> = {},
-  ): this {
-    checkOptions(options, CONSUME_OPTIONS);
+    queue: Name, handler: (message: Message<Queues[Name]>) => unknown, options?: ConsumeOptions<Queues[Name]>): this;
+  consume(queue: string, handler: Handler, options: ConsumeOptions<unknown> = {}): this {
+    checkOptions(options, [...CONSUME_OPTIONS, 'transaction']);
     return this.add(queue, handler, { ...options, group: options.group ?? 'default' });
   }
 
@@ -277,16 +293,17 @@ export class Worker<Queues = AnyQueues> {
   }
 
   private add(
-    name: string, handler: (given: never, signal: AbortSignal) => unknown,
-    options: ConsumeOptions<unknown> & BatchOptions & PartitionOptions,
+    name: string, handler: Handler,
+    options: ConsumeOptions<unknown> & BatchOptions & PartitionOptions & StepRules & Partial<InTransaction<unknown>>,
   ): this {
-    const { sources, codec } = this.settings;
-    const { batchSize, concurrency, timeout, start = 'earliest' } = options;
+    const { sources, codec, defaults } = this.settings;
+    const { batchSize, concurrency, timeout, transaction, start = 'earliest' } = options;
     const queue = asText(name);
     const group = options.group === undefined ? undefined : asText(options.group);
     if (this.loop) throw new Error('add handlers before the worker starts');
     checkFunction(handler, `the handler of queue "${queue}"`);
     if (options.parse) checkFunction(options.parse, `parse of queue "${queue}"`);
+    if ('transaction' in Object(options) && transaction !== 'node') openerOf(transaction, 'transaction');
     if (options.queueOptions) checkOptions(options.queueOptions, Object.keys(options.queueOptions));
     if (sources.some((source) => source.queue === queue && source.group === group)) {
       throw new Error(`queue "${queue}" has a handler already${group === undefined ? '' : ` in group "${group}"`}`);
@@ -302,9 +319,11 @@ export class Worker<Queues = AnyQueues> {
       timeout: timeout === undefined ? undefined : count(Math.ceil(milliseconds(timeout)), 'timeout'),
       parse: options.parse,
       queueOptions: options.queueOptions ?? {},
+      rules: stepRules(options, defaults, this.settings.stepRules),
+      transaction,
       handler: batchSize === undefined
-        ? (call) => (handler as (given: unknown) => unknown)(call.deliveries[0])
-        : (call) => handler(call.deliveries as never, call.signal),
+        ? (call, ...within) => (handler as (...given: unknown[]) => unknown)(call.deliveries[0], ...within)
+        : (call) => handler(call.deliveries as never, call.signal as never),
       isReady: true,
       hasBacklog: false,
       load: { occupied: 0 },

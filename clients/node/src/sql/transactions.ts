@@ -1,0 +1,127 @@
+/** Opens transactions with the application's pool or ORM, and keeps the code within from ending them. */
+import type { ClientBase, Pool, PoolClient } from 'pg';
+import { kindOf } from '../checks';
+import { codeOf, describe, ignore, Misplaced, QueenError, translate } from '../errors';
+import { driverOf, has, type Database, type Driver } from './drivers';
+
+/** Runs `work` in a new transaction, which commits unless it throws. */
+export type Open = (work: (transaction: Database) => Promise<void>) => PromiseLike<unknown>;
+
+type Work = (transaction: Database) => unknown;
+
+/** Takes a client of node-postgres through a transaction, and releases it. */
+export async function onClient<T>(client: PoolClient, begin: string, work: () => Promise<T>): Promise<T> {
+  let isBroken = false;
+  // A pool does not listen to a client that it has handed out, so a broken connection would end the process.
+  client.on('error', ignore);
+  try {
+    await client.query(begin);
+    const result = await work();
+    // Otherwise a handler that has caught an error would return, and its job would be completed without the work.
+    if ((await client.query('COMMIT')).command === 'COMMIT') return result;
+    throw new QueenError('the transaction has rolled back, because one of its statements has failed', '25P02');
+  } catch (error) {
+    await client.query('ROLLBACK').catch(() => { isBroken = true; });
+    throw error;
+  } finally {
+    client.off('error', ignore).release(isBroken);
+  }
+}
+
+type Orm = Record<'$transaction' | 'begin' | 'transaction', Open>;
+
+/** `option` names it in the error. */
+export function openerOf(using: unknown, option: string): Open {
+  const driver = driverOf(using);
+  const orm = using as Orm;
+  // Within a transaction, these methods make a savepoint, which could still be undone.
+  if (driver?.kind !== 'session' && !driver?.isTransaction && !(Object(using) as Driver).isTransaction) {
+    if (has(using, '$transaction') && has(using, '$connect')) return (work) => orm.$transaction(work);
+    if (has(using, 'withoutPlugins')) return (work) => (using as { transaction(): { execute: Open } })
+      .transaction().execute(work);
+    if (has(using, 'transaction')) return (work) => orm.transaction(work);
+    if (has(using, 'begin') && has(using, 'unsafe')) return (work) => orm.begin(work);
+    if (typeof using === 'function' && !driver) return using as Open;
+    if (driver?.kind === 'pool' && has(using, 'connect')) return async (work) => {
+      const client = await (using as Pool).connect();
+      await onClient(client, 'BEGIN', () => work(client));
+    };
+  }
+  throw new TypeError(
+    `${option} needs a pool or an ORM that can open a transaction, not a client or a transaction; it got ${
+      kindOf(using)}`);
+}
+
+const ENDED = 'the code must not end the transaction that pg-queen has opened for it';
+/** A COMMIT runs the query of such a cursor. This one fails, so nothing can commit until it is closed. */
+const GUARD = `DECLARE pg_queen_guard CURSOR WITH HOLD FOR SELECT current_setting('${ENDED}')`;
+const CONTROL = /^\s*(?:BEGIN|START|COMMIT|END|(ROLLBACK|ABORT))(?:\s+(?:TRANSACTION|WORK))?[\s;]*$/i;
+
+/** Returns what restores the methods. */
+function replace(target: object, methods: Record<string, unknown>): () => void {
+  const names = Object.keys(methods).filter((name) => has(target, name));
+  const own = Object.getOwnPropertyDescriptors(target);
+  for (const name of names) Reflect.set(target, name, methods[name]);
+  return () => {
+    for (const name of names) {
+      if (own[name]) Reflect.defineProperty(target, name, own[name]);
+      else Reflect.deleteProperty(target, name);
+    }
+  };
+}
+
+/** Makes the usual ways to commit harmless. With node-postgres, the code's own transaction becomes a savepoint. */
+async function disarm(transaction: object): Promise<() => void> {
+  if (!('connectionParameters' in transaction)) return replace(transaction, { commit: () => Promise.resolve() });
+  const client = transaction as unknown as ClientBase;
+  const query = client.query.bind(client) as (...given: unknown[]) => unknown;
+  await query('SAVEPOINT pg_queen');
+  return replace(client, {
+    release: ignore,
+    query(statement: string | { text?: string } | undefined, ...rest: unknown[]) {
+      const control = CONTROL.exec((typeof statement === 'string' ? statement : statement?.text) ?? '');
+      if (!control) return query(statement, ...rest);
+      return query(control[1] ? 'ROLLBACK TO pg_queen' : 'RELEASE pg_queen; SAVEPOINT pg_queen', ...rest);
+    },
+  });
+}
+
+async function guarded(transaction: Database, work: Work): Promise<unknown> {
+  const driver = driverOf(transaction);
+  if (!driver) throw new TypeError(`expected a transaction, not ${kindOf(transaction)}`);
+  const run = async (text: string) => {
+    try {
+      await driver.executeSql(text, []);
+    } catch (error) {
+      throw translate(error, 'consumer');
+    }
+  };
+  await run(GUARD);
+  const restore = await disarm(transaction);
+  try {
+    const value = await work(transaction);
+    await run('CLOSE pg_queen_guard').catch((error: unknown) => {
+      throw ['34000', '25P01'].includes(codeOf(error)) ? new Error(ENDED) : error;
+    });
+    return value;
+  } catch (error) {
+    if (!describe(error).includes(ENDED)) throw error;
+    throw new Misplaced(`${ENDED}; remove its COMMIT or ROLLBACK, and return or throw`, { cause: error });
+  } finally {
+    restore();
+  }
+}
+
+/** Runs the application's `work` and then `record` in one transaction, so that both commit or neither does. */
+export async function atomically(
+  open: Open, work: Work, record: (transaction: Database, value: unknown) => Promise<void>,
+): Promise<void> {
+  let inner: Promise<void> | undefined;
+  try {
+    await open((transaction) => inner = guarded(transaction, work).then((value) => record(transaction, value)));
+  } finally {
+    // After rollback(), Knex reports success, and does not wait for the work.
+    await inner;
+  }
+  if (!inner) throw new TypeError('the function that opens a transaction must call its argument, and wait for that');
+}

@@ -1,0 +1,25 @@
+/** The option `transaction` of a handler. */
+import { Misplaced } from '../errors';
+import { atomically } from '../sql/transactions';
+import type { Job, Message } from './delivery';
+import type { HandlerCall } from './options';
+import { openerIn, type Source } from './source';
+
+const ROLL_BACK = new Error('the handler has chosen another outcome, or was interrupted');
+
+/** Commits the handler's writes with the completion. Any other outcome rolls them back. */
+export async function callInTransaction(source: Source, call: HandlerCall): Promise<unknown> {
+  const delivery = call.deliveries[0] as Job | Message;
+  let result;
+  try {
+    await atomically(openerIn(source, source.transaction, 'transaction'), async (transaction) => {
+      result = await source.handler(call, transaction);
+      if (delivery.verdict ?? call.signal.aborted) throw ROLL_BACK;
+      return result;
+    }, (transaction, value) => delivery.finish(transaction, value));
+  } catch (error) {
+    if (error instanceof Misplaced) delivery.fail(error);
+    if (error !== ROLL_BACK) throw error;
+  }
+  return result;
+}

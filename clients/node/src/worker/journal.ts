@@ -1,0 +1,124 @@
+/** Reads the steps of a job. */
+import { setTimeout as pause } from 'node:timers/promises';
+import { unseal } from '../codec';
+import { MINUTE, SECOND } from '../duration';
+import { QueenError } from '../errors';
+import type { JobEnd } from '../flow-types';
+import { ConsumerCalls, type LoadedSteps, type Step } from '../sql/consumer';
+import type { Execute } from '../sql/database';
+import type { Call } from './branches';
+import { breaksConnection } from './connection';
+import { leaseUsedAt, type JobHold } from './hold';
+
+interface Page {
+  jobs: (Omit<JobEnd, 'id'> & { message_id: string })[];
+  resume_after?: string | null;
+}
+
+/** Which wait for a name it is, or which failure of a step. */
+interface Place {
+  round?: number;
+  failure?: number;
+}
+
+type Outcomes = Step['outcome'][];
+
+export const isWritten = ({ outcome }: Step) => outcome !== 'absent' && outcome !== 'pending';
+export const keyOf = (name: string, { round = 1, failure }: Place = {}) => (
+  `${failure ? `failure ${failure}` : round} ${name}`);
+
+/** What each server has answered when it was asked for the calls of 1.4, and until when that holds. */
+const versions = new WeakMap<Execute, { isCurrent: boolean; until: number }>();
+
+function isOutage(error: unknown): boolean {
+  const cause = error instanceof QueenError ? error.cause : error;
+  return cause !== undefined && !(cause instanceof TypeError || cause instanceof RangeError) && breaksConnection(error);
+}
+
+export class Journal {
+  readonly execute: Execute = (statement) => this.repeating(() => this.hold.execute(statement));
+  readonly calls = new ConsumerCalls(this.execute);
+  private readonly steps = new Map<string, Step & { rank: number; large?: boolean }>();
+  private readonly visited = new Set<string>();
+  private loading?: Promise<LoadedSteps | undefined>;
+
+  constructor(private readonly hold: JobHold, private readonly lose: () => never) {}
+
+  /** Has the extension the calls of 1.4? Trying them out would abort the transaction of a test. */
+  async isCurrent(): Promise<boolean> {
+    const known = versions.get(this.hold.execute);
+    if (known && performance.now() < known.until) return known.isCurrent;
+    const isCurrent = await this.calls.canLoadSteps();
+    versions.set(this.hold.execute, { isCurrent, until: isCurrent ? Infinity : performance.now() + MINUTE });
+    return isCurrent;
+  }
+
+  /** Finds a step as it was when the handler first asked for any, and gives the call its rank. */
+  async recall(call: Call, name: string, expected: Outcomes, place?: Place, calls?: ConsumerCalls): Promise<Step> {
+    const key = keyOf(name, place);
+    this.visited.add(key);
+    const loaded = this.hold.taken.has_steps ? await this.load() : {};
+    if (loaded?.lost) this.lose();
+    const step = this.steps.get(key);
+    call.rank = step && isWritten(step) ? step.rank : Infinity;
+    if (loaded ? step?.large : !place?.failure) return this.look(name, expected, place, calls);
+    return this.checked(name, step ?? { outcome: 'absent' }, expected);
+  }
+
+  async look(name: string, expected: Outcomes, options?: Place & { after?: string }, calls = this.calls) {
+    const step = await calls.awaitStep(this.hold.taken, { name, options: { wait: false, ...options } });
+    if (step.outcome === 'lost') this.lose();
+    return this.checked(name, step, expected);
+  }
+
+  async endsOf(name: string, first: Step): Promise<JobEnd[]> {
+    const ends: JobEnd[] = [];
+    for (let step = first; ;) {
+      const { jobs, resume_after: after } = step.result as Page;
+      for (const job of jobs) {
+        const result = await unseal(this.hold.source.codec, job.result ?? null);
+        ends.push({ name: job.name ?? null, queue: job.queue, id: job.message_id, state: job.state, result } as JobEnd);
+      }
+      if (!after) return ends;
+      step = await this.look(name, [first.outcome], { after });
+    }
+  }
+
+  /** The wait for which the job was woken, if the handler has not come back to it. No handler must read its needs. */
+  async skippedWait(): Promise<string | undefined> {
+    const waker = (await (this.hold.maybeCompleted ? this.loading : this.load()))?.woken_by;
+    return waker && waker.step !== 'needs' && !this.visited.has(keyOf(waker.step, waker)) ? waker.step : undefined;
+  }
+
+  /** Outlasts an outage for as long as the lease does, or a step's work would be done again. */
+  async repeating<T>(call: () => Promise<T>): Promise<T> {
+    const { hold } = this;
+    for (let delay = 50; ; delay = Math.min(2 * delay, SECOND)) {
+      try {
+        return await call();
+      } catch (error) {
+        // A test helper renews no lease, and its connection does not come back.
+        if (hold.renewedAt === 0 || !isOutage(error)) throw error;
+        if (hold.abort.reason) throw hold.abort.reason;
+        if (hold.isLost || performance.now() > leaseUsedAt(hold, 1)) throw error;
+      }
+      await pause(delay);
+    }
+  }
+
+  /** Undefined if the extension cannot do that, and each step must be looked up. */
+  private load(): Promise<LoadedSteps | undefined> {
+    return this.loading ??= this.isCurrent().then(async (isCurrent) => {
+      const loaded = isCurrent ? await this.calls.loadSteps(this.hold.taken) : undefined;
+      loaded?.steps?.forEach((step, rank) => {
+        this.steps.set(keyOf(step.step, step.kind === 'failure' ? { failure: step.round } : step), { ...step, rank });
+      });
+      return loaded;
+    });
+  }
+
+  private checked(name: string, step: Step, expected: Outcomes): Step {
+    if (step.outcome === 'absent' || expected.includes(step.outcome)) return step;
+    throw new QueenError(`the job has a step "${name}" of another kind`, '42809');
+  }
+}

@@ -1,0 +1,80 @@
+/** A step's failure is saved once the handler goes on after it, so that each replay takes the same path. */
+import { seal, unseal } from '../codec';
+import { warnOfTrap } from '../defaults';
+import { messageOf, SavedFailure } from '../errors';
+import type { ConsumerCalls } from '../sql/consumer';
+import type { Call } from './branches';
+import type { JobHold } from './hold';
+import { isWritten, type Journal } from './journal';
+import { fromSaved, toSaved, type SavedError } from './saved-errors';
+
+export class StepFailures {
+  /** How often each step has failed in this run, replays included. */
+  private readonly counts = new Map<string, number>();
+  private readonly unsaved: { name: string; failure: number; error: unknown; json: string }[] = [];
+  /** The errors that are saved, with the names of their steps. */
+  private readonly saved = new Map<unknown, string>();
+  private saving = Promise.resolve();
+
+  constructor(private readonly hold: JobHold, private readonly journal: Journal) {}
+
+  get hasUnsaved(): boolean {
+    return this.unsaved.length > 0;
+  }
+
+  isUnsaved(thrown: unknown): boolean {
+    return this.unsaved.some(({ error }) => error === thrown);
+  }
+
+  /** Throws what this call of the step has thrown in an earlier run. */
+  async replay(call: Call, name: string): Promise<void> {
+    const failure = (this.counts.get(name) ?? 0) + 1;
+    const step = await this.journal.recall(call, name, ['failed'], { failure });
+    if (!isWritten(step)) return;
+    const error = fromSaved(await unseal(this.hold.source.codec, step.result) as SavedError);
+    this.counts.set(name, failure);
+    this.saved.set(error, name);
+    throw error;
+  }
+
+  note(name: string, error: unknown): void {
+    const failure = (this.counts.get(name) ?? 0) + 1;
+    this.counts.set(name, failure);
+    // The handler may change the error before it is saved.
+    const json = this.hold.source.rules.saveFailures ? JSON.stringify(toSaved(error)) : '';
+    this.unsaved.push({ name, failure, error, json });
+  }
+
+  /** No branch goes on until the failures so far are saved. */
+  save(through: () => ConsumerCalls | Promise<ConsumerCalls>): Promise<void> {
+    const { source: { codec, rules }, taken } = this.hold;
+    const failures = this.unsaved.splice(0);
+    if (failures.length && rules.saveFailures === undefined) {
+      warnOfTrap('saveFailures: true', 'a handler went on after a step had failed, and a replay runs that step again');
+    }
+    if (!failures.length || !rules.saveFailures) return this.saving;
+    return this.saving = this.saving.then(async () => {
+      const calls = await through();
+      for (const { name, failure, error, json } of failures) {
+        // If the job is lost, the next step finds that out.
+        await calls.saveStep(taken, name, codec ? (await seal(codec, { json })).json : json, { failure });
+        this.saved.set(error, name);
+      }
+    });
+  }
+
+  /** The error for a dead letter, if the handler has thrown a saved failure or wrapped one: no retry could differ. */
+  escaped(thrown: unknown): Error | undefined {
+    const { source: { queue }, taken: { id } } = this.hold;
+    for (let error = thrown, depth = 0; error !== undefined && depth < 5; depth++) {
+      const name = this.saved.get(error);
+      if (name !== undefined) {
+        return new SavedFailure(`step "${name}" has failed, and each retry would replay that: ${messageOf(error)}; to `
+          + `run it again, use queen dead ${queue} ${id} --retry --forget ${name}, or queen.forget_failure`,
+        { cause: thrown });
+      }
+      error = (Object(error) as Error).cause;
+    }
+    return undefined;
+  }
+}

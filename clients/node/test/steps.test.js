@@ -1,0 +1,454 @@
+// What the obvious code gets of steps with the defaults of 1.4, and the warnings that it gets without them.
+const assert = require('node:assert/strict');
+const { test } = require('node:test');
+const { setImmediate: nextTurn } = require('node:timers/promises');
+const { Client, Pool } = require('pg');
+const { Queen, Retry, Waiting, Worker } = require('pg-queen');
+const { runJobs, withRollback } = require('pg-queen/testing');
+const {
+  column, createWorker, gate, inTransaction, lag, logQueue, pool, queen, range, reaches, rows, unique, until, value,
+  warningsOf, workQueue,
+} = require('./support');
+
+const defaults = '1.4';
+const using = { using: pool };
+const mirror = { name: 'mirror', encode: async (data) => data.reverse(), decode: (data) => data.reverse() };
+
+class ShopError extends Error {}
+class OutOfStock extends ShopError {
+  code = 'E_STOCK';
+  items = [{ colour: 'blue' }];
+  request = new Map([['authorization', 'hunter2']]);
+  get colour() { return this.items[0].colour; }
+}
+const fail = (error = new OutOfStock('no blue ones')) => { throw error; };
+
+/** A job in a queue of its own, with a table of that name for its effects, and a worker that has started. */
+async function start(t, handler, { queueOptions, worker: workerOptions, ...options } = {}) {
+  const queue = await workQueue(queueOptions);
+  await rows(`CREATE TABLE ${queue} (effect text)`);
+  const id = await queen.enqueue(queue, 1, { dedupKey: 'order-17' });
+  const worker = createWorker(t, { defaults, ...workerOptions }).work(queue, handler, options);
+  await worker.start();
+  const ends = async (state) => {
+    const job = await queen.waitJob(queue, id, { timeout: '1 hour' });
+    assert.equal(job.state, state, job.lastError);
+    return job;
+  };
+  return { queue, id, worker, ends, effects: () => column(`TABLE ${queue}`) };
+}
+
+const write = (client, job, effect) => client.query(`INSERT INTO ${job.queue} VALUES ($1)`, [effect]);
+
+/** A job for the helpers for tests. `run` returns its last report, if it has run. */
+const simulate = (handler, scenario, options = { defaults }) => withRollback(pool, async (tx) => {
+  const [queue, client, lines] = [unique(), queen.using(tx, { codec: options.codec }), []];
+  const id = await client.enqueue(queue, 1, { dedupKey: 'order-17' });
+  const worker = new Worker({ ...options, logger: { warn: (line) => lines.push(line) } }).work(queue, handler);
+  const run = async (how) => (await runJobs(tx, worker, how)).findLast((report) => report.id === id);
+  await scenario({ tx, queue, id, client, lines, run, signal: (...given) => client.signalJob(queue, id, ...given) });
+});
+
+test("a habitual COMMIT in a step's transaction gives one effect", async (t) => {
+  const { ends, effects } = await start(t, async (job) => {
+    const charged = await job.transaction('charge', async (client) => {
+      await client.query('BEGIN');
+      await write(client, job, 'undone');
+      await client.query('ROLLBACK');
+      await write(client, job, `charge ${job.attempt}`);
+      await client.query({ text: 'commit;' });
+      client.release();
+      return job.attempt === 1 ? fail() : new Date(0);
+    }, using).catch(() => job.retry(0));
+    return job.attempt === 2 ? job.retry(0) : charged;
+  });
+  assert.deepEqual([(await ends('completed')).result, await effects()], ['1970-01-01T00:00:00.000Z', ['charge 2']]);
+});
+
+test('a step whose commit has lost its answer is not repeated', (t) => start(t, (job) => (
+  job.transaction('charge', () => job.attempt, { using: (work) => inTransaction(work).then(() => fail()) })
+)).then(async ({ ends }) => assert.equal((await ends('completed')).result, 1)));
+
+test("a step's transaction outlives no cancellation, and its broken connection ends no process", async (t) => {
+  const { queue, id, effects } = await start(t, (job) => job.transaction('charge', async (client) => {
+    await write(client, job, 'charge');
+    if (job.attempt > 1) return queen.cancelJob(job.queue, job.id);
+    const ended = new Promise((resolve) => { client.once('end', resolve); });
+    await rows('SELECT pg_terminate_backend($1)', client.processID);
+    await ended;
+    return job.retry(0);
+  }, using));
+  await reaches(queue, id, 'cancelled');
+  assert.deepEqual(await effects(), []);
+});
+
+const swallowed = (promise) => promise.catch(() => {});
+const misplaced = {
+  'a wait inside a step': (job) => job.step('pay', () => swallowed(job.sleep('settle', 0))),
+  "a wait inside a step's transaction": (job) => job.transaction('pay', async (client) => {
+    await write(client, job, 'pay');
+    await swallowed(job.waitForSignal('settle'));
+  }, using),
+  "a step inside a step's transaction": (job) => job.transaction('pay', () => job.step('mail', assert.fail), using),
+  "a wait inside the handler's own transaction": (job) => inTransaction(async (transaction) => {
+    await job.step('pay', () => write(transaction, job, 'pay'), { transaction });
+    await job.children('parts', [{ message: 2 }]);
+  }),
+  "a step inside the handler's own transaction": (job) => inTransaction(async (transaction) => {
+    await job.step('pay', () => write(transaction, job, 'pay'), { transaction });
+    await job.step('mail', assert.fail);
+  }),
+};
+for (const [title, handler] of Object.entries(misplaced)) {
+  test(`${title} makes a dead letter at once`, async (t) => {
+    const { queue, id, ends, effects } = await start(t, handler);
+    const { attempts, lastError } = await ends('dead');
+    assert.match(lastError, /is inside .*step "pay"; (move it out|commit that first)/);
+    assert.deepEqual([attempts, await effects(), await queen.listSteps(queue, id)], [1, [], []]);
+  });
+}
+
+test('a refusal costs the other jobs of a batch only an attempt', () => withRollback(pool, async (tx) => {
+  const queue = unique();
+  await queen.using(tx).enqueueMany(queue, [1, 2]);
+  const worker = new Worker()
+    .workBatch(queue, ([job]) => misplaced['a wait inside a step'](job), { strictSteps: true });
+  const reports = await runJobs(tx, worker, { throwErrors: false });
+  assert.deepEqual(reports.map(({ outcome }) => outcome), ['dead', 'failed']);
+}));
+
+test("a handler's writes commit with its completion, and any other outcome rolls them back", async (t) => {
+  let runs = 0;
+  const { ends, effects, worker } = await start(t, async (job, client) => {
+    await write(client, job, `run ${++runs}`);
+    await client.query('COMMIT');
+    if (runs === 1) return job.postpone(0);
+    if (runs === 2) fail(new Retry(0));
+    return 'done';
+  }, { transaction: pool });
+  assert.deepEqual([(await ends('completed')).result, await effects()], ['done', ['run 3']]);
+  await worker.stop();
+  assert.deepEqual(worker.lines.filter((line) => !/started|in attempt 1|waiting up to/.test(line)), []);
+});
+
+test("a log's handler commits its writes with its acknowledgement", async (t) => {
+  const queue = await logQueue();
+  await rows(`CREATE TABLE ${queue} (effect text)`);
+  await queen.pushMany(queue, range(4));
+  let hasFailed = false;
+  await createWorker(t).consume(queue, async (event, client) => {
+    await write(client, event, event.message);
+    if (event.message === 3) await event.ack(client);
+    if (event.message === 2 && !hasFailed) event.retry(0, hasFailed = 'once');
+  }, { transaction: pool }).start();
+  await until(async () => await lag(queue) === 0);
+  assert.deepEqual(await column(`TABLE ${queue}`), ['0', '1', '2', '3']);
+});
+
+test("a step in its handler's transaction makes a dead letter, even without the defaults", async (t) => {
+  const { ends, effects } = await start(t, async (job, client) => {
+    await write(client, job, 'credit');
+    await swallowed(job.step('mail', assert.fail));
+  }, { transaction: pool, worker: { defaults: '1.3' } });
+  assert.match((await ends('dead')).lastError, /use job.transaction/);
+  assert.deepEqual(await effects(), []);
+});
+
+test('what cannot open a transaction is refused, and so is a wrong value', () => {
+  for (const transaction of [undefined, new Client(), true]) {
+    assert.throws(() => new Worker().work('q', fail, { transaction }), /needs a pool or an ORM/);
+  }
+  assert.throws(() => new Worker().workBatch('q', fail, { transaction: pool }), /unknown option/);
+  assert.throws(() => new Worker({ wakeOn: 'all' }), /wakeOn must be 'step' or 'any'/);
+  assert.throws(() => new Queen(pool, { duplicates: true }), /duplicates must be/);
+});
+
+test('a loop that catches its wait lets the event loop turn, and is given up', () => {
+  let [rounds, turnedAt] = [0, undefined];
+  return simulate(async (job) => {
+    for (; rounds < 100_000; rounds++) {
+      if (rounds === 5) setImmediate(() => { turnedAt = rounds; });
+      await swallowed(job.sleep(`nap ${rounds}`, '1 hour'));
+    }
+  }, async ({ run }) => {
+    assert.equal((await run()).outcome, 'waiting');
+    assert.ok(turnedAt < 10 && rounds < 2000, `${turnedAt}, ${rounds}`);
+  }, {});
+});
+
+test('a job that completes without coming back to its wait is reported', async () => {
+  for (const isGuarded of [true, false]) {
+    let runs = 0;
+    await simulate((job) => (runs++ && isGuarded) || job.waitForSignal('approval'), async ({ run, signal, lines }) => {
+      await run();
+      await signal('approval');
+      assert.equal((await run()).outcome, 'completed');
+      assert.equal(/without coming back to .*"approval"/.test(lines.join()), isGuarded);
+    });
+  }
+});
+
+test('a caught failure is replayed with its class and fields', () => {
+  const [seen, cause] = [[], Object.assign(new RangeError('empty'), { code: 7 })];
+  let tries = 0;
+  return simulate(async (job) => {
+    for (const error of [new OutOfStock('no blue ones', { cause }), 'a string']) {
+      await job.step('ship', () => ++tries && fail(error)).catch((caught) => seen.push(caught));
+    }
+    await job.step('ship', () => ++tries);
+    await job.sleep('nap', '1 day');
+  }, async ({ tx, queue, id, run }) => {
+    await run();
+    assert.equal((await run({ scheduled: true })).outcome, 'completed');
+    const [, , error, text] = seen;
+    assert.ok(error instanceof ShopError && error instanceof OutOfStock && error.cause instanceof RangeError);
+    assert.ok(!(error instanceof TypeError || error instanceof Waiting || new Error('other') instanceof OutOfStock));
+    assert.deepEqual([error.name, error.message, error.code, error.colour, error.cause.code, error.request],
+      ['Error', 'no blue ones', 'E_STOCK', 'blue', 7, undefined]);
+    assert.deepEqual([text, tries], ['a string', 3]);
+    assert.doesNotMatch(JSON.stringify(await queen.using(tx).listSteps(queue, id)), /blue/);
+  }, { defaults, codec: mirror });
+});
+
+test('a failure is saved before a wait that had begun earlier', () => {
+  let tries = 0;
+  return simulate((job) => Promise.allSettled([job.sleep('nap', '1 day'), job.step('ship', () => ++tries && fail())]),
+    async ({ run }) => {
+      await run();
+      assert.deepEqual([(await run({ scheduled: true })).outcome, tries], ['completed', 1]);
+    });
+});
+
+test('a saved failure that escapes makes a dead letter, which can forget it', async (t) => {
+  let isInStock = false;
+  const ship = () => isInStock || fail();
+  const { queue, id, ends } = await start(t, (job) => job.step('ship', ship).catch(async (cause) => {
+    await job.step('alert', () => {});
+    throw new Error('not shipped', { cause });
+  }));
+  const { attempts, lastError } = await ends('dead');
+  assert.match(lastError, /step "ship" .*no blue ones.* --retry --forget ship/);
+  isInStock = true;
+  assert.deepEqual([attempts, await queen.forgetFailure(queue, id, 'ship')], [1, 1]);
+  await rows('SELECT queen.run_job($1, $2)', queue, id);
+  assert.equal((await ends('completed')).result, true);
+});
+
+test('each step has attempts of its own', async (t) => {
+  const [failed, lasts] = [new Set(), []];
+  const { ends } = await start(t, async (job) => {
+    job.retry(0);
+    for (const n of range(5)) await job.step(`part ${n}`, () => failed.has(n) || fail(failed.add(n)));
+    job.fail('the end');
+  }, { queueOptions: { max_delivery_attempts: 2 }, worker: { onError: (_, { isLast }) => lasts.push(isLast) } });
+  assert.match((await ends('dead')).lastError, /the end/);
+  assert.deepEqual(lasts, [false, false, false, false, false, true]);
+});
+
+test('a step beside a failing one is saved, and the failure is retried', async (t) => {
+  const [failed, ran] = [gate(), []];
+  const { ends } = await start(t, (job) => Promise.all([
+    job.step('fast', () => (job.attempt === 1 ? fail(new Retry(0)) : 'fast')),
+    job.step('slow', () => failed.then(nextTurn).then(() => ran.push('slow'))).then(() => job.step('next', () => 2)),
+    job.sleep('nap', 0),
+  ]).finally(failed.open));
+  assert.deepEqual([(await ends('completed')).result, ran], [['fast', 2, null], ['slow']]);
+});
+
+test('a stopping worker gives a job back before its next step', async (t) => {
+  const [begun, stopping, ran] = [gate(), gate(), []];
+  const handler = async (job) => {
+    await job.step('first', () => { begun.open(); return stopping.then(() => ran.push('first')); });
+    await job.step('second', () => ran.push('second'));
+    return job.attempt;
+  };
+  const { queue, worker, ends } = await start(t, handler);
+  await begun;
+  await Promise.all([worker.stop(), stopping.open()]);
+  assert.deepEqual(ran, ['first']);
+  await createWorker(t).work(queue, handler).start();
+  assert.deepEqual([(await ends('completed')).result, ran], [1, ['first', 'second']]);
+});
+
+test('each branch goes on when its own wait ends', () => {
+  const ran = [];
+  const then = (job, name) => nextTurn().then(nextTurn).then(() => job.step(name, () => ran.push(name)));
+  return simulate((job) => Promise.all([
+    job.waitForSignal('paid'),
+    job.waitForSignal('approval').then(() => then(job, 'ship')),
+    job.sleep('patience', '1 day').then(() => then(job, 'remind')),
+  ]), async ({ run, signal }) => {
+    await run();
+    await signal('approval');
+    assert.deepEqual([(await run()).outcome, ran], ['waiting', ['ship']]);
+    assert.deepEqual([(await run({ scheduled: true })).outcome, ran], ['waiting', ['ship', 'remind']]);
+    await signal('paid', 5);
+    assert.deepEqual((await run()).result, [5, 1, 2]);
+  }, { plainSignal: true });
+});
+
+test('a step that outlasts the wait beside it lets its branch go on', () => {
+  const unwound = gate();
+  let isShipped = false;
+  return simulate((job) => Promise.all([
+    job.waitForSignal('paid').finally(unwound.open),
+    job.step('pack', () => unwound).then(() => job.step('ship', () => { isShipped = true; })),
+  ]), async ({ run }) => assert.deepEqual([(await run()).outcome, isShipped], ['waiting', true]));
+});
+
+for (const winner of ['approval', 'patience']) {
+  test(`a race that "${winner}" has won stays won, and does not wait for the loser`, () => {
+    const seen = new Set();
+    return simulate(async (job) => {
+      const racers = [job.waitForSignal('approval'), job.sleep('patience', '1 day')];
+      // The loser comes first, and so would win among promises that are both settled.
+      seen.add(await Promise.race(winner === 'approval' ? racers.reverse() : racers));
+      await job.step('decide', () => {});
+      await job.waitForSignal('end');
+    }, async ({ run, signal }) => {
+      await run();
+      if (winner === 'approval') await signal('approval', 'yes');
+      await run({ scheduled: winner === 'patience' });
+      await signal(winner === 'approval' ? 'patience' : 'approval', 'late');
+      await signal('end');
+      assert.deepEqual([(await run()).outcome, [...seen]], ['completed', [winner === 'approval' ? 'yes' : undefined]]);
+    }, { defaults, codec: mirror });
+  });
+}
+
+test('a race of signals that arrive while the job runs is won by the first', async (t) => {
+  const seen = new Set();
+  const { ends } = await start(t, async (job) => {
+    await job.step('ask', async () => {
+      for (const name of ['no', 'yes']) await queen.signalJob(job.queue, job.id, name, name);
+    });
+    seen.add(await Promise.race([job.waitForSignal('yes'), job.waitForSignal('no')]));
+    await job.sleep('nap', 0);
+  });
+  await ends('completed');
+  assert.deepEqual([...seen], ['no']);
+});
+
+test('a job completes while the loser of its race is open', () => simulate(
+  (job) => Promise.race([job.sleep('patience', '1 day'), job.waitForSignal('approval')]), async ({ run, signal }) => {
+    await run();
+    await signal('approval');
+    assert.equal((await run()).result, true);
+  }));
+
+test('a job waits again for a name, and gets signals by its key, or that were kept', () => simulate(async (job) => {
+  const answers = [];
+  while (answers.length < 3) answers.push(await job.waitForSignal('approval', { timeout: '1 day' }) ?? 'nothing');
+  return answers;
+}, async ({ run, client, queue }) => {
+  await run();
+  await run({ scheduled: true });
+  const signal = (...given) => client.signalByKey(queue, 'order-17', 'approval', ...given);
+  assert.deepEqual([await signal(), await signal('lost'), await signal(false, { keep: true })],
+    ['signalled', 'too_late', 'kept']);
+  assert.deepEqual((await run()).result, ['nothing', true, false]);
+  assert.equal(await signal(), 'absent');
+}));
+
+test('a renamed signal wakes the job', () => {
+  let name = 'approval';
+  return simulate((job) => job.waitForSignal(name), async ({ run, signal }) => {
+    await run();
+    await signal(name = 'decision', 'yes');
+    assert.equal((await run()).result, 'yes');
+  });
+});
+
+test('a duplicate flow adds nothing', async () => {
+  const [queue, client] = [await workQueue(), new Queen(pool, { defaults })];
+  const flow = [{ queue, name: 'part', message: 1 }, { queue, needs: ['part'], message: 2, dedupKey: 'k' }];
+  const [, id] = await client.enqueueFlow(flow);
+  assert.deepEqual(await inTransaction((tx) => client.using(tx).enqueueFlow(flow)), ['', id]);
+  assert.equal(await value('SELECT count(*)::integer FROM queen.list_jobs($1)', queue), 2);
+});
+
+test('a retried child lets its parent finish', async (t) => {
+  let child;
+  const { queue, id, ends } = await start(t, async (job) => {
+    if (job.message === 1) return (await job.children('parts', [{ message: 2 }]))[0].result;
+    return child ? 'repaired' : job.fail(child = job.id);
+  });
+  await reaches(queue, await until(() => child), 'dead');
+  await until(async () => (await queen.getJob(queue, id)).waitReason === 'needs_dead_job');
+  await rows('SELECT queen.run_job($1, $2)', queue, child);
+  assert.equal((await ends('completed')).result, 'repaired');
+});
+
+test('each step has the key that the server computes', () => simulate(async (job) => {
+  assert.throws(() => job.stepKey(), /needs the name/);
+  const keys = await Promise.all(
+    ['zählen', 'b'].map((name) => job.step(name, () => nextTurn().then(() => job.stepKey()))));
+  assert.equal(job.stepKey('b'), keys[1]);
+  assert.deepEqual(keys, await column("SELECT queen.step_key($1, unnest('{zählen,b}'::text[]))", job.idempotencyKey));
+}, ({ run }) => run()));
+
+test('a replay reads its steps in one call', (t) => simulate(async (job) => {
+  for (const n of range(50)) await (n % 10 ? job.step(`part ${n}`, () => n) : job.sleep(`nap ${n}`, 0));
+}, async ({ tx, run }) => {
+  const query = t.mock.method(tx, 'query').mock;
+  assert.equal((await run()).outcome, 'completed');
+  const count = (name) => query.calls.filter(({ arguments: [{ text }] }) => text?.includes(`queen.${name}(`)).length;
+  assert.deepEqual(['save_step', 'await_step', 'load_steps'].map(count), [45, 5, 5]);
+}));
+
+test("the helpers for tests run a step's transaction as a savepoint", (t) => {
+  const unused = new Pool();
+  t.mock.method(unused, 'connect', assert.fail);
+  return simulate((job) => Promise.allSettled(['kept', 'undone'].map((name) => job.transaction(name, async (client) => {
+    await write(client, job, name);
+    await client.query('COMMIT');
+    if (name === 'undone') fail();
+  }, { using: unused }))), async ({ tx, queue, run }) => {
+    await tx.query(`CREATE TABLE ${queue} (effect text)`);
+    await run();
+    assert.deepEqual((await tx.query(`TABLE ${queue}`)).rows, [{ effect: 'kept' }]);
+  });
+});
+
+test('without the defaults, each trap gets one warning, unless its option is chosen', async (t) => {
+  const warnings = warningsOf(t);
+  const chosen = {
+    strictSteps: false, saveFailures: false, resetAttempts: false, stopBetweenSteps: false, onChildFailure: 'run',
+    plainSignal: null,
+  };
+  const fallIntoTraps = async (options, duplicates) => {
+    const [begun, stopping] = [gate(), gate()];
+    const { queue, worker } = await start(t, async (job) => {
+      if (job.message !== 1) return job.fail();
+      await queen.signalJob(job.queue, job.id, 'go');
+      await job.waitForSignal('go');
+      await swallowed(job.step('ship', fail));
+      await job.step('pay', () => job.sleep('settle', 0));
+      await job.children('parts', [{ message: 2 }]);
+      await job.step(`part ${job.attempt}`, () => {});
+      if (job.attempt < 3) return job.retry(0);
+      begun.open();
+      return stopping.then(() => job.step('late', () => {}));
+    }, { ...options, worker: { defaults: '1.3' } });
+    await begun;
+    await Promise.all([worker.stop(), stopping.open()]);
+    const flow = [{ queue, name: 'part', message: 1 }, { queue, needs: ['part'], message: 2, dedupKey: 'k' }];
+    for (let i = 0; i < 3; i++) await new Queen(pool, { defaults: '1.3', duplicates }).enqueueFlow(flow);
+    return warnings.map((text) => /pass defaults: '1.4', or (\w+)/.exec(text)?.[1]).sort();
+  };
+  assert.deepEqual(await fallIntoTraps(chosen, 'job'), []);
+  assert.deepEqual(await fallIntoTraps({}), [...Object.keys(chosen), 'duplicates'].sort());
+});
+
+test('on an older extension, steps are looked up, and the defaults are refused before any work', async (t) => {
+  let runs = 0;
+  const handler = (job) => Promise.all([job.step('a', () => ++runs), job.sleep('b', 0), job.sleep('c', 0)]);
+  const onOldServer = (check) => async ({ tx, run }) => {
+    const query = tx.query.bind(tx);
+    const { mock } = t.mock.method(tx, 'query',
+      (statement) => query({ ...statement, text: statement.text.replace('queen.load_steps', 'queen.missing') }));
+    await check(run()).finally(() => mock.restore());
+  };
+  await simulate(handler, onOldServer((run) => assert.rejects(run, /needs a newer version/)));
+  await simulate(handler, onOldServer(async (run) => assert.deepEqual((await run).result, [1, null, null])), {});
+});
