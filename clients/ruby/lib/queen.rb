@@ -27,6 +27,10 @@ require "queen/notice"
 require "queen/pools"
 require "queen/result"
 require "queen/step_calls"
+require "queen/step_failures"
+require "queen/step_guard"
+require "queen/step_result"
+require "queen/step_work"
 require "queen/steps"
 require "queen/successors"
 require "queen/tracing"
@@ -81,18 +85,30 @@ module Queen
     end
 
     # Enqueues the jobs that the block adds to the flow, all or none. Returns what the block returns.
-    def enqueue_flow
+    def enqueue_flow(duplicates: nil)
       flow = Flow.new
-      yield(flow).tap { flow.insert }
+      yield(flow).tap { flow.insert(duplicates) }
     end
 
     # Ends the job's wait_for, now or when it gets there. Returns "signalled", "too_late", "finished" or "absent", or
-    # nil if it waits for a commit.
-    def signal_job(queue, id, step, value = nil)
-      values = [Codec.name(queue), Codec.id(id), Codec.name(step), Result.dump(value)]
-      Transactions.sending("signal_job") do |pool|
-        Database.value("SELECT queen.signal_job($1, $2::uuid, $3, $4::jsonb)", *values, pool:)
-      end
+    # nil if it waits for a commit. With keep: true, a signal that comes too late is "kept" for the next wait.
+    # The options are no keywords, since a value may be a hash without braces.
+    def signal_job(queue, id, step, value = nil, options = nil)
+      keep = options ? options.assert_valid_keys(:keep)[:keep] : value == { keep: true }
+      signal("signal_job", [Codec.name(queue), Codec.id(id), Codec.name(step), Result.dump(value)], keep)
+    end
+
+    # The same for the job that holds the dedup_key, as that is stored.
+    def signal_by_key(queue, dedup_key, step, value = nil, keep: false, **fields)
+      raise ArgumentError, "unknown keyword: #{fields.keys.first.inspect}" unless value.nil? || fields.empty?
+
+      names = [queue, dedup_key, step].map { Codec.name(_1) }
+      signal("signal_by_key", [*names, Result.dump(fields.presence || value)], keep)
+    end
+
+    # Lets a dead job try a step again whose error it has caught. Returns how many saved failures are deleted.
+    def forget_failure(queue, id, step)
+      Database.value("SELECT queen.forget_failure($1, $2::uuid, $3)", Codec.name(queue), Codec.id(id), Codec.name(step))
     end
 
     # Returns the rows of queen.list_steps as hashes.
@@ -118,6 +134,15 @@ module Queen
 
       row = Database.query("CALL queen.wait_job($1, $2::uuid, $3::interval)", *values).first
       Result.peek(row.merge("result" => Codec.parse(row["result"] || "null")))
+    end
+
+    private
+
+    def signal(function, values, keep)
+      options = Codec.generate({ keep: true }) if keep
+      Transactions.sending(function) do |pool|
+        Database.value("SELECT queen.#{function}($1, $2, $3, $4::jsonb, $5::jsonb)", *values, options, pool:)
+      end
     end
   end
 end

@@ -82,6 +82,27 @@ class ContinuationTest < QueenTest
     assert_equal ["2 2"], notes
   end
 
+  test "a continuation keeps its progress when it stops between queen's steps" do
+    Queen.config.defaults = "1.4"
+    script do
+      step(:first) { Note.create!(text: "first") }
+      step(:second) do
+        queen.step(:a) { queen.lease.stop }
+        queen.step(:b) { Note.create!(text: "b") }
+      end
+    end
+    ImportJob.perform_later
+    2.times { work_off }
+    assert_equal [%w[first b], "completed"], [notes, jobs.first["state"]]
+  end
+
+  test "a continuation cannot wait for a name again" do
+    script { %i[first second].each { |name| step(name) { queen.wait_for(:go) } } }
+    Queen.signal_job("default", ImportJob.perform_later.provider_job_id, :go)
+    work_off
+    assert_match(/dead.*use another name/, jobs.first.values_at("state", "last_error").join)
+  end
+
   test "the error after which a job resumes is recorded and reported" do
     script do
       step(:first) { nil }

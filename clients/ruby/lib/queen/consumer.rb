@@ -16,6 +16,8 @@ module Queen
   class Consumer
     extend ActiveSupport::DescendantsTracker
 
+    class_attribute :queen_transaction, instance_accessor: false # :nodoc:
+
     class << self
       # Here, they hide none of the application's constants from its consumers.
       BatchLimits = Struct.new(:messages, :partitions)
@@ -28,6 +30,11 @@ module Queen
         @queue = Codec.name(queue)
         @group = Codec.name(group)
         @time_limit = Codec.time_limit(time_limit)
+      end
+
+      # Commits the writes of each call with the completion of its messages, in a transaction of the model's pool.
+      def queen_exactly_once(using: ActiveRecord::Base)
+        self.queen_transaction = using
       end
 
       private

@@ -21,7 +21,12 @@ module Queen
       def value(*arguments) = Database.value(*arguments, pool:)
     end
 
+    # Null before version 1.4. To try the call instead could abort the application's transaction.
+    MAY_LOAD = "SELECT has_function_privilege(to_regproc('queen.load_steps'), 'EXECUTE')"
+    SECONDS_TO_ASK_AGAIN = 10
+
     @checked = ObjectSpace::WeakMap.new
+    @may_load = Concurrent::Map.new
 
     class << self
       # Returns the rows as hashes. exec_query bypasses the query cache, and prepares no statement.
@@ -45,6 +50,15 @@ module Queen
       # Adds the state "waiting" to a list, unless the server has version 1.2, which would refuse it.
       def and_waiting(states, pool: Pools.home)
         value("SELECT to_regproc('queen.list_steps') IS NULL", pool:) ? states : "#{states}, waiting"
+      end
+
+      # Whether the role may call queen.load_steps, or nil if the server lacks that.
+      def may_load_steps(pool = Pools.home)
+        now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
+        answer, asked_at = @may_load[pool.db_config]
+        return answer if answer || (asked_at && now < asked_at + SECONDS_TO_ASK_AGAIN)
+
+        value(MAY_LOAD, pool:).tap { @may_load[pool.db_config] = [_1, now] }
       end
 
       def check_version(row)

@@ -32,7 +32,7 @@ module Queen
 
         @classes.clear if @classes.size >= REMEMBERED_KEYS
         other = @classes.get_and_set([new_job.queue, key], job.class.to_s)
-        other ||= class_of(new_job.queue, job.provider_job_id) if job.queen_duplicate?
+        other ||= class_of(new_job.queue, job.provider_job_id) if job.queen_duplicate? && job.provider_job_id
         return if other.nil? || other == job.class.to_s
 
         Notice.once "#{[other, job.class.to_s].sort.to_sentence} share their dedup keys, so a job of one counts as a " \

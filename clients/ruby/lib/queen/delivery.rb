@@ -1,5 +1,7 @@
 # frozen_string_literal: true
 
+require "digest"
+
 module Queen
   # One attempt at a job or at a message of a log. Jobs and consumers have it as +queen+.
   class Delivery
@@ -16,7 +18,7 @@ module Queen
     attr_accessor :progress
     # The JSON with which the job is completed, and whether it has asked to keep that.
     attr_accessor :result, :keep_result # :nodoc:
-    attr_writer :steps # :nodoc:
+    attr_writer :steps, :executions # :nodoc:
 
     delegate :step, :sleep_for, :sleep_until, :wait_for, :children, :needs, to: :steps
 
@@ -60,10 +62,24 @@ module Queen
     end
 
     # Active Job counts its own retries, as executions.
-    def attempt
+    def attempt = attempts_used(@executions)
+
+    # The server excuses Active Job's retries, and the attempts before a step that has reset them.
+    def attempts_used(most_excused = nil) # :nodoc:
       number = @row.fetch("attempt", 1).to_i
-      retries = headers[Successors::COUNT] if number > 1 && !offset
-      retries.is_a?(Integer) ? (number - retries).clamp(1..number) : number
+      excused = headers[Successors::COUNT] if number > 1 && !offset
+      excused.is_a?(Integer) ? (number - excused.clamp(0..most_excused)).clamp(1..number) : number
+    end
+
+    # An idempotency key for one step, by default the one under way. It equals queen.step_key in SQL.
+    def step_key(name = nil)
+      name ||= current_step or raise ArgumentError, "outside a step, queen.step_key needs a name"
+      raise Error, "a batch has no key: each of its messages has an idempotency_key" unless idempotency_key
+
+      bytes = Digest::SHA256.digest([idempotency_key.delete("-"), Codec.name(name)].pack("H32a*")).bytes
+      bytes[6] = (bytes[6] & 0x0f) | 0x80
+      bytes[8] = (bytes[8] & 0x3f) | 0x80
+      bytes.pack("C16").unpack("H8H4H4H4H12").join("-")
     end
 
     def headers
@@ -89,10 +105,33 @@ module Queen
       return unless @lease
 
       @result = Result.dump(result)
-      return if Transactions.completing { |pool| @lease.complete(self, pool) }
-
-      raise Lost, "message #{message_id} is no longer this worker's"
+      complete
     end
+
+    # Commits the block's writes with the completion. Code that was told to stop may have done only a part of them.
+    def exactly_once(model) # :nodoc:
+      @exactly_once = true
+      Transactions.whole(model) do
+        value = yield
+        raise Interrupt, "it was cancelled, or its lease is lost" if @lease.signalled?
+        next if @completed
+
+        returned(value)
+        complete
+      end
+    end
+
+    def in_step(name) # :nodoc:
+      outer = current_step
+      Thread.current[:queen_step] = name
+      yield
+    ensure
+      Thread.current[:queen_step] = outer
+    end
+
+    def current_step = Thread.current[:queen_step] # :nodoc:
+    def current? = equal?(Delivery.current) # :nodoc:
+    def exactly_once? = @exactly_once || false # :nodoc:
 
     def steps = @steps || raise(Error, "only a job has steps") # :nodoc:
     def steps? = @row.fetch("has_steps", false) # :nodoc:
@@ -101,6 +140,7 @@ module Queen
 
     # Most jobs return something by accident, so it is stored only if somebody wants it.
     def returned(value) # :nodoc:
+      @steps&.finish
       wanted = (needed? || keep_result) && !rescued && successors.empty?
       @result = (Result.dump_or_fail(value, "the job") if wanted)
     end
@@ -124,7 +164,7 @@ module Queen
     def fatal?(error) # :nodoc:
       return false if error.is_a?(Postpone) || error.is_a?(Lost) || error.instance_of?(Interrupt)
 
-      error.is_a?(Fail) || (retries_exhausted && !error.is_a?(Retry)) || @lease&.last_attempt? || false
+      error.is_a?(Fail) || (retries_exhausted && !error.is_a?(Retry)) || last_attempt?
     end
 
     def limit_time(seconds) # :nodoc:
@@ -143,6 +183,16 @@ module Queen
 
     def inspect
       "#<#{self.class} queue: #{queue.inspect}, message_id: #{message_id.inspect}, attempt: #{attempt}>"
+    end
+
+    private
+
+    def last_attempt? = (@lease&.last_attempt? && !@steps&.reset?) || false
+
+    def complete
+      @steps&.finish
+      @completed = Transactions.completing { |pool| @lease.complete(self, pool) }
+      raise Lost, "message #{message_id} is no longer this worker's" unless @completed
     end
   end
 end

@@ -6,10 +6,11 @@ module Queen
     # Stands for a job of a worker that is not Active Job.
     PlainJob = Struct.new(:queue_name, :provider_job_id)
 
-    INSERT = "SELECT message_id::text, duplicate FROM queen.enqueue_flow($1::jsonb)"
+    INSERT = "SELECT message_id::text, duplicate FROM queen.enqueue_flow($1::jsonb, $2::jsonb)"
     ON_FAILURE = %w[wait run].freeze
+    TWICE = "a job is dropped as a duplicate, but those that it needs run again"
     Entry = Struct.new(:new_job, :links, :position)
-    private_constant :INSERT, :Entry
+    private_constant :INSERT, :TWICE, :Entry
 
     def initialize # :nodoc:
       @entries = {}.compare_by_identity
@@ -31,11 +32,20 @@ module Queen
       enter(PlainJob.new(new_job.queue), new_job, name, needs, on_failure)
     end
 
-    def insert # :nodoc:
+    def insert(duplicates) # :nodoc:
       return insert_singly unless @entries.each_value.all?(&:new_job)
 
       jobs = dump
-      Transactions.sending("enqueue_flow") { |pool| inserted(Database.query(INSERT, jobs, pool:)) }
+      keyed = keyed_positions
+      choice = Configuration.safe?(:duplicates, duplicates) ? "flow" : "job"
+      Transactions.sending("enqueue_flow") do |pool|
+        # Without the option, a server of 1.4 would warn too. An older one refuses it.
+        named = keyed.any? && (choice == "flow" || !Database.may_load_steps(pool).nil?)
+        rows = Database.query(INSERT, jobs, Codec.generate(named ? { duplicates: choice } : {}), pool:)
+        dropped = keyed.any? { rows[_1]["duplicate"] }
+        Configuration.safe?(:duplicates, duplicates, "Queen.enqueue_flow") { TWICE if dropped }
+        inserted(rows)
+      end
     end
 
     def dump # :nodoc:
@@ -51,6 +61,9 @@ module Queen
     end
 
     private
+
+    # Only these jobs can take others with them, since a needed job has no dedup_key.
+    def keyed_positions = @entries.values.select { _1.links[:needs] && _1.new_job.fields[:dedup_key] }.map(&:position)
 
     def new_job_of(job)
       adapter = job.queue_adapter

@@ -19,7 +19,23 @@ module Queen
       def queen_options(**options)
         Codec.time_limit(options[:time_limit]) unless options[:time_limit].is_a?(Proc)
         Dedup.scope(options[:dedup_scope])
-        self.queen_defaults = queen_defaults.merge(options.assert_valid_keys(OPTIONS)).freeze
+        Configuration::STEPS.each { |name, choices| Codec.choice(name, options[name], choices) }
+        self.queen_defaults = queen_defaults.merge(options.assert_valid_keys(OPTIONS, Configuration::STEPS.keys)).freeze
+      end
+
+      # Commits the writes of perform with the job's completion, in a transaction of the model's pool.
+      def queen_exactly_once(using: ActiveRecord::Base)
+        around_perform do |_, perform|
+          raise Fail, "a continuation cannot be one transaction: remove queen_exactly_once" if queen_continuation?
+
+          @queen ? @queen.exactly_once(using, &perform) : using.transaction(requires_new: true, &perform)
+        end
+      end
+
+      # Queen.signal_by_key, with this class's queue and dedup_scope.
+      def signal_by_key(dedup_key, step, value = nil, **options)
+        stored = Dedup.apply(self, { dedup_key:, **queen_defaults.slice(:dedup_scope) })
+        Queen.signal_by_key(queen_queue, stored[:dedup_key], step, value, **options)
       end
 
       # A queue that a block chooses is taken for the default one, which is itself a block.
@@ -69,6 +85,10 @@ module Queen
       Dedup.scope(queen_overrides.fetch(:dedup_scope, self.class.queen_defaults[:dedup_scope]))
     end
 
+    def queen_safe?(setting, &trap) # :nodoc:
+      Configuration.safe?(setting, self.class.queen_defaults[setting], self.class, &trap)
+    end
+
     # Whether a retry asks for options that only a new job can get.
     def queen_redefined? # :nodoc:
       queue_name.to_s != @queen.queue || queen_overrides.slice(:key, :dedup_key, :on_duplicate, :max_attempts).any?
@@ -84,7 +104,7 @@ module Queen
 
     # The options in force. A retry has those of its first enqueue, since its arguments may not be readable.
     def queen_options(overrides = queen_overrides) # :nodoc:
-      defaults = self.class.queen_defaults
+      defaults = self.class.queen_defaults.slice(*OPTIONS)
       given = (@queen ? defaults.slice(:dedup_scope) : defaults.except(:time_limit, :keep_result)).merge(overrides)
       options = Dedup.apply(self.class, given.transform_values { queen_value(_1) })
       return queen_inherited_options.merge(options) if @queen

@@ -33,13 +33,15 @@ module Queen
     def perform_now
       super
     rescue Exception => e # rubocop:disable Lint/RescueException
-      queen_failed(e) if @queen
-      raise
+      verdict = @queen&.steps&.verdict(e) unless e.is_a?(Interrupt)
+      queen_failed(verdict || e) if @queen
+      raise verdict || e
     end
 
     # Active Job does not tell the adapter why it retries.
     def retry_job(options = {})
       @queen_last_error = options[:error] || @queen_rescued
+      @queen&.steps&.verdict(@queen_last_error)&.then { raise _1 }
       super
     end
 
@@ -48,6 +50,7 @@ module Queen
       @queen_rescued = exception
       return if exception.is_a?(Verdict) || exception.is_a?(Interrupt)
 
+      self.exception_executions = {} if queen_progress?
       super.tap { |handled| @queen&.rescued = exception if handled }
     ensure
       @queen_rescued = nil
@@ -60,9 +63,16 @@ module Queen
     # Whether a continuation is being resumed without having failed.
     def queen_paused? = @queen_paused || false # :nodoc:
 
-    # Whether a continuation has yet to store how far it had come at this wait.
-    def queen_unsaved_progress?(wait) # :nodoc:
-      is_a?(Resumption) && continuation.started? && @queen_data["queen_wait"] != wait
+    def queen_continuation? = is_a?(Resumption) # :nodoc:
+
+    # Whether a continuation has yet to store how far it had come, here or at this wait.
+    def queen_unsaved_progress?(wait = nil) # :nodoc:
+      queen_continuation? && continuation.started? && (wait.nil? || @queen_data["queen_wait"] != wait)
+    end
+
+    # A retry notes how many steps were done, since a run that gets further may end without writing the message.
+    def queen_steps_done # :nodoc:
+      [@queen.steps.passed, queen_steps_before].max.nonzero? if @queen
     end
 
     def queen_keep_progress(wait = nil, state = queen_state) # :nodoc:
@@ -72,6 +82,13 @@ module Queen
 
     private
 
+    def queen_steps_before = @queen_data.dig("queen", "steps").to_i
+
+    # Whether a step was saved since Active Job's last retry, so that retry_on counts anew.
+    def queen_progress?
+      @queen && (@queen.steps.advanced? || @queen.steps.passed > queen_steps_before) && queen_safe?(:reset_attempts)
+    end
+
     # All that Rails or the class adds to a plain job is state, but a wait or verdict counts as no resumption.
     def queen_state
       serialize.except("resumptions", *ActiveJob::Core.instance_method(:serialize).bind_call(self).keys)
@@ -80,7 +97,7 @@ module Queen
     def queen_failed(error)
       return queen_discard(error) if @queen.fatal?(error)
       return unless error.is_a?(Verdict) || error.is_a?(TimeLimitExceeded)
-      return unless is_a?(Resumption) && continuation.advanced?
+      return unless queen_continuation? && continuation.advanced?
 
       queen_keep_progress(nil, @queen_state || serialize.slice("continuation", "attributes"))
     end

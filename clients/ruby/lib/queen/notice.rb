@@ -7,8 +7,8 @@ module Queen
 
     class << self
       # For a slip that each call would repeat.
-      def once(text)
-        write(:warn, text) if @given.add?(text)
+      def once(text, slip = text)
+        write(:warn, text) if @given.add?(slip)
       end
 
       def write(level, text)

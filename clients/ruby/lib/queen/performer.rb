@@ -42,7 +42,8 @@ module Queen
           Tracing.continue(delivery) do
             consumer = class_name.constantize
             delivery.limit_time(consumer.time_limit)
-            yield consumer.new
+            model = consumer.queen_transaction
+            model ? delivery.exactly_once(model) { yield consumer.new } : yield(consumer.new)
           end
         end
       end
@@ -74,6 +75,7 @@ module Queen
         data = decode(delivery) or raise Fail, NO_JOB
         check_class(data["job_class"])
         data = data.except("executions", "exception_executions", "resumptions") if revived?(delivery, data)
+        delivery.executions = data["executions"].to_i
         delivery.idempotency_key = data.dig("queen", "idempotency_key") || delivery.idempotency_key
         { "job_id" => delivery.idempotency_key, "queue_name" => delivery.queue, "arguments" => [], "executions" => 0,
           "exception_executions" => {}, "enqueued_at" => Time.now.utc.iso8601(9) }

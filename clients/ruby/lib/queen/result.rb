@@ -12,9 +12,11 @@ module Queen
 
       # The work has been done by now. A retry would do it again, and fail in the same way.
       def dump_or_fail(value, what)
-        dump(brief(value))
+        dump(block_given? ? yield(brief(value)) : brief(value))
       rescue EncodeError => e
         raise Fail, "the result of #{what} cannot be stored: #{e.message}"
+      rescue SystemStackError
+        raise Fail, "the result of #{what} cannot be stored: it contains itself", cause: nil
       end
 
       def read(stored)

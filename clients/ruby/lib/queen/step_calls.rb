@@ -5,7 +5,8 @@ module Queen
   class StepCalls
     AWAIT = "SELECT outcome, result::text FROM queen.await_step($1::uuid, $2::uuid, $3, $4::interval, $5::jsonb)"
     # jsonb sorts keys and rewrites numbers, and the first run must see what later ones will.
-    SAVE = "SELECT queen.save_step($1::uuid, $2::uuid, $3, $4::jsonb) AS saved, $4::jsonb::text AS result"
+    SAVE = "SELECT queen.save_step($1::uuid, $2::uuid, $3, $4::jsonb, $5::jsonb) AS saved, $4::jsonb::text AS result"
+    LOAD = "SELECT queen.load_steps($1::uuid, $2::uuid)::text AS loaded"
     CHILDREN = "SELECT message_id::text, duplicate " \
                "FROM queen.enqueue_children($1::uuid, $2::uuid, $3, $4::jsonb, $5::jsonb)"
     ANY = "SELECT true FROM queen.list_steps($1, $2::uuid) LIMIT 1"
@@ -17,6 +18,19 @@ module Queen
       @lease = lease
     end
 
+    # Whether all steps are known without asking for each.
+    def loaded? = !steps.nil?
+
+    # Like look, but from the steps that were read at once, if they tell.
+    def find(name, **identity) = known(name, **identity) || look(name, **identity)
+
+    # The name and round of the wait for which the job was woken. That is not worth failing a job that has ended.
+    def woken_by
+      (@loaded ||= load_steps)["woken_by"]&.values_at("step", "round")
+    rescue ActiveRecord::ActiveRecordError, PG::Error
+      nil
+    end
+
     # Returns the step's outcome and result.
     def look(name, pool: Pools.home, **options)
       answer(repeating(pool) { query(AWAIT, name, nil, Codec.generate({ wait: false, **options }), pool:).first })
@@ -24,7 +38,9 @@ module Queen
 
     # The same, but "waiting" has ended the delivery, so a heartbeat that finds no lease is no alarm.
     def await(name, timeout, **options)
-      row = nil
+      row = known(name, **options.slice(:round))
+      return row if row && !%w[absent pending].include?(row.first)
+
       look(name) if @lease.completing?
       repeating do
         @lease.ending do
@@ -36,17 +52,32 @@ module Queen
     end
 
     # Saves the JSON that the block returns, and returns its value.
-    def save(name, pool)
+    def save(name, pool, **options)
       completed_before = @lease.completing?
       json = yield
       # A block that was told to stop may have done only a part of its work.
       lost if @lease.signalled? && !@lease.completing?
-      row = repeating(pool) { query(SAVE, name, json, pool:).first }
+      # If an error follows, only the server knows whether the step has committed.
+      steps&.store([name, 1, false], { "large" => true })
+      row = repeating(pool) { query(SAVE, name, json, Codec.generate(options.compact), pool:).first }
       return Codec.parse(row["result"] || "null") if row["saved"] || (@lease.completing? && !completed_before)
 
       # A call that was repeated after its answer got lost finds its own step.
       outcome, stored = look(name, pool:) unless in_transaction?(pool)
       outcome == "saved" ? stored : lost
+    end
+
+    def save_failure(name, failure, json, pool)
+      saved = repeating(pool) { query(SAVE, name, json, Codec.generate({ failure: }), pool:).first["saved"] }
+      saved || look(name, pool:, failure:).first == "failed" || lost
+    end
+
+    # Raises what would keep a step from being saved, before its work is done.
+    def check(needs_new_server)
+      lost if @lease.signalled?
+      return unless needs_new_server && repeating { Database.may_load_steps }.nil?
+
+      raise SetupError, "save_failures and reset_attempts need queen 1.4: run ALTER EXTENSION queen UPDATE"
     end
 
     def add_children(name, flow, **options)
@@ -63,6 +94,22 @@ module Queen
     end
 
     private
+
+    def load_steps
+      return { "steps" => [] } unless @delivery.steps?
+
+      Database.may_load_steps ? Codec.parse(query(LOAD).first["loaded"]) : {}
+    end
+
+    def steps
+      @loaded ||= @delivery.steps? ? repeating { load_steps } : load_steps
+      @steps ||= @loaded["steps"]&.index_by { [_1["step"], _1["round"], _1["kind"] == "failure"] }
+    end
+
+    def known(name, round: 1, failure: nil)
+      step = steps&.fetch([name, failure || round, !failure.nil?], { "outcome" => "absent" })
+      step.values_at("outcome", "result") if step && !step["large"]
+    end
 
     # Outlasts an outage for as long as the lease does, or a step's work would be done again.
     def repeating(pool = Pools.home)

@@ -13,18 +13,34 @@ module Queen
   class Steps
     # The name and timeout of the step at which the run has ended, if it has.
     attr_reader :awaited
+    # How many steps this run has saved or replayed.
+    attr_reader :passed
+
+    delegate :advanced?, :reset?, to: :@work
 
     def initialize(delivery, job)
       @delivery = delivery
       @job = job
+      @calls = StepCalls.new(delivery, delivery.lease)
+      @guard = StepGuard.new(delivery, job)
+      @failures = StepFailures.new(calls, job)
+      @work = StepWork.new(delivery, job, calls)
+      @rounds = {}
+      @passed = 0
     end
 
     def step(name, transaction: true)
       raise ArgumentError, "queen.step needs a block" unless block_given?
 
       once(name) do |text|
-        work = -> { Result.dump_or_fail(yield, "step #{text.inspect}") }
-        Result.read(Transactions.stepping { |pool| find_or_save(text, pool, transaction, &work) })
+        @failures.replay(text)
+        outcome, stored = calls.find(text)
+        if expect(text, outcome, %w[saved absent]) == "absent"
+          admit(text) if @delivery.lease
+          stored = @failures.watch(text) { @work.run(text, transaction) { yield.tap { @guard.check } } }
+        end
+        @passed += 1
+        StepResult.unpack(Result.read(stored))
       end
     end
 
@@ -37,7 +53,11 @@ module Queen
 
     # A signal without a value gives true, so that nil always means the timeout.
     def wait_for(name, timeout: nil)
-      outcome, stored = waiting(name) { |text| await(text, timeout, %w[signalled timed_out]) }
+      outcome, stored = waiting(name, again: @rounds.key?(Codec.name(name))) do |text|
+        round = @rounds.fetch(text, 0) + 1
+        @guard.before_later_round(text) if round > 1
+        await(text, timeout, %w[signalled timed_out], round: (round if round > 1)).tap { @rounds[text] = round }
+      end
       Result.read(stored).then { |value| value.nil? || value } if outcome == "signalled"
     end
 
@@ -45,84 +65,98 @@ module Queen
       raise ArgumentError, "queen.children needs jobs or a block" unless jobs || block
 
       on_failure = Codec.choice(:on_failure, on_failure, Flow::ON_FAILURE)
+      on_failure ||= "wait" if @job.queen_safe?(:on_child_failure)
       waiting(name) do |text|
-        outcome, page = look(text)
+        outcome, page = calls.find(text)
         calls.add_children(text, flow_of(jobs, &block), on_failure:) if outcome == "absent"
         _, page = await(text, timeout, %w[ended timed_out]) unless outcome == "ended"
-        jobs_of(text, page)
+        jobs_of(text, page).tap { |all| @guard.after_children(all) unless on_failure }
       end
     end
 
     def needs
-      @needs ||= jobs_of("needs", look("needs").last)
+      @needs ||= jobs_of("needs", calls.find("needs").last)
     end
 
     # Whether the job is known to be part of a flow. Its first step may have failed.
     def in_flow? = !@names.nil? || @delivery.steps? || @delivery.needed?
     def signalled? = calls.any?
 
-    private
-
-    def calls
-      @calls ||= StepCalls.new(@delivery, @delivery.lease)
+    # The dead letter that must end the job instead of this error or of its retry, or nil.
+    def verdict(error)
+      reason = @guard.refusal || @failures.final(error)
+      Fail.new(reason) if reason && !(error.is_a?(Fail) && error.message == reason)
     end
 
+    # The job is about to be completed. A continuation skips its finished steps, with the waits in them.
+    def finish
+      @guard.check
+      return if @finished || @delivery.rescued || @delivery.successors.any? || @job.queen_continuation?
+
+      @finished = true
+      name, round = calls.woken_by
+      return if name.nil? || name == "needs" || (@names&.include?(name) && @rounds.fetch(name, 1) >= round)
+
+      Notice.write(:warn, "#{@delivery.label} (#{@job.class}) has completed without coming back to its wait " \
+                          "#{name.inspect}: perform restarts from the top, so put an early return's test into a step")
+    end
+
+    private
+
+    attr_reader :calls
+
     # A second step of that name would silently get the result of the first. One that has failed may be tried again.
-    def once(name)
+    def once(name, again: false)
       text = Codec.name(name)
+      enter
       @names ||= Set["needs"]
-      raise ArgumentError, "the step name #{text.inspect} is taken: each step needs its own" unless @names.add?(text)
+      fresh = @names.add?(text)
+      raise ArgumentError, "the step name #{text.inspect} is taken: each step needs its own" unless fresh || again
 
       begin
+        @failures.go_on(text) if @delivery.lease
         yield text
       rescue StandardError
-        @names.delete(text)
+        @names.delete(text) if fresh
         raise
       end
     end
 
-    def look(name, **options)
-      @delivery.steps? ? calls.look(name, **options) : ["absent", nil]
+    # An ensure clause may come to a step while the job is leaving for a wait.
+    def enter
+      throw @delivery if awaited
+      @guard.before_any
     end
 
-    def find_or_save(name, pool, transaction, &work)
-      outcome, stored = look(name, pool:)
-      return stored if expect(name, outcome, %w[saved absent]) == "saved"
+    def admit(name)
+      @guard.before_work(name)
+      calls.check(@job.queen_safe?(:save_failures) || @job.queen_safe?(:reset_attempts))
+      return unless @guard.stop_here?
 
-      save = -> { @delivery.lease ? calls.save(name, pool, &work) : Codec.parse(work.call || "null") }
-      transaction ? Database.transaction(pool) { to_its_end(name, &save) } : save.call
+      @job.queen_keep_progress if @job.queen_unsaved_progress?
+      leave(nil, nil)
     end
 
-    # After return or break, Rails would commit the block's writes without the step.
-    def to_its_end(name)
-      ended = false
-      yield.tap { ended = true }
-    rescue Exception # rubocop:disable Lint/RescueException
-      ended = true
-      raise
-    ensure
-      ended ||= Thread.current.status == "aborting"
-      raise Fail, "step #{name.inspect} was left by return, break or throw, and rolled back: use next" unless ended
-    end
-
-    def waiting(name, &)
+    def waiting(name, **options, &block)
       raise Error, "only a job that queen runs can wait: use perform_later, or Queen::TestHelper" unless @delivery.lease
-      raise TransactionError, "a job cannot wait inside a transaction or a step" if Pools.in_transaction.any?
 
-      once(name, &)
+      enter
+      @guard.before_wait
+      once(name, **options, &block)
     end
 
     def await(name, timeout, outcomes, **options)
       timeout &&= Float(timeout).clamp(0..)
       keep_continuation(name)
-      outcome, stored = calls.await(name, timeout, **options)
-      leave(name, timeout) if outcome == "waiting"
+      options[:wake_on] = "any" if @job.queen_safe?(:wake_on)
+      outcome, stored = calls.await(name, timeout, **options.compact)
+      leave([name, *options[:round]].join("#"), timeout) if outcome == "waiting"
       [expect(name, outcome, outcomes), stored]
     end
 
     # A continuation's progress is in the message, which a wait does not write. So the job is first given back with it.
     def keep_continuation(name)
-      return unless @job.queen_unsaved_progress?(name) && %w[absent pending].include?(look(name).first)
+      return unless @job.queen_unsaved_progress?(name) && %w[absent pending].include?(calls.find(name).first)
 
       @job.queen_keep_progress(name)
       leave(nil, nil)

@@ -41,6 +41,22 @@ module Queen
         pool ? yield(pool) : raise(TransactionError, "#{obstacle('queen.step', open)}: #{INSIDE}")
       end
 
+      # Whether a rollback could yet undo what is written now, in any database.
+      def open?
+        Pools.in_transaction.any? do |connection|
+          mode == "ignore" ? connection.pool.equal?(Pools.home) : Pools.relation(connection, "save_step") != :read_only
+        end
+      end
+
+      # One transaction of the model's pool, in which the block will complete its message.
+      def whole(model, &block)
+        if model.connection_pool.with_connection { Pools.relation(_1, "acknowledge") } != :joinable
+          raise Fail, "queen_exactly_once cannot commit with #{model}, which has another database or tenant, or a " \
+                      "role without the right: name another model with using:, or #{REPEAT}"
+        end
+        Database.transaction(model.connection_pool, &block)
+      end
+
       # A cancellation cannot wait, since the caller needs its answer and the job might start meanwhile.
       def cancelling
         open = open_for("cancel_job") { |foreign| warn_of("Queen.cancel_job", foreign, LATER) }

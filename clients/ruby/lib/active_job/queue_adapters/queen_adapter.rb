@@ -71,11 +71,12 @@ module ActiveJob
         headers = options[:headers].to_h.stringify_keys.except(Queen::Successors::HEADER)
         if idempotency_key
           headers.merge!(Queen::Successors::HEADER => idempotency_key, Queen::Successors::COUNT => 0)
+          steps = job.queen_steps_done
           # The server does not count a pause.
           counted = true if !job.queen_paused? || job.queen.headers.key?(Queen::Successors::COUNT)
         end
         Queen::NewJob.of_active_job(job, job.serialize, { **options, headers:, deliver_at: time },
-                                    idempotency_key:, counted:)
+                                    idempotency_key:, counted:, steps:)
       end
     end
   end

@@ -1,0 +1,70 @@
+# frozen_string_literal: true
+
+require "bigdecimal"
+
+module Queen
+  # Keeps the types in a step's result. What JSON lacks is stored as {"$queen": KIND, "value": …}, so that any later run
+  # can read it, whatever its options.
+  module StepResult
+    TAG = "$queen"
+    KINDS = %w[decimal indifferent symbols pairs active_job].to_h { [_1.to_sym, "ruby/#{_1}"] }.freeze
+
+    class << self
+      # The block gives the substitute for an object that Active Job cannot serialize.
+      def pack(value, &other)
+        case value
+        when nil, true, false, Integer, Float, String then value
+        when Array then value.map { pack(_1, &other) }
+        when Hash then pack_hash(value, &other)
+        when BigDecimal then tag(:decimal, value.to_s("F")) # before Rails 7.1, Active Job makes a string of it
+        else tag(:active_job, ActiveJob::Arguments.serialize([value]).first)
+        end
+      rescue ActiveJob::SerializationError
+        pack(other.call(value))
+      end
+
+      def unpack(stored)
+        return stored.map { unpack(_1) } if stored.is_a?(Array)
+        return stored unless stored.is_a?(Hash)
+
+        kind_of(stored)&.then { return revive(_1, stored["value"]) }
+        stored.transform_values { unpack(_1) }
+      end
+
+      def json(value) = Codec.parse(Codec.generate(Codec.plain(value)))
+
+      private
+
+      def tag(kind, value) = { TAG => KINDS.fetch(kind), "value" => value }
+      def kind_of(hash) = (KINDS.key(hash[TAG]) if hash.size == 2 && hash.key?("value"))
+
+      def pack_hash(hash, &other)
+        return tag(:indifferent, pack(hash.to_hash, &other)) if hash.is_a?(ActiveSupport::HashWithIndifferentAccess)
+        return hash.transform_values { pack(_1, &other) } if hash.keys.all?(String) && !kind_of(hash)
+
+        hash.keys.all?(Symbol) ? tag(:symbols, pack(hash.stringify_keys, &other)) : tag(:pairs, pack(hash.to_a, &other))
+      end
+
+      def revive(kind, value)
+        case kind
+        when :decimal then BigDecimal(value)
+        when :indifferent then unpack(value).with_indifferent_access
+        when :symbols then unpack(value).symbolize_keys
+        when :pairs then unpack(value).to_h
+        else deserialize(value)
+        end
+      end
+
+      # Many blocks return a record by accident. If that is deleted, the job must neither fail, nor take another branch,
+      # nor meet its discard_on for missing arguments.
+      def deserialize(value)
+        ActiveJob::Arguments.deserialize([value]).first
+      rescue ActiveJob::DeserializationError => e
+        id = GlobalID.parse(value["_aj_globalid"]) if e.cause.is_a?(ActiveRecord::RecordNotFound)
+        raise Error, "the result of a step cannot be read: #{e.message}", cause: nil unless id
+
+        id.model_class.instantiate(Array(id.model_class.primary_key).zip(Array(id.model_id)).to_h)
+      end
+    end
+  end
+end

@@ -1,0 +1,413 @@
+# frozen_string_literal: true
+
+require "test_helper"
+
+# What the tests of steps share. They have the defaults of 1.4, and run jobs with Queen::TestHelper.
+module StepTesting
+  extend ActiveSupport::Concern
+  include Queen::TestHelper
+
+  class StubbornJob < ScriptJob
+    retry_on StandardError, attempts: 2, wait: 1.hour
+  end
+
+  class WholeJob < StubbornJob
+    queen_exactly_once
+  end
+
+  class OutOfStock < StandardError
+    attr_reader :colour, :source
+
+    def initialize(colour:)
+      @colour = colour
+      @source = Object.new
+      super("no #{colour} ones")
+    end
+  end
+
+  included { setup { Queen.config.defaults = "1.4" } }
+
+  private
+
+  def enqueue(job_class = ScriptJob, **options, &block)
+    ScriptJob.script = block
+    @id = job_class.set(**options).perform_later.provider_job_id
+  end
+
+  # Runs the jobs for some rounds, and skips the pauses, sleeps and timeouts between them. Returns their errors.
+  def replay(rounds = 1)
+    Array.new(rounds) do
+      perform_queen_jobs(scheduled: true) && nil
+    rescue StandardError => e
+      e
+    end.compact
+  end
+
+  def state = Queen.get_job("default", @id)&.fetch("state")
+  def signal(...) = Queen.signal_job("default", @id, ...)
+end
+
+class StepTest < QueenTest
+  include StepTesting
+
+  class Foreign < ActiveRecord::Base
+    self.abstract_class = true
+  end
+
+  class LenientJob < ScriptJob
+    queen_options strict_steps: false, step_results: :json
+  end
+
+  test "a misplaced step or wait is a dead letter at once, whatever the job rescues or retries" do
+    Foreign.establish_connection(Note.connection_db_config.configuration_hash.merge(database: "postgres"))
+    seen = @seen
+    slips = [
+      [/with_lock/, -> { Note.first.with_lock { queen.step(:a) { seen << 1 } } }],
+      [/with_lock/, -> { Foreign.transaction { queen.step(:a) { seen << 1 } } }],
+      [/with_lock/, -> { queen.step(:a) { queen.step(:b) { seen << 1 } } }],
+      [/cannot wait/, -> { Note.transaction { Note.create! && queen.wait_for(:go) } }],
+      [/cannot wait/, -> { queen.step(:a) { Note.create! && suppress(StandardError) { queen.sleep_for(:nap, 1) } } }],
+      [/cannot wait/, -> { queen.step(:a, transaction: false) { queen.sleep_for(:nap, 1) } }]
+    ]
+    reactions = [-> { raise }, -> {}, -> { raise IOError }, -> { queen.step(:refund) { seen << 2 } }]
+    Note.create!(text: "only")
+    slips.product(reactions) do |(pattern, slip), reaction|
+      enqueue(StubbornJob) do
+        instance_exec(&slip)
+      rescue StandardError
+        instance_exec(&reaction)
+      end
+      assert_match pattern, replay.first.message
+      assert_equal ["dead", ["only"], []], [state, notes, all_seen]
+    end
+  ensure
+    Foreign.remove_connection
+  end
+
+  test "a class overrides the settings, and a step that was saved in a transaction is still replayed there" do
+    enqueue(LenientJob) { Note.create!(text: [Note.transaction { queen.step(:a) { :b } }, queen.wait_for(:go)]) }
+    assert_empty replay
+    signal(:go)
+    with_setting(LenientJob, :queen_defaults, {}) { assert_empty replay }
+    assert_equal [['["b", true]'], ""], [notes, @log.string]
+    assert_raises(ArgumentError) { LenientJob.queen_options wake_on: :never }
+  end
+
+  test "no step runs while the job leaves for a wait" do
+    enqueue do
+      queen.wait_for(:go)
+    ensure
+      queen.step(:after, transaction: false) { Note.create!(text: "after") }
+    end
+    assert_equal [[], "waiting", []], [replay, state, notes]
+  end
+
+  test "a step that rolls back by itself is nil in each run" do
+    Queen.config.defaults = "1.3"
+    seen = @seen
+    enqueue do
+      seen << queen.step(:ship) { Note.create! && seen.empty? ? raise(ActiveRecord::Rollback) : "shipped" }
+      queen.sleep_for(:nap, 1.hour)
+    end
+    assert_equal [[], [nil, nil], []], [replay(2), all_seen, notes]
+  end
+
+  test "a result has its types in each run, whatever the options are by then" do
+    values = [BigDecimal("9.90"), :paid, Date.new(2001, 2, 3), Time.utc(2001, 2, 3, 4, 5, 6, 7), Time.zone.at(7),
+              3.days, Note.create!, { id: [{ 1 => :a, "b" => 1.5 }] }, { a: BigDecimal(1) }.with_indifferent_access,
+              { "$queen" => "ruby/decimal", "value" => "1" }, { "_aj_globalid" => "x" }, nil]
+    seen = @seen
+    enqueue do
+      seen << values.each_with_index.map { |value, index| queen.step(index) { value } }
+      seen << queen.step(:other) { { point: Struct.new(:x).new(1) } }
+      queen.sleep_for(:nap, 1.hour)
+    end
+    replay
+    Queen.config.defaults = "1.3"
+    replay
+    runs = all_seen
+    assert_equal [values, { point: { "x" => 1 } }] * 2, runs
+    assert_equal [values.map(&:class)] * 2, runs.values_at(0, 2).map { _1.map(&:class) }
+  end
+
+  test "a deleted record keeps its class and id, and what 1.3 has stored is not taken for a type" do
+    note = Note.create!
+    old = { "$queen" => "decimal", "value" => "1" }
+    seen = @seen
+    enqueue { seen << queen.step(:old) { nil } << queen.step(:delete) { note.destroy! } }
+    sql("SELECT queen.save_step(message_id, receipt, 'old', ?), queen.postpone(message_id, receipt, '0')::text " \
+        "FROM queen.dequeue('default')", old.to_json)
+    assert_equal [[], [old, note]], [replay, all_seen]
+  end
+
+  test "an error that the job has gone on from is raised again, with its fields, and its step does not run" do
+    seen = @seen
+    enqueue do
+      2.times do
+        queen.step(:ship) { seen << :tried and raise OutOfStock.new(colour: :blue) }
+      rescue OutOfStock => e
+        seen << [e.message, e.colour]
+      end
+      queen.step(:refund) { Note.create!(text: "refund") }
+      queen.sleep_for(:nap, 1.hour)
+    end
+    replay
+    Queen.config.defaults = "1.3"
+    assert_equal [[], nil, ["refund"]], [replay, state, notes]
+    assert_equal({ :tried => 2, ["no blue ones", :blue] => 4 }, all_seen.tally)
+  end
+
+  test "an error that the job has not gone on from is retried, even if it has tried the step again" do
+    enqueue do
+      suppress(IOError) { queen.step(:ship) { raise IOError } }
+      queen.step(:ship) { queen.attempt == 1 ? raise(IOError) : Note.create!(text: "shipped") }
+    end
+    assert_equal [[IOError], ["shipped"]], [replay(2).map(&:class), notes]
+  end
+
+  test "a saved error that escapes is a dead letter, until it is forgotten" do
+    [ScriptJob, StubbornJob].each do |job_class|
+      errors = [OutOfStock.new(colour: "red")]
+      enqueue(job_class) do
+        queen.step(:ship) { errors.any? ? raise(errors.pop) : Note.create!(text: "shipped") }
+      rescue OutOfStock
+        queen.step(:alert) { nil }
+        raise
+      end
+      assert_match(/"ship" .*no red ones.*--retry --forget ship/, replay.first.message)
+      assert_equal ["dead", 1], [state, Queen.forget_failure("default", @id, :ship)]
+      sql("SELECT queen.run_job('default', ?)", @id)
+      assert_equal [[], nil], [replay, state]
+    end
+    assert_equal %w[shipped shipped], notes
+  end
+
+  test "each saved step restarts queen's attempts and those of retry_on, also across a wait" do
+    [ScriptJob, StubbornJob].product([false, true]) do |job_class, sleeps|
+      failed = []
+      enqueue(job_class, max_attempts: 2) do
+        4.times do |number|
+          queen.step(number) { failed[number] ? nil : (failed[number] = queen.attempt) && raise(IOError) }
+          queen.sleep_for("nap #{number}", 1.hour) if sleeps
+        end
+      end
+      replay(9)
+      assert_equal [nil, job_class == ScriptJob ? [1, 2, 3, 4] : [1] * 4], [state, failed]
+    end
+  end
+
+  test "a replayed step restarts no attempts" do
+    [ScriptJob, StubbornJob].each do |job_class|
+      enqueue(job_class, max_attempts: 2) { queen.step(:a) { 1 } && raise(IOError) }
+      assert_equal [2, "dead"], [replay(3).size + (job_class == StubbornJob ? 1 : 0), state]
+    end
+  end
+
+  test "a stopping worker gives the job back before its next step, and uses no attempt" do
+    seen = @seen
+    enqueue(max_attempts: 1) do
+      queen.step(:first) { seen << :begun and (sleep 0.01 until queen.stopping?) }
+      queen.step(:second) { Note.create!(text: queen.attempt) }
+    end
+    start_worker
+    next_seen
+    stop_worker
+    assert_equal ["ready", []], [state, notes]
+    assert_equal [[], ["1"], []], [replay, notes, all_seen]
+  end
+
+  test "a job that completes without coming back to its wait is reported" do
+    Queen.config.defaults = "1.3"
+    [-> {}, -> { queen.complete! }, -> { queen.wait_for(:approval) }].each do |resumed|
+      runs = [-> { queen.wait_for(:approval) }, resumed]
+      enqueue { instance_exec(&runs.shift) }
+      replay
+      signal(:approval)
+      assert_equal [[], nil], [replay, state]
+    end
+    assert_equal 2, @log.string.scan(/without coming back to its wait "approval"/).size
+  end
+
+  test "a job waits for a name again, and gets a signal that is kept or sent by its key" do
+    seen = @seen
+    with_setting(ScriptJob, :queen_defaults, { dedup_key: "order-17" }) do
+      enqueue { seen << Array.new(4) { queen.wait_for(:approval, timeout: 1.day) }.tap { queen.wait_for(:end) } }
+    end
+    replay(2)
+    assert_equal %w[signalled too_late kept], [signal(:approval, by: "ada"), signal(:approval, 2),
+                                               signal(:approval, nil, keep: true)]
+    assert_equal %w[kept absent], %w[order-17 other].map { ScriptJob.signal_by_key(_1, :approval, 4, keep: true) }
+    assert_equal "signalled", Queen.signal_by_key("default", "ScriptJob:order-17", :end)
+    perform_queen_jobs
+    assert_equal [[nil, { "by" => "ada" }, true, 4]], all_seen
+  end
+
+  test "a signal wakes a job that waits under its former name" do
+    names = %i[approval approved]
+    enqueue { queen.wait_for(names.shift) }
+    replay
+    signal(:approved)
+    assert_equal [[], nil], [replay, state]
+  end
+
+  test "a duplicate flow adds nothing" do
+    flows = Array.new(2) do
+      Queen.enqueue_flow { |flow| flow.add(NoteJob.new("last"), dedup_key: 7, needs: flow.add(NoteJob.new("first"))) }
+    end
+    assert_equal [[], %w[first last], [false, true]], [replay, notes, flows.map(&:queen_duplicate?)]
+  end
+
+  test "a parent waits for its dead child to be retried" do
+    errors = [Queen::Fail.new]
+    enqueue do |child|
+      next errors.any? ? raise(errors.pop) : 7 if child
+
+      Note.create!(text: queen.children(:parts, ScriptJob.new(true)).map(&:result))
+    end
+    assert_equal [1, "waiting"], [replay(2).size, state]
+    sql("SELECT queen.run_job(queue, message_id) FROM queen.list_jobs('default', 'dead')")
+    assert_equal [[], ["[7]"]], [replay, notes]
+  end
+
+  test "children that have timed out are read in each run" do
+    seen = @seen
+    enqueue do
+      seen << queen.children(:parts, timeout: 1.hour) { _1.add_message("python", {}) }.map(&:state)
+      queen.sleep_for(:nap, 1.hour)
+    end
+    replay
+    sql("SELECT queen.run_job('default', ?)", @id)
+    assert_equal [[], [["unfinished"]] * 2], [replay(2), all_seen]
+  end
+
+  test "a step's key is the server's, in each attempt" do
+    seen = @seen
+    enqueue { queen.step("zählen") { seen << [queen.step_key, queen.step_key(:refund)] and raise IOError } }
+    replay(2)
+    assert_equal [%w[zählen refund].map { value("SELECT queen.step_key(?, ?)::text", @id, _1) }] * 2, all_seen
+    script { queen.step(:a) { queen.step_key } == queen.step_key(:a) && queen.step_key }
+    assert_raises(ArgumentError) { ScriptJob.perform_now }
+  end
+
+  test "a replay reads its steps in one call" do
+    enqueue { 9.times { |n| queen.step(n) { n } && n % 3 == 2 && queen.sleep_for("nap #{n}", 1.hour) } }
+    calls = []
+    count = ->(*, event) { calls << event[:sql][/queen\.(load_steps|\w+_step)\(/, 1] }
+    ActiveSupport::Notifications.subscribed(count, "sql.active_record") { replay(4) }
+    assert_equal [nil, { "save_step" => 9, "await_step" => 3, "load_steps" => 3 }], [state, calls.compact.tally]
+  end
+
+  test "a role that may not load steps looks each one up" do
+    sql("GRANT ALL ON notes, notes_id_seq TO PUBLIC")
+    seen = @seen
+    enqueue do
+      suppress(IOError) { queen.step(:ship) { seen << :tried and raise IOError } }
+      seen << queen.step(:refund) { Note.create!(text: "refund") && :done }
+      queen.wait_for(:go)
+    end
+    replay
+    signal(:go)
+    as_role(:consumer) do
+      Queen::Database.instance_variable_get(:@may_load)[Note.connection_db_config] = [false, Float::INFINITY]
+      work_off
+    end
+    assert_equal [nil, ["refund"], %i[tried done done]], [state, notes, all_seen]
+  ensure
+    sql("REVOKE ALL ON notes, notes_id_seq FROM PUBLIC")
+  end
+
+  test "options that the server is too old for stop a step before its work" do
+    as_role(:consumer, :producer, :admin) do
+      Queen::Database.instance_variable_get(:@may_load)[Note.connection_db_config] = [nil, Float::INFINITY]
+      enqueue { queen.step(:a) { raise IOError } }
+      assert_equal [[Queen::SetupError], "retrying"], [replay.map(&:class), state]
+    end
+  end
+
+  test "with queen_exactly_once, the writes commit with the completion and result, or not at all" do
+    configure("default", keep_finished: "1 day")
+    ends = [-> { raise IOError }, -> { raise Queen::Postpone.new(delay: 1.hour) }, -> { queen.lease.signal }, -> { 7 }]
+    enqueue(WholeJob, keep_result: true) { Note.create!(text: ends.size) && instance_exec(&ends.shift) }
+    transactions = []
+    note = ->(*, event) { transactions << Note.connection.transaction_open? if event[:sql].include?("worker_report") }
+    ActiveSupport::Notifications.subscribed(note, "sql.active_record") { replay(3) }
+    assert_equal [["1"], 7, 1], [notes, Queen.get_job("default", @id)["result"], transactions.count(true)]
+  end
+
+  test "queen_exactly_once refuses steps, waits and another database" do
+    Foreign.establish_connection(Note.connection_db_config.configuration_hash.merge(database: "postgres"))
+    apart = self.class.const_set(:ApartJob, Class.new(StubbornJob) { queen_exactly_once using: Foreign })
+    [WholeJob, WholeJob, apart].zip([-> { queen.step(:a) { nil } }, -> { queen.wait_for(:a) }, -> {}]) do |job, slip|
+      enqueue(job) { Note.create! && instance_exec(&slip) }
+      assert_match "queen_exactly_once", replay.first.message
+      assert_equal ["dead", []], [state, notes]
+    end
+  ensure
+    Foreign.remove_connection
+  end
+
+  test "queen_exactly_once rolls back a consumer's failed call" do
+    configure("orders", "log")
+    with_setting(ScriptConsumer, :queen_transaction, nil) do
+      ScriptConsumer.queen_exactly_once
+      script(ScriptConsumer) { Note.create!(text: _1) && queen.attempt == 1 && raise(Queen::Retry.new(delay: 0)) }
+      Queen.push("orders", "paid")
+      start_worker(["orders"])
+      eventually { notes.any? }
+      stop_worker
+    end
+    assert_equal ["paid"], notes
+  end
+
+  test "without the defaults of 1.4, each trap is named once" do
+    Queen.config.defaults = nil
+    2.times do |key|
+      enqueue do |child|
+        raise Queen::Fail if child
+        raise IOError if queen.attempt == 1
+
+        suppress(IOError) { queen.step(:ship) { raise IOError } }
+        queen.lease.stop
+        queen.step(:price) { BigDecimal(1) }
+        Note.transaction { queen.step(:locked) { nil } }
+        queen.children(:parts, ScriptJob.new(true))
+      end
+      2.times { Queen.enqueue_flow { _1.add(NoteJob.new("b"), dedup_key: key, needs: _1.add(NoteJob.new("a"))) } }
+      replay(3)
+    end
+    assert_equal %w[duplicates on_child_failure reset_attempts save_failures step_results stop_between_steps
+                    strict_steps], @log.string.scan(/choose config.queen.(\w+)/).flatten.sort
+  end
+end
+
+class TransactionalStepTest < ActiveSupport::TestCase
+  include ActiveRecord::TestFixtures
+  include StepTesting
+
+  teardown { Queen.config.defaults = nil }
+
+  test "the test's own transaction hides no slip, and is none" do
+    note = Note.create!
+    enqueue { note.with_lock { queen.step(:a) { nil } } }
+    assert_raises(Queen::Fail) { perform_queen_jobs }
+    enqueue(WholeJob) { note.update!(text: "whole") }
+    assert_equal [1, nil, "whole"], [perform_queen_jobs, state, note.reload.text]
+  end
+
+  test "reminders, signals and compensation follow the test's clock" do
+    enqueue do
+      reminders = 0
+      queen.step("remind #{reminders += 1}") { Note.create!(text: "remind") } until queen.wait_for(:go, timeout: 1.day)
+      suppress(IOError) { queen.step(:ship) { Note.create!(text: "ship") && Note.count == 3 && raise(IOError) } }
+      queen.step(:refund) { Note.create!(text: "refund") }
+      queen.sleep_for(:survey, 1.day)
+    end
+    [[0, 0], [1.day, 1], [23.hours, 1], [1.hour, 2]].each do |time, count|
+      travel time
+      perform_queen_jobs
+      assert_equal count, Note.count
+    end
+    signal(:go)
+    assert_equal [[], nil, %w[remind remind refund]], [replay(2), state, Note.order(:id).pluck(:text)]
+  end
+end
