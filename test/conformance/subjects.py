@@ -292,10 +292,10 @@ SUBJECTS = {subject.name: subject for subject in (
 )}
 
 
-def available(names: list[str]) -> list[Subject]:
+def available(names: list[str], among: Mapping[str, Subject] = SUBJECTS) -> list[Subject]:
     """Reports the others as skipped."""
     found = []
-    for subject in map(SUBJECTS.get, names):
+    for subject in map(among.get, names):
         if not (os.environ.get("CI") and subject.in_debian) and (missing := subject.missing()):
             print(f"ok {subject.name} # SKIP not available: {missing}", flush=True)
         else:

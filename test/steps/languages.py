@@ -1,0 +1,82 @@
+"""The languages under test: how each program is started and addressed, and what cannot happen in it."""
+from collections.abc import Mapping
+
+import subjects
+from servers import TOP
+from subjects import DEBIAN_PYTHON, SUBJECTS, Settings, Start, conda_python
+from versions import CURRENT
+
+PROGRAMS = f"{TOP}/test/steps/programs"
+SEQUENTIAL = ("python", "django", "activejob")
+
+# What a language lacks by its nature. The scenarios leave out nothing else.
+LACKS = {
+    "logs": {"django": "the framework has only tasks"},
+    "own transactions": {"sql": "a call is one transaction, which the function can neither begin nor commit"},
+    "exceptions for waits": {"sql": "a wait returns its outcome, so no loop can catch it"},
+    "typed results": {"node": "results are JSON", "sql": "results are jsonb"},
+    "a worker": {"sql": "the server calls the function, so there is no SIGTERM, and no round trip"},
+    "waits side by side": dict.fromkeys(SEQUENTIAL, "a handler is in one place at a time"),
+    "steps side by side": dict.fromkeys((*SEQUENTIAL, "sql"), "a handler is in one place at a time"),
+    "a signal's default value": {"sql": "the outcome tells a signal from a timeout"},
+}
+
+# Each has a queue of its name, in every language that can have it.
+HANDLERS = """commit_in_step step_in_transaction wait_in_step caught_wait polling guard_clause result_types compensation
+    three_tries alerting checkout pages branches siblings reminder two_items approval split part long_replay credit
+    credit_in_step webhook place_order approve_order place_flow""".split()
+
+
+class Language(subjects.Subject):
+    def __init__(self, name: str, needs: str | None = None) -> None:
+        """It needs to have installed what that subject of the conformance suite does."""
+        super().__init__(name, name)
+        self.like = SUBJECTS[needs or name]
+        self.in_debian = self.like.in_debian
+
+    def has(self, ability: str) -> bool:
+        return self.name not in LACKS[ability]
+
+    def missing(self) -> str | None:
+        return self.like.missing()
+
+    def message(self, handler: str, argument: object) -> object:
+        return argument
+
+
+class Python(Language):
+    def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
+        python, module = (DEBIAN_PYTHON, "python_threads") if self.in_debian else (conda_python(), "python_asyncio")
+        # a function that sends has no configuration but the environment
+        return ([python, "-B", "-m", "pg_queen", "work", module, *settings.options()],
+                {"PYTHONPATH": f"{TOP}/clients/python/src:{PROGRAMS}", "QUEEN_DEFAULTS": "1.4"})
+
+
+class Django(Language):
+    def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
+        return ([conda_python(), "-B", "-m", "django", "queen_worker", *settings.options()],
+                {"PYTHONPATH": f"{TOP}/clients/python/src:{PROGRAMS}", "DJANGO_SETTINGS_MODULE": "django_shop.settings",
+                 "QUEUES": ",".join(HANDLERS)})
+
+    def message(self, handler: str, argument: object) -> object:
+        return {"task": f"django_shop.tasks.{handler}", "args": [argument]}
+
+
+class Node(Language):
+    def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
+        return (["node", f"{CURRENT.node_package()}/dist/cli.js", "work", f"{PROGRAMS}/node_worker.js",
+                 *settings.options()], {"NODE_PATH": f"{TOP}/build/npm/node_modules"})
+
+
+class ActiveJob(Language):
+    def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
+        return ["/usr/bin/ruby", "-I", f"{TOP}/clients/ruby/lib", f"{PROGRAMS}/rails_app.rb", "events", *HANDLERS,
+                *settings.options()], {}
+
+    def message(self, handler: str, argument: object) -> object:
+        return {"job_class": f"{handler.title().replace('_', '')}Job", "arguments": [argument]}
+
+
+LANGUAGES = {language.name: language for language in (
+    Python("python"), Python("asyncio", needs="django"), Django("django"), Node("node"), ActiveJob("activejob"),
+    Language("sql", needs="program"))}

@@ -1,0 +1,199 @@
+-- The shop's SQL handlers.
+CREATE SCHEMA handlers;
+GRANT USAGE ON SCHEMA handlers TO worker;
+SELECT queen.grant_handlers('worker');
+
+CREATE FUNCTION call("order" text, service text, detail text DEFAULT NULL) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    IF NOT call_service("order", service, detail) THEN RAISE '% is down', service USING ERRCODE = 'SH001'; END IF;
+END $$;
+
+CREATE FUNCTION act(job queen.delivery, what text, step text DEFAULT NULL) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    step := coalesce(step, what);
+    IF NOT queen.save_step(job.message_id, job.receipt, step) THEN RETURN false; END IF;
+    PERFORM book(job.message ->> 0, what);
+    PERFORM call(job.message ->> 0, what, queen.step_key(queen.idempotency_key(job.message_id, job.headers), step)::text);
+    RETURN true;
+END $$;
+
+CREATE FUNCTION cool_off(job queen.delivery) RETURNS text
+RETURN (queen.await_step(job.message_id, job.receipt, 'cooling off', '1 day', '{"sleep": true}')).outcome;
+
+CREATE FUNCTION handlers.credit(message jsonb) RETURNS void LANGUAGE sql AS $$
+    SELECT book(message ->> 0, 'credit');
+    SELECT call(message ->> 0, 'receipt');
+$$;
+
+CREATE FUNCTION handlers.checkout(job queen.delivery) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM act(job, 'charge');
+    PERFORM act(job, 'ship');
+END $$;
+
+CREATE FUNCTION handlers.wait_in_step(job queen.delivery) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    IF queen.save_step(job.message_id, job.receipt, 'charge') THEN
+        PERFORM book(job.message ->> 0, 'charge');
+        PERFORM cool_off(job);
+        PERFORM book(job.message ->> 0, 'receipt');
+    END IF;
+END $$;
+
+CREATE FUNCTION handlers.caught_wait(job queen.delivery) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM cool_off(job);
+    PERFORM act(job, 'ship');
+END $$;
+
+CREATE FUNCTION handlers.guard_clause(job queen.delivery) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    IF is_charged(job.message ->> 0) THEN RETURN; END IF;
+    PERFORM act(job, 'charge');
+    IF (queen.await_step(job.message_id, job.receipt, 'approval')).outcome = 'signalled' THEN PERFORM act(job, 'ship'); END IF;
+END $$;
+
+CREATE FUNCTION handlers.result_types(job queen.delivery) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    made jsonb := jsonb_build_array(clock_timestamp(), 9.90, gen_random_uuid());
+BEGIN
+    IF queen.save_step(job.message_id, job.receipt, 'quote', made) THEN PERFORM call(job.message ->> 0, 'made', made::text); END IF;
+    PERFORM call(job.message ->> 0, 'seen', (queen.await_step(job.message_id, job.receipt, 'quote')).result::text);
+    PERFORM cool_off(job);
+END $$;
+
+CREATE FUNCTION handlers.compensation(job queen.delivery) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM act(job, 'charge');
+    BEGIN
+        PERFORM act(job, 'ship');
+    EXCEPTION WHEN SQLSTATE 'SH001' THEN
+        PERFORM act(job, 'refund');
+    END;
+    PERFORM cool_off(job);
+END $$;
+
+CREATE FUNCTION handlers.three_tries(job queen.delivery) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    FOR n IN 1..3 LOOP
+        BEGIN
+            PERFORM act(job, 'ship');
+            RETURN;
+        EXCEPTION WHEN SQLSTATE 'SH001' THEN
+            CONTINUE;
+        END;
+    END LOOP;
+    PERFORM act(job, 'refund');
+    PERFORM cool_off(job);
+END $$;
+
+CREATE FUNCTION handlers.alerting(job queen.delivery) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM act(job, 'ship');
+EXCEPTION WHEN SQLSTATE 'SH001' THEN
+    PERFORM act(job, 'alert');
+    IF cool_off(job) = 'timed_out' THEN RAISE; END IF;
+END $$;
+
+-- An error rolls back the whole call, so each page gets a call of its own.
+CREATE FUNCTION handlers.pages(job queen.delivery) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    FOR page IN 0..5 LOOP
+        IF act(job, 'page ' || page) THEN
+            PERFORM queen.postpone(job.message_id, job.receipt, '0');
+            RETURN;
+        END IF;
+    END LOOP;
+END $$;
+
+CREATE FUNCTION handlers.branches(job queen.delivery) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    branch record;
+    waits jsonb := '[]';
+BEGIN
+    FOR branch IN SELECT * FROM (VALUES ('approval', 'ship', NULL), ('payment', 'receipt', NULL), ('patience', 'remind', '200 ms'))
+        AS it (step, what, timeout)
+    LOOP
+        IF (queen.await_step(job.message_id, job.receipt, branch.step, NULL, '{"wait": false}')).outcome IN ('absent', 'pending') THEN
+            waits := waits || jsonb_build_object('step', branch.step, 'timeout', branch.timeout, 'sleep', branch.timeout IS NOT NULL);
+        ELSE
+            PERFORM act(job, branch.what);
+        END IF;
+    END LOOP;
+    IF waits = '[]' THEN RETURN; END IF;
+    IF (queen.await_step(job.message_id, job.receipt, waits -> 0 ->> 'step', (waits -> 0 ->> 'timeout')::interval,
+                         jsonb_build_object('sleep', waits -> 0 -> 'sleep', 'also', waits - 0))).outcome <> 'waiting' THEN
+        PERFORM queen.postpone(job.message_id, job.receipt, '0');
+    END IF;
+END $$;
+
+CREATE FUNCTION handlers.reminder(job queen.delivery) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    FOR round IN 1..10 LOOP
+        CASE (queen.await_step(job.message_id, job.receipt, 'approval', '1 day', jsonb_build_object('round', round))).outcome
+            WHEN 'signalled' THEN EXIT;
+            WHEN 'timed_out' THEN PERFORM act(job, 'remind', 'remind ' || round);
+            ELSE RETURN;
+        END CASE;
+    END LOOP;
+    PERFORM act(job, 'ship');
+END $$;
+
+CREATE FUNCTION handlers.two_items(job queen.delivery) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    item record;
+BEGIN
+    item := queen.await_step(job.message_id, job.receipt, 'item');
+    IF item.outcome <> 'signalled' THEN RETURN; END IF;
+    PERFORM act(job, item.result ->> 0, 'first');
+    IF cool_off(job) <> 'timed_out' THEN RETURN; END IF;
+    item := queen.await_step(job.message_id, job.receipt, 'item', NULL, '{"round": 2}');
+    IF item.outcome = 'signalled' THEN PERFORM act(job, item.result ->> 0, 'second'); END IF;
+END $$;
+
+CREATE FUNCTION handlers.approval(job queen.delivery) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    answer record := queen.await_step(job.message_id, job.receipt, (TABLE deployments));
+BEGIN
+    IF answer.outcome = 'signalled' THEN PERFORM act(job, concat('approved: ', answer.result)); END IF;
+END $$;
+
+CREATE FUNCTION handlers.split(job queen.delivery) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    children record;
+BEGIN
+    PERFORM queen.enqueue_children(job.message_id, job.receipt, 'parts',
+        (SELECT coalesce(jsonb_agg(jsonb_build_object('queue', 'part', 'message', part)), '[]') FROM parts WHERE "order" = job.message ->> 0));
+    children := queen.await_step(job.message_id, job.receipt, 'parts');
+    IF children.outcome = 'ended' THEN
+        PERFORM act(job, format('%s of %s parts', children.result -> 'completed', children.result -> 'total'));
+    END IF;
+END $$;
+
+CREATE FUNCTION handlers.part(job queen.delivery) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    IF call_service(job.message ->> 0, 'part') THEN
+        PERFORM book(job.message ->> 0, 'part');
+    ELSE
+        PERFORM queen.fail(job.message_id, job.receipt, 'a bad part');
+    END IF;
+END $$;
+
+CREATE FUNCTION handlers.webhook(event jsonb) RETURNS text
+RETURN queen.signal_job(event ->> 'queue', (event ->> 'id')::uuid, event ->> 'name', nullif(event -> 'value', 'null'),
+                        jsonb_build_object('keep', event -> 'keep'));
+
+CREATE FUNCTION handlers.place_order(message jsonb) RETURNS uuid
+RETURN queen.enqueue('approval', message, dedup_key => message ->> 0);
+
+CREATE FUNCTION handlers.approve_order(message jsonb) RETURNS text
+RETURN queen.signal_by_key('approval', message ->> 0, 'approval', '"ann"');
+
+CREATE FUNCTION handlers.place_flow(message jsonb) RETURNS bigint
+RETURN (SELECT count(*) FROM queen.enqueue_flow(jsonb_build_array(
+    jsonb_build_object('queue', 'part', 'message', message, 'name', 'part'),
+    jsonb_build_object('queue', 'checkout', 'message', message, 'needs', '["part"]'::jsonb, 'dedup_key', message))));
+
+SELECT queen.declare_handler(proname, oid, options => '{"defaults": "1.4", "role": "worker"}')
+FROM pg_proc WHERE pronamespace = 'handlers'::regnamespace;
+SELECT queen.declare_handler('events', 'handlers.credit(jsonb)', 'billing', '{"defaults": "1.4", "role": "worker"}');

@@ -1,0 +1,259 @@
+"""The shop's coroutines, with SQLAlchemy."""
+import asyncio
+import contextlib
+import datetime
+import decimal
+import itertools
+import json
+import uuid
+from functools import partial
+
+from sqlalchemy import func, select, text
+from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+
+import pg_queen.aio
+from pg_queen import NewJob
+
+app = pg_queen.App(defaults="1.4")
+Session = async_sessionmaker(create_async_engine("postgresql+psycopg://"))
+DAY = 86400
+
+
+class Unavailable(Exception):
+    pass
+
+
+async def query(statement):
+    async with Session() as session:
+        return (await session.execute(statement)).scalars().all()
+
+
+async def is_up(order, service, detail=None):
+    return (await query(select(func.call_service(order, service, detail))))[0]
+
+
+async def call(order, service, detail=None):
+    if not await is_up(order, service, detail):
+        raise Unavailable(f"{service} is down")
+
+
+async def book(order, what, session):
+    await session.execute(select(func.book(order, what)))
+
+
+async def act(job, what, session):
+    await book(job.message, what, session)
+    await call(job.message, what, str(job.step_key()))
+
+
+async def perform(job, what, name=None):
+    await job.transaction_async(name or what, partial(act, job, what), using=Session)
+
+
+async def pay(order, what, session):
+    await book(order, what, session)
+    await session.commit()
+    await call(order, "receipt")
+
+
+@app.work("commit_in_step")
+async def commit_in_step(job):
+    await job.transaction_async("charge", partial(pay, job.message, "charge"), using=Session)
+
+
+@app.work("step_in_transaction")
+async def step_in_transaction(job):
+    async with Session() as session:
+        await session.execute(select(func.is_charged(job.message)))
+        await job.step_async("charge", partial(act, job, "charge", session), conn=session)
+
+
+@app.work("credit", transaction=Session)
+@app.consume("events", group="billing", transaction=Session)
+async def credit(job, session):
+    await pay(job.message, "credit", session)
+
+
+@app.work("credit_in_step", transaction=Session)
+async def credit_in_step(job, session):
+    await book(job.message, "credit", session)
+    await job.step_async("receipt", lambda: call(job.message, "receipt"))
+
+
+@app.work("checkout")
+async def checkout(job):
+    await perform(job, "charge")
+    await perform(job, "ship")
+
+
+@app.work("wait_in_step")
+async def wait_in_step(job):
+    async def charge(session):
+        await book(job.message, "charge", session)
+        await job.sleep_async("cooling off", DAY)
+        await book(job.message, "receipt", session)
+
+    await job.transaction_async("charge", charge, using=Session)
+
+
+@app.work("caught_wait")
+async def caught_wait(job):
+    try:
+        await job.sleep_async("cooling off", DAY)
+    except BaseException:
+        pass
+    await perform(job, "ship")
+
+
+@app.work("polling")
+async def polling(job):
+    for n in itertools.count():
+        try:
+            if await job.step_async(f"ask {n}", lambda: is_up(job.message, "export")):
+                break
+            await job.sleep_async(f"nap {n}", DAY)
+        except BaseException:
+            continue
+    await perform(job, "download")
+
+
+@app.work("guard_clause")
+async def guard_clause(job):
+    if (await query(select(func.is_charged(job.message))))[0]:
+        return
+    await perform(job, "charge")
+    if await job.wait_for_signal_async("approval"):
+        await perform(job, "ship")
+
+
+@app.work("result_types")
+async def result_types(job):
+    async def quote():
+        made = [datetime.date(2001, 2, 3), datetime.datetime(2001, 2, 3, 4, 5, 6, 7, datetime.timezone.utc),
+                {"total": decimal.Decimal("9.90")}, uuid.uuid4(), "2001-02-03", 1.5]
+        await call(job.message, "made", repr(made))
+        return made
+
+    await call(job.message, "seen", repr(await job.step_async("quote", quote)))
+    await job.sleep_async("cooling off", DAY)
+
+
+@app.work("compensation")
+async def compensation(job):
+    await perform(job, "charge")
+    try:
+        await perform(job, "ship")
+    except Unavailable:
+        await perform(job, "refund")
+    await job.sleep_async("cooling off", DAY)
+
+
+@app.work("three_tries")
+async def three_tries(job):
+    for _ in range(3):
+        with contextlib.suppress(Unavailable):
+            return await perform(job, "ship")
+    await perform(job, "refund")
+    await job.sleep_async("cooling off", DAY)
+
+
+@app.work("alerting")
+async def alerting(job):
+    try:
+        await perform(job, "ship")
+    except Unavailable:
+        await perform(job, "alert")
+        await job.sleep_async("cooling off", DAY)
+        raise
+
+
+@app.work("pages")
+async def pages(job):
+    for page in range(6):
+        await perform(job, f"page {page}")
+
+
+@app.work("long_replay")
+async def long_replay(job):
+    for chapter in range(30):
+        for page in range(10):
+            await job.step_async(f"page {chapter}.{page}", lambda: page)
+        await job.sleep_async(f"nap {chapter}", DAY)
+
+
+@app.work("siblings")
+async def siblings(job):
+    try:
+        await asyncio.gather(perform(job, "charge"), perform(job, "ship"))
+    finally:
+        await call(job.message, "unwinding")
+
+
+@app.work("branches")
+async def branches(job):
+    async def after(wait, what):
+        await wait
+        await perform(job, what)
+
+    await asyncio.gather(after(job.wait_for_signal_async("approval"), "ship"),
+                         after(job.wait_for_signal_async("payment"), "receipt"),
+                         after(job.sleep_async("patience", 0.2), "remind"))
+
+
+@app.work("reminder")
+async def reminder(job):
+    reminders = 0
+    while not await job.wait_for_signal_async("approval", timeout=DAY):
+        reminders += 1
+        await perform(job, "remind", f"remind {reminders}")
+    await perform(job, "ship")
+
+
+@app.work("two_items")
+async def two_items(job):
+    await perform(job, await job.wait_for_signal_async("item"), "first")
+    await job.sleep_async("cooling off", DAY)
+    await perform(job, await job.wait_for_signal_async("item"), "second")
+
+
+@app.work("approval")
+async def approval(job):
+    value = await job.wait_for_signal_async((await query(text("TABLE deployments")))[0])
+    await perform(job, f"approved: {json.dumps(value)}")
+
+
+@app.work("split")
+async def split(job):
+    parts = await query(text('SELECT part FROM parts WHERE "order" = :order').bindparams(order=job.message))
+    ended = await job.children_async("parts", [NewJob(part, queue="part") for part in parts])
+    await perform(job, f"{sum(it.state == 'completed' for it in ended)} of {len(ended)} parts")
+
+
+@app.work("part", transaction=Session)
+async def part(job, session):
+    if not await is_up(job.message, "part"):
+        raise pg_queen.Fail("a bad part")
+    await book(job.message, "part", session)
+
+
+@app.work("webhook", transaction=Session)
+async def webhook(job, session):
+    it = job.message
+    return await pg_queen.aio.signal_job(session, it["queue"], it["id"], it["name"], it["value"], keep=it["keep"])
+
+
+@app.work("place_order", transaction=Session)
+async def place_order(job, session):
+    await pg_queen.aio.enqueue(session, "approval", job.message, dedup_key=job.message)
+
+
+@app.work("approve_order", transaction=Session)
+async def approve_order(job, session):
+    return await pg_queen.aio.signal_by_key(session, "approval", job.message, "approval", "ann")
+
+
+@app.work("place_flow", transaction=Session)
+async def place_flow(job, session):
+    await pg_queen.aio.enqueue_flow(session, [
+        NewJob(job.message, queue="part", name="part"),
+        NewJob(job.message, queue="checkout", needs=["part"], dedup_key=job.message)])

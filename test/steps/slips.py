@@ -1,0 +1,360 @@
+"""The scenarios: one for each kind of slip. A job runs the handler of that name in programs/."""
+import json
+
+from declaring import await_health, start_with_health
+from shop import ATTEMPTS, Shop
+from trial import EVENTS, HOUR, needs
+
+WARNING = "without coming back to"
+PAGES = 2 * ATTEMPTS
+STEPS, WAITS = 300, 30
+
+
+# ---- a step owns its transaction ----
+
+@needs("own transactions")
+def commit_in_step(t: Shop) -> None:
+    job = t.start("commit_in_step", failing=("receipt",))
+    t.reaches(job, "retrying")
+    t.check(not t.bookings(job.order), "a commit inside a step does not outlast the step's failure")
+    t.outages(job.order)
+    t.run_now(job)
+    t.finishes(job, ["charge"], "the retry books once")
+
+
+@needs("own transactions")
+def step_in_transaction(t: Shop) -> None:
+    job = t.start("step_in_transaction")
+    t.is_refused(job, "a step inside an open transaction makes a dead letter at the first attempt")
+    t.check(not t.calls(job.order, "charge"), "it is refused before its work")
+    error = t.row(job)["last_error"]
+    t.check("charge" in error and "transaction" in error, "the error names the step and the transaction", error)
+
+
+def check_audit(t: Shop, order: str) -> None:
+    if not t.lacks("own transactions"):
+        unfinished = t.calls(order, "audit")
+        t.check(unfinished == ["0"], "its writes and its completion commit together", unfinished)
+
+
+def job_transaction(t: Shop) -> None:
+    job = t.start("credit", failing=("receipt",))
+    t.reaches(job, "retrying")
+    t.check(not t.bookings(job.order), "an error undoes the writes of a job with a transaction, even after a commit")
+    t.outages(job.order)
+    t.run_now(job)
+    t.finishes(job, ["credit"], "the retry books once")
+    check_audit(t, job.order)
+
+
+@needs("logs")
+def event_transaction(t: Shop) -> None:
+    failing, order = t.new_order(), t.new_order()
+    t.outages(failing, "receipt")
+    t.sql("SELECT queen.push(%s, %s)", EVENTS, json.dumps(failing))
+    t.drain()
+    t.check(len(t.calls(failing, "receipt")) == ATTEMPTS and not t.bookings(failing),
+            "an error undoes the writes of an event with a transaction, even after a commit", t.bookings(failing))
+    t.sql("SELECT queen.push(%s, %s)", EVENTS, json.dumps(order))
+    t.drain()
+    t.check(t.bookings(order) == ["credit"], "the next event books once", t.bookings(order))
+    check_audit(t, order)
+
+
+@needs("own transactions")
+def step_in_job_transaction(t: Shop) -> None:
+    job = t.start("credit_in_step")
+    t.is_refused(job, "a step in a job with a transaction makes a dead letter at the first attempt")
+    t.check(not t.calls(job.order, "receipt"), "it is refused before its work")
+
+
+def step_keys(t: Shop) -> None:
+    job = t.start("checkout", failing=("ship",))
+    t.reaches(job, "retrying")
+    t.outages(job.order)
+    t.run_now(job)
+    t.reaches(job, "completed")
+    [(charge, ship)] = t.sql("SELECT queen.step_key(%s, 'charge')::text, queen.step_key(%s, 'ship')::text",
+                             job.id, job.id)
+    charges, shipments = t.calls(job.order, "charge"), t.calls(job.order, "ship")
+    t.check(charge != ship and set(charges) == {charge} and shipments == [ship, ship],
+            "each step has the key that queen.step_key gives it, in every attempt", (charges, shipments))
+
+
+# ---- nothing passes a wait ----
+
+def wait_in_step(t: Shop) -> None:
+    t.is_refused(t.start("wait_in_step"), "a wait inside a step rolls it back, and makes a dead letter at once")
+
+
+def caught_wait(t: Shop) -> None:
+    job = t.start("caught_wait")
+    t.reaches(job, "waiting", "cooling off")
+    t.check(not t.calls(job.order, "ship"), "no step runs after a wait that the code has ignored")
+    t.run_now(job)
+    t.finishes(job, ["ship"], "it runs when the wait is over")
+
+
+@needs("exceptions for waits")
+def polling(t: Shop) -> None:
+    job = t.start("polling", failing=("export",))
+    t.reaches(job, "waiting", "nap 0")
+    t.finishes(t.start("checkout"), ["charge", "ship"], "the worker outlives a loop that catches its waits")
+    t.check(len(t.calls(job.order, "export")) == 1, "the loop asks once before its wait", t.calls(job.order, "export"))
+    t.outages(job.order)
+    t.run_now(job)
+    t.finishes(job, ["download"], "it goes on when the wait is over")
+
+
+def guard_clause(t: Shop) -> None:
+    for handler in "approval", "guard_clause":
+        job = t.start(handler)
+        t.reaches(job, "waiting", "approval")
+        t.signal(job, "approval")
+        t.reaches(job, "completed")
+    t.wait_for("the warning is logged", lambda: WARNING in t.log())
+    warnings = [line for line in t.log().splitlines() if WARNING in line]
+    t.check(len(warnings) == 1 and "approval" in warnings[0] and job.id in warnings[0],
+            "a job that ends without coming back to its wait is reported, and no other", warnings)
+
+
+# ---- what the code has seen stays true ----
+
+def result_types(t: Shop) -> None:
+    job = t.start("result_types")
+    t.reaches(job, "waiting", "cooling off")
+    t.run_now(job)
+    t.reaches(job, "completed")
+    [made], seen = t.calls(job.order, "made"), t.calls(job.order, "seen")
+    t.check(len(seen) == 2 and seen[0] == seen[1], "a replay gets the result that the first run got", seen)
+    if not t.lacks("typed results"):
+        t.check(seen[0] == made, "dates, times and decimals keep their types", f"{made} became {seen[0]}")
+
+
+def caught_failure(t: Shop) -> None:
+    job = t.start("compensation", failing=("ship",))
+    t.reaches(job, "waiting", "cooling off")
+    t.outages(job.order)
+    t.run_now(job)
+    t.finishes(job, ["charge", "refund"], "an order that was refunded is not shipped after a later wait")
+    t.check(len(t.calls(job.order, "ship")) == 1, "the failed step does not run again", t.calls(job.order, "ship"))
+
+
+def repeated_failure(t: Shop) -> None:
+    job = t.start("three_tries", failing=("ship",))
+    t.reaches(job, "waiting", "cooling off")
+    t.outages(job.order)
+    t.run_now(job)
+    t.finishes(job, ["refund"], "a replay meets each failure of a step that the code has tried three times")
+    t.check(len(t.calls(job.order, "ship")) == 3, "there is no fourth try", t.calls(job.order, "ship"))
+
+
+def uncaught_failure(t: Shop) -> None:
+    job = t.start("checkout", failing=("ship",))
+    t.reaches(job, "retrying")
+    t.outages(job.order)
+    t.run_now(job)
+    t.finishes(job, ["charge", "ship"], "a step whose failure was not caught is tried again")
+
+
+def escaped_failure(t: Shop) -> None:
+    job = t.start("alerting", failing=("ship",))
+    t.reaches(job, "waiting", "cooling off")
+    t.outages(job.order)
+    t.run_now(job)
+    error = t.reaches(job, "dead")["last_error"]
+    t.check("ship" in error and "forget" in error,
+            "a saved failure that escapes makes a dead letter at once, which names the step and the way out", error)
+    t.run_now(job)
+    t.reaches(job, "dead")
+    t.check(len(t.calls(job.order, "ship")) == 1, "a plain retry keeps the failure", t.calls(job.order, "ship"))
+    t.sql("SELECT queen.forget_failure(%s, %s, 'ship')", job.queue, job.id)
+    t.run_now(job)
+    t.finishes(job, ["alert", "ship"], "a retry that forgets the failure finishes the job")
+
+
+# ---- a saved step is progress ----
+
+def progress(t: Shop) -> None:
+    job, delays = t.start("pages", failing=("page 0",)), []
+    for page in range(PAGES):
+        t.reaches(job, "retrying")
+        delays.append(t.value("SELECT extract(epoch FROM run_at - now())::int FROM queen.get_job(%s, %s)",
+                              job.queue, job.id))
+        t.outages(job.order, f"page {page + 1}")
+        t.run_now(job)
+    t.finishes(job, [f"page {page}" for page in range(PAGES)], "more steps can fail once than the job has attempts")
+    t.check(max(delays) <= HOUR, "the backoff does not grow from step to step", delays)
+
+
+def no_progress(t: Shop) -> None:
+    job = t.start("pages", failing=("page 1",))
+    for _ in range(ATTEMPTS - 1):
+        t.reaches(job, "retrying")
+        t.run_now(job)
+    t.reaches(job, "dead")
+    t.check(len(t.calls(job.order, "page 1")) == ATTEMPTS, "a step that keeps failing uses up the attempts",
+            t.calls(job.order, "page 1"))
+
+
+@needs("steps side by side")
+def failing_sibling(t: Shop) -> None:
+    order = t.new_order()
+    with t.holding(order, "charge"):
+        job = t.start("siblings", order, failing=("ship",))
+        t.reach_service(order, "charge")
+        t.reach_service(order, "unwinding")
+    t.reaches(job, "retrying")
+    t.check(t.bookings(order) == ["charge"], "a step beside a failing one is saved before the job is given back")
+    t.outages(order)
+    t.run_now(job)
+    t.finishes(job, ["charge", "ship"], "the retry runs the other")
+    t.check(len(t.calls(order, "charge")) == 1, "and only that", t.calls(order, "charge"))
+
+
+@needs("a worker")
+def stop(t: Shop) -> None:
+    t.work(processes=0)
+    order, port = t.new_order(), start_with_health(t)
+    with t.holding(order, "charge"):
+        job = t.start("checkout", order)
+        t.reach_service(order, "charge")
+        t.terminate()
+        await_health(t, port, False, "the worker notices SIGTERM during a step")
+    t.await_exit()
+    t.check(t.bookings(order) == ["charge"] and not t.calls(order, "ship"),
+            "it saves the step under way, and begins no other", t.bookings(order))
+    row = t.row(job)
+    t.check((row["state"], row["attempts"]) == ("ready", 0), "the job is ready, with no attempt used", row)
+    t.work()
+    t.finishes(job, ["charge", "ship"], "the next worker goes on from there")
+    t.check(len(t.calls(order, "charge")) == 1, "no step is repeated", t.calls(order, "charge"))
+
+
+@needs("a worker")
+def long_replay(t: Shop) -> None:
+    def count_calls() -> int:
+        t.kill()
+        t.end_sessions()    # a session reports its calls when it ends
+        return t.value("""SELECT coalesce(sum(calls), 0) FROM pg_stat_user_functions
+            WHERE funcname IN ('load_steps', 'await_step', 'save_step')""")
+
+    before = count_calls()
+    t.work()
+    job = t.start("long_replay")
+    for wait in range(WAITS):
+        t.reaches(job, "waiting", f"nap {wait}")
+        t.run_now(job)
+    t.reaches(job, "completed")
+    calls = count_calls() - before
+    # For each wait, a library may look, wait, read all steps, and look again.
+    t.check(STEPS + WAITS <= calls <= STEPS + 4 * WAITS,
+            f"{STEPS} steps with {WAITS} waits take a call for each step, and a few for each wait", calls)
+
+
+# ---- each wait gets its signal ----
+
+@needs("waits side by side")
+def several_waits(t: Shop) -> None:
+    job = t.start("branches")
+    t.wait_for("the branch that sleeps goes on", lambda: t.bookings(job.order))
+    t.reaches(job, "waiting", "approval", "payment")
+    t.signal(job, "payment")
+    t.wait_for("the second branch goes on", lambda: "receipt" in t.bookings(job.order))
+    t.reaches(job, "waiting", "approval")
+    t.signal(job, "approval")
+    t.finishes(job, ["remind", "receipt", "ship"], "each branch goes on when its own wait ends")
+
+
+def waiting_again(t: Shop) -> None:
+    job = t.start("reminder")
+    for wait in "approval", "approval#2":
+        t.reaches(job, "waiting", wait)
+        t.run_now(job)
+    t.reaches(job, "waiting", "approval#3")
+    answer = t.signal(job, "approval")
+    t.check(answer == "signalled", "after a timeout, a job can wait for the same name again", answer)
+    t.finishes(job, ["remind", "remind", "ship"], "the signal ends its latest wait")
+
+
+def kept_signal(t: Shop) -> None:
+    job = t.start("two_items")
+    t.reaches(job, "waiting", "item")
+    answers = [t.signal(job, "item", "book")]
+    t.reaches(job, "waiting", "cooling off")
+    answers += [t.signal(job, "item", "book"), t.signal(job, "item", "lamp", keep=True)]
+    t.check(answers == ["signalled", "too_late", "kept"], "a second signal is too late, unless it is to be kept",
+            answers)
+    # Any signal wakes the job, so it may be running when its sleep is to end.
+    t.wait_for("the sleep is over", lambda: "cooling off" not in t.open_waits(job) or t.run_now(job))
+    t.finishes(job, ["book", "lamp"], "the next wait gets the kept signal")
+
+
+def signal_by_key(t: Shop) -> None:
+    order = t.new_order()
+    t.ask("place_order", order)
+    [job] = t.find("approval", order)
+    t.reaches(job, "waiting", "approval")
+    answers = [t.ask("approve_order", t.new_order()), t.ask("approve_order", order)]
+    t.check(answers == ["absent", "signalled"], "a signal finds its job by the dedup key", answers)
+    t.finishes(job, ['approved: "ann"'], "the job gets its value")
+
+
+@needs("a signal's default value")
+def plain_signal(t: Shop) -> None:
+    for value, seen in (None, "true"), (False, "false"):
+        job = t.start("approval")
+        t.reaches(job, "waiting", "approval")
+        t.signal(job, "approval", value)
+        t.finishes(job, [f"approved: {seen}"], f"a signal with the value {json.dumps(value)} arrives as {seen}")
+
+
+def renamed_signal(t: Shop) -> None:
+    job = t.start("approval")
+    t.reaches(job, "waiting", "approval")
+    t.sql("UPDATE deployments SET signal_name = 'sign-off'")
+    try:
+        t.signal(job, "sign-off", "ann")
+        t.finishes(job, ['approved: "ann"'], "a signal that a deployment has renamed wakes a job that was waiting")
+    finally:
+        t.sql("UPDATE deployments SET signal_name = 'approval'")
+
+
+# ---- a flow is one thing ----
+
+def duplicate_flow(t: Shop) -> None:
+    order = t.new_order()
+    t.outages(order, "part")
+    for _ in range(2):
+        t.ask("place_flow", order)
+    parts, lasts = t.find("part", order), t.find("checkout", order)
+    t.check(len(parts) == len(lasts) == 1, "a duplicate flow adds nothing", parts + lasts)
+    t.reaches(parts[0], "dead")
+    t.outages(order)
+    t.run_now(parts[0])
+    t.finishes(lasts[0], ["part", "charge", "ship"], "the first runs once")
+
+
+def retried_child(t: Shop) -> None:
+    order = t.new_order()
+    t.sql("INSERT INTO parts VALUES (%s, %s), (%s, %s)", order, f"{order}-a", order, f"{order}-b")
+    t.outages(f"{order}-b", "part")
+    job = t.start("split", order)
+    t.wait_for("the parent has seen its child die",
+               lambda: (row := t.row(job))["wait_reason"] == "needs_dead_job" or row["state"] == "completed")
+    t.outages(f"{order}-b")
+    t.run_now(*t.find("part", f"{order}-b"))
+    t.finishes(job, ["2 of 2 parts"], "a parent waits for its dead child, and finishes when that is retried")
+
+
+def no_children(t: Shop) -> None:
+    t.finishes(t.start("split"), ["0 of 0 parts"], "a job whose list of children is empty goes on")
+
+
+# The last leaves no worker.
+SCENARIOS = {scenario.__name__: scenario for scenario in (
+    commit_in_step, step_in_transaction, job_transaction, event_transaction, step_in_job_transaction, step_keys,
+    wait_in_step, caught_wait, polling, guard_clause,
+    result_types, caught_failure, repeated_failure, uncaught_failure, escaped_failure,
+    several_waits, waiting_again, kept_signal, signal_by_key, plain_signal, renamed_signal,
+    duplicate_flow, retried_child, no_children, progress, no_progress, failing_sibling, stop, long_replay)}
