@@ -269,17 +269,18 @@ def test_a_refusal_cannot_be_compensated(db, q, jobs, play):
     assert (job.state, refunds) == ("dead", []) and "inside a step" in job.last_error
 
 
-def test_a_loop_that_catches_its_wait_leaves_the_event_loop_free(db, q, jobs, start, go_on, caplog):
+def test_a_loop_that_catches_its_wait_holds_up_neither_the_worker_nor_its_job(db, q, jobs, start, go_on, caplog):
     @jobs.work(q.name)
     async def handler(job):
-        while job.message == "poll" and not go_on.is_set():
+        while not go_on.is_set():
             with suppress(BaseException):
-                await job.wait_for_signal_async("approval")
+                return await job.wait_for_signal_async("approval")
 
-    enqueue(db, q.name, "poll")
+    job_id = enqueue(db, q.name, 1)
     start()
     until(lambda: "keeps catching Suspended" in caplog.text)
-    assert wait_job(db, q.name, enqueue(db, q.name, "other"), PATIENCE).state == "completed"
+    signal_job(db, q.name, job_id, "approval")
+    assert wait_job(db, q.name, job_id, PATIENCE).result is True
 
 
 def test_each_branch_goes_on_when_its_own_wait_ends(db, q, jobs, play):

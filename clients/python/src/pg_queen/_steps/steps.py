@@ -123,7 +123,7 @@ class Steps(Store):
 
     @property
     def is_stuck(self) -> bool:
-        return self._late_calls > _MOST_LATE_CALLS
+        return self._late_calls > _MOST_LATE_CALLS and not self.is_in_batch
 
     async def step(
         self, name: str, function: Callable[..., Any], own: Transaction | None, is_atomic: bool | None, is_async: bool
@@ -132,15 +132,11 @@ class Steps(Store):
             self.refuse(f"step {name!r} needs a function, such as a lambda, not a {type(function).__name__}")
         await self._admit(is_async)
         with self._claiming(name, is_async) as name:
-            number = 1 + sum(it.step == name for it in self._failures)
-            if self.options.get("save_failures") or await self._load(is_async):
-                outcome, stored = await self._recall((name, number, True), is_async)
-                if outcome == "failed":
-                    self._failures += (_Failure(name, number, unpack_error(unseal(self.codec, stored)), None),)
-                    raise self._failures[-1].error
-            outcome, stored = await self._recall((name, 1, False), is_async, "saved", "absent")
+            number = 1 + [it.step for it in self._failures].count(name)
+            outcome, stored = await self._replay(name, number, is_async) if self.has_steps else ("absent", None)
             if outcome == "absent":
-                await self._go_on(name, is_async)
+                if self._unsaved:
+                    await self._go_on(name, is_async)
                 self._stop_if_asked()
                 token = _IN_STEP.set((self, name))
                 try:
@@ -277,13 +273,22 @@ class Steps(Store):
                 self._rounds[name] = rounds - 1
             raise
 
+    async def _replay(self, name: str, number: int, is_async: bool) -> tuple[str, Any]:
+        """Raises the step's failure of that number, if it is saved."""
+        if self.options.get("save_failures") or await self._load(is_async):
+            outcome, stored = await self._recall((name, number, True), is_async)
+            if outcome == "failed":
+                self._failures += (_Failure(name, number, unpack_error(unseal(self.codec, stored)), None),)
+                raise self._failures[-1].error
+        return await self._recall((name, 1, False), is_async, "saved", "absent")
+
     async def _go_on(self, name: str, is_async: bool) -> None:
         """Saves the failures that the handler has gone past, so that each later run takes the same way."""
 
         def passed() -> list[_Failure]:
             return [it for it in self._unsaved if it.step != name]
 
-        if not (self._unsaved and passed() and self.run):
+        if not (passed() and self.run):
             return
         if not self.options.get("save_failures"):
             return self._warn("save_failures", f"step {passed()[0].step!r} has failed, and a replay would run it again")
@@ -336,9 +341,9 @@ class Steps(Store):
         """Calls the function, and returns what to save."""
         is_watched = self.run and self.options.get("strict_steps") is not False
         near = connections_near(function, self._branches.root) if is_watched else []
-        if not own:
+        if near and not own:
             await self._check_writes(near, f"step {name!r} is inside a transaction with uncommitted writes", is_async)
-        elif near:  # those from before are not the step's
+        elif near and own:  # those from before are not the step's
             near = [it for it in near if it is not own.conn and not await has_writes(it, is_async, None)]
         value = await (own.call(function, is_async) if own else called(function, is_async))
         if inspect.isawaitable(value):
@@ -347,7 +352,8 @@ class Steps(Store):
             raise self.refusal
         if self.cancelled and self.cancelled.is_set():  # it may have returned early
             self._stop("was told to stop")
-        await self._check_writes(near, f"step {name!r} has left its writes uncommitted", is_async)
+        if near:
+            await self._check_writes(near, f"step {name!r} has left its writes uncommitted", is_async)
         try:
             return str(seal(self.codec, pack(name, value))[0])
         except EncodeError as error:

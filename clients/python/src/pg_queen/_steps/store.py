@@ -46,7 +46,7 @@ def json_call(sql: str, *params: str | None) -> Call[Any]:
 def _options(options: Mapping[str, object], newer: Mapping[str, object] | None) -> tuple[str, list[str]]:
     """Returns SQL and its parameters. Version 1.3 would refuse the newer options, and a step can do without them."""
     if not newer:
-        return "%s::text::jsonb", [to_json(options)]
+        return ("%s::text::jsonb", [to_json(options)]) if options else ("NULL", [])
     sql = "CASE WHEN to_regproc('queen.load_steps') IS NULL THEN %s::text ELSE %s::text END::jsonb"
     return sql, [to_json(options), to_json({**options, **newer})]
 

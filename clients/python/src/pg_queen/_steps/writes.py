@@ -24,14 +24,13 @@ _STATE: Call[tuple[int | None, bool]] = Call(
     [],
     lambda rows: (rows[0][0] and int(rows[0][0]), bool(rows[0][1])),
 )
-_ABOVE_HANDLERS = ("pg_queen._worker.", "pg_queen.django.", "asyncio.")
 _MOST_ATTRIBUTES = 50
 
 
 def connections_near(function: object, root: Branch) -> list[Connection]:
     """Those that the function or the handler's frames refer to: directly, by an attribute, or through functions."""
     found, seen = [], set()
-    pending = [(function, 1), *((it, 1) for frame in _frames(root) for it in list(frame.f_locals.values()))]
+    pending = [(function, 1)] + [(it, 1) for frame in _frames(root) for it in list(frame.f_locals.values())]
     for value, depth in pending:
         kind: Any = type(value)  # isinstance would wake lazy objects
         if (role := _role(kind)) and id(value) not in seen:
@@ -77,15 +76,22 @@ def _captured(function: Any) -> Iterator[object]:
                     yield value
 
 
+@lru_cache(maxsize=1000)
+def _owner(module: str) -> str:
+    if module.startswith(("pg_queen._worker.", "pg_queen.django.", "asyncio.")):
+        return "worker"
+    return "steps" if module.startswith("pg_queen.") else "handler"
+
+
 def _frames(root: Branch) -> Iterator[FrameType]:
     frame: FrameType | None = sys._getframe()
-    while frame and not (module := frame.f_globals.get("__name__", "")).startswith(_ABOVE_HANDLERS):
-        if not module.startswith("pg_queen."):
+    while frame and (owner := _owner(frame.f_globals.get("__name__", ""))) != "worker":
+        if owner == "handler":
             yield frame
         frame = frame.f_back
     coroutine: Any = root and root.get_coro()  # a branch's stack does not reach the handler
     while frame := getattr(coroutine, "cr_frame", None):
-        if not frame.f_globals.get("__name__", "").startswith("pg_queen."):
+        if _owner(frame.f_globals.get("__name__", "")) == "handler":
             yield frame
         coroutine = coroutine.cr_await
 

@@ -110,8 +110,9 @@ class Slots:
         candidates, self.waiting = self.waiting, []
         for task in candidates:
             earlier = next(filter(None, (self._subjects.get(lease.subject) for lease in task.leases)), None)
-            if earlier and task.handler.group is None and now >= earlier.interrupted_at + _LONGEST_OVERDUE:
-                earlier = None
+            if earlier and task.handler.group is None:
+                if earlier.is_stuck or now >= earlier.interrupted_at + _LONGEST_OVERDUE:
+                    earlier = None
             if is_stopping:
                 self._withdraw(task, UNSTARTED)
                 continue
@@ -175,7 +176,7 @@ class Slots:
         if now >= task.deadline and not task.is_interrupted:
             self._log.warning("%s has reached its time limit; telling its handler to stop", task.leases[0])
             task.interrupt(task.leases)
-        if not task.is_interrupted and (steps := task.leases[0].steps) and steps.is_stuck:
+        if task.is_stuck and not task.is_interrupted:
             self._log.warning("the handler of %s keeps catching Suspended; telling it to stop", task.leases[0])
             task.interrupt(task.leases)
         live = [lease for lease in task.leases if not (lease.is_ended or lease.outcome or lease.cancelled.is_set())]

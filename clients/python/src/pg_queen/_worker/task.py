@@ -38,6 +38,11 @@ class Task:
     def is_lost(self) -> bool:
         return all(lease.is_lost for lease in self.leases)
 
+    @property
+    def is_stuck(self) -> bool:
+        """Its handler keeps catching Suspended. It can run no more steps, so its job need not wait for it."""
+        return bool((steps := self.leases[0].steps) and steps.is_stuck)
+
     def interrupt(self, leases: list[Lease]) -> None:
         """A batch goes on for as long as one of its jobs does."""
         for lease in leases:
