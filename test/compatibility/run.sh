@@ -2,15 +2,17 @@
 # run.sh PART: holds this checkout to what the releases offered. Runs inside tools/with_program.sh and tools/with_server.sh.
 #
 #   program         commands, options, exit statuses, output, metrics, addresses and exports
-#   libraries       public names, the frameworks' stored jobs, and the main tests of the released libraries
+#   libraries       public names, the frameworks' stored jobs, waiting jobs, and the main tests of the released libraries
 #   libraries-all   the same, with all their tests that need only one server
+#   waiting         only the jobs that the released libraries have left waiting
 . "$(dirname "$0")/../../tools/env.sh"
 . "$TOP/test/compatibility/common.sh"
 . "$TOP/test/compatibility/released_tests.sh"
 . "$TOP/test/compatibility/flows.sh"
+. "$TOP/test/compatibility/waiting.sh"
 
 part=${1:-}
-[[ $part =~ ^(program|libraries|libraries-all)$ ]] || die "usage: test/compatibility/run.sh program|libraries|libraries-all"
+[[ $part =~ ^(program|libraries|libraries-all|waiting)$ ]] || die "usage: test/compatibility/run.sh program|libraries|libraries-all|waiting"
 [[ -n ${QUEEN_SERVER_PID:-} && -n ${QUEEN_PROGRAM:-} ]] || die "run it inside tools/with_program.sh and tools/with_server.sh"
 tree=$TOP node_package=$TOP/build/node
 declare -A lacks=()
@@ -52,6 +54,25 @@ check_program() {
 	check program "exports of $version import whole" imports_whole
 }
 
+unpack_libraries() {
+	[ ! -d "$scratch/$version/clients" ] || return 0
+	! unpack_release "$version" "$scratch/$version" clients || return 0
+	[ -z "${CI:-}" ] || die "git's history lacks release $version"
+	say "ok compatibility: the libraries of $version # SKIP not available: the commit of release $version"
+	return 1
+}
+
+check_waiting() {
+	local clients=$scratch/$version/clients
+	[ "$version" != 1.2 ] || return 0 # it has no steps
+	unpack_libraries || return 0
+	[ -n "${lacks[node]:-}" ] || [ -d "$clients/node/dist" ] || compile_node "$clients/node"
+	for name in python django node rails sql; do
+		check "$name" "$name finishes the jobs that $version left waiting: before the update, after it, and with the new defaults" \
+			finishes_waiting "$name" "$clients"
+	done
+}
+
 check_libraries() {
 	for name in python django node ruby; do
 		check "$name" "$name has the names, arguments and defaults of $version" holds "${name}_names" name_facts "$name"
@@ -59,17 +80,14 @@ check_libraries() {
 	for name in celery django rails; do
 		check "$name" "$name runs the jobs of $version after the update" holds "${name}_jobs" job_facts "$name" "$version" 'ALTER EXTENSION queen UPDATE'
 	done
-	if ! unpack_release "$version" "$scratch/$version" clients; then
-		[ -z "${CI:-}" ] || die "git's history lacks release $version"
-		say "ok compatibility: the libraries of $version # SKIP not available: the commit of release $version"
-		return
-	fi
+	unpack_libraries || return 0
 	for name in python celery django node ruby; do
 		check "$name" "$name of $version passes its tests on this server" released_tests "$name" "$scratch/$version/clients"
 	done
 	for name in python celery django node rails; do
 		check "$name" "$name of $version runs the jobs of a flow, and leaves one that waits" works_in_flow "$name" "$scratch/$version/clients"
 	done
+	check_waiting
 }
 
 if [ "$part" = program ]; then
