@@ -143,6 +143,13 @@ groups:
           summary: "Messages of queue {{ $labels.queue }} became dead letters"
           description: "queen.list_dead() has them with their errors."
 
+      # Unlike QueenMessagesDie, it lasts as long as the flow is stuck. A scrape lacks the metric while a table is locked.
+      - alert: QueenFlowIsHeldUp
+        expr: last_over_time(queen_flow_trouble_seconds[2m]) > 600
+        annotations:
+          summary: "Jobs of queue {{ $labels.queue }} wait for a dead job"
+          description: "They go on only when that job is retried. queen status names it."
+
       - alert: QueenJobsExpire
         expr: |
           increase(queen_queue_expirations_total[15m]) > 0

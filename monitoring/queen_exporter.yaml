@@ -158,6 +158,25 @@ queen_queue_trouble:
     - cause: { usage: "LABEL", description: "The last error, with question marks for what varies" }
     - failures: { usage: "GAUGE", description: "Failed attempts in this minute and the last, if the queue is failing, but none of its types alone; absent otherwise" }
 
+# Likewise: only while jobs wait and dead letters exist, and none of queen's tables is locked.
+queen_flow_trouble:
+  query: |
+    SELECT pg_catalog.current_database() AS datname, CASE WHEN p.tenant <> '00000000-0000-0000-0000-000000000000' THEN p.tenant::text END AS tenant,
+      CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(p.queue, 'SQL_ASCII'), 'escape') ELSE p.queue END AS queue,
+      greatest(EXTRACT(epoch FROM pg_catalog.clock_timestamp() - p.since), 0) AS seconds
+    FROM queen.list_problems(max_rows => 10000) p
+    WHERE p.code = 'needs_dead_job'
+      AND EXISTS (SELECT FROM (SELECT 0 AS waiting) version_1_2, LATERAL (SELECT FROM queen.pg_stat_queen_queues WHERE waiting > 0) q)
+      AND EXISTS (SELECT FROM queen.pg_stat_queen_queues WHERE dead > 0)
+      AND NOT EXISTS (SELECT FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_class c ON c.oid = l.relation JOIN pg_catalog.pg_database d ON d.oid = l.database
+        WHERE l.mode = 'AccessExclusiveLock' AND c.relnamespace = 'queen'::pg_catalog.regnamespace AND d.datname = pg_catalog.current_database())
+    ORDER BY p.since LIMIT 100
+  metrics:
+    - datname: { usage: "LABEL", description: "Database" }
+    - tenant: { usage: "LABEL", description: "Tenant, if it is not the one of sessions that have none" }
+    - queue: { usage: "LABEL", description: "Queue of the jobs that wait" }
+    - seconds: { usage: "GAUGE", description: "For how long a job has waited for one that is dead; absent otherwise" }
+
 queen_consumer:
   query: |
     SELECT pg_catalog.current_database() AS datname, CASE WHEN q.tenant <> '00000000-0000-0000-0000-000000000000' THEN q.tenant::text END AS tenant,

@@ -191,6 +191,16 @@ tests:
           - {labels: '{alertname="QueenHandlersAreOff"}', value: 1}
       - {expr: *firing, eval_time: 10m, exp_samples: []}
 
+  - name: a flow waits for a dead job until that is retried, and one scrape meets a lock
+    interval: 1m
+    input_series:
+      - {series: 'queen_flow_trouble_seconds{datname="app", queue="reports"}', values: '0+60x29 stale 1860+60x9 stale'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 10m, exp_samples: []}
+      - {expr: *firing, eval_time: 11m, exp_samples: [{labels: '{alertname="QueenFlowIsHeldUp"}', value: 1}]}
+      - {expr: *firing, eval_time: 30m, exp_samples: [{labels: '{alertname="QueenFlowIsHeldUp"}', value: 1}]}
+      - {expr: *firing, eval_time: 43m, exp_samples: []}
+
   - name: keys do not fit into memory
     interval: 1m
     input_series:
