@@ -392,6 +392,28 @@ def _(db):
         contains(proxy.text("show", "flow", last), f"queen show flow {first}")
 
 
+@test
+def _(_):
+    """a producer signals by id and by dedup key, failures are forgotten, and queen work passes on results"""
+    proxy.sql("SELECT queen_cluster.create_queue('steps', 'work')")
+    ids = [proxy.value("SELECT queen_cluster.enqueue('steps', '1', dedup_key => %s)::text", key) for key in "ab"]
+    proxy.queen("signal", "-U", "sender", "steps", ids[0], "approval")
+    proxy.error("signal", "-U", "sender", "steps", "--key", "a", "approval", status=5)
+    contains(proxy.text("signal", "-U", "sender", "steps", "--key", "a", "approval", "--keep"), "Kept")
+    contains(proxy.error("signal", "-U", "sender", "steps", "--key", "c", "approval"), "no unfinished job")
+    for node in map(Member, nodes):
+        node.sql("""SELECT queen.save_step(message_id, receipt, 'ship', '{}', '{"failure": 1}'),
+            queen.fail(message_id, receipt, 'broken') FROM queen.dequeue('steps', 2)""")
+    for id, selection in zip(ids, (ids[0], "--all")):
+        proxy.queen("dead", "-U", "boss", "steps", selection, "--retry", "--forget", "ship")
+        [job] = proxy.rows("show", "steps", id)
+        equal((job["state"], [step for step in job.get("steps", []) if step["kind"] == "failure"]), ("ready", []))
+    proxy.sql("SELECT queen_cluster.enqueue_flow(%s)", json.dumps([
+        {"queue": "results", "name": "first", "message": 7}, {"queue": "results", "message": 0, "needs": ["first"]}]))
+    contains(proxy.error("work", "results", "-n", "2", "--", "sh", "-c", "cat $QUEEN_NEEDS_FILE", status=0),
+             '"result": 7')
+
+
 if not cluster.has_plproxy():
     print("ok proxy # SKIP not available: PL/Proxy")
     sys.exit()

@@ -38,13 +38,18 @@ definitions()
 		 "run_job",
 		 {"state", "key", "containing", "headers", "matching", "search", "type", "cause", "error", "priority",
 		  "delay"}},
-		{"correct", plan_correct, "admin", "run_job", {"id", "message", "payload", "merge", "delay", "priority"}},
+		{"signal", plan_signal, "producer", "signal_job", {"id", "dedup_key", "step", "value", "keep"}},
+		{"correct",
+		 plan_correct,
+		 "admin",
+		 "run_job",
+		 {"id", "message", "payload", "merge", "delay", "priority", "forget"}},
 		{"retry-dead",
 		 plan_retry_dead,
 		 "admin",
 		 "retry_dead",
 		 {"id", "all", "cause", "error", "group", "partition", "key", "containing", "headers", "matching", "search",
-		  "type", "since", "before", "max_rows", "delay"}},
+		  "type", "since", "before", "max_rows", "delay", "forget"}},
 		{"discard-dead",
 		 plan_discard_dead,
 		 "admin",
@@ -195,7 +200,8 @@ run_action(Connection &connection, const std::string &name, const ActionParamete
 	});
 
 	/* what was named and found is on no other node */
-	const bool is_named = parameters.contains("id") || parameters.contains("timer") || parameters.contains("offset");
+	const bool is_named = parameters.contains("id") || parameters.contains("timer") || parameters.contains("offset") ||
+						  parameters.contains("dedup_key");
 
 	return is_named && outcome.succeeded ? outcome : minding_nodes(connection, outcome);
 }

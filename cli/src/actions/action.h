@@ -71,9 +71,10 @@ struct Outcome
 {
 	bool succeeded = false; /* all that was asked for has happened */
 	std::string sentence;
-	std::int64_t count = 0;	 /* of the things that were changed */
-	std::string sql;		 /* as it was run; empty if nothing was */
-	bool is_partial = false; /* a node that it may concern was left out */
+	std::int64_t count = 0;					/* of the things that were changed */
+	std::string sql;						/* as it was run; empty if nothing was */
+	bool is_partial = false;				/* a node that it may concern was left out */
+	ExitStatus status = ExitStatus::failed; /* of a command, unless it has succeeded */
 };
 
 /* Turns an outcome into a failure if the connection has left out a node. */

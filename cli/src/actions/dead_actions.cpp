@@ -202,6 +202,39 @@ judge_by_count(Plan &plan, const char *done, const std::string &ending, const Le
 	};
 }
 
+/*
+ * Extends a finished plan. jobs: a FROM clause with the message_id of each dead job. The failures go before the first job
+ * is retried; if there are none, the name is probably wrong, and the jobs would only die again.
+ */
+void
+forget_first(Plan &plan, Sql conjunction, const Statement &jobs)
+{
+	const std::string step = plan.required("forget");
+
+	plan.connection.require_1_4("forgetting a failure");
+	plan.effect += fmt::format(" Step {} runs again, since its saved failures are deleted. The other steps stay done, "
+							   "even those that made up for its failure.",
+							   in_quotes(step));
+	plan.statement.sql(conjunction)
+		.sql(" 0 < (SELECT sum(queen.forget_failure(")
+		.value(plan.queue)
+		.sql(", message_id, ")
+		.value(step)
+		.sql(")) ")
+		.append(jobs)
+		.sql(" WHERE message_id IS NOT NULL)");
+	plan.judge = [step, judge = plan.judge](const Result &result) {
+		return result.empty() ? unchanged("No such dead job has a saved failure of step " + in_quotes(step) + ".")
+							  : judge(result);
+	};
+}
+
+Statement
+from_ids(const std::vector<std::string> &ids)
+{
+	return Statement("FROM unnest(").array(ids).sql("::uuid[]) message_id");
+}
+
 struct Content
 {
 	bool is_bytes;
@@ -391,6 +424,8 @@ correct_job(Plan &plan, std::string id)
 				" It has the corrected message. Its idempotency key is the same, so a service that has seen it may refuse or ignore the correction.";
 		return outcome;
 	};
+	if (plan.parameters.contains("forget"))
+		forget_first(plan, " WHERE", from_ids({id}));
 }
 
 void
@@ -422,6 +457,7 @@ correct_log_message(Plan &plan, const std::string &id)
 
 	refuse_for_log(plan, "delay");
 	refuse_for_log(plan, "priority");
+	refuse_for_log(plan, "forget");
 	plan.title = "Correct and retry a dead letter of queue " + in_quotes(plan.queue);
 	plan.effect = "The corrected message is added at the end of its partition with a new id, and every group gets it, "
 				  "even one that has completed the old one. The dead letter is deleted. This cannot be undone.";
@@ -474,7 +510,8 @@ plan_retry_dead(Plan &plan)
 		is_work ? Sql(", max_rows => 100000)") : Sql(", max_rows => 100000, to_group_only => true)");
 
 	if (!is_work)
-		refuse_for_log(plan, "delay");
+		for (const char *parameter : {"delay", "forget"})
+			refuse_for_log(plan, parameter);
 	else if (plan.parameters.contains("delay"))
 		plan.connection.require_1_2("a delay");
 	plan.title = "Retry dead letters of queue " + in_quotes(plan.queue);
@@ -499,6 +536,15 @@ plan_retry_dead(Plan &plan)
 		plan.statement =
 			Statement("SELECT queen.retry_dead(").append(select_letters(plan)).named("delay", delay).sql(")");
 	judge_by_count(plan, delay ? "Scheduled" : "Retried", delay ? " for a retry " + when_text(delay) : "", letters);
+	if (plan.parameters.contains("forget") && by_id)
+		forget_first(plan, " AND", from_ids(letters.message_ids));
+	else if (plan.parameters.contains("forget"))
+		forget_first(plan, " WHERE",
+					 Statement("FROM queen.search_dead(")
+						 .append(DeadSelection(plan.queue, plan.parameters).arguments(plan.connection))
+						 .named("max_rows", plan.number("max_rows").value_or(INT32_MAX))
+						 .named("max_examined", INT32_MAX)
+						 .sql(")"));
 }
 
 void

@@ -1,5 +1,5 @@
 /*
- * job_actions.cpp: cancelling and running the jobs of a work queue.
+ * job_actions.cpp: cancelling, running and signalling the jobs of a work queue.
  */
 #include <fmt/format.h>
 
@@ -349,6 +349,45 @@ plan_run_jobs(Plan &plan)
 
 		return count == 0 ? unchanged("No job matches.")
 						  : changed(count, fmt::format("{} can run {}.", counted(count, "job"), when_text(delay)));
+	};
+}
+
+/* It does not look at the job, which a producer may not do by its dedup key. */
+void
+plan_signal(Plan &plan)
+{
+	const OptionalText key = plan.optional("dedup_key");
+	const std::string target = key ? *key : plan.required("id");
+	const std::string job = key ? "job with the dedup key " + in_quotes(target) : "job " + target;
+	const std::string signal = "signal " + in_quotes(plan.required("step"));
+
+	plan.connection.require_1_3("sending a signal");
+	if (key || plan.flag("keep"))
+		plan.connection.require_1_4(key ? "a signal by dedup key" : "keeping a signal");
+	plan.title = fmt::format("Send {} to the {} in queue {}", signal, job, in_quotes(plan.queue));
+	plan.verb = "Send";
+	plan.effect = "The job goes on as soon as it waits for this signal. This cannot be undone.";
+	plan.statement = plan.call(key ? Sql("signal_by_key") : Sql("signal_job"))
+						 .sql(", ")
+						 .value(target)
+						 .named("step", plan.required("step"))
+						 .named("result", plan.optional("value"))
+						 .named("options", plan.flag("keep") ? OptionalText(R"({"keep": true})") : std::nullopt)
+						 .sql(")");
+	plan.judge = [job, signal](const Result &result) {
+		const std::string verdict = result.value().text();
+
+		if (verdict == "signalled")
+			return changed(1, fmt::format("Sent {} to the {}.", signal, job));
+		if (verdict == "kept")
+			return changed(1, fmt::format("Kept {} for the next wait of the {}.", signal, job));
+		if (verdict != "too_late")
+			return unchanged(fmt::format("There is no unfinished {}.", job));
+
+		Outcome outcome = unchanged(fmt::format("The {} already has {}, or its wait has timed out.", job, signal));
+
+		outcome.status = ExitStatus::too_late;
+		return outcome;
 	};
 }
 

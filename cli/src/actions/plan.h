@@ -83,6 +83,7 @@ void plan_cancel_job(Plan &plan);
 void plan_cancel_jobs(Plan &plan);
 void plan_run_job(Plan &plan);
 void plan_run_jobs(Plan &plan);
+void plan_signal(Plan &plan);
 
 /* dead_actions.cpp */
 void plan_retry_dead(Plan &plan);

@@ -18,6 +18,7 @@ enum class ExitStatus
 	usage = 2,
 	no_connection = 3,
 	needs_attention = 4, /* queen status has found something */
+	too_late = 5,		 /* the wait that queen signal names has already ended */
 	interrupted = 130,
 };
 

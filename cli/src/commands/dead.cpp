@@ -183,7 +183,7 @@ change(Steering &steering, const Arguments &arguments)
 {
 	if (arguments.operands.empty())
 		throw UsageError("a queue is needed to retry or discard dead letters");
-	steering.take({"all", "delay", "message", "merge"});
+	steering.take({"all", "delay", "message", "merge", "forget"});
 	steering.take_as("limit", "max_rows");
 	steering.take_ids(true);
 	if (!steering.parameters.contains("id") && !arguments.has("all") &&
@@ -192,11 +192,11 @@ change(Steering &steering, const Arguments &arguments)
 						 "Give ids, \"-\" for ids from a pipe, a filter such as --error, or --all.");
 	if (arguments.has("discard"))
 	{
-		steering.refuse({"delay", "message", "merge"}, "with --discard");
+		steering.refuse({"delay", "message", "merge", "forget"}, "with --discard");
 		return steering.perform("discard-dead", arguments.operands.size() == 1);
 	}
 	if (!arguments.has("message") && !arguments.has("merge"))
-		return steering.perform("retry-dead", arguments.operands.size() == 1);
+		return steering.perform("retry-dead", arguments.operands.size() == 1 && !arguments.has("forget"));
 	if (arguments.operands.size() != 2 || arguments.has("all") ||
 		!DeadSelection("", steering.parameters).filters.empty())
 		throw UsageError("a correction needs the id of one dead letter, and no filter");
@@ -219,7 +219,7 @@ dead(const Arguments &arguments)
 			steering.parameters[option] = *time_option(steering.connection(), arguments, option);
 	if (arguments.has("retry") || arguments.has("discard"))
 		return change(steering, arguments);
-	steering.refuse({"delay", "message", "merge", "dry-run", "yes"}, "without --retry or --discard");
+	steering.refuse({"delay", "message", "merge", "forget", "dry-run", "yes"}, "without --retry or --discard");
 	needing_right("admin", [&] { show(steering, arguments); });
 	if (steering.connection().is_before_1_2() && arguments.operands.size() < 2)
 		note("Version 1.1 of the extension counts and searches only the oldest 100,000 dead letters of a queue.");
@@ -238,6 +238,8 @@ const CommandEntry dead_entry({
 	"--retry and --discard take ids, filters or --all. An id is a dead_id or a message's id, and \"-\" stands for those on "
 	"standard input. Letters that arrive while the command runs are left alone. A retried job keeps its id. A message of a log "
 	"queue is added at the end of its partition, for the groups in which it failed; a corrected one, for all groups.\n\n"
+	"A retried job keeps its steps, so a step's saved failure is raised again unless --forget names that step. If none of the "
+	"jobs has such a failure, none is retried, and the exit status is 1.\n\n"
 	"Both show a sample first. With filters or a pipe, --discard asks; without a terminal, it needs --yes. The exit status is 1 if an id "
 	"has no dead letter.",
 	{
@@ -262,6 +264,7 @@ const CommandEntry dead_entry({
 		{"delay", 0, "INTERVAL", "retry jobs after this time, such as 10min"},
 		{"message", 'm', "JSON", "retry one letter with this message"},
 		{"merge", 0, "JSON", "retry one letter with these fields replaced or added"},
+		{"forget", 0, "STEP", "delete the saved failures of this step, so that the retry runs it again"},
 		dry_run_option,
 		yes_option,
 		format_option,
@@ -270,6 +273,7 @@ const CommandEntry dead_entry({
 		{"Show why messages have died, in all queues", "queen dead"},
 		{"Retry the jobs that have timed out", "queen dead mail --retry --error timeout"},
 		{"Correct one and retry it", "queen dead mail 17 --retry --merge '{\"to\": \"ann@example.com\"}'"},
+		{"Retry one, and run its failed step again", "queen dead orders 17 --retry --forget ship"},
 		{"Save them for a spreadsheet", "queen dead mail --list --format csv >dead.csv"},
 		{"Discard those that are older than a week", "queen dead mail --discard --before 7d"},
 	},

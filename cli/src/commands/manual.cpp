@@ -116,6 +116,10 @@ There is no connection to the server, or it was lost.
 .B queen status
 has found something that needs attention.
 .TP
+.B 5
+.B queen signal
+came too late.
+.TP
 .B 130
 The command was interrupted.
 .SH ENVIRONMENT

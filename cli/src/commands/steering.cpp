@@ -94,7 +94,7 @@ Steering::take_as(const char *option, const char *parameter)
 
 	if (!arguments_.has(option))
 		return;
-	if (name == "all" || name == "force")
+	if (name == "all" || name == "force" || name == "keep")
 		parameters[parameter] = "yes";
 	else if (name == "state")
 		parameters[parameter] = states_of(arguments_);
@@ -252,7 +252,7 @@ Steering::report(const std::string &action, const Outcome &outcome) const
 		/* the exit status must still tell */
 	}
 	if (!outcome.succeeded)
-		throw Error(outcome.sentence);
+		throw Error(outcome.sentence, {}, outcome.status);
 	if (format == RowFormat::table)
 		write_output(for_terminal(outcome.sentence) + "\n");
 	return ExitStatus::ok;

@@ -510,6 +510,14 @@ Connection::require_1_3(const std::string &what) const
 					spans_cluster_ ? "Update queen and queen_cluster on all servers." : update_hint);
 }
 
+void
+Connection::require_1_4(const std::string &what) const
+{
+	if (is_before_1_3() || version_ == "1.3" || (spans_cluster_ && cluster_version_ == "1.3"))
+		throw Error(what + " needs version 1.4 of the extension",
+					spans_cluster_ ? "Update queen and queen_cluster on all servers." : update_hint);
+}
+
 bool
 Connection::is_proxy() const
 {

@@ -100,6 +100,7 @@ class Connection
 	/* Throws "WHAT needs version 1.2 …" with the statement that updates. */
 	void require_1_2(const std::string &what) const;
 	void require_1_3(const std::string &what) const;
+	void require_1_4(const std::string &what) const;
 
 	/* Had the database queen_cluster 1.2 or later, and nodes, when the connection was made? Never with is_local. */
 	bool is_proxy() const;

@@ -201,7 +201,8 @@ select_steps(const Connection &db, const FlowJob &job, const StepSelection &sele
 			.value(brief_result_length)
 			.sql(" THEN ")
 			.append(db.left("r", brief_result_length))
-			.sql(" || '...' ELSE r END FROM CAST(result AS text) r) AS ");
+			.sql(" || '...' ELSE r END FROM coalesce(CASE kind WHEN 'failure' THEN result ->> 'error' END, "
+				 "result::text) r) AS ");
 	return select.sql("result").append(from_steps(job, selection));
 }
 

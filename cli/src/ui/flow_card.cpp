@@ -98,21 +98,29 @@ FlowCard::add_step(Data &rows, const Row &step) const
 	const std::string_view state = step["state"].view();
 	const bool has_jobs = step["total"].integer() > 0;
 	const bool is_late = state == "timed_out" && step["kind"].view() != "sleep";
+	const bool is_failure = step["kind"].view() == "failure";
+	/* later failures are listed as NAME#2, and are forgotten with the first */
+	const bool can_forget = is_failure && job.state == "dead" && step["step"].view().find('#') == std::string::npos;
 	const bool has_losses = step["ended"].integer() > step["completed"].integer();
 
-	rows.add({{"step", step["step"]},
-			  {"kind", step["kind"].view() == state || step["kind"].view() == "needs" ? Data() : step["kind"]},
-			  {"state", is_late				   ? "timed out"
-						: state == "timed_out" ? "ended"
-											   : state},
-			  {"tone", state == "waiting" || state == "pending" ? state
-					   : is_late || has_losses					? "warning"
-																: "ok"},
-			  {"url", has_jobs ? Data(request.url.with("step", step["step"].text()).with("jobs_after", {})) : Data()},
-			  {"progress", has_jobs ? progress_of(step) : Data()},
-			  {"result", step["result"]},
-			  {"time", step["finished_at"]},
-			  {"until", step["wait_until"]}});
+	rows.add(
+		{{"step", step["step"]},
+		 {"kind", step["kind"].view() == state || step["kind"].view() == "needs" || is_failure ? Data() : step["kind"]},
+		 {"state", is_late				  ? "timed out"
+				   : state == "timed_out" ? "ended"
+										  : state},
+		 {"tone", state == "waiting" || state == "pending" ? state
+				  : is_late || has_losses || is_failure	   ? "warning"
+														   : "ok"},
+		 {"url", has_jobs ? Data(request.url.with("step", step["step"].text()).with("jobs_after", {})) : Data()},
+		 {"progress", has_jobs ? progress_of(step) : Data()},
+		 {"result", is_failure ? Data() : step["result"]},
+		 {"failure", is_failure ? step["result"] : Data()},
+		 {"forget", can_forget ? request.action("retry-dead",
+												{{"queue", job.queue}, {"id", job.id}, {"forget", step["step"].text()}})
+							   : Data()},
+		 {"time", step["finished_at"]},
+		 {"until", step["wait_until"]}});
 }
 
 void

@@ -14,6 +14,8 @@ verdict_of(Handler &handler, const Task &task, const Bell &bell)
 {
 	if (Clock::now() >= task.held_until.load())
 		return {Verdict::unstarted, lease_ran_out};
+	if (!task.delivery.needs_error.empty())
+		return {Verdict::failed, "could not read the results of the jobs that it needs: " + task.delivery.needs_error};
 	try
 	{
 		return handler.handle(task, bell);

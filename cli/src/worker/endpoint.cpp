@@ -17,6 +17,7 @@
 
 #include "base/error.h"
 #include "worker/error_text.h"
+#include "worker/results.h"
 #include "worker/signature.h"
 
 namespace queen::cli
@@ -27,7 +28,7 @@ namespace
 
 using namespace std::chrono_literals;
 
-constexpr size_t longest_response = 256 * 1024; /* headers and body */
+constexpr size_t longest_response = 256 * 1024; /* headers and body, besides a result */
 constexpr size_t longest_quotation = 500;
 
 /* Servers refuse a request with more than 8 kB of headers. */
@@ -167,22 +168,27 @@ class EndpointHandler : public Handler
 	Verdict
 	handle(const Task &task, const Bell &bell) override
 	{
-		const HeaderList headers = headers_for(task.delivery);
+		const std::string wrapped = endpoint_->options.wraps ? with_needs(task.delivery) : "";
+		const std::string &content = wrapped.empty() ? task.delivery.body : wrapped;
+		const HeaderList headers = headers_for(task.delivery, content);
 		const Milliseconds timeout = task.delivery.time_limit;
 
 		body_.clear();
 		received_ = 0;
+		most_received_ = longest_response + (task.delivery.wants_result ? longest_result : 0);
 		was_sent_ = false;
 		set(CURLOPT_TIMEOUT_MS, static_cast<long>(std::min<std::int64_t>(timeout.count(), INT32_MAX)));
 		set(CURLOPT_HTTPHEADER, headers.get());
-		set(CURLOPT_POSTFIELDSIZE_LARGE, static_cast<curl_off_t>(task.delivery.body.size()));
-		set(CURLOPT_POSTFIELDS, task.delivery.body.data());
+		set(CURLOPT_POSTFIELDSIZE_LARGE, static_cast<curl_off_t>(content.size()));
+		set(CURLOPT_POSTFIELDS, content.data());
 
 		const std::optional<CURLcode> result = transfer(task, bell);
 		const long status = number(CURLINFO_RESPONSE_CODE);
 
 		/* the status is the answer, whatever has become of the body */
-		if (received_ > 0 && status >= 200)
+		if (received_ > 0 && status >= 200 && status < 300)
+			return completed_with(task.delivery, body_, result == CURLE_OK);
+		if (received_ > 0 && status >= 300)
 			return after_response(status);
 		if (!result)
 			return {was_sent_ ? Verdict::interrupted : Verdict::unstarted,
@@ -240,26 +246,32 @@ class EndpointHandler : public Handler
 		if (is_body)
 			self.body_.append(data, size);
 		self.received_ += size;
-		return self.received_ <= longest_response ? size : 0;
+		return self.received_ <= self.most_received_ ? size : 0;
 	}
 
 	HeaderList
-	headers_for(const Delivery &delivery) const
+	headers_for(const Delivery &delivery, const std::string &content) const
 	{
 		const std::vector<std::string> &extra = endpoint_->options.headers;
 		const std::string timestamp = std::to_string(std::time(nullptr));
 		const std::string message_headers =
 			percent_encoded(std::string_view(delivery.headers).substr(0, longest_message_headers + 1));
+		const bool headers_fit = message_headers.size() <= longest_message_headers;
+		const bool wraps = endpoint_->options.wraps;
+		const std::string needs =
+			wraps ? "" : percent_encoded(std::string_view(delivery.needs).substr(0, longest_message_headers + 1));
+		const size_t room = longest_message_headers - (headers_fit ? message_headers.size() : 0);
 		const bool has_type = std::any_of(extra.begin(), extra.end(),
 										  [](const std::string &header) { return is_named(header, "Content-Type:"); });
 		const std::pair<const char *, std::string> ours[] = {
-			{"Content-Type: ", has_type ? "" : delivery.content_type()},
+			{"Content-Type: ", has_type ? ""
+							   : wraps	? "application/json"
+										: delivery.content_type()},
 			{"Idempotency-Key: ", delivery.idempotency_key},
 			{"webhook-id: ", delivery.idempotency_key},
 			{"webhook-timestamp: ", timestamp},
 			{"webhook-signature: ",
-			 endpoint_->keys.empty() ? ""
-									 : signatures(endpoint_->keys, delivery.idempotency_key, timestamp, delivery.body)},
+			 endpoint_->keys.empty() ? "" : signatures(endpoint_->keys, delivery.idempotency_key, timestamp, content)},
 			{"traceparent: ", delivery.traceparent},
 			{"tracestate: ", delivery.tracestate},
 			{"Queen-Queue: ", percent_encoded(delivery.queue)},
@@ -270,7 +282,8 @@ class EndpointHandler : public Handler
 			{"Queen-Group: ", percent_encoded(delivery.group)},
 			{"Queen-Partition: ", percent_encoded(delivery.partition)},
 			{"Queen-Offset: ", delivery.offset},
-			{"Queen-Headers: ", message_headers.size() <= longest_message_headers ? message_headers : ""},
+			{"Queen-Headers: ", headers_fit ? message_headers : ""},
+			{"Queen-Needs: ", needs.size() <= room ? needs : "null"},
 		};
 		/* without this one, a large request would wait a second for a server that does not know 100 Continue */
 		HeaderList list(curl_slist_append(nullptr, "Expect:"), curl_slist_free_all);
@@ -313,9 +326,6 @@ class EndpointHandler : public Handler
 	Verdict
 	after_response(long status)
 	{
-		if (status < 300)
-			return {Verdict::completed};
-
 		const Verdict::Kind kind = status == 410 && !endpoint_->options.retries_gone ? Verdict::gone
 								   : status == 422									 ? Verdict::hopeless
 								   : status == 429									 ? Verdict::limited
@@ -370,6 +380,7 @@ class EndpointHandler : public Handler
 	const std::unique_ptr<CURL, void (*)(CURL *)> easy_{curl_easy_init(), curl_easy_cleanup};
 	std::string body_;
 	size_t received_ = 0;
+	size_t most_received_ = 0;
 	bool was_sent_ = false;
 };
 

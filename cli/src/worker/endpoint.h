@@ -15,6 +15,7 @@ struct EndpointOptions
 	std::vector<std::string> headers; /* "Name: value" */
 	OptionalText secrets;			  /* as signing_keys takes them */
 	bool retries_gone;				  /* status 410 */
+	bool wraps = false;				  /* the body has the message and its needs */
 };
 
 /* Throws UsageError, which never quotes an option: any of them may hold a credential. Call it before any thread starts. */

@@ -67,6 +67,8 @@ Leases::add(Delivery delivery, Clock::time_point sent)
 		delivery.time_limit = request_time_limit;
 	if (options.keys_by_content.value_or(false))
 		delivery.idempotency_key = uuid_of_digest(delivery.idempotency_key + delivery.body);
+	delivery.wants_result =
+		delivery.is_job() && (options.results == "all" || (options.results == "needed" && delivery.is_needed));
 	task.delivery = std::move(delivery);
 	task.taken_at = sent;
 	hold(task, sent, task.delivery.lease_time);
@@ -136,6 +138,9 @@ Leases::note_verdict(Task &task, const Answer &answer)
 		put_off_verdict(task);
 	else
 		task.outcome = outcome_of(task, answer.status);
+	if (answer.status == "done" && task.delivery.is_needed && task.verdict.lost_result != nullptr)
+		server_.warn(fmt::format("job {} has no result for those that need it, because its answer {}",
+								 task.delivery.message_id, task.verdict.lost_result));
 }
 
 void

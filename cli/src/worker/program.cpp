@@ -27,6 +27,7 @@
 #include "base/text.h"
 #include "worker/error_text.h"
 #include "worker/guard.h"
+#include "worker/results.h"
 
 namespace queen::cli
 {
@@ -102,6 +103,7 @@ environment_for(const Delivery &delivery)
 		{"QUEEN_OFFSET=", delivery.offset},
 		{"QUEEN_HEADERS=", headers_fit ? std::string_view(delivery.headers) : ""},
 		{"QUEEN_HEADERS_FILE=", headers_fit ? "" : "/dev/fd/3"},
+		{"QUEEN_NEEDS_FILE=", delivery.needs.empty() ? "" : "/dev/fd/4"},
 		{"QUEEN_TRACEPARENT=", delivery.traceparent},
 		{"QUEEN_TRACESTATE=", delivery.tracestate},
 		{"TRACEPARENT=", delivery.traceparent},
@@ -199,6 +201,13 @@ class Output
 		return quote_error_output(tail_);
 	}
 
+	/* All of the output, or at least as much of its end as is kept. */
+	std::string_view
+	tail() const
+	{
+		return tail_;
+	}
+
 	Descriptor reader;
 	Descriptor writer;
 
@@ -223,7 +232,7 @@ struct Launch
 	const Program &program;
 	std::vector<char *> arguments;
 	std::vector<char *> variables;
-	std::array<int, 4> descriptors; /* become 0 to 3; the last may be -1 */
+	std::array<int, 5> descriptors; /* become 0 to 4; the last two may be -1 */
 	Clock::time_point deadline;
 	volatile int error = 0;
 };
@@ -242,6 +251,8 @@ become_program(Launch &launch)
 		for (const int descriptor : launch.descriptors)
 			if (descriptor >= 0)
 				dup2(descriptor, count++);
+			else
+				close(count++);
 		closefrom(count);
 		setrlimit(RLIMIT_NOFILE, &launch.program.file_limit);
 		for (const int number : {SIGINT, SIGTERM, SIGPIPE})
@@ -288,7 +299,8 @@ class Run
 {
   public:
 	Run(Program &program, const Task &task)
-		: program_(program), task_(task), output_(program.log, 0), errors_(program.log, searched_error_output)
+		: program_(program), task_(task), output_(program.log, task.delivery.wants_result ? longest_result + 1 : 0),
+		  errors_(program.log, searched_error_output)
 	{
 	}
 
@@ -324,10 +336,11 @@ class Run
 		const Descriptor input = file_with({delivery.body, delivery.is_json ? "\n" : ""});
 		const Descriptor headers =
 			delivery.headers.size() > longest_variable ? file_with({delivery.headers}) : Descriptor();
+		const Descriptor needs = delivery.needs.empty() ? Descriptor() : file_with({delivery.needs, "\n"});
 		Launch child = {program_,
 						pointers_to(program_.words),
 						pointers_to(variables),
-						{input.get(), output_.writer.get(), errors_.writer.get(), headers.get()},
+						{input.get(), output_.writer.get(), errors_.writer.get(), headers.get(), needs.get()},
 						task_.held_until};
 
 		guarded_until_ = child.deadline;
@@ -420,7 +433,7 @@ class Run
 	after_exit(int status)
 	{
 		if (status == 0)
-			return {Verdict::completed};
+			return completed_with(task_.delivery, answer_in(output_.tail()));
 
 		const std::string error = fmt::format("exit status {}{}", status, errors_.quoted());
 

@@ -24,6 +24,7 @@ using namespace std::chrono_literals;
 constexpr size_t longest_name = 255;
 constexpr size_t longest_trace_header = 512;
 constexpr size_t longest_normalized_json = 32000000; /* by a take */
+constexpr size_t longest_needs = size_t{16} << 20;
 
 std::string
 json_string(std::string_view text)
@@ -67,6 +68,56 @@ normalize(Connection &connection, std::string &json)
 		if (error.sqlstate.empty())
 			throw;
 		std::erase_if(json, [](char byte) { return byte == '\n' || byte == '\r'; });
+	}
+}
+
+/* An object by the jobs' names, or nothing if there are none. */
+std::string
+read_needs(Connection &connection, const Delivery &delivery)
+{
+	std::string members;
+
+	for (OptionalText after; members.size() <= longest_needs;)
+	{
+		const Result found =
+			run_in_time(connection, Statement("SELECT outcome, result FROM queen.await_step(")
+										.value(delivery.message_id)
+										.sql(", ")
+										.value(delivery.lease)
+										.sql(", 'needs', NULL, jsonb_build_object('wait', false, 'after', ")
+										.value_or_null(after)
+										.sql("::uuid))"));
+
+		if (found[0]["result"].is_null())
+			throw Error("the server says " + found[0]["outcome"].text());
+
+		const JsonParts page(found[0]["result"].view());
+
+		for (const JsonPart &job : page.list("jobs"))
+			members +=
+				fmt::format("{}{}: {}", members.empty() ? "{" : ", ", JsonParts(job.json)["name"].json, job.json);
+		if (page["resume_after"].is_null() && members.size() <= longest_needs)
+			return members.empty() ? "" : members + "}";
+		after = page["resume_after"].text();
+	}
+	return "null";
+}
+
+/* The job is leased already, and its trouble must not cost the other deliveries. */
+void
+add_needs(Connection &connection, Delivery &delivery)
+{
+	try
+	{
+		delivery.needs = read_needs(connection, delivery);
+	}
+	catch (const Error &error)
+	{
+		if (error.status != ExitStatus::failed)
+			throw;
+		/* a role that may only take jobs still runs them */
+		if (error.sqlstate != permission_denied)
+			delivery.needs_error = error.what();
 	}
 }
 
@@ -123,6 +174,8 @@ delivery_of(const JsonParts &fields)
 		.body =
 			payload.is_null() ? std::string(message.is_null() ? "null" : message.json) : from_base64(payload.text()),
 		.is_json = payload.is_null(),
+		.is_needed = fields["is_needed"].is_true(),
+		.has_steps = fields["has_steps"].is_true(),
 		.lease = fields["lease"].text(),
 		.lease_time = Milliseconds(fields["lease_ms"].integer()),
 		.heartbeat_interval = Milliseconds(fields["heartbeat_ms"].integer()),
@@ -168,6 +221,24 @@ storable_error(Connection &connection, const Verdict &verdict)
 	return error;
 }
 
+/* Such a result would kill a needed job whose work is done, or even fail the whole statement. */
+void
+drop_unstorable_result(Connection &connection, Verdict &verdict)
+{
+	try
+	{
+		if (connection.server_encoding() != "UTF8" || verdict.result.find("\\u0000") != std::string::npos)
+			run_in_time(connection, Statement("SELECT ").value(verdict.result).sql("::jsonb IS NULL"));
+	}
+	catch (const Error &error)
+	{
+		if (!error.sqlstate.starts_with("22") && error.sqlstate != "0A000")
+			throw;
+		verdict.result.clear();
+		verdict.lost_result = "has a character that the database cannot store";
+	}
+}
+
 std::string
 json_of_reports(Connection &connection, const std::vector<Report> &reports)
 {
@@ -175,7 +246,7 @@ json_of_reports(Connection &connection, const std::vector<Report> &reports)
 
 	for (const auto &[task, kind] : reports)
 	{
-		const Verdict &verdict = task->verdict;
+		Verdict &verdict = task->verdict;
 
 		/* the server reads completions fastest with their fields in this order */
 		json += json.empty() ? "{" : ",{";
@@ -187,6 +258,10 @@ json_of_reports(Connection &connection, const std::vector<Report> &reports)
 			json += ",\"started\":false";
 		if (kind == Report::verdict && !verdict.error.empty())
 			json += ",\"error\":" + json_string(storable_error(connection, verdict));
+		if (kind == Report::verdict && !verdict.result.empty())
+			drop_unstorable_result(connection, verdict);
+		if (kind == Report::verdict && !verdict.result.empty())
+			json += ",\"result\":" + json_string(verdict.result);
 		if (kind == Report::verdict && verdict.delay)
 			json += fmt::format(",\"delay\":{:.3f}", std::chrono::duration<double>(*verdict.delay).count());
 		json += '}';
@@ -350,8 +425,12 @@ Protocol::run_take(Connection &connection, const Statement &call)
 		Reply reply = reply_of(run_in_time(connection, call));
 
 		for (Delivery &delivery : reply.deliveries)
+		{
 			if (delivery.is_json && delivery.body.size() > longest_normalized_json)
 				normalize(connection, delivery.body);
+			if (delivery.has_steps)
+				add_needs(connection, delivery);
+		}
 		return reply;
 	}
 	catch (const Error &error)

@@ -28,7 +28,8 @@ Server::prepare(Connection &connection) const
 	connection.cancel_descriptor = -1;
 	connection.time_limit = options.connection.statement_limit;
 	connection.on_notice = [server = *this](bool is_warning, const Error &notice) {
-		if (is_warning)
+		/* most answers are not meant to be kept, so a queue that discards them is no mistake */
+		if (is_warning && notice.hint.find("keep_finished") == std::string::npos)
 			server.warn(notice.what());
 	};
 

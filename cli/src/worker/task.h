@@ -31,6 +31,11 @@ struct Delivery
 	std::string tracestate;
 	std::string body;
 	bool is_json = false;
+	bool is_needed = false;
+	bool has_steps = false;
+	std::string needs;		 /* JSON: how the jobs that it needs have ended, or null if that is too large */
+	std::string needs_error; /* why they could not be read */
+	bool wants_result = false;
 
 	std::string lease;
 	Milliseconds lease_time{};
@@ -80,6 +85,8 @@ struct Verdict
 	Kind kind = interrupted;
 	std::string error;
 	std::optional<Milliseconds> delay; /* until the next delivery */
+	std::string result;				   /* JSON */
+	const char *lost_result = nullptr; /* why an answer did not become the result */
 
 	/* Otherwise the message is given back. */
 	bool

@@ -1,0 +1,258 @@
+"""queen signal, --forget, saved failures on display, and the results of queen work."""
+# tier: quick
+import base64
+import hmac
+import html
+import json
+import re
+import sys
+import urllib.parse
+
+from harness import Database, contains, equal, main, test, until
+from scrapes import series
+from site_harness import Site, address, locked
+from workers import Endpoint
+
+SEALED = {"queen_codec": "aes", "json": "AAAA"}
+# prints what its message says, and otherwise its needs
+SPEAKER = ["--", sys.executable, "-c", """if True:
+    import json, os, sys
+    message = json.load(sys.stdin)
+    if "say" in message:
+        print(message["say"] * message.get("times", 1) + message.get("then", ""))
+    elif "QUEEN_NEEDS_FILE" in os.environ:
+        print(open(os.environ["QUEEN_NEEDS_FILE"]).read())"""]
+
+
+def enqueue(db, key=None):
+    return db.value("SELECT queen.enqueue('orders', '{}', dedup_key => %s)::text", key)
+
+
+def take(db, queue="orders"):
+    taken = []
+    assert until(lambda: taken.extend(db.sql("SELECT message_id, receipt FROM queen.dequeue(%s, 1, '1 h')", queue))
+                 or taken)
+    return taken[0]
+
+
+def await_step(db, job, name, options=None):
+    return db.sql("SELECT * FROM queen.await_step(%s, %s, %s, NULL, %s)", *job, name, options)[0]
+
+
+def die_of(db, step, failures=1):
+    id = enqueue(db)
+    job = take(db)
+    db.sql("SELECT queen.save_step(%s, %s, 'charge')", *job)
+    db.sql("""SELECT queen.save_step(%s, %s, %s, '{"error": "OutOfStock: <blue>"}', jsonb_build_object('failure', n))
+        FROM generate_series(1, %s) n""", *job, step, failures)
+    db.sql("SELECT queen.fail(%s, %s, %s)", *job, step + " has failed")
+    return id
+
+
+def standing(db, id):
+    return (db.value("SELECT state FROM queen.get_job('orders', %s)", id),
+            [step for step, in db.sql("SELECT step FROM queen.list_steps('orders', %s)", id)])
+
+
+def add_flow(db, messages, **connection):
+    """A job in "parts" for each message, and one in "sums" that needs them all."""
+    jobs = [{"queue": "parts", "name": name, "message": message} for name, message in messages.items()]
+    jobs.append({"queue": "sums", "name": "sum", "message": {}, "needs": list(messages)})
+    return db.value("SELECT message_id FROM queen.enqueue_flow(%s) WHERE name = 'sum'", json.dumps(jobs), **connection)
+
+
+def work(db, *arguments):
+    return db.queen("work", "--until-empty", *arguments).stderr.decode()
+
+
+def results_in(needs):
+    return {name: job["result"] for name, job in needs.items()}
+
+
+def results_of_parts(db):
+    return {job["name"]: job["result"] for job in await_step(db, take(db, "sums"), "needs")[1]["jobs"]}
+
+
+@test
+def signal(db):
+    """a producer signals by id or by dedup key, and the status tells what became of it"""
+    db.sql("CREATE ROLE shop LOGIN; SELECT queen.grant_producer('shop')")
+    id = enqueue(db, "order-17")
+    equal(await_step(db, take(db), "approval")[0], "waiting")
+    by_key = ["signal", "-U", "shop", "orders", "--key", "order-17"]
+    contains(db.rows(*by_key, "approval", "--dry-run")[0]["sql"], "queen.signal_by_key('orders', 'order-17'")
+    equal(db.rows(*by_key, "approval", '{"by": "ann"}')[0]["count"], 1)
+    contains(db.error(*by_key, "approval", status=5), "already has")
+    contains(db.rows(*by_key, "approval", "2", "--keep")[0]["outcome"], "Kept")
+    db.queen("signal", "-U", "shop", "orders", id, "paid")
+    db.queen("signal", "orders", id[-8:], "packed", "--", "-1")
+    job = take(db)
+    equal([await_step(db, job, "approval"), await_step(db, job, "approval", '{"round": 2}'),
+           await_step(db, job, "paid"), await_step(db, job, "packed")],
+          [("signalled", {"by": "ann"}), ("signalled", 2), ("signalled", None), ("signalled", -1)])
+    contains(db.queen("show", id, "--format", "table").stdout.decode(), "approval#2")
+    contains(db.error(*by_key, "note", "yes", status=2), "not valid JSON")
+    db.sql("SELECT queen.complete(%s, %s)", *job)
+    for target in ([id], ["--dedup-key", "order-17"]):
+        contains(db.error("signal", "orders", *target, "approval"), "no unfinished job")
+    contains(db.error("signal", "orders", "order-17", "approval", status=2), "--key")
+    for wrong in ([id], ["--key", "k", id, "approval", "1"], ["--key", "", "approval"], [id, ""]):
+        db.error("signal", "orders", *wrong, status=2)
+
+
+@test
+def old_extension(_):
+    """version 1.3 takes a signal by id and results, and what it lacks is named"""
+    db = Database(version="1.3")
+    id = enqueue(db, "order-17")
+    db.queen("signal", "orders", id, "approval")
+    db.sql("SELECT queen.fail(%s, %s, 'broken')", *take(db))
+    for command in (["signal", "orders", "--key", "order-17", "a"], ["signal", "orders", id, "a", "--keep"],
+                    ["dead", "orders", id, "--retry", "--forget", "ship"]):
+        contains(db.error(*command), "needs version 1.4", "ALTER EXTENSION queen UPDATE")
+    add_flow(db, {"a": {"say": "7"}})
+    work(db, "parts", *SPEAKER)
+    contains(work(db, "sums", *SPEAKER), '"result": 7')
+
+
+@test
+def forget(db):
+    """--forget deletes a step's failures and retries, by id, by filter and with a correction"""
+    one, two, three, other = (die_of(db, step) for step in ("ship", "ship", "pack", "mail"))
+    retry = ["dead", "orders", "--retry"]
+    for selection in ([one], ["--all"], [one, "--merge", '{"a": 1}']):
+        contains(db.error(*retry, *selection, "--forget", "shp"), 'saved failure of step "shp"', "Nothing was changed")
+    db.queen(*retry, one, "--forget", "ship", "--dry-run")
+    equal(standing(db, one), ("dead", ["charge", "ship"]))
+    db.queen(*retry, one, "--forget", "ship")
+    equal([standing(db, one), standing(db, two)], [("ready", ["charge"]), ("dead", ["charge", "ship"])])
+    db.queen(*retry, "--error", "ship", "--forget", "ship")
+    db.queen(*retry, three, "--forget", "pack", "--merge", '{"colour": "red"}')
+    equal([standing(db, two), standing(db, three)], [("ready", ["charge"])] * 2)
+    equal(standing(db, other), ("dead", ["charge", "mail"]))
+    db.error("dead", "orders", other, "--forget", "mail", status=2)
+    db.error("dead", "orders", other, "--discard", "--forget", "mail", status=2)
+    db.sql("SELECT queen.create_queue('events', 'log')")
+    contains(db.error("dead", "events", "--retry", "--all", "--forget", "mail", status=2), "work queue")
+
+
+@test
+def failures_on_display(db):
+    """queen show and the job's page have a saved failure's error, and the page can forget it"""
+    id = die_of(db, "ship", 2)
+    assert re.search(r"ship +failure +failed +OutOfStock: <blue>\n",
+                     db.queen("show", id, "--format", "table").stdout.decode())
+    equal(db.rows("show", id)[0]["steps"][1]["result"], {"error": "OutOfStock: <blue>"})
+    page = address("/message", queue="orders", id=id)
+    with Site(db, "--mask", "all") as site:
+        assert "blue" not in site.visitor().get(page).body
+    with Site(db) as site:
+        visitor = site.visitor()
+        body = visitor.get(page).body
+        contains(body, '<li class="warning">', "<p>OutOfStock: &lt;blue&gt;</p>", "<b>ship#2</b>")
+        equal(body.count("Forget this"), 1)
+        visitor.outcome(visitor.confirm(html.unescape(re.search(r'href="([^"]*)">Forget this', body)[1])))
+    equal(standing(db, id), ("ready", ["charge"]))
+
+
+@test
+def program_results(db):
+    """a program's JSON reaches the job that needs it, and no other output makes a job fail"""
+    said = {"whole": '{\n  "a": "é"\n}', "last": 'working\n[1, 2]', "text": "done", "zero": '"\\u0000"', "none": ""}
+    add_flow(db, {**{name: {"say": text} for name, text in said.items()},
+                  "chatty": {"say": "working\n", "times": 300000, "then": "5"},
+                  "large": {"say": " ", "times": 3 << 20, "then": "1"},
+                  "open": {**SEALED, "say": '"secret"'}, "sealed": {**SEALED, "say": json.dumps(SEALED)}})
+    contains(work(db, "parts", *SPEAKER), "working\n[1, 2]\n", "longer than 1 MB", "cannot store", "not encrypted")
+    needs = json.loads(work(db, "sums", *SPEAKER))
+    equal({job["state"] for job in needs.values()}, {"completed"})
+    equal(results_in(needs), {"whole": {"a": "é"}, "last": [1, 2], "chatty": 5, "sealed": SEALED,
+                              **dict.fromkeys(["text", "zero", "none", "large", "open"])})
+
+
+@test
+def which_results(db):
+    """other jobs have results with the defaults of 1.4 or --results all, where their queue keeps them"""
+    db.sql("""SELECT queen.create_queue('kept', 'work', '{"keep_finished": "1 day"}')""")
+    for options, result in [([], None), (["--defaults", "1.4"], 7), (["--results", "all"], 7),
+                            (["--defaults", "1.4", "--results", "needed"], None)]:
+        id = db.value("""SELECT queen.enqueue('kept', '{"say": "7"}'), queen.enqueue('plain', '{"say": "7"}')""")
+        equal(work(db, "kept", "plain", *options, *SPEAKER), "7\n7\n")
+        equal(db.value("SELECT result FROM queen.get_job('kept', %s)", id), result)
+    add_flow(db, {"a": {"say": "7"}})
+    work(db, "parts", "--results", "none", *SPEAKER)
+    equal(results_of_parts(db), {"a": None})
+
+
+@test
+def other_encoding(db):
+    """a result that the database's encoding lacks is left out, and the job completes"""
+    db.sql("CREATE DATABASE latin ENCODING LATIN1 LOCALE 'C' TEMPLATE template0")
+    db.sql("CREATE EXTENSION queen", dbname="latin")
+    add_flow(db, {"a": "é", "b": "other"}, dbname="latin")
+    work(db, "-d", "latin", "parts", "--", "sed", "s/other/€/")
+    equal(results_in(json.loads(work(db, "-d", "latin", "sums", *SPEAKER))), {"a": "é", "b": None})
+    db.sql("DROP DATABASE latin WITH (FORCE)")
+
+
+@test
+def many_needs(db):
+    """needs are read beyond their first page, and are null above 16 MB"""
+    for count, result in [(10001, 1), (17, "x" * (1 << 20))]:
+        add_flow(db, {str(n): 0 for n in range(count)})
+        while db.sql("SELECT queen.complete(message_id, receipt, %s) FROM queen.dequeue('parts', 1000)",
+                     json.dumps(result)):
+            pass
+        needs = json.loads(work(db, "sums", "--results", "none", "--", sys.executable, "-c", """if True:
+            import json, os
+            needs = json.load(open(os.environ["QUEEN_NEEDS_FILE"]))
+            print(json.dumps(needs and len(needs)))"""))
+        equal(needs, count if result == 1 else None)
+
+
+@test
+def url_results(db):
+    """a response is a result if it is whole; needs come in a header, or in the signed body"""
+    answers = {b'"json"': (200, {}, b'{"a": "100%"}'), b'"text"': (200, {}, b"OK"),
+               b'"cut"': (200, {"Content-Length": 9, "Connection": "close"}, iter([b"123"])),
+               b'"long"': (200, {}, json.dumps("x" * 500000).encode())}
+    with Endpoint(lambda request: answers.get(request.body, 204)) as endpoint:
+        def request_of_sum(names, *options):
+            add_flow(db, {name: name for name in names})
+            work(db, "parts", "--url", endpoint.url)
+            db.queen("work", "sums", "-n", "1", "--url", endpoint.url, *options,
+                     QUEEN_WEBHOOK_SECRET=base64.b64encode(b"k" * 32).decode())
+            return endpoint.requests[-1]
+
+        request = request_of_sum(["json", "text", "cut"])
+        equal(request.body, b"{}")
+        equal(results_in(json.loads(urllib.parse.unquote(request.headers["Queen-Needs"]))),
+              {"json": {"a": "100%"}, "text": None, "cut": None})
+        assert "Queen-Needs" not in endpoint.requests[0].headers
+        equal(request_of_sum(["long"]).headers["Queen-Needs"], "null")
+        request = request_of_sum(["long"], "--needs", "body")
+    body = json.loads(request.body)
+    equal((body["message"], results_in(body["needs"])), ({}, {"long": "x" * 500000}))
+    signed = f"{request.headers['webhook-id']}.{request.headers['webhook-timestamp']}.".encode() + request.body
+    equal(base64.b64decode(request.headers["webhook-signature"][3:]), hmac.digest(b"k" * 32, signed, "sha256"))
+
+
+@test
+def held_up_flow(db):
+    """a flow that waits for a dead job has a metric until that is retried, which waits for no lock"""
+    def queues():
+        found = series(db.queen("metrics", "-U", "flow_watcher", PGOPTIONS="-c lock_timeout=1").stdout.decode())
+        return [dict(labels)["queue"] for name, labels in found if name == "queen_flow_trouble_seconds"]
+
+    db.sql("CREATE ROLE flow_watcher LOGIN IN ROLE pg_monitor")
+    add_flow(db, {"a": 0})
+    job = take(db, "parts")
+    db.sql("SELECT queen.fail(%s, %s, 'broken')", *job)
+    assert until(lambda: queues() == ["sums"])
+    with locked(db, "LOCK queen.queues"):
+        equal(queues(), [])
+    db.queen("dead", "parts", job[0], "--retry")
+    assert until(lambda: not queues())
+
+
+main()
