@@ -1,6 +1,7 @@
 """The guide's pages on steps, and how the code of each is run."""
 import os
 import select
+import shutil
 import signal
 import subprocess
 
@@ -43,6 +44,9 @@ class Application:
         self.project = Project(python=conda_python()) if self.like.name == "django" else Project()
         self.project.install(suite)
         self.project.variables |= {"PGHOST": "127.0.0.1", "PGPORT": str(port), "PGUSER": ROLE, "PGDATABASE": "app"}
+        if self.like.name == "django":  # a copy can keep its bytecode, which saves a third of each start
+            library = shutil.copytree(TOP / "clients/python/src", self.project.scratch / "library")
+            self.project.variables |= {"PYTHONPATH": str(library), "PYTHONDONTWRITEBYTECODE": ""}
         if suite == "ruby":
             self.project.variables |= RAILS
         shop = next(block for block in self.blocks if block.name == "sh project")

@@ -3,9 +3,7 @@ import pg from 'pg';
 export const pool = new pg.Pool({ allowExitOnIdle: true });
 pool.on('error', () => {}); // an idle connection has broken
 
-class OutOfStock extends Error {
-  name = 'OutOfStock';
-}
+export class OutOfStock extends Error {}
 
 async function act(client, order, step, key) {
   const { rows: [{ act: outcome }] } = await client.query('SELECT act($1, $2, $3)', [order, step, key]);
