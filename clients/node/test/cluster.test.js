@@ -141,7 +141,7 @@ test("a step and a handler own transactions on their job's node, and a key finds
   for (const [i, queue] of [steps, plain].entries()) {
     assert.deepEqual(await doneOn((await cluster.waitJob(queue, ids[i], { timeout: HOUR })).result, queue), [1]);
   }
-  assert.equal(await cluster.forgetFailure(steps, ids[0], 'book'), 0);
+  await assert.rejects(cluster.forgetFailure(steps, ids[0], 'book'), /queen_cluster.grant_admin/);
 });
 
 test("a codec covers the nodes, the outbox, and a handler's transaction", async (t) => {

@@ -210,6 +210,19 @@ test('a caught failure is replayed with its class and fields', () => {
   }, { defaults, codec: mirror });
 });
 
+test('the tries of a step are all saved if the handler goes on, and none if the last one escapes', () => {
+  let [tries, givesUp] = [0, true];
+  return simulate(async (job) => {
+    const ship = () => job.step('ship', () => fail(new Retry(0, ++tries)));
+    await ship().catch(ship).catch(ship).catch((error) => givesUp && fail(error));
+    await job.sleep('nap', 0);
+  }, async ({ run, client, queue, id }) => {
+    assert.deepEqual([(await run()).outcome, await client.listSteps(queue, id)], ['failed', []]);
+    givesUp = false;
+    assert.deepEqual([(await run()).outcome, tries], ['completed', 6]);
+  });
+});
+
 test('a failure is saved before a wait that had begun earlier', () => {
   let tries = 0;
   return simulate((job) => Promise.allSettled([job.sleep('nap', '1 day'), job.step('ship', () => ++tries && fail())]),

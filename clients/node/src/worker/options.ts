@@ -1,7 +1,7 @@
 import type { ClientConfig } from 'pg';
 import type { DefaultsVersion } from '../defaults';
 import type { Duration } from '../duration';
-import type { OnFailure } from '../flow-types';
+import type { StepRules } from '../flow-types';
 import type { Codec, QueueOptions } from '../types';
 import type { Job, Message } from './delivery';
 
@@ -22,24 +22,6 @@ export interface Failure {
   group?: string;
   partition?: string;
   offset?: number;
-}
-
-/** A worker and each handler of jobs take these. `defaults: '1.4'` chooses the values that are described. */
-export interface StepRules {
-  /** A wait or step that would undo another step makes a dead letter at once. */
-  strictSteps?: boolean;
-  /** If the handler goes on after a step has failed, replays throw the same error instead of running that step. */
-  saveFailures?: boolean;
-  /** Attempts and backoff start over with each saved step. */
-  resetAttempts?: boolean;
-  /** A stopping worker gives a job back before its next step. */
-  stopBetweenSteps?: boolean;
-  /** With `any`, a signal of any name wakes a waiting job. */
-  wakeOn?: 'step' | 'any';
-  /** The default of `onFailure` in `job.children`. With `wait`, the job waits until a dead child is retried. */
-  onChildFailure?: OnFailure;
-  /** What `waitForSignal` returns for a signal without a value: true, rather than null. */
-  plainSignal?: true | null;
 }
 
 export interface WorkerOptions extends StepRules {

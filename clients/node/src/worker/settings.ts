@@ -1,8 +1,9 @@
 import type { ClientConfig } from 'pg';
 import type { DefaultsVersion } from '../defaults';
+import type { StepRules } from '../flow-types';
 import type { Codec } from '../types';
 import type { Failures } from './failures';
-import type { Logger, Middleware, StepRules } from './options';
+import type { Logger, Middleware } from './options';
 import type { Source } from './source';
 import type { Timing } from './time';
 

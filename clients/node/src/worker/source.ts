@@ -1,10 +1,10 @@
+import type { StepRules } from '../flow-types';
 import { ConsumerCalls } from '../sql/consumer';
 import { bind, type Begin, type Execute } from '../sql/database';
 import type { Database } from '../sql/drivers';
 import type { ProducerCalls } from '../sql/producer';
 import { openerOf, type Open } from '../sql/transactions';
 import type { ClusterNode, Codec, QueueOptions } from '../types';
-import type { StepRules } from './options';
 
 /** A queue with its handler, and what the worker knows about it. Each node of a cluster has a shallow copy. */
 export interface Source {

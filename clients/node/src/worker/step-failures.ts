@@ -45,10 +45,10 @@ export class StepFailures {
     this.unsaved.push({ name, failure, error, json });
   }
 
-  /** No branch goes on until the failures so far are saved. */
-  save(through: () => ConsumerCalls | Promise<ConsumerCalls>): Promise<void> {
+  /** No branch goes on until the failures so far are saved. Trying the failed step again is not going on. */
+  save(through: () => ConsumerCalls | Promise<ConsumerCalls>, next?: string): Promise<void> {
     const { source: { codec, rules }, taken } = this.hold;
-    const failures = this.unsaved.splice(0);
+    const failures = this.unsaved.every(({ name }) => name === next) ? [] : this.unsaved.splice(0);
     if (failures.length && rules.saveFailures === undefined) {
       warnOfTrap('saveFailures: true', 'a handler went on after a step had failed, and a replay runs that step again');
     }

@@ -1,7 +1,7 @@
 /** The options for steps, which the option `defaults` chooses. */
 import { inspect } from 'node:util';
 import type { DefaultsVersion } from '../defaults';
-import type { StepRules } from './options';
+import type { StepRules } from '../flow-types';
 
 /** The value of 1.3, and that of 1.4. */
 const VALUES = {

@@ -336,7 +336,7 @@ export class Steps {
       // An open transaction with a step has locked the job.
       if (!joined) await this.checkCommitted(name);
       return joined && await this.isJoinedOpen() ? joined : journal.calls;
-    });
+    }, name);
     if ((saveFailures || resetAttempts || wakeOn === 'any') && !await journal.isCurrent()) {
       // It is no failure of a step, for which a handler should compensate.
       this.refuse(new QueenError(`${outdated()}, and grant its consumers their right again`, '42883'));

@@ -6,7 +6,7 @@ import { clientConfig } from '../config';
 import { defaultsVersion } from '../defaults';
 import { milliseconds, SECOND } from '../duration';
 import { escapeCharacters, ignore, QueenError } from '../errors';
-import type { TransactionOf, TransactionSource } from '../flow-types';
+import type { StepRules, TransactionOf, TransactionSource } from '../flow-types';
 import { isDatabase } from '../sql/drivers';
 import { CRON_OPTIONS } from '../sql/producer';
 import { openerOf } from '../sql/transactions';
@@ -18,8 +18,8 @@ import { Fleet } from './fleet';
 import { serveHealth } from './health';
 import { Loop } from './loop';
 import type {
-  BatchOptions, ConsumeOptions, InTransaction, Logger, Middleware, PartitionOptions, RunOptions, StepRules,
-  WorkerOptions, WorkOptions,
+  BatchOptions, ConsumeOptions, InTransaction, Logger, Middleware, PartitionOptions, RunOptions, WorkerOptions,
+  WorkOptions,
 } from './options';
 import type { Settings } from './settings';
 import { STEP_RULES, stepRules } from './step-rules';
