@@ -5,9 +5,10 @@
 #   SCALE=1                multiplies the numbers of messages and partitions. The bars are for 1
 #   ONLY=regex, ROWS=regex only the sides, or the workloads, whose name matches
 #   AGE=5, SECONDS_EACH=5  retention: for how many seconds events are kept, and a round lasts
-#   PARTS=regex            handlers: only these of cost, latency, idle and memory; flows: of children, steps, size, snapshot and latency
+#   PARTS=regex            handlers: only these of cost, latency, idle and memory; flows: of children, steps, size, snapshot and latency;
+#                          steps: of cost and calls
 #   PGMQ=dir               pgmq's sources. Without them, pgmq is left out
-#   RELEASE=COMMIT         the queen to compare with; by default 1.2, which the bars refer to. See use_release in common.sh
+#   RELEASE=COMMIT         the queen to compare with; by default 1.2 (steps: 1.3), which the bars refer to. See use_release in common.sh
 #   PEERS=dir              a directory whose node_modules take precedence over tools/pinned/npm-bench
 #   NODE, PYTHON, RUBY     the interpreters. Node must be 22.18 or later; Python needs psycopg, Celery and redis. By default,
 #                          these two come from conda-forge if there is micromamba
@@ -46,8 +47,9 @@ use_node() {
 
 redis_version() { redis-cli --version | sed 's/redis-cli/Redis/'; }
 
+# use_old_queen VERSION
 use_old_queen() {
-	use_release "${RELEASE:-$(awk '$1 == "1.2" { print $2 }' "$top/sql/released/COMMITS")}"
+	use_release "${RELEASE:-$(awk -v version="$1" '$1 == version { print $2 }' "$top/sql/released/COMMITS")}"
 	RELEASE_NAME="queen $(control_version "$RELEASE_TREE/queen.control")"
 }
 
@@ -63,7 +65,10 @@ python=${PYTHON:-$(interpreter python3)}
 versions="PostgreSQL $(answer "SELECT split_part(current_setting('server_version'), ' ', 1)")"
 export NODE RUBY=${RUBY:-ruby} RELEASE_NAME RELEASE_BIN RELEASE_TREE RELEASE_NODE
 
-case ${1:-} in single_jobs | celery | libraries | payloads | events | retention) use_old_queen ;; esac
+case ${1:-} in
+	single_jobs | celery | libraries | payloads | events | retention) use_old_queen 1.2 ;;
+	steps) use_old_queen 1.3 ;;
+esac
 case ${1:-} in
 	flows) use_node bullmq pg-boss @dbos-inc/dbos-sdk ;;
 	single_jobs | backlog)
@@ -73,7 +78,7 @@ case ${1:-} in
 	single_jobs) compile_old_package ;;
 	celery) versions+=", Celery $("$python" -Ic 'import celery; print(celery.__version__)'), $(redis_version)" ;;
 	libraries) versions+=", $("$python" --version), Rails $("$RUBY" -r rails/version -e 'puts Rails.version')" ;;
-	handlers) versions+=", $("$python" --version), psycopg $("$python" -Ic 'import psycopg as p; print(p.__version__, f"({p.pq.__impl__})")')" ;;
+	handlers | steps) versions+=", $("$python" --version), psycopg $("$python" -Ic 'import psycopg as p; print(p.__version__, f"({p.pq.__impl__})")')" ;;
 	payloads) use_packages ;;&
 	payloads | events | held_snapshot)
 		install_peers

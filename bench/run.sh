@@ -9,7 +9,7 @@ set -euo pipefail
 cd "$(dirname "$0")"
 [ "$(stat -f -c %T "${TMPDIR:-/tmp}")" != tmpfs ] || printf '**%s is in memory, so no commit below is durable.** Name a disk in TMPDIR.\n\n' "${TMPDIR:-/tmp}"
 
-lives="single_jobs backlog celery libraries payloads events retention held_snapshot handlers flows"
+lives="single_jobs backlog celery libraries payloads events retention held_snapshot handlers flows steps"
 all="lives hotlist wake idle databases space history timers workqueue finished dead jobs job_types failing_type keys limits rights browse
 	listing send export memory state pages worker idle_workers release founding cluster cluster_faults"
 if [ -n "${PGMQ:-}" ]; then all+=" speed peers"; else all+=" push"; fi
@@ -30,6 +30,7 @@ for bench in $chosen; do
 		held_snapshot) printf '## While a snapshot is held\n\n' ;;
 		handlers) printf '## SQL functions as consumers\n\n' ;;
 		flows) printf '## Flows\n\n' ;;
+		steps) printf '## Steps against the last release\n\n' ;;
 		push) printf '## Single pushes against an INSERT and PgQ\n\n' ;;
 		hotlist) printf '## A pop of any partition, by the number of partitions\n\n' ;;
 		wake) printf '## From a push to a waiting consumer\n\n' ;;

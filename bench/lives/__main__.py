@@ -2,7 +2,7 @@
 import signal
 import sys
 
-from . import events, flows, handlers, held_snapshot, keeper, libraries, payloads
+from . import events, flows, handlers, held_snapshot, keeper, libraries, payloads, steps
 from .servers import Failure
 
 BENCHMARKS = {
@@ -16,6 +16,7 @@ BENCHMARKS = {
     "held_snapshot": held_snapshot.run,
     "handlers": handlers.run,
     "flows": flows.run,
+    "steps": steps.run,
 }
 
 if len(sys.argv) != 2 or sys.argv[1] not in BENCHMARKS:

@@ -1,4 +1,7 @@
-"""python_app.py celery|pg_queen: an application with default settings. ../applications.py has the commands."""
+"""python_app.py celery|pg_queen [STEPS WAITS]: an application with default settings.
+
+../applications.py has the commands.
+"""
 import json
 import os
 import sys
@@ -6,7 +9,7 @@ import time
 from collections.abc import Callable
 from importlib import import_module
 from multiprocessing import get_context
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 NOTE = "as an application would enqueue it, with all that belongs to it"
 
@@ -36,10 +39,19 @@ def celery() -> Library:
     return Library(lambda order: task.delay(order, NOTE), lambda: app.worker_main(arguments))
 
 
+def take_steps(job: Any) -> None:
+    steps, waits = map(int, sys.argv[2:])
+    for number in range(1, steps + 1):
+        job.step(f"step {number}", lambda: {"done": True})
+        if waits and number % (steps // waits) == 0:
+            job.sleep(f"wait {number}", 0.1)
+    handle(**job.message)
+
+
 def pg_queen() -> Library:
     queen = import_module("pg_queen")
     app = queen.App("")
-    app.work("q")(lambda job: handle(**job.message))
+    app.work("q")(take_steps if sys.argv[2:] else lambda job: handle(**job.message))
     connection = import_module("psycopg").connect(autocommit=True)
     return Library(lambda order: queen.enqueue(connection, "q", {"order": order, "note": NOTE}),
                    lambda: queen.Worker(app).run())
