@@ -350,13 +350,16 @@ class StepTest < QueenTest
     configure("orders", "log")
     with_setting(ScriptConsumer, :queen_transaction, nil) do
       ScriptConsumer.queen_exactly_once
-      script(ScriptConsumer) { Note.create!(text: _1) && queen.attempt == 1 && raise(Queen::Retry.new(delay: 0)) }
+      script(ScriptConsumer) do |message|
+        Note.create!(text: "#{message} #{queen.attempt}")
+        raise Queen::Retry.new(delay: 0) if queen.attempt == 1
+      end
       Queen.push("orders", "paid")
       start_worker(["orders"])
       eventually { notes.any? }
       stop_worker
     end
-    assert_equal ["paid"], notes
+    assert_equal ["paid 2"], notes
   end
 
   test "without the defaults of 1.4, each trap is named once" do
