@@ -33,7 +33,7 @@ export interface ChildrenOptions extends WaitOptions {
 
 /** A worker and each handler of jobs take these. `defaults: '1.4'` chooses the values that are described. */
 export interface StepRules {
-  /** A wait or step that would undo another step makes a dead letter at once. */
+  /** A wait inside a step, or a step with the option `transaction`, makes a dead letter at once. */
   strictSteps?: boolean;
   /** If the handler goes on after a step has failed, replays throw the same error instead of running that step. */
   saveFailures?: boolean;
@@ -50,7 +50,7 @@ export interface StepRules {
 }
 
 export interface StepOptions {
-  /** The step is saved in this transaction, so it commits with the work or not at all. */
+  /** The step is saved in this transaction, and commits with the work. `strictSteps` wants `job.transaction`. */
   transaction?: Database;
 }
 

@@ -90,20 +90,14 @@ const misplaced = {
     await swallowed(job.waitForSignal('settle'));
   }, using),
   "a step inside a step's transaction": (job) => job.transaction('pay', () => job.step('mail', assert.fail), using),
-  "a wait inside the handler's own transaction": (job) => inTransaction(async (transaction) => {
-    await job.step('pay', () => write(transaction, job, 'pay'), { transaction });
-    await job.children('parts', [{ message: 2 }]);
-  }),
-  "a step inside the handler's own transaction": (job) => inTransaction(async (transaction) => {
-    await job.step('pay', () => write(transaction, job, 'pay'), { transaction });
-    await job.step('mail', assert.fail);
-  }),
+  "a step inside the handler's own transaction": (job) => (
+    inTransaction((transaction) => job.step('pay', assert.fail, { transaction }))),
 };
 for (const [title, handler] of Object.entries(misplaced)) {
   test(`${title} makes a dead letter at once`, async (t) => {
     const { queue, id, ends, effects } = await start(t, handler);
     const { attempts, lastError } = await ends('dead');
-    assert.match(lastError, /is inside .*step "pay"; (move it out|commit that first)/);
+    assert.match(lastError, /is inside .*; (move it out|use job.transaction)/);
     assert.deepEqual([attempts, await effects(), await queen.listSteps(queue, id)], [1, [], []]);
   });
 }

@@ -60,20 +60,9 @@ export class ConsumerCalls extends Calls {
       SELECT queen.complete(${id}::uuid, ${lease}::uuid, ${result}::jsonb)::text AS value${this.guard}`) === 'true';
   }
 
-  /** Returns the id of the transaction, unless the step is saved already or the job is lost. */
-  async saveStep(
-    { id, lease }: Receipt, name: string, result: string | undefined, options: object,
-  ): Promise<string | undefined> {
-    return await this.value(sql`
-      SELECT CASE WHEN queen.save_step(${id}::uuid, ${lease}::uuid, ${name}, ${result}::jsonb,
-        ${JSON.stringify(options)}::jsonb) THEN txid_current()::text ELSE '' END AS value${this.guard}`) || undefined;
-  }
-
-  /** The transaction of a test helper, in which this statement runs, does not count. */
-  async isOpenElsewhere(xid: string): Promise<boolean> {
-    return await this.value(sql`SELECT (txid_status(xid) = 'in progress'
-      AND xid IS DISTINCT FROM txid_current_if_assigned())::text AS value
-      FROM (VALUES (${xid}::bigint)) given (xid)`) === 'true';
+  async saveStep({ id, lease }: Receipt, name: string, result: string | undefined, options: object): Promise<boolean> {
+    return await this.value(sql`SELECT queen.save_step(${id}::uuid, ${lease}::uuid, ${name}, ${result}::jsonb,
+      ${JSON.stringify(options)}::jsonb)::text AS value${this.guard}`) === 'true';
   }
 
   async canLoadSteps(): Promise<boolean> {

@@ -2,7 +2,7 @@
 import type { ClientBase, Pool, PoolClient } from 'pg';
 import { kindOf } from '../checks';
 import { codeOf, describe, ignore, Misplaced, QueenError, translate } from '../errors';
-import { driverOf, has, type Database, type Driver } from './drivers';
+import { driverOf, has, type Database } from './drivers';
 
 /** Runs `work` in a new transaction, which commits unless it throws. */
 export type Open = (work: (transaction: Database) => Promise<void>) => PromiseLike<unknown>;
@@ -34,8 +34,8 @@ type Orm = Record<'$transaction' | 'begin' | 'transaction', Open>;
 export function openerOf(using: unknown, option: string): Open {
   const driver = driverOf(using);
   const orm = using as Orm;
-  // Within a transaction, these methods make a savepoint, which could still be undone.
-  if (driver?.kind !== 'session' && !driver?.isTransaction && !(Object(using) as Driver).isTransaction) {
+  // Within a transaction, these methods make a savepoint, which could still be undone. Knex and Prisma 8 have `raw`.
+  if (driver?.kind === 'pool' || !(driver?.kind ?? driver?.isTransaction ?? (driver && 'raw' in orm))) {
     if (has(using, '$transaction') && has(using, '$connect')) return (work) => orm.$transaction(work);
     if (has(using, 'withoutPlugins')) return (work) => (using as { transaction(): { execute: Open } })
       .transaction().execute(work);

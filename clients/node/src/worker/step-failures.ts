@@ -2,7 +2,6 @@
 import { seal, unseal } from '../codec';
 import { warnOfTrap } from '../defaults';
 import { messageOf, SavedFailure } from '../errors';
-import type { ConsumerCalls } from '../sql/consumer';
 import type { Call } from './branches';
 import type { JobHold } from './hold';
 import { isWritten, type Journal } from './journal';
@@ -46,7 +45,7 @@ export class StepFailures {
   }
 
   /** No branch goes on until the failures so far are saved. Trying the failed step again is not going on. */
-  save(through: () => ConsumerCalls | Promise<ConsumerCalls>, next?: string): Promise<void> {
+  save(next?: string): Promise<void> {
     const { source: { codec, rules }, taken } = this.hold;
     const failures = this.unsaved.every(({ name }) => name === next) ? [] : this.unsaved.splice(0);
     if (failures.length && rules.saveFailures === undefined) {
@@ -54,10 +53,10 @@ export class StepFailures {
     }
     if (!failures.length || !rules.saveFailures) return this.saving;
     return this.saving = this.saving.then(async () => {
-      const calls = await through();
       for (const { name, failure, error, json } of failures) {
+        const stored = codec ? (await seal(codec, { json })).json : json;
         // If the job is lost, the next step finds that out.
-        await calls.saveStep(taken, name, codec ? (await seal(codec, { json })).json : json, { failure });
+        await this.journal.calls.saveStep(taken, name, stored, { failure });
         this.saved.set(error, name);
       }
     });

@@ -1,6 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { createHash } from 'node:crypto';
-import { setTimeout as pause } from 'node:timers/promises';
 import { checked, checkFunction, kindOf, warnOnce } from '../checks';
 import { seal, sendSealed, unseal } from '../codec';
 import { warnOfTrap } from '../defaults';
@@ -76,8 +75,6 @@ export class Steps {
   /** How the delivery ends, whatever the handler does. */
   private exit?: 'wait' | 'requeue' | { error: unknown };
   private ending?: Ending;
-  /** The last step that was saved in a transaction of the handler. */
-  private joined?: { name: string; xid: string };
   private hasSaved = false;
   private hasWaitInStep = false;
 
@@ -150,7 +147,7 @@ export class Steps {
       call.isWait = true;
       await this.goOn(name);
       if (isWritten(await this.journal.recall(call, name, ['pending', 'timed_out', 'signalled']))) return;
-      await this.checkWait(name);
+      this.checkWait(name);
       await this.wait(call, { name, timeout, options: { sleep: true } });
     });
   }
@@ -168,7 +165,7 @@ export class Steps {
         if (isWritten(step) && this.branches.hasRival(call)) throw this.unwind('requeue');
       }
       if (!isWritten(step)) {
-        await this.checkWait(name);
+        this.checkWait(name);
         await this.wait(call, { name, timeout, options: place });
       }
       if (step.outcome === 'timed_out') return undefined;
@@ -196,7 +193,7 @@ export class Steps {
         }
         return ends;
       }
-      await this.checkWait(name);
+      this.checkWait(name);
       await sendSealed(codec, own.map(({ message }) => encode(message)),
         () => node?.callsOnProxy?.() ?? new ProducerCalls(journal.execute),
         (calls, encoded) => journal.repeating(() => calls.enqueueChildren(taken, name, encoded, own, onFailure)),
@@ -256,7 +253,7 @@ export class Steps {
     const [first, ...others] = this.waits.values();
     if (exit !== 'wait' || !first) return;
     try {
-      await this.failures.save(() => journal.calls);
+      await this.failures.save();
       const also = others.length && await journal.isCurrent()
         ? others.map(({ name, timeout, options }) => ({ step: name, timeout, ...options })) : undefined;
       const options = { ...first.options, also, wake_on: this.rules.wakeOn === 'any' ? 'any' as const : undefined };
@@ -274,13 +271,15 @@ export class Steps {
     call: Call, name: string, joined: ConsumerCalls | undefined, perform: (save: Save) => Promise<void>,
   ): Promise<unknown> {
     const { journal, hold: { source: { codec }, taken } } = this;
-    await this.goOn(name, joined);
+    await this.goOn(name);
     await this.failures.replay(call, name);
     const saved = await journal.recall(call, name, ['saved'], {}, joined);
     if (isWritten(saved)) return unseal(codec, saved.result);
-    if (!joined) await this.checkCommitted(name);
-    await this.checkStop();
+    if (joined) this.misplaced(`step "${name}" is inside a transaction that could undo it; use job.transaction`);
+    // Unwinding would undo the step or the transaction around this one.
+    if (!joined && !this.scope) this.checkStop();
 
+    const options = this.rules.resetAttempts ? { reset_attempts: true } : {};
     const state: { json?: string; mayBeSaved?: boolean } = {};
     try {
       await perform(async (value, calls) => {
@@ -288,10 +287,9 @@ export class Steps {
         if (this.hold.abort.reason) throw this.hold.abort.reason;
         const json = state.json = value === undefined ? undefined : resultJson(name, value);
         const stored = codec && json !== undefined ? (await seal(codec, { json })).json : json;
-        const xid = await calls.saveStep(taken, name, stored, this.rules.resetAttempts ? { reset_attempts: true } : {});
+        const isSaved = await calls.saveStep(taken, name, stored, options);
         state.mayBeSaved = !joined;
-        if (xid === undefined) throw NOT_SAVED;
-        if (joined) this.joined = { name, xid };
+        if (!isSaved) throw NOT_SAVED;
       });
     } catch (error) {
       // The answer to a save or a commit may have got lost.
@@ -330,61 +328,32 @@ export class Steps {
   }
 
   /** The handler goes on to a step or a wait, so the failures that it has seen by now must stay true. */
-  private async goOn(name: string, joined?: ConsumerCalls): Promise<void> {
+  private async goOn(name: string): Promise<void> {
     const { journal, rules: { saveFailures, resetAttempts, wakeOn } } = this;
-    await this.failures.save(async () => {
-      // An open transaction with a step has locked the job.
-      if (!joined) await this.checkCommitted(name);
-      return joined && await this.isJoinedOpen() ? joined : journal.calls;
-    }, name);
+    await this.failures.save(name);
     if ((saveFailures || resetAttempts || wakeOn === 'any') && !await journal.isCurrent()) {
       // It is no failure of a step, for which a handler should compensate.
       this.refuse(new QueenError(`${outdated()}, and grant its consumers their right again`, '42883'));
     }
   }
 
-  private async isJoinedOpen(): Promise<boolean> {
-    const { joined } = this;
-    if (joined && await this.journal.calls.isOpenElsewhere(joined.xid)) return true;
-    if (this.joined === joined) this.joined = undefined;
-    return false;
-  }
-
-  /** A wait would roll back the open transaction of an earlier step, and a step would wait for its lock. */
-  private async checkCommitted(name: string): Promise<void> {
-    const { joined, rules: { strictSteps } } = this;
-    if (!joined || strictSteps === false) return;
-    // Another branch may be about to commit it.
-    for (let tries = strictSteps ? 20 : 0; await this.isJoinedOpen(); tries--) {
-      if (tries > 0) {
-        await pause(50);
-        continue;
-      }
-      this.misplaced(`"${name}" is inside the open transaction of step "${joined.name}"; commit that first`);
-      return;
-    }
-  }
-
-  private async checkWait(name: string): Promise<void> {
+  private checkWait(name: string): void {
     const { scope } = this;
     if (scope) this.misplaced(`the wait "${name}" is inside step "${scope.name}"; move it out`);
-    await this.checkCommitted(name);
   }
 
   private misplaced(message: string): void {
     if (this.rules.strictSteps) this.refuse(new Misplaced(message));
     if (this.rules.strictSteps !== undefined) return;
-    warnOfTrap('strictSteps: true', 'a wait or step inside another step or its transaction makes that run again');
+    warnOfTrap('strictSteps: true', 'a step runs again if a wait inside it, or a transaction around it, undoes it');
   }
 
-  private async checkStop(): Promise<void> {
+  private checkStop(): void {
     const { stopBetweenSteps } = this.rules;
     if (!this.host.isStopping()) return;
-    if (stopBetweenSteps === undefined) {
-      warnOfTrap('stopBetweenSteps: true', 'a stopping worker has begun a step, which is repeated if it is cut short');
-    }
-    // Unwinding would undo the step or the transaction around this one.
-    if (stopBetweenSteps && !this.scope && !await this.isJoinedOpen()) throw this.unwind('requeue');
+    if (stopBetweenSteps) throw this.unwind('requeue');
+    if (stopBetweenSteps !== undefined) return;
+    warnOfTrap('stopBetweenSteps: true', 'a stopping worker has begun a step, which is repeated if it is cut short');
   }
 
   private named<T>(name: string, work: (call: Call, nth: number) => Promise<T>, mayRepeat = false): Promise<T> {
