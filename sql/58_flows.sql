@@ -121,7 +121,7 @@ RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_si
 COMMENT ON FUNCTION queen.signal_job(text, uuid, text, jsonb, jsonb) IS
 'Writes a job''s step, as part of your transaction, and wakes the job if it waits for that step. The signal is kept if the job is not waiting yet, or is dead. Returns "signalled", too_late (already signalled or timed out), "finished" or "absent". Waits up to queen.flush_timeout (QN002) for a transaction that is adding the job or writing the step. Limits and errors are those of queen.save_step.
 
-If the job waits for the name again, that wait gets the signal. With the option "keep", a signal that would be too late is stored for the next such wait, and the result is "kept".';
+If the job waits for the name again, that wait gets the signal. With the option "keep", a signal that would be too late is stored in case such a wait follows, and the result is "kept".';
 
 CREATE FUNCTION queen.signal_by_key(queue text, dedup_key text, step text, result jsonb DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_signal_by_key';

@@ -49,6 +49,9 @@ write_signal(const JobRef &job, const Signal &signal, int32 round)
 	JobStep step = step_new(job, step_name_stored({signal.step, round}), StepKind::signal);
 	Steered verdict = round == 1 ? Steered::signalled : Steered::kept;
 
+	/* a job may have waited thousands of times, so leave those rows unlocked */
+	if (JobStep earlier; round > 1 && step_look_up(job, step.name, &earlier) && earlier.outcome != nullptr)
+		return Steered::too_late;
 	if (round > 1 && !signal.is_kept && !step_has_begun(job, step.name))
 		return Steered::absent;
 	step.write("signalled", signal.result);
@@ -73,15 +76,10 @@ write_signal(const JobRef &job, const Signal &signal, int32 round)
 void
 notice_other_wait(const JobRef &job, const char *awaited, const char *sent)
 {
-	IndexScan scan;
-	JobStep step;
-
-	steps_open(&scan, RowExclusiveLock);
-	if (step_find(&scan, job, awaited, &step) && step.kind == StepKind::signal && step.outcome == nullptr)
+	if (JobStep step; step_look_up(job, awaited, &step) && step.kind == StepKind::signal && step.outcome == nullptr)
 		ereport(NOTICE, (errmsg("the job waits for the signal \"%s\", not \"%s\"", step_name_shown(awaited), sent),
 						 errdetail("The signal is kept, and the job goes on waiting."),
 						 errhint("With the defaults of version 1.4, any signal wakes a job.")));
-	index_scan_close(&scan);
 }
 
 /* Closes the reader. */

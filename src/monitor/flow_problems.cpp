@@ -61,7 +61,8 @@ is_held_up(JobFinder *finder, const JobLink &link)
 		return false;
 	message_row_read(finder->messages.slot, &row);
 	return message_is_waiting(&row, GetCurrentTimestamp()) &&
-		   strcmp(TextDatumGetCString(row.values[message_col_awaited_step]), link.step) == 0;
+		   ((row.flow & flow_wakes_on_any) != 0 ||
+			strcmp(TextDatumGetCString(row.values[message_col_awaited_step]), link.step) == 0);
 }
 
 void

@@ -58,12 +58,28 @@ def calls(proxy: Server, nodes: list[Session], queues: list[str]) -> None:
     check("list_steps", web.rows(STEPS, b, last), nodes[1].rows(STEPS.replace("list", "queen.list"), b, last))
     check("signal_job", [web.value("SELECT signal_job(%s, %s, 'ok')", queue, last) for queue in (b, b, a)],
           ["signalled", "too_late", "absent"])
-    worker.rows("SELECT complete(%s, %s, '8')", *take(worker, b))
+    job = take(worker, b)
+    check("load_steps", worker.value("SELECT load_steps(%s, %s) -> 'woken_by' ->> 'step'", *job), "ok")
+    check("step_key", worker.value("SELECT step_key(%s, 'paid')", last),
+          nodes[1].value("SELECT queen.step_key(%s, 'paid')", last))
+    worker.rows("SELECT complete(%s, %s, '8')", *job)
     check("wait_job returns the result", waiting.result(), [("completed", 8, None)])
     check("or says that there is no job", web.value("CALL wait_job(%s, %s)", a, last), "absent")
     for call, state in (("CALL wait_job(%s, %s, options => '{\"a\": 1}')", "22023"),
                         ("CALL wait_job(%s, %s, NULL)", "22004"), ("SELECT; CALL wait_job(%s, %s)", "2D000")):
         check(call, web.sqlstate(call, b, last), state)
+
+
+def by_key(p: Session, queues: list[str]) -> None:
+    for queue in queues:
+        p.rows("SELECT enqueue(%s, '1', dedup_key => 'order')", queue)
+        check("signal_by_key", [p.value("SELECT signal_by_key(%s, %s, 'ok')", queue, key) for key in ("order", "other")],
+              ["signalled", "absent"])
+        job = take(p, queue)
+        p.rows("""SELECT save_step(%s, %s, 'ship', NULL, '{"failure": 1}')""", *job)
+        p.rows("SELECT fail(%s, %s)", *job)
+        check("forget_failure", [p.value("SELECT forget_failure(%s, %s, 'ship')", queue, job[0]) for _ in "12"], [1, 0])
+        p.rows("SELECT cancel_job(%s, %s)", queue, job[0])
 
 
 def refusals(p: Session, nodes: list[Session], queues: list[str]) -> None:
@@ -125,6 +141,7 @@ def test(site: Site) -> None:
     p.rows("SELECT grant_producer('web'), grant_consumer('worker')")
     queues = p.keys()
     calls(proxy, nodes, queues)
+    by_key(p, queues)
     refusals(p, nodes, queues)
     moves(proxy, nodes, queues[0])
 

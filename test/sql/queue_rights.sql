@@ -26,6 +26,7 @@ CREATE FUNCTION argument(name text, named text) RETURNS text LANGUAGE sql AS $$
 		WHEN 'messages' THEN '''[1]'''
 		WHEN 'jobs' THEN '''[{"message": 1}]'''
 		WHEN 'key' THEN '''k'''
+		WHEN 'dedup_key' THEN '''k'''
 		WHEN 'payload' THEN '''\x00'''
 		WHEN 'options' THEN '''{}'''
 		WHEN 'kind' THEN '''log'''

@@ -38,7 +38,7 @@ sub reached
 # Procedures cannot run in any of the places, and the results of the others are the same for all tenants.
 # A new routine fails here until argument() gives it values with which it reads or changes something.
 my @all = split ' ', $sql->(q{SELECT DISTINCT routine FROM calls WHERE routine NOT IN ('erase', 'maintain', 'wait', 'wait_any', 'wait_job', 'worker_wait', 'run_handlers', 'list_rights', 'hotlist_reseed', 'idempotency_key',
-	'job_type', 'job_arguments', 'error_cause', 'has_right')});
+	'step_key', 'job_type', 'job_arguments', 'error_cause', 'has_right')});
 my @readers = grep { /^(count_|list_|get_job|search_dead|describe_queues|export_queue|follow|peek|find|lag|next_timer|notify_channel|status|hotlist_candidates)/ } @all;
 
 sub expected
@@ -171,7 +171,7 @@ done_testing;
 
 __DATA__
 -- Three tenants with queues of the same names, and probe(), which finds out whose queues the code around it reaches.
-CREATE TABLE tenants (name text, tenant uuid, lease uuid, pushed uuid, message_id uuid, receipt uuid, delayed uuid, position text);
+CREATE TABLE tenants (name text, tenant uuid, lease uuid, pushed uuid, message_id uuid, receipt uuid, delayed uuid, dead uuid, position text);
 INSERT INTO tenants VALUES ('A', 'aaaaaaaa-aaaa-4aaa-aaaa-aaaaaaaaaaaa'), ('B', 'bbbbbbbb-bbbb-4bbb-bbbb-bbbbbbbbbbbb'), ('nil', '00000000-0000-0000-0000-000000000000');
 CREATE ROLE ta LOGIN;
 CREATE ROLE tb LOGIN;
@@ -203,12 +203,14 @@ BEGIN
 		PERFORM queen.declare_handler('paused', 'jsonb_typeof(jsonb)');
 		PERFORM queen.configure_key('jobs', t.mark, '{"max_in_flight_per_key": 1}');
 		COMMIT;
-		PERFORM queen.fail(d.message_id, d.receipt, t.mark) FROM queen.dequeue('jobs', visibility => '1 h') d;
+		PERFORM queen.fail(d.message_id, d.receipt, t.mark) FROM queen.dequeue('jobs', visibility => '1 h') d
+			WHERE queen.save_step(d.message_id, d.receipt, 's', options => '{"failure": 1}');
 		PERFORM queen.nack(m.lease, dead => true) FROM queen.pop('shared', t.mark) m;
 		UPDATE tenants SET (lease, pushed) = (SELECT m.lease, m.message_id FROM queen.pop('shared', 'g') m),
 			(message_id, receipt) = (SELECT d.message_id, d.receipt FROM queen.dequeue('jobs', visibility => '1 h') d)
 		WHERE tenant = t.tenant;
-		UPDATE tenants SET delayed = queen.enqueue('jobs', to_jsonb(t.mark), delay => '1 day'),
+		UPDATE tenants SET delayed = queen.enqueue('jobs', to_jsonb(t.mark), delay => '1 day', dedup_key => 'k'),
+			dead = (SELECT j.message_id FROM queen.list_jobs('jobs', 'dead') j),
 			position = (SELECT resume_after FROM queen.follow('shared', after => 'now'))
 		WHERE tenant = t.tenant;
 		PERFORM queen.save_step(message_id, receipt, t.mark) FROM tenants WHERE tenant = t.tenant;
@@ -220,7 +222,7 @@ $$;
 
 CREATE FUNCTION argument(name text, routine text, t tenants) RETURNS text RETURN
 	CASE name
-		WHEN 'queue' THEN CASE WHEN routine ~ '^(enqueue|dequeue|count_messages)|_(jobs?|key|key_limits|causes|steps)$|(search|retry|delete)_dead' THEN 'jobs' WHEN routine ~ '^push' THEN 'pushed'
+		WHEN 'queue' THEN CASE WHEN routine ~ '^(enqueue|dequeue|count_messages)|_(jobs?|key|key_limits|causes|steps|failure)$|(search|retry|delete)_dead' THEN 'jobs' WHEN routine ~ '^push' THEN 'pushed'
 			WHEN routine ~ 'resume|_handler$' THEN 'paused' WHEN routine IN ('create_queue', 'declare_queue', 'import_queue') THEN 'new' ELSE 'shared' END
 		WHEN 'consumer_group' THEN CASE routine WHEN 'subscribe' THEN 'new' WHEN 'skip' THEN 'default' ELSE 'g' END
 		WHEN 'partition' THEN 'Default'
@@ -236,6 +238,8 @@ CREATE FUNCTION argument(name text, routine text, t tenants) RETURNS text RETURN
 		WHEN 'reports' THEN format('[{"id": "%s", "lease": "%s", "outcome": "complete"}]', t.message_id, t.receipt)
 		WHEN 'handler' THEN 'jsonb_pretty(jsonb)'
 		WHEN 'key' THEN 'k'
+		WHEN 'dedup_key' THEN 'k'
+		WHEN 'idempotency_key' THEN t.message_id::text
 		WHEN 'delay' THEN '1 h'
 		WHEN 'kind' THEN 'log'
 		WHEN 'right_of' THEN 'admin'
@@ -248,7 +252,8 @@ CREATE FUNCTION argument(name text, routine text, t tenants) RETURNS text RETURN
 		WHEN 'visibility' THEN '1 h'
 		WHEN 'lease' THEN t.lease::text
 		WHEN 'leases' THEN ARRAY[t.lease]::text
-		WHEN 'message_id' THEN CASE routine WHEN 'find' THEN t.pushed WHEN 'run_job' THEN t.delayed WHEN 'cancel_job' THEN t.delayed ELSE t.message_id END::text
+		WHEN 'message_id' THEN CASE routine WHEN 'find' THEN t.pushed WHEN 'run_job' THEN t.delayed WHEN 'cancel_job' THEN t.delayed
+			WHEN 'forget_failure' THEN t.dead ELSE t.message_id END::text
 		WHEN 'message_ids' THEN ARRAY[t.message_id]::text
 		WHEN 'receipt' THEN t.receipt::text
 		WHEN 'receipts' THEN ARRAY[t.receipt]::text

@@ -109,15 +109,11 @@ page_of_needs(const JobStep &step, NullableDatum after)
 const char *
 look(RunningJob *running, JobStep *step)
 {
-	IndexScan scan;
-
 	if (!running_job_find(running))
 		return "lost";
-	steps_open(&scan, RowExclusiveLock);
 
-	const bool found = step_find(&scan, running->job, running->step, step);
+	const bool found = step_look_up(running->job, running->step, step);
 
-	index_scan_close(&scan);
 	if (!found && strcmp(running->step, needs_step) != 0)
 		return "absent";
 	if (!found)
@@ -182,7 +178,7 @@ await(RunningJob *running, const LocalArray<Wait> &waits, bool wakes_on_any, Job
 
 	if (!running_job_lock(running))
 		return "lost";
-	step_watch_go_on(running->job, running->step);
+	step_watch_go_on(running->job);
 	for (const Wait &wait : waits)
 	{
 		JobStep other;

@@ -311,7 +311,7 @@ queen_enqueue_children(PG_FUNCTION_ARGS)
 	const FlowPlan plan = flow_plan_read(fcinfo->args[3], running.reader.queue.name);
 	JobStep step = step_new(running.job, running.step, StepKind::children);
 
-	step_watch_go_on(running.job, running.step);
+	step_watch_go_on(running.job);
 	running_job_go_on(&running);
 	receipt_reader_close(&running.reader);
 	step.total = plan.jobs.count;

@@ -35,7 +35,7 @@ queen_save_step(PG_FUNCTION_ARGS)
 		JobStep step =
 			step_new(running.job, step_name_stored(name), name.is_failure ? StepKind::failure : StepKind::saved);
 
-		step_watch_go_on(running.job, running.step);
+		step_watch_go_on(running.job);
 		if (!name.is_failure && (running.reader.row.flow & flow_has_steps) != 0)
 			step_watch_replay(running.job, running.step);
 		step.write(name.is_failure ? "failed" : "saved", result);

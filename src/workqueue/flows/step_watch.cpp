@@ -160,9 +160,10 @@ step_watch_is_final(const StepWatch *watch, ErrorData *error)
 	for (const StepWatch::Failure &failure : watch->failures)
 		if (failure.replayed != nullptr && error->message != nullptr && strcmp(failure.replayed, error->message) == 0)
 		{
-			error->hint = psprintf("This failure of step \"%s\" is saved. To run the step again, call "
-								   "queen.forget_failure() before you retry the job, or use queen retry --forget.",
-								   failure.step);
+			error->hint =
+				psprintf("This failure of step \"%s\" is saved. To run the step again, call "
+						 "queen.forget_failure() before you retry the job, or use queen dead --retry --forget.",
+						 failure.step);
 			return true;
 		}
 	return watch->has_refused;
@@ -175,7 +176,7 @@ step_watch_options()
 }
 
 void
-step_watch_go_on(const JobRef &job, const char *step)
+step_watch_go_on(const JobRef &job)
 {
 	StepWatch *watch = current_watch;
 	const ErrorData *last_error = nullptr;
@@ -189,9 +190,8 @@ step_watch_go_on(const JobRef &job, const char *step)
 
 		if (is_undone && !write.name.is_failure)
 		{
-			/* a block's steps are undone together, so a replay fails at the first. One that is tried again has not failed yet */
-			if (std::exchange(last_error, write.error) == write.error || write.error == nullptr ||
-				strcmp(write.name.base, step) == 0)
+			/* a block's steps are undone together, so a replay fails at the first */
+			if (std::exchange(last_error, write.error) == write.error || write.error == nullptr)
 				continue;
 			if (watch->options.warns_of_failures)
 				warn_of_unsaved_failure(write.name.base);
@@ -211,17 +211,9 @@ void
 step_watch_replay(const JobRef &job, const char *step)
 {
 	StepWatch *watch = current_watch;
-	IndexScan scan;
 	JobStep saved;
 
-	if (watch == nullptr)
-		return;
-	steps_open(&scan, RowExclusiveLock);
-
-	const bool found = step_find(&scan, job, step_name_stored(next_failure_of(watch, job, step)), &saved);
-
-	index_scan_close(&scan);
-	if (!found)
+	if (watch == nullptr || !step_look_up(job, step_name_stored(next_failure_of(watch, job, step)), &saved))
 		return;
 
 	Jsonb *failure = saved.result != 0 ? DatumGetJsonbP(saved.result) : nullptr;

@@ -60,8 +60,8 @@ bool step_watch_is_final(const StepWatch *watch, ErrorData *error);
 /* The others are for the calls that a function makes, and do nothing outside a handler. */
 StepOptions step_watch_options();
 
-/* The function goes on to this step or wait of its locked job: save the failures that it has caught. */
-void step_watch_go_on(const JobRef &job, const char *step);
+/* The function goes on to a step or wait of its locked job: save the failures that it has caught. */
+void step_watch_go_on(const JobRef &job);
 
 /* Raise the next saved failure of the step, if there is one. */
 void step_watch_replay(const JobRef &job, const char *step);

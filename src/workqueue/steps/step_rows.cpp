@@ -122,6 +122,19 @@ step_find(IndexScan *scan, const JobRef &job, const char *name, JobStep *step)
 }
 
 bool
+step_look_up(const JobRef &job, const char *name, JobStep *step)
+{
+	IndexScan scan;
+
+	steps_open(&scan, RowExclusiveLock);
+
+	const bool found = step_find(&scan, job, name, step);
+
+	index_scan_close(&scan);
+	return found;
+}
+
+bool
 job_has_steps(const JobRef &job)
 {
 	IndexScan scan;

@@ -116,6 +116,9 @@ step_new(const JobRef &job, const char *name, StepKind kind)
 void steps_open(IndexScan *scan, LOCKMODE mode, Snapshot snapshot = nullptr);
 JobStep step_read(TupleTableSlot *slot);
 bool step_find(IndexScan *scan, const JobRef &job, const char *name, JobStep *step);
+
+/* The same with a scan of its own. */
+bool step_look_up(const JobRef &job, const char *name, JobStep *step);
 bool job_has_steps(const JobRef &job);
 
 /* Has any transaction inserted it, even an open one? */

@@ -1,0 +1,154 @@
+# What the server does for the steps of a SQL handler: writes after a wait, caught failures, and the defaults of its calls.
+# tier: more
+use strict;
+use warnings;
+
+use FindBin;
+use lib $FindBin::RealBin;
+use Handlers;
+use PostgreSQL::Test::Utils;
+use Queen;
+use Test::More;
+
+my $node = handlers_node('handler_steps');
+my $safer = '"defaults": "1.4"';
+
+sql_as('app', q{
+	CREATE SEQUENCE calls;
+	CREATE FUNCTION step(job queen.delivery, name text) RETURNS boolean RETURN queen.save_step(job.message_id, job.receipt, name);
+	CREATE FUNCTION waits(job queen.delivery, name text) RETURNS boolean
+		RETURN (queen.await_step(job.message_id, job.receipt, name)).outcome = 'waiting';
+	CREATE PROCEDURE note(job queen.delivery, what text) LANGUAGE sql AS 'INSERT INTO effects (queue, n) VALUES (job.queue, what)'});
+
+# Declares a handler with this body, and gives it a job.
+sub run
+{
+	my ($queue, $options, $body) = @_;
+
+	sql_as('app', "ALTER SEQUENCE calls RESTART; CREATE FUNCTION $queue(job queen.delivery) RETURNS void LANGUAGE plpgsql AS \$\$ BEGIN $body END \$\$");
+	declare($queue, function => "$queue(queen.delivery)", handler => $options);
+	sql("SELECT queen.enqueue('$queue', '1', dedup_key => 'k')");
+}
+
+sub is_waiting { return await("count(*) = 1 FROM queen.list_jobs('$_[0]', 'waiting') WHERE wait_detail ~ '$_[1]'"); }
+sub signal { is_waiting(@_[ 0, 1 ]); return sql("SELECT queen.signal_by_key('$_[0]', 'k', '${\ ($_[2] // $_[1])}')"); }
+sub finished { await("count(*) = 0 FROM queen.list_jobs('$_[0]')"); return effects($_[0]); }
+
+# ---- writes after a wait ----
+
+my $runs_on = q{PERFORM waits(job, 'trial'); CALL note(job, 'billed');};
+
+run('refused', $safer, $runs_on);
+like(dead('refused'), qr/^\|1\|the handler of queue "refused" has written after its job began to wait for "trial".*HINT: RETURN/s,
+	'a write after a wait is a dead letter at the first attempt');
+is(effects('refused'), '', 'and is rolled back');
+run('pushed', $safer, q{PERFORM waits(job, 'trial'); PERFORM queen.push('bills', '1');});
+like(dead('pushed'), qr/has written after/, 'so is a push, which writes only at the commit');
+
+foreach my $case ([ warned => '' ], [ allowed => qq{$safer, "write_after_wait": "allow"} ])
+{
+	run(@$case, $runs_on);
+	signal($case->[0], 'trial');
+	is(finished($case->[0]), 'billed billed', "with $case->[0] writes, the function goes on");
+}
+is(join(' ', slurp_file($node->logfile) =~ /WARNING:  the handler of queue "(\w+)" has written after/g), 'warned', 'which is logged unless it was chosen');
+
+run('guarded', $safer, q{
+	IF step(job, 'charge') THEN CALL note(job, 'charged'); END IF;
+	BEGIN PERFORM waits(job, 'undone'); RAISE 'no'; EXCEPTION WHEN raise_exception THEN END;
+	IF step(job, 'thank') THEN CALL note(job, 'thanked'); END IF;
+	PERFORM waits(job, 'first'), waits(job, 'second'), count(*) FROM effects;
+	IF step(job, 'ship') THEN CALL note(job, 'shipped'); END IF;});
+signal('guarded', $_) foreach qw(first second);
+is(finished('guarded'), 'charged thanked shipped', 'reads, steps that are skipped and a wait that was undone are no such writes');
+
+# ---- caught failures ----
+
+my $saga = q{
+	BEGIN
+		IF step(job, 'reserve') THEN CALL note(job, 'reserved'); END IF;
+		IF step(job, 'ship') THEN
+			IF nextval('calls') = 1 THEN RAISE 'out of stock' USING ERRCODE = 'ST001', DETAIL = 'blue'; END IF;
+			CALL note(job, 'shipped');
+		END IF;
+	EXCEPTION WHEN SQLSTATE 'ST001' THEN
+		BEGIN PERFORM 1 / 0; EXCEPTION WHEN division_by_zero THEN END;
+		IF step(job, 'refund') THEN CALL note(job, 'refunded'); END IF;
+		IF waits(job, 'calm') THEN RETURN; END IF;
+		CALL note(job, SQLERRM);
+		%s
+	END;};
+
+run('saga', $safer, sprintf($saga, ''));
+signal('saga', 'calm');
+is(finished('saga'), 'refunded out of stock', 'a caught failure is the same after a wait');
+
+run('unsaved', '', sprintf($saga, ''));
+signal('unsaved', 'calm');
+is(finished('unsaved'), 'refunded reserved shipped', 'without the defaults of 1.4, its step runs again');
+like(slurp_file($node->logfile), qr/caught an error of step "reserve".*\n.*"defaults": "1.4"/, 'with a warning');
+
+run('escaped', $safer, sprintf($saga, 'RAISE;'));
+signal('escaped', 'calm');
+like(dead('escaped'), qr/^\|1\|out of stock\nSQLSTATE: ST001\nDETAIL: blue\nHINT: .*"reserve".*forget_failure/, 'a saved failure that escapes is a dead letter at once');
+is(sql(q{SELECT queen.forget_failure('escaped', message_id, 'reserve') FROM queen.list_jobs('escaped', 'dead'); SELECT queen.retry_dead('escaped', before => 'infinity')}), "1\n1", 'it can be forgotten');
+is(finished('escaped'), 'refunded reserved shipped', 'and then its step runs again');
+
+run('persistent', $safer, q{
+	FOR round IN 1 .. 3 LOOP
+		FOR try IN 1 .. 2 LOOP
+			BEGIN
+				IF step(job, 'call') AND nextval('calls') < 5 THEN RAISE 'busy'; END IF;
+				CALL note(job, round || '.' || try);
+				RETURN;
+			EXCEPTION WHEN raise_exception THEN END;
+		END LOOP;
+		IF waits(job, 'pause' || round) THEN RETURN; END IF;
+	END LOOP;});
+signal('persistent', "pause$_") foreach 1, 2;
+is(finished('persistent'), '3.1', 'a step that is tried in a loop fails as often in each replay');
+
+# ---- coming back, and the defaults of calls ----
+
+run('guard', '', q{
+	IF EXISTS (SELECT FROM effects WHERE queue = job.queue) THEN RETURN; END IF;
+	CALL note(job, 'paid');
+	PERFORM waits(job, 'approval');});
+signal('guard', 'approval');
+finished('guard');
+is(join(' ', slurp_file($node->logfile) =~ /of queue "(\w+)" has completed without coming back to its wait "(\w+)"/g), 'unsaved calm escaped calm guard approval',
+	'a job that completes without its wait is reported');
+
+run('renamed', $safer, q{IF NOT waits(job, CASE nextval('calls') WHEN 1 THEN 'old' ELSE 'new' END) THEN CALL note(job, 'approved'); END IF;});
+signal('renamed', 'old', 'new');
+is(finished('renamed'), 'approved', 'a signal of another name wakes the job');
+
+run('pages', $safer, q{
+	FOR page IN 1 .. 3 LOOP
+		IF step(job, page::text) THEN
+			IF nextval('calls') % 2 = 1 THEN RAISE 'busy'; END IF;
+			CALL note(job, page::text);
+			PERFORM queen.postpone(job.message_id, job.receipt, '0');
+			RETURN;
+		END IF;
+	END LOOP;});
+is(finished('pages'), '1 2 3', 'three steps that each fail once get by with two attempts');
+
+run('parent', $safer, q{
+	PERFORM queen.enqueue_flow('[{"queue": "charges", "name": "a", "message": 1}, {"queue": "mails", "needs": ["a"], "message": 1, "dedup_key": "k"}]');
+	PERFORM queen.enqueue_children(job.message_id, job.receipt, 'parts', '[{"queue": "parts", "message": 1}]');
+	PERFORM waits(job, 'parts');});
+is_waiting('parent', 'parts');
+sql(q{SELECT queen.fail(message_id, receipt) FROM queen.dequeue('parts')});
+ok(is_waiting('parent', 'which is dead'), 'a parent waits for its dead child');
+sql(q{SELECT queen.retry_dead('parts', before => 'infinity'); SELECT queen.complete(message_id, receipt) FROM queen.dequeue('parts')});
+finished('parent');
+is(sql(q{SELECT count(*) FROM queen.list_jobs('charges')}), 1, 'and its duplicate flow adds nothing');
+
+like(error_as('app', q{SELECT queen.declare_handler('saga', 'saga(queen.delivery)', options => '{"write_after_wait": "no"}')}),
+	qr/22023: invalid value for option "write_after_wait": "no".*"warn", "refuse" and "allow"/s, 'a bad option is refused');
+is(sql_as('app', join(';', (q{SELECT queen.declare_handler('unsaved', 'unsaved(queen.delivery)', options => '{"save_failures": true}')}) x 2)), "t\nf",
+	'a new one is a change, once');
+
+check_log($node);
+done_testing();
