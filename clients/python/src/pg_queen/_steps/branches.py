@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
@@ -28,16 +26,18 @@ class Branches:
     _seen: set[asyncio.Task[Any]] = field(default_factory=set)
     _ranks: tuple[int, ...] = ()
 
-    @contextmanager
-    def calling(self, branch: Branch) -> Iterator[None]:
+    def calling(self, branch: Branch) -> Branches:
+        """For a with statement around a step or wait."""
         if branch and branch is not self.root and branch not in self._seen:
             self._seen.add(branch)
             branch.add_done_callback(self._seen.discard)
+        return self
+
+    def __enter__(self) -> None:
         self.calls += 1
-        try:
-            yield
-        finally:
-            self.calls -= 1
+
+    def __exit__(self, *exception: object) -> None:
+        self.calls -= 1
 
     @property
     def are_between_calls(self) -> bool:
