@@ -100,7 +100,7 @@ COMMENT ON FUNCTION queen.await_step(uuid, uuid, text, interval, jsonb) IS
 "timeout" counts from the first call for this step, and is at most ten years; null waits forever. The option "sleep" says that no signal is expected. With the option "wait" set to false, the job keeps running, and the outcome is "pending" for an unwritten step, or "absent" for an unknown one. The other options are:
 
 - "round": 2 for the second wait for this name, and so on.
-- "also": further waits that begin now, as objects with "step", "timeout", "sleep" and "round". The job runs again when any of them ends.
+- "also": further waits that begin now, as objects with "step", "timeout", "sleep" and "round". The job runs again when any of them ends, so leave out those that have ended.
 - wake_on: with "any", so does a signal of any other name. The default is "step".
 - "failure": reads that saved failure of the step, with the outcome "failed".
 

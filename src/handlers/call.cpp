@@ -95,6 +95,7 @@ evaluate_watched(const HandlerRow *row, const HandlerTarget *target, BatchItems 
 	Datum result = 0;
 	auto call = [&] { result = evaluate(row, target, items); };
 
+	watch->queue = row->queue;
 	watch->options = step_options_read(row->step_options);
 	if (is_single_job && items[0].has_steps)
 		watch->unreached =
@@ -102,7 +103,7 @@ evaluate_watched(const HandlerRow *row, const HandlerTarget *target, BatchItems 
 	step_watch_run(
 		watch, [](void *fn) { (*(decltype(call) *) fn)(); }, &call);
 	if (is_single_job)
-		step_watch_check_wait(watch, row->queue);
+		step_watch_check_wait(watch);
 	if (watch->unreached != nullptr)
 		warn_of_unreached_wait(row, items[0], watch->unreached);
 	return result;

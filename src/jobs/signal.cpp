@@ -4,6 +4,8 @@
  * Raises. Locks, to the end of the transaction: the step; then, without waiting, the row of a job that waits for it. Runs
  * in backends, at any isolation level.
  */
+#include <utility>
+
 #include "jobs/steering.h"
 #include "queue/node.h"
 #include "server/calls/json_fields.h"
@@ -76,7 +78,10 @@ write_signal(const JobRef &job, const Signal &signal, int32 round)
 void
 notice_other_wait(const JobRef &job, const char *awaited, const char *sent)
 {
-	if (JobStep step; step_look_up(job, awaited, &step) && step.kind == StepKind::signal && step.outcome == nullptr)
+	static constinit bool has_noticed = false;
+
+	if (JobStep step; step_look_up(job, awaited, &step) && step.kind == StepKind::signal && step.outcome == nullptr &&
+					  !std::exchange(has_noticed, true))
 		ereport(NOTICE, (errmsg("the job waits for the signal \"%s\", not \"%s\"", step_name_shown(awaited), sent),
 						 errdetail("The signal is kept, and the job goes on waiting."),
 						 errhint("With the defaults of version 1.4, any signal wakes a job.")));

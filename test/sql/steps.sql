@@ -78,6 +78,11 @@ SELECT await('j', 'nap', NULL, '{"also": [{"step": "late", "timeout": "1 h"}]}')
 SELECT await('j', 'approval'), signal('j', 'unknown'), state('j'), queen.run_job('s.1', id('j')), start('s.1');
 SELECT await('j', 'old name', NULL, '{"wake_on": "any"}'), signal('j', 'new name'), state('j'), start('s.1');
 
+-- the loss of a child buries only a job that waits for it
+SELECT flow('s.lost', '{"p": {}}'), start('s.lost'), children('p', 'kids', '{"kid": {"queue": "s.kids"}}', '{"on_failure": "wait"}');
+SELECT await('p', 'approval', NULL, '{"wake_on": "any"}'), queen.cancel_job('s.kids', id('kid')), start('s.lost');
+SELECT await('p', 'approval', '1 h', '{"also": [{"step": "kids"}]}'), (job('p')).state;
+
 -- an export keeps all of this
 SELECT save_with('j', 'ship', '"out"', '{"failure": 1}'), await('j', 'approval', NULL, '{"round": 2, "also": [{"step": "late"}]}');
 CREATE TABLE exported AS SELECT string_agg(line, E'\n' ORDER BY n) AS lines FROM queen.export_queue('s.1') WITH ORDINALITY e (line, n);
@@ -115,6 +120,8 @@ SELECT whole('{"a": {}, "b": {"needs": ["a"], "dedup_key": "17", "queue": "s.mai
 -- a flow is no duplicate of itself
 SELECT whole('{"g": {}, "h": {"needs": ["g"], "dedup_key": "twice"}, "i": {"needs": ["g"], "dedup_key": "twice"}}');
 SELECT start('s.flow'), complete('charge'), start('s.mail'), whole(:'order'), start('s.flow');
+-- with a delay, it is the running job's next run
+SELECT whole('{"next": {"delay": "1 day"}, "last": {"needs": ["next"], "dedup_key": "17", "queue": "s.mail"}}');
 SELECT attempt($$SELECT whole('{"a": {}, "b": {"needs": ["a"], "dedup_key": "new", "on_duplicate": "error"}}')$$) ~ '^23505';
 
 -- bad options

@@ -39,11 +39,11 @@ sub finished { await("count(*) = 0 FROM queen.list_jobs('$_[0]')"); return effec
 my $runs_on = q{PERFORM waits(job, 'trial'); CALL note(job, 'billed');};
 
 run('refused', $safer, $runs_on);
-like(dead('refused'), qr/^\|1\|the handler of queue "refused" has written after its job began to wait for "trial".*HINT: RETURN/s,
+like(dead('refused'), qr/^\|1\|the handler of queue "refused" has modified data after its job began to wait for "trial".*HINT: RETURN/s,
 	'a write after a wait is a dead letter at the first attempt');
 is(effects('refused'), '', 'and is rolled back');
 run('pushed', $safer, q{PERFORM waits(job, 'trial'); PERFORM queen.push('bills', '1');});
-like(dead('pushed'), qr/has written after/, 'so is a push, which writes only at the commit');
+like(dead('pushed'), qr/has modified data after/, 'so is a push, which writes only at the commit');
 
 foreach my $case ([ warned => '' ], [ allowed => qq{$safer, "write_after_wait": "allow"} ])
 {
@@ -51,7 +51,7 @@ foreach my $case ([ warned => '' ], [ allowed => qq{$safer, "write_after_wait": 
 	signal($case->[0], 'trial');
 	is(finished($case->[0]), 'billed billed', "with $case->[0] writes, the function goes on");
 }
-is(join(' ', slurp_file($node->logfile) =~ /WARNING:  the handler of queue "(\w+)" has written after/g), 'warned', 'which is logged unless it was chosen');
+is(join(' ', slurp_file($node->logfile) =~ /WARNING:  the handler of queue "(\w+)" has modified data after/g), 'warned', 'which is logged unless it was chosen');
 
 run('guarded', $safer, q{
 	IF step(job, 'charge') THEN CALL note(job, 'charged'); END IF;
@@ -108,6 +108,19 @@ run('persistent', $safer, q{
 signal('persistent', "pause$_") foreach 1, 2;
 is(finished('persistent'), '3.1', 'a step that is tried in a loop fails as often in each replay');
 
+run('priced', $safer, q{
+	BEGIN
+		IF (queen.await_step(job.message_id, job.receipt, 'ship', options => '{"wait": false}')).outcome = 'absent' THEN
+			PERFORM queen.save_step(job.message_id, job.receipt, 'ship', to_jsonb(1 / (nextval('calls') - 1)));
+			CALL note(job, 'shipped');
+		END IF;
+	EXCEPTION WHEN division_by_zero THEN
+		IF step(job, 'refund') THEN CALL note(job, 'refunded'); END IF;
+	END;
+	IF NOT waits(job, 'calm') AND step(job, 'mail') THEN CALL note(job, (1 / (nextval('calls') - 2))::text); END IF;});
+signal('priced', 'calm');
+is(finished('priced'), 'refunded 1', 'a step that is saved after its work fails for good too, and a new error with its message is retried');
+
 # ---- coming back, and the defaults of calls ----
 
 run('guard', '', q{
@@ -122,6 +135,15 @@ is(join(' ', slurp_file($node->logfile) =~ /of queue "(\w+)" has completed witho
 run('renamed', $safer, q{IF NOT waits(job, CASE nextval('calls') WHEN 1 THEN 'old' ELSE 'new' END) THEN CALL note(job, 'approved'); END IF;});
 signal('renamed', 'old', 'new');
 is(finished('renamed'), 'approved', 'a signal of another name wakes the job');
+
+run('either', $safer, q{PERFORM queen.await_step(job.message_id, job.receipt, 'approve', options => '{"also": [{"step": "reject"}]}');});
+signal('either', 'approve', 'reject');
+like(dead('either'), qr/the wait "reject" in option "also" has already ended/, 'waiting for what has ended is an error, not an endless loop');
+
+run('chain', $safer, q{
+	CALL note(job, nextval('calls')::text);
+	PERFORM queen.enqueue_flow('[{"queue": "links", "name": "a", "message": 1}, {"queue": "chain", "needs": ["a"], "message": 1, "dedup_key": "k"}]');});
+ok(is_waiting('chain', 'needs'), 'a job is not the duplicate of its own next flow');
 
 run('pages', $safer, q{
 	FOR page IN 1 .. 3 LOOP

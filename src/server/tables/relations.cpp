@@ -66,15 +66,15 @@ constexpr struct
 	Table table;
 	const char *name;
 	int count = 1;
-} columns_of_1_3[] = {{Table::log_segments, "pushed_at"},	   {Table::log_groups, "library_defaults"},
-					  {Table::log_cursors, "delivery_tag", 2}, {Table::messages, "delivery_tag", 4},
-					  {Table::log_timers, "dedup_hash", 2},	   {Table::dead_letters, "dedup_hash", 2},
-					  {Table::handlers, "step_options"}};
+} newer_columns[] = {{Table::log_segments, "pushed_at"},	  {Table::log_groups, "library_defaults"},
+					 {Table::log_cursors, "delivery_tag", 2}, {Table::messages, "delivery_tag", 4},
+					 {Table::log_timers, "dedup_hash", 2},	  {Table::dead_letters, "dedup_hash", 2},
+					 {Table::handlers, "step_options"}};
 
-constexpr std::array<int, table_count> count_of_1_3 = [] {
+constexpr std::array<int, table_count> newer_count = [] {
 	std::array<int, table_count> counts = {};
 
-	for (const auto &columns : columns_of_1_3)
+	for (const auto &columns : newer_columns)
 		counts[(Size) columns.table] = columns.count;
 	return counts;
 }();
@@ -107,9 +107,9 @@ constinit bool version_1_0 = false;
 constinit bool before_1_2 = false;
 constinit bool has_message_text = false;
 constinit bool has_key_runs = false;
-constinit int last_rule_column = 0;			   /* the number of the last that version 1.2 added; 0: none */
-constinit int number_of_1_3[table_count] = {}; /* 0: the table has no such column */
-constinit uint64 loads = 0;					   /* of the oids */
+constinit int last_rule_column = 0;			  /* the number of the last that version 1.2 added; 0: none */
+constinit int newer_number[table_count] = {}; /* 0: the table has no such column */
+constinit uint64 loads = 0;					  /* of the oids */
 constinit uint64 invalidations = 0;
 constinit uint64 names_changed = 1;
 
@@ -127,7 +127,7 @@ bool
 is_of_later_version(int name)
 {
 	if (name >= (int) Table::handlers && name < table_count)
-		return number_of_1_3[(int) Table::messages] == 0;
+		return newer_number[(int) Table::messages] == 0;
 	return is_since_1_1(name) && (version_1_0 || (before_1_2 && name >= (int) Table::finished_jobs));
 }
 
@@ -162,8 +162,8 @@ load_oids()
 		has_key_runs =
 			!before_1_2 && get_attnum(oids[(int) Table::log_txns], "blob") == known_columns[(int) Table::log_txns];
 		last_rule_column = get_attnum(oids[(int) Table::log_timer_rules], "last_skipped_at");
-		for (const auto &column : columns_of_1_3)
-			number_of_1_3[(int) column.table] = get_attnum(oids[(int) column.table], column.name);
+		for (const auto &column : newer_columns)
+			newer_number[(int) column.table] = get_attnum(oids[(int) column.table], column.name);
 		/* an invalidation may concern a relation that we had already looked up */
 	} while (seen != invalidations);
 	memset(altered_cache, 0, sizeof(altered_cache));
@@ -175,8 +175,8 @@ load_oids()
 int
 columns_of(int table)
 {
-	if (number_of_1_3[table] == known_columns[table] + 1)
-		return known_columns[table] + count_of_1_3[(Size) table];
+	if (newer_number[table] == known_columns[table] + 1)
+		return known_columns[table] + newer_count[(Size) table];
 	if (version_1_0 && table == (int) Table::log_dropped)
 		return known_columns[table] - 2;
 	if (table == (int) Table::log_timer_rules && last_rule_column != known_columns[table])
@@ -366,7 +366,7 @@ bool
 tables_are_before_1_3()
 {
 	require_oids();
-	return number_of_1_3[(int) Table::messages] == 0;
+	return newer_number[(int) Table::messages] == 0;
 }
 
 int
@@ -378,10 +378,10 @@ known_column_count(Table table)
 LateColumns
 late_columns(Relation rel)
 {
-	for (const auto &column : columns_of_1_3)
+	for (const auto &column : newer_columns)
 		if (const int table = (int) column.table;
-			is_table(rel, column.table) && number_of_1_3[table] > columns_of(table))
-			return {number_of_1_3[table] - 1, column.count, known_columns[table]};
+			is_table(rel, column.table) && newer_number[table] > columns_of(table))
+			return {newer_number[table] - 1, column.count, known_columns[table]};
 	if (!is_table(rel, Table::log_timer_rules) || last_rule_column <= known_columns[(int) Table::log_timer_rules])
 		return {};
 	return {last_rule_column - rule_columns_of_1_2, rule_columns_of_1_2, columns_of((int) Table::log_timer_rules)};
@@ -391,7 +391,7 @@ void
 read_known_columns(Table table, TupleTableSlot *slot, int count, Datum *values, bool *nulls)
 {
 	const int columns = columns_of((int) table);
-	const int late = number_of_1_3[(int) table] - 1;
+	const int late = newer_number[(int) table] - 1;
 
 	Assert(columns <= count);
 	slot_getallattrs(slot);
@@ -399,7 +399,7 @@ read_known_columns(Table table, TupleTableSlot *slot, int count, Datum *values, 
 	memcpy(nulls, slot->tts_isnull, (Size) columns);
 	memset(values + columns, 0, sizeof(Datum) * (Size) (count - columns));
 	memset(nulls + columns, true, (Size) (count - columns));
-	for (int i = 0; late >= columns && i < count_of_1_3[(Size) table]; i++)
+	for (int i = 0; late >= columns && i < newer_count[(Size) table]; i++)
 	{
 		values[known_columns[(int) table] + i] = slot->tts_values[late + i];
 		nulls[known_columns[(int) table] + i] = slot->tts_isnull[late + i];

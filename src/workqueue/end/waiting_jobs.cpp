@@ -72,7 +72,8 @@ resume_row(MessageTable *messages, const IndexScan *scan, const JobRef &job, con
 		return true;
 	if (!message_lock(messages, &row, scan->snapshot, queue.queue_id, false))
 		return false;
-	if (step.dooms_job())
+	/* it may never wait for that step */
+	if (step.dooms_job() && strcmp(name, awaited) == 0)
 		bury(messages, &queue, row, step);
 	else
 		wake(messages, &queue, &row, step);

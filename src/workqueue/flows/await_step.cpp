@@ -174,6 +174,7 @@ await(RunningJob *running, const LocalArray<Wait> &waits, bool wakes_on_any, Job
 	JobVerdict verdict = {.end = DeliveryEnd::postpone, .wakes_on_any = wakes_on_any || waits.count > 1};
 	LocalArray<const char *> maybe_over = {};
 	TimestampTz earliest = DT_NOEND;
+	const char *doomed = nullptr;
 	bool goes_on = false;
 
 	if (!running_job_lock(running))
@@ -190,6 +191,10 @@ await(RunningJob *running, const LocalArray<Wait> &waits, bool wakes_on_any, Job
 											 : GetCurrentTimestamp() + busy_step_wait;
 
 		goes_on |= opened == step && is_open && !is_pending && !step->dooms_job();
+		if (is_open && opened->dooms_job())
+			doomed = wait.step;
+		else if (is_open && opened != step && !goes_on)
+			step_watch_check_other_wait(other);
 		if (!is_pending)
 			maybe_over.append(wait.step);
 		if (opened == step || until < earliest)
@@ -203,7 +208,9 @@ await(RunningJob *running, const LocalArray<Wait> &waits, bool wakes_on_any, Job
 		running_job_go_on(running);
 		return step->outcome;
 	}
-	verdict.delay = earliest == DT_NOEND ? endless_wait : Max(earliest - GetCurrentTimestamp(), 1);
+	if (doomed != nullptr)
+		verdict.awaited_step = doomed;
+	verdict.delay = doomed != nullptr || earliest == DT_NOEND ? endless_wait : Max(earliest - GetCurrentTimestamp(), 1);
 	if (delivery_give_back(&running->reader, &verdict).status != ReportStatus::done)
 		return "lost";
 	for (const char *name : maybe_over)
@@ -275,11 +282,13 @@ queen_await_step(PG_FUNCTION_ARGS)
 	const char *outcome = look(&running, &step);
 	const bool is_written = outcome == step.outcome;
 	/* a job that has only had an early signal is yet to be marked */
-	const bool has_more_to_do = is_written && step.kind != StepKind::needs &&
-								((running.reader.row.flow & flow_has_steps) == 0 || all.count > 1);
+	const bool lacks_mark = step.kind != StepKind::needs && (running.reader.row.flow & flow_has_steps) == 0;
 
-	if (waits && strcmp(outcome, "lost") != 0 && (!is_written || has_more_to_do))
+	if (waits && strcmp(outcome, "lost") != 0 &&
+		(!is_written || lacks_mark || (all.count > 1 && step.kind != StepKind::needs)))
 		outcome = await(&running, all, wakes_on_any, &step);
+	else if (!waits && failure == 0 && strcmp(outcome, "lost") != 0)
+		step_watch_note_look(running.job, step_name_parse(running.step).base, strcmp(outcome, "absent") == 0);
 	if (outcome == step.outcome)
 		result = step.has_links() ? page_of_needs(step, options[opt_after]) : step.result;
 

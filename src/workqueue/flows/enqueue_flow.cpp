@@ -41,8 +41,9 @@ add_job(PutTarget *target, DelayedWriter *delayed, PlannedJob *planned)
 	message->order = planned->order;
 	message->flow = (int16) ((planned->is_needed ? flow_is_needed : 0) |
 							 (planned->need_count > 0 ? flow_has_steps | flow_needs_unmet : 0));
-	/* a job that is running already cannot stand for one that must follow others, unless those go too */
-	message->scheduled |= planned->need_count > 0 && planned->part == nullptr;
+	/* a running job can stand for one that must follow others only if those go too, and the flow is not its own next run */
+	message->scheduled |= planned->need_count > 0 && (planned->part == nullptr || planned->part->has_delayed_job ||
+													  step_watch_is_of_queue(planned->queue));
 	/* a timer has no place for these marks */
 	if (message->flow != 0 && message->deliver_at != 0)
 	{

@@ -214,7 +214,11 @@ flow_plan_find_parts(const FlowPlan &plan)
 		for (const int need : plan.needs_of(job))
 			root_of(&plan.jobs.items[need])->part = root_of(&job);
 	for (PlannedJob &job : plan.jobs)
+	{
 		job.part = root_of(&job);
+		job.part->has_delayed_job |=
+			field_of(job, "delay").type != jbvNull || field_of(job, "deliver_at").type != jbvNull;
+	}
 }
 
 bool

@@ -25,7 +25,8 @@ struct PlannedJob
 	bool is_strict;
 	bool is_needed;
 
-	PlannedJob *part; /* see flow_plan_find_parts */
+	PlannedJob *part;	  /* see flow_plan_find_parts */
+	bool has_delayed_job; /* in its part, if it stands for that */
 
 	/* for the caller */
 	bool is_left_out; /* with all of its part, if it stands for that */

@@ -120,6 +120,7 @@ step_watch_run(StepWatch *watch, void (*fn)(void *), void *arg)
 	ErrorContextCallback callback = {error_context_stack, copy_raised_error, watch};
 	StepWatch *outer = std::exchange(current_watch, watch);
 
+	watch->began_at = GetCurrentTimestamp();
 	watch->nest_level = GetCurrentTransactionNestLevel();
 	PG_TRY();
 	{
@@ -134,7 +135,7 @@ step_watch_run(StepWatch *watch, void (*fn)(void *), void *arg)
 }
 
 void
-step_watch_check_wait(StepWatch *watch, const char *queue)
+step_watch_check_wait(StepWatch *watch)
 {
 	static constinit bool has_warned = false;
 	const WriteAfterWait action = watch->options.write_after_wait;
@@ -145,8 +146,8 @@ step_watch_check_wait(StepWatch *watch, const char *queue)
 	if (watch->has_refused || !std::exchange(has_warned, true))
 		ereport(watch->has_refused ? ERROR : WARNING,
 				(errcode(watch->has_refused ? ERRCODE_INVALID_TRANSACTION_STATE : ERRCODE_WARNING),
-				 errmsg("the handler of queue \"%s\" has written after its job began to wait for \"%s\"", queue,
-						step_name_shown(watch->awaited)),
+				 errmsg("the handler of queue \"%s\" has modified data after its job began to wait for \"%s\"",
+						watch->queue, step_name_shown(watch->awaited)),
 				 watch->has_refused
 					 ? errdetail("The call was rolled back.")
 					 : errdetail("That commits now, before the wait ends. \"defaults\": \"1.4\" would roll it back."),
@@ -157,8 +158,11 @@ step_watch_check_wait(StepWatch *watch, const char *queue)
 bool
 step_watch_is_final(const StepWatch *watch, ErrorData *error)
 {
+	/* a new error may have the same message, such as that of a deadlock */
+	const bool is_replayed = error->funcname != nullptr && strcmp(error->funcname, "step_watch_replay") == 0;
+
 	for (const StepWatch::Failure &failure : watch->failures)
-		if (failure.replayed != nullptr && error->message != nullptr && strcmp(failure.replayed, error->message) == 0)
+		if (is_replayed && failure.replayed != nullptr && strcmp(failure.replayed, error->message) == 0)
 		{
 			error->hint =
 				psprintf("This failure of step \"%s\" is saved. To run the step again, call "
@@ -173,6 +177,12 @@ StepOptions
 step_watch_options()
 {
 	return current_watch != nullptr ? current_watch->options : StepOptions{};
+}
+
+bool
+step_watch_is_of_queue(Name queue)
+{
+	return current_watch != nullptr && strcmp(current_watch->queue, name_to_cstring(queue)) == 0;
 }
 
 void
@@ -239,6 +249,26 @@ step_watch_note_saved(const JobRef &job, const char *step)
 	if (StepWatch *watch = current_watch; watch != nullptr && GetCurrentTransactionNestLevel() > watch->nest_level)
 		append_for_call(watch, &watch->writes,
 						{job, {MemoryContextStrdup(watch->context, step)}, GetCurrentTransactionId()});
+}
+
+void
+step_watch_note_look(const JobRef &job, const char *step, bool is_absent)
+{
+	if (current_watch == nullptr || GetCurrentTransactionNestLevel() <= current_watch->nest_level)
+		return;
+	step_watch_replay(job, step);
+	if (is_absent)
+		step_watch_note_saved(job, step);
+}
+
+void
+step_watch_check_other_wait(const JobStep &step)
+{
+	if (current_watch != nullptr && step.ended_at() < current_watch->began_at)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("the wait \"%s\" in option \"also\" has already ended", step_name_shown(step.name)),
+				 errhint("Read it first, with the option \"wait\": false, and leave it out once it has an outcome.")));
 }
 
 void

@@ -33,7 +33,9 @@ struct StepWatch
 	};
 
 	MemoryContext context;
+	const char *queue;
 	StepOptions options;
+	TimestampTz began_at;
 	int nest_level;
 	LocalArray<Write> writes;
 	LocalArray<Failure> failures;
@@ -52,13 +54,14 @@ struct StepWatch
 void step_watch_run(StepWatch *watch, void (*fn)(void *), void *arg);
 
 /* After a call for a single job: refuse or report a write after a wait. */
-void step_watch_check_wait(StepWatch *watch, const char *queue);
+void step_watch_check_wait(StepWatch *watch);
 
 /* Would each retry of the call end in this error? Then its hint names the way out. */
 bool step_watch_is_final(const StepWatch *watch, ErrorData *error);
 
 /* The others are for the calls that a function makes, and do nothing outside a handler. */
 StepOptions step_watch_options();
+bool step_watch_is_of_queue(Name queue);
 
 /* The function goes on to a step or wait of its locked job: save the failures that it has caught. */
 void step_watch_go_on(const JobRef &job);
@@ -67,6 +70,12 @@ void step_watch_go_on(const JobRef &job);
 void step_watch_replay(const JobRef &job, const char *step);
 
 void step_watch_note_saved(const JobRef &job, const char *step);
+
+/* A step that has a result is looked up, and saved only after its work. So the look stands for its beginning. */
+void step_watch_note_look(const JobRef &job, const char *step, bool is_absent);
+
+/* 55000 if this wait in "also" had ended before the call, which would then be repeated without end. */
+void step_watch_check_other_wait(const JobStep &step);
 
 /* must_return: the job is waiting or lost. */
 void step_watch_note_wait(const char *step, bool must_return);
