@@ -27,6 +27,7 @@ require "queen/notice"
 require "queen/pools"
 require "queen/result"
 require "queen/step_calls"
+require "queen/step_error"
 require "queen/step_failures"
 require "queen/step_guard"
 require "queen/step_result"
@@ -94,7 +95,11 @@ module Queen
     # nil if it waits for a commit. With keep: true, a signal that comes too late is "kept" for the next wait.
     # The options are no keywords, since a value may be a hash without braces.
     def signal_job(queue, id, step, value = nil, options = nil)
-      keep = options ? options.assert_valid_keys(:keep)[:keep] : value == { keep: true }
+      if options.nil? && value.is_a?(Hash) && value.key?(:keep)
+        Notice.once "Queen.signal_job sends keep: as a part of the value. For the option, pass true or a hash in " \
+                    "braces before it. Otherwise, pass keep: false after the braces"
+      end
+      keep = options&.assert_valid_keys(:keep)&.dig(:keep)
       signal("signal_job", [Codec.name(queue), Codec.id(id), Codec.name(step), Result.dump(value)], keep)
     end
 

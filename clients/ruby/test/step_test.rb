@@ -65,6 +65,8 @@ class StepTest < QueenTest
       [/with_lock/, -> { Note.first.with_lock { queen.step(:a) { seen << 1 } } }],
       [/with_lock/, -> { Foreign.transaction { queen.step(:a) { seen << 1 } } }],
       [/with_lock/, -> { queen.step(:a) { queen.step(:b) { seen << 1 } } }],
+      [/cannot be stored/, -> { queen.step(:a, transaction: false) { Float::NAN } }],
+      [/use next/, -> { queen.step(:a) { break Note.create! } }],
       [/cannot wait/, -> { Note.transaction { Note.create! && queen.wait_for(:go) } }],
       [/cannot wait/, -> { queen.step(:a) { Note.create! && suppress(StandardError) { queen.sleep_for(:nap, 1) } } }],
       [/cannot wait/, -> { queen.step(:a, transaction: false) { queen.sleep_for(:nap, 1) } }]
@@ -91,6 +93,15 @@ class StepTest < QueenTest
     with_setting(LenientJob, :queen_defaults, {}) { assert_empty replay }
     assert_equal [['["b", true]'], ""], [notes, @log.string]
     assert_raises(ArgumentError) { LenientJob.queen_options wake_on: :never }
+  end
+
+  test "without the defaults of 1.4, a step without a transaction may wait, and a signal's value may have keep" do
+    Queen.config.defaults = nil
+    enqueue { Note.create!(text: queen.step(:a, transaction: false) { queen.wait_for(:go) }.to_json) }
+    replay
+    assert_equal %w[signalled too_late], Array.new(2) { signal(:go, keep: true) }
+    assert_equal [[], ['{"keep":true}']], [replay, notes]
+    assert_match(/strict_steps.*sends keep:/m, @log.string)
   end
 
   test "no step runs while the job leaves for a wait" do
@@ -380,6 +391,152 @@ class StepTest < QueenTest
     end
     assert_equal %w[duplicates on_child_failure reset_attempts save_failures step_results stop_between_steps
                     strict_steps], @log.string.scan(/choose config.queen.(\w+)/).flatten.sort
+  end
+end
+
+# Errors around steps, as applications catch them.
+class StepErrorTest < QueenTest
+  include StepTesting
+
+  class CheckedNote < Note
+    validates :text, presence: true
+    after_commit { raise IOError if text == "shipped" }
+  end
+
+  class Form
+    include ActiveModel::Model
+    attr_accessor :name
+
+    validates :name, presence: true
+  end
+
+  class Twin < ActiveRecord::Base
+    self.abstract_class = true
+  end
+
+  test "a replayed error is rescued and read like the first" do
+    note = CheckedNote.create!(text: "valid")
+    cases = [
+      [Errno::ENOENT, -> { File.read("/nowhere") }, :errno.to_proc],
+      [ActiveRecord::RecordNotFound, -> { Note.find(0) }, ->(e) { [e.model, e.id] }],
+      [ActiveRecord::RecordNotUnique, -> { Note.create!(id: note.id) }, ->(e) { [e.cause.class, e.cause.message] }],
+      [ActiveRecord::RecordInvalid, -> { CheckedNote.create! }, ->(e) { e.record.errors.details }],
+      [ActiveRecord::RecordInvalid, -> { note.update!(text: "") }, ->(e) { [e.record, e.record.errors.to_a] }],
+      [ActiveModel::ValidationError, -> { Form.new.validate! }, ->(e) { e.model.errors.to_a }],
+      [OutOfStock, -> { raise(OutOfStock.new(colour: :red).tap { _1.instance_variable_set(:@source, "\0") }) },
+       ->(e) { [e.colour, e.exception("other").message] }]
+    ]
+    seen = @seen
+    enqueue do
+      cases.each_with_index do |(kind, work, reader), index|
+        queen.step(index) { work.call }
+      rescue kind => e
+        seen << [e.message, reader.call(e)]
+      end
+      queen.sleep_for(:nap, 1.hour)
+    end
+    assert_equal [[], nil], [replay(2), state]
+    first, second = all_seen.each_slice(cases.size).to_a
+    assert_equal first, second
+  end
+
+  test "a result that is too large is a dead letter, and an error that is too large is saved without its fields" do
+    large = "x" * (17 << 20)
+    enqueue { queen.step(:a, transaction: false) { large } }
+    assert_equal [[Queen::Fail], "dead"], [replay.map(&:class), state]
+    ship_or_refund { raise(IOError.new.tap { _1.instance_variable_set(:@body, large) }) }
+    assert_equal [[], nil, ["refund"]], [replay, state, notes]
+  end
+
+  test "an error whose class is gone is replayed as its nearest base" do
+    gone = self.class.const_set(:Gone, Class.new(IOError))
+    enqueue { suppress(IOError) { queen.step(:a) { raise gone } } || queen.sleep_for(:nap, 1.hour) }
+    replay
+    self.class.send(:remove_const, :Gone)
+    assert_equal [[], nil], [replay, state]
+  end
+
+  test "an error in the block of children is replayed" do
+    errors = [IOError]
+    enqueue do
+      suppress(IOError) { queen.children(:parts) { errors.any? ? raise(errors.pop) : _1.add(NoteJob.new("part")) } }
+      queen.sleep_for(:nap, 1.hour)
+    end
+    assert_equal [[], nil, []], [replay(2), state, notes]
+  end
+
+  test "a step that fails in a rescue clause is not handled as the error that was caught" do
+    [ScriptJob::Obsolete, ScriptJob::Flaky].each do |caught|
+      errors = [IOError]
+      enqueue do
+        queen.step(:ship) { raise caught }
+      rescue caught
+        queen.step(:refund) { errors.any? ? raise(errors.pop) : Note.create!(text: "refund") }
+      end
+      assert_equal [[IOError], nil], [replay(2).map(&:class), state]
+    end
+    assert_equal %w[refund refund], notes
+  end
+
+  test "a step has succeeded although after_commit raises" do
+    ship_or_refund { CheckedNote.create!(text: "shipped") }
+    assert_equal [[], nil, ["shipped"]], [replay, state, notes]
+    assert_match(/step "ship" .* has committed despite IOError/, @log.string)
+  end
+
+  test "after a connection is lost at the commit, the server says whether the step is done" do
+    [true, false].each do |commits|
+      ship_or_refund do
+        Note.connection.define_singleton_method(:commit_db_transaction) do
+          singleton_class.remove_method(:commit_db_transaction)
+          super() if commits
+          execute("SELECT pg_terminate_backend(pg_backend_pid())")
+        end
+        Note.create!(text: "ship")
+      end
+      assert_equal [[], nil], [replay, state]
+    end
+    assert_equal %w[ship refund], notes
+  end
+
+  test "a job cannot go on from an error in reading its step" do
+    [-> {}, -> { queen.step(:refund) { Note.create!(text: "refund") } }].each do |reaction|
+      enqueue do
+        queen.step(:ship) { Note.create!(text: "ship") }
+        queen.sleep_for(:nap, 1.hour)
+      rescue StandardError
+        instance_exec(&reaction)
+      end
+      replay
+      errors = [ActiveRecord::ConnectionTimeoutError]
+      fault = ->(*, event) { raise errors.pop if errors.any? && event[:sql].include?("load_steps($1") }
+      ActiveSupport::Notifications.subscribed(fault, "sql.active_record") { replay }
+      assert_equal ["retrying", [], nil], [state, replay, state]
+    end
+    assert_equal %w[ship ship], notes
+  end
+
+  test "steps that are looked up singly use the pool of the open transaction" do
+    Queen.config.defaults = "1.3"
+    Twin.establish_connection(Note.connection_db_config.configuration_hash)
+    enqueue { queen.sleep_for(:nap, 1.hour) || Twin.transaction { %i[a b].each { queen.step(_1) { nil } } } }
+    replay
+    connected_with(variables: { lock_timeout: 1 }) do
+      Queen::Database.instance_variable_get(:@may_load)[Note.connection_db_config] = [nil, Float::INFINITY]
+      assert_equal [[], nil], [replay, state]
+    end
+  ensure
+    Twin.remove_connection
+  end
+
+  private
+
+  def ship_or_refund(&ship)
+    enqueue do
+      queen.step(:ship, &ship)
+    rescue StandardError
+      queen.step(:refund) { Note.create!(text: "refund") }
+    end
   end
 end
 

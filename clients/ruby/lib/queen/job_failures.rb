@@ -49,6 +49,7 @@ module Queen
     def rescue_with_handler(exception)
       @queen_rescued = exception
       return if exception.is_a?(Verdict) || exception.is_a?(Interrupt)
+      return if @queen&.steps&.to_handle(exception)&.none? { handler_for_rescue(_1) }
 
       self.exception_executions = {} if queen_progress?
       super.tap { |handled| @queen&.rescued = exception if handled }

@@ -13,6 +13,9 @@ module Queen
     # After these SQLSTATEs, a new connection may also find the new primary.
     OUTAGE = /\A(08|57P|25006)/
 
+    # Whether a step was refused for the size of its result, or for the number of the job's steps.
+    def self.too_large?(error) = error.sql == SAVE && Database.sqlstate(error.cause) == "54000"
+
     def initialize(delivery, lease)
       @delivery = delivery
       @lease = lease
@@ -22,7 +25,9 @@ module Queen
     def loaded? = !steps.nil?
 
     # Like look, but from the steps that were read at once, if they tell.
-    def find(name, **identity) = known(name, **identity) || look(name, **identity)
+    def find(name, **identity)
+      known(name, **identity) || Transactions.reading("await_step") { |pool| look(name, pool:, **identity) }
+    end
 
     # The name and round of the wait for which the job was woken. That is not worth failing a job that has ended.
     def woken_by

@@ -6,7 +6,8 @@ module Queen
   # The errors of one run's steps. Once the code has caught one and gone on, later runs must see it too, or a step that
   # was compensated for could succeed after all.
   class StepFailures
-    def initialize(calls, job)
+    def initialize(delivery, job, calls)
+      @delivery = delivery
       @calls = calls
       @job = job
       @unsaved = []
@@ -21,7 +22,9 @@ module Queen
       outcome, stored = @calls.find(name, failure: @counts[name] + 1)
       return unless outcome == "failed"
 
-      raise restore(StepResult.unpack(Result.read(stored))).tap { note_saved(name, _1) }
+      error = StepError.restore(Result.read(stored))
+      note_saved(name, error)
+      raise error
     end
 
     # An error that leaves several steps counts for the outermost, since a replay does not enter that.
@@ -39,17 +42,25 @@ module Queen
       return unless @job.queen_safe?(:save_failures) { "a step whose error was caught may run again" }
 
       while (name, error = @unsaved.first)
-        Transactions.stepping { |pool| @calls.save_failure(name, @counts[name] + 1, dump(error), pool) }
+        json = StepError.dump(*own_chain(error))
+        Transactions.stepping { |pool| @calls.save_failure(name, @counts[name] + 1, json, pool) }
         note_saved(*@unsaved.shift)
       end
     end
 
+    # Whether the error is a step's, and not one of queen's own calls.
+    def include?(error) = @saved.key?(error) || unsaved?(error)
+
+    # The errors that retry_on and discard_on may go by, if this is a step's new error. Otherwise a refund that fails
+    # would be discarded for the error that it makes up for.
+    def to_handle(error) = (own_chain(error) if unsaved?(error))
+
     # Why a retry would be of no use after this error, or nil.
     def final(error)
       name = @saved[error] or return
-      "step #{name.inspect} has failed with #{Outcome.summary(error)}. The job has gone on since, so each run gets " \
-        "that error: to try the step again, use Queen.forget_failure and retry the job, or " \
-        "queen dead QUEUE ID --retry --forget #{name.shellescape}"
+      "step #{name.inspect} has failed with #{Outcome.summary(error)}. The job continued past it, so every run " \
+        "raises it again: to try the step again, use Queen.forget_failure and retry the job, or " \
+        "#{['queen', 'dead', @delivery.queue, @delivery.message_id, '--retry', '--forget', name].shelljoin}"
     end
 
     private
@@ -59,22 +70,13 @@ module Queen
       @saved[error] = name
     end
 
-    def dump(error, fields = error.instance_variables)
-      fields = fields.to_h { [_1.to_s, error.instance_variable_get(_1)] }
-      Result.dump({ error: Outcome.summary(error), class: error.class.to_s, fields: StepResult.pack(fields) { nil } })
-    rescue EncodeError, SystemStackError
-      fields.any? ? dump(error, []) : raise
+    # An error that is raised in a rescue clause has the caught one as its last cause.
+    def own_chain(error)
+      chain = [error]
+      chain << error while (error = error.cause) && !@saved.key?(error) && chain.none? { _1.equal?(error) }
+      chain
     end
 
-    # The arguments of initialize are unknown, and the class's own message may need a field that was not kept.
-    def restore(saved)
-      kind = saved["class"].to_s.safe_constantize
-      known = kind.is_a?(Class) && kind <= StandardError
-      message = known ? saved["error"].delete_prefix("#{kind}: ") : saved["error"]
-      (known ? kind : Error).allocate.exception(message).tap do |error|
-        saved["fields"]&.each { |name, value| error.instance_variable_set(name, value) }
-        error.define_singleton_method(:message) { message }
-      end
-    end
+    def unsaved?(error) = @unsaved.any? { |_, each| each.equal?(error) }
   end
 end

@@ -24,11 +24,17 @@ module Queen
     end
 
     def before_wait
-      if Pools.in_transaction.any?
-        strict = @job.queen_safe?(:strict_steps) { "a wait inside a transaction or a step fails at each attempt" }
-        strict ? refuse(MISPLACED_WAIT) : raise(TransactionError, MISPLACED_WAIT)
-      end
-      refuse MISPLACED_WAIT if @delivery.current_step
+      in_transaction = Pools.in_transaction.any?
+      return unless in_transaction || @delivery.current_step
+
+      strict = @job.queen_safe?(:strict_steps) { "a wait inside a transaction or a step fails, or repeats its work" }
+      refuse MISPLACED_WAIT if strict
+      raise TransactionError, MISPLACED_WAIT if in_transaction
+    end
+
+    # The block has run, so its step must be neither repeated nor taken for failed.
+    def unsavable(reason)
+      @job.queen_safe?(:strict_steps) ? refuse(reason) : raise(Fail, reason)
     end
 
     def before_work(name)

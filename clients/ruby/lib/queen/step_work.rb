@@ -3,10 +3,11 @@
 module Queen
   # Runs the blocks of one run's new steps, and saves their values.
   class StepWork
-    def initialize(delivery, job, calls)
+    def initialize(delivery, job, calls, guard)
       @delivery = delivery
       @job = job
       @calls = calls
+      @guard = guard
       @advanced = @reset = false
     end
 
@@ -17,13 +18,7 @@ module Queen
     # Returns the value as it is stored.
     def run(name, transaction, &block)
       work = -> { dump(name, @delivery.in_step(name, &block)) }
-      stored = Transactions.stepping do |pool|
-        next save(name, pool, &work) unless transaction
-
-        # After ActiveRecord::Rollback the code goes on with nil, so later runs must too.
-        kept = Database.transaction(pool) { [to_its_end(name) { save(name, pool, &work) }] }
-        kept ? kept.first : save(name, pool) { nil }
-      end
+      stored = Transactions.stepping { |pool| transaction ? commit(name, pool, &work) : save(name, pool, &work) }
       @reset = reset_due?
       @advanced = true
       stored
@@ -31,16 +26,40 @@ module Queen
 
     private
 
+    def commit(name, pool, &work)
+      written = nil
+      kept = Database.transaction(pool) { written = [to_its_end(name) { save(name, pool, &work) }] }
+      # After ActiveRecord::Rollback the code goes on with nil, so later runs must too.
+      kept ? kept.first : save(name, pool) { nil }
+    rescue StandardError => e
+      raise unless written && committed?(name, pool, e)
+
+      Notice.write(:warn, "step #{name.inspect} of #{@delivery.label} has committed despite #{Outcome.summary(e)}")
+      Notice.report(e, handled: true)
+      written.first
+    end
+
+    # An after_commit callback may raise, or the answer to COMMIT get lost. The code must not make up for such a step.
+    def committed?(name, pool, error)
+      return false if error.is_a?(Verdict) || !@delivery.lease || !@job.queen_safe?(:save_failures)
+
+      @calls.look(name, pool:).first == "saved"
+    end
+
     def save(name, pool, &work)
       return Codec.parse(work.call || "null") unless @delivery.lease
 
       @calls.save(name, pool, reset_attempts: (true if reset_due? && !reset?), &work)
+    rescue ActiveRecord::StatementInvalid => e
+      raise unless StepCalls.too_large?(e) && @job.queen_safe?(:strict_steps)
+
+      @guard.unsavable "step #{name.inspect} cannot be saved: #{e.message}"
     end
 
     def reset_due?
       used = @delivery.attempts_used > 1
       safe = @job.queen_safe?(:reset_attempts) do
-        "the attempts that one step has used are lost to the next" if used || @job.exception_executions.present?
+        "all steps share the job's attempts" if used || @job.exception_executions.present?
       end
       safe && used
     end
@@ -53,6 +72,8 @@ module Queen
         @job.queen_safe?(:step_results) { "a step's value changes its type in JSON" unless json.eql?(brief) }
         StepResult.pack(json)
       end
+    rescue Fail => e
+      @guard.unsavable e.message
     end
 
     # After return or break, Rails would commit the block's writes without the step.
@@ -64,7 +85,7 @@ module Queen
       raise
     ensure
       ended ||= Thread.current.status == "aborting"
-      raise Fail, "step #{name.inspect} was left by return, break or throw, and rolled back: use next" unless ended
+      @guard.unsavable "step #{name.inspect} was left by return, break or throw, and rolled back: use next" unless ended
     end
   end
 end

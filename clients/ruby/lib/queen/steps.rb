@@ -17,15 +17,17 @@ module Queen
     attr_reader :passed
 
     delegate :advanced?, :reset?, to: :@work
+    delegate :to_handle, to: :@failures
 
     def initialize(delivery, job)
       @delivery = delivery
       @job = job
       @calls = StepCalls.new(delivery, delivery.lease)
       @guard = StepGuard.new(delivery, job)
-      @failures = StepFailures.new(calls, job)
-      @work = StepWork.new(delivery, job, calls)
+      @failures = StepFailures.new(delivery, job, calls)
+      @work = StepWork.new(delivery, job, calls, @guard)
       @rounds = {}
+      @troubles = {}
       @passed = 0
     end
 
@@ -67,8 +69,9 @@ module Queen
       on_failure = Codec.choice(:on_failure, on_failure, Flow::ON_FAILURE)
       on_failure ||= "wait" if @job.queen_safe?(:on_child_failure)
       waiting(name) do |text|
+        @failures.replay(text)
         outcome, page = calls.find(text)
-        calls.add_children(text, flow_of(jobs, &block), on_failure:) if outcome == "absent"
+        calls.add_children(text, @failures.watch(text) { flow_of(jobs, &block) }, on_failure:) if outcome == "absent"
         _, page = await(text, timeout, %w[ended timed_out]) unless outcome == "ended"
         jobs_of(text, page).tap { |all| @guard.after_children(all) unless on_failure }
       end
@@ -93,12 +96,14 @@ module Queen
       @guard.check
       return if @finished || @delivery.rescued || @delivery.successors.any? || @job.queen_continuation?
 
+      check_troubles
       @finished = true
       name, round = calls.woken_by
       return if name.nil? || name == "needs" || (@names&.include?(name) && @rounds.fetch(name, 1) >= round)
 
       Notice.write(:warn, "#{@delivery.label} (#{@job.class}) has completed without coming back to its wait " \
-                          "#{name.inspect}: perform restarts from the top, so put an early return's test into a step")
+                          "#{name.inspect}: perform restarts from the top, so move the condition of an early " \
+                          "return into a step")
     end
 
     private
@@ -109,23 +114,30 @@ module Queen
     def once(name, again: false)
       text = Codec.name(name)
       enter
+      @troubles.delete(text)
+      check_troubles
       @names ||= Set["needs"]
       fresh = @names.add?(text)
       raise ArgumentError, "the step name #{text.inspect} is taken: each step needs its own" unless fresh || again
 
-      begin
-        @failures.go_on(text) if @delivery.lease
-        yield text
-      rescue StandardError
-        @names.delete(text) if fresh
-        raise
-      end
+      @failures.go_on(text) if @delivery.lease
+      yield text
+    rescue StandardError => e
+      @names.delete(text) if fresh
+      @troubles[text] = e unless @failures.include?(e) || @troubles.any?
+      raise
     end
 
     # An ensure clause may come to a step while the job is leaving for a wait.
     def enter
       throw @delivery if awaited
       @guard.before_any
+    end
+
+    # The code may take an error of queen's own for a step's, although an earlier run has done that step. So the job
+    # cannot go on, except by trying that step again.
+    def check_troubles
+      raise @troubles.values.first if @troubles.any? && @job.queen_safe?(:save_failures)
     end
 
     def admit(name)

@@ -66,9 +66,9 @@ module Queen
         yield nearest(open, "cancel_job")
       end
 
-      # A transaction sees the jobs that it has added.
-      def reading
-        yield nearest(open_for("get_job"), "get_job")
+      # A transaction sees the jobs and steps that it has added, and does not wait for its own locks.
+      def reading(function = "get_job")
+        yield nearest(open_for(function), function)
       end
 
       private
