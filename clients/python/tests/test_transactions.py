@@ -342,3 +342,189 @@ def test_sessions_can_be_bound_to_the_connection_of_a_test(db, q, jobs, table):
         assert conn.exec_driver_sql(f"TABLE {table}").fetchall() == [(1,)]
         transaction.rollback()
     assert effects(db, table) == []
+
+
+@pytest.mark.parametrize("as_step", [True, False])
+@pytest.mark.parametrize("kind", CONNECTIONS)
+def test_a_transaction_that_its_lender_has_begun_is_committed(db, q, jobs, drain, table, kind, as_step):
+    @contextmanager
+    def connect():
+        with closing(CONNECTIONS[kind]()) as conn:
+            write(conn, table, 1)
+            yield conn
+
+    def charge(job, conn):
+        write(conn, table, 2)
+
+    if as_step:
+        jobs.work(q.name)(lambda job: job.transaction("charge", partial(charge, job), using=connect))
+    else:
+        jobs.work(q.name, transaction=connect)(charge)
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    assert (get_job(db, q.name, job_id).state, effects(db, table)) == ("completed", [1, 2])
+
+
+def test_a_lender_cannot_swallow_the_error_of_the_commit(db, q, jobs, drain, table):
+    db.execute(f"ALTER TABLE {table} ADD UNIQUE (n) DEFERRABLE INITIALLY DEFERRED")
+
+    @contextmanager
+    def connect():
+        with suppress(Exception), psycopg.connect() as conn:
+            yield conn
+
+    jobs.work(q.name, transaction=connect)(lambda job, conn: write(conn, table) and write(conn, table) and None)
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    assert get_job(db, q.name, job_id).state == "retrying"
+
+
+def test_an_engine_without_transactions_is_refused_before_the_work(db, q, jobs, drain, table):
+    using = engine().execution_options(isolation_level="AUTOCOMMIT")
+    jobs.work(q.name, transaction=using)(lambda job, conn: write(conn, table))
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    assert "AUTOCOMMIT" in get_job(db, q.name, job_id).last_error and effects(db, table) == []
+
+
+@pytest.mark.parametrize("as_step", [True, False])
+@pytest.mark.parametrize("source", SOURCES)
+def test_a_deferred_constraint_fails_the_whole(db, q, jobs, drain, table, source, as_step):
+    db.execute(f"ALTER TABLE {table} ADD UNIQUE (n) DEFERRABLE INITIALLY DEFERRED")
+    using = SOURCES[source]()
+
+    def charge(job, conn):
+        write(conn, table, 1)
+        write(conn, table, job.attempt)
+
+    if as_step:
+        jobs.work(q.name)(lambda job: job.transaction("charge", partial(charge, job), using=using))
+    else:
+        jobs.work(q.name, transaction=using)(charge)
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    assert "duplicate key" in get_job(db, q.name, job_id).last_error
+    q.column("SELECT queen.run_job(%s, %s)", job_id)
+    drain()
+    assert (get_job(db, q.name, job_id).state, effects(db, table)) == ("completed", [1, 2])
+
+
+@pytest.mark.parametrize("has_committed", [True, False])
+def test_a_step_that_loses_its_connection_fails_only_if_it_is_undone(db, q, jobs, drain, table, has_committed):
+    @contextmanager
+    def connect():
+        with closing(psycopg.connect()) as conn:
+            if not has_committed:  # then queen ends the transaction with this method
+                conn.execute("SELECT")
+                conn.commit = conn.close
+            yield conn
+            raise psycopg.OperationalError("the connection is lost")
+
+    @jobs.work(q.name)
+    def handler(job):
+        try:
+            return job.transaction("ship", lambda conn: write(conn, table, 1) and "shipped", using=connect)
+        except psycopg.OperationalError:
+            return job.transaction("refund", lambda conn: write(conn, table, 2) and "refunded", using=psycopg.connect)
+
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    expected = ("shipped", [1]) if has_committed else ("refunded", [2])
+    assert (get_job(db, q.name, job_id).result, effects(db, table)) == expected
+
+
+def test_a_cancellation_after_the_commit_reaches_the_branch_after_its_step(db, q, jobs, drain, table):
+    seen = []
+
+    @asynccontextmanager
+    async def connect():
+        async with await psycopg.AsyncConnection.connect() as conn:
+            yield conn
+        asyncio.current_task().cancel()
+        await asyncio.sleep(0)
+
+    async def ship(conn):
+        await write(conn, table)
+        return "shipped"
+
+    async def branch(job):
+        seen.append(await job.transaction_async("ship", ship, using=connect))
+        await asyncio.Event().wait()
+
+    @jobs.work(q.name)
+    async def handler(job):
+        await asyncio.wait([asyncio.create_task(branch(job))])
+
+    enqueue(db, q.name, 1)
+    drain()
+    assert (seen, effects(db, table)) == (["shipped"], [1])
+
+
+def test_a_step_in_the_transaction_of_another_is_refused(db, q, jobs, drain, table):
+    jobs.work(q.name)(lambda job: job.step("outer", lambda: job.step("inner", lambda: write(db, table)), db))
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    job = get_job(db, q.name, job_id)
+    assert job.state == "dead" and "transaction of step 'outer'" in job.last_error
+
+
+def test_without_the_defaults_a_transaction_that_is_open_already_gets_no_query(db, q):
+    app = pg_queen.App(defaults="1.3")
+
+    @app.work(q.name)
+    def handler(job):
+        with db.transaction():
+            job.step("a", int)
+            db.execute("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
+
+    job_id = enqueue(db, q.name, 1)
+    pg_queen.Worker(app, burst=True).run()
+    assert get_job(db, q.name, job_id).state == "completed"
+
+
+@pytest.mark.parametrize("source", ["function", "psycopg2", "sessionmaker"])
+def test_a_replayed_error_of_the_database_tells_what_the_server_said(db, q, jobs, drain, table, source):
+    db.execute(f"ALTER TABLE {table} ADD UNIQUE (n)")
+    seen, using = [], SOURCES[source]()
+
+    @jobs.work(q.name)
+    def handler(job):
+        try:
+            job.transaction("a", lambda conn: [write(conn, table), write(conn, table)], using=using)
+        except Exception as error:
+            inner = getattr(error, "orig", error)
+            details = inner.diag.constraint_name if source == "function" else inner.pgcode
+            seen.append((type(inner).__name__, str(error), details, error.__cause__ in (None, inner)))
+        job.wait_for_signal("go")
+
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    signal_job(db, q.name, job_id, "go")
+    drain()
+    assert seen == [seen[0]] * 2 and seen[0][0] == "UniqueViolation"
+
+
+def test_a_session_keeps_its_savepoints_and_objects(db, q, jobs, drain, table):
+    alchemy, orm = need("sqlalchemy"), need("sqlalchemy.orm")
+
+    class Effect(orm.declarative_base()):
+        __tablename__ = table
+        n = alchemy.Column(alchemy.Integer, primary_key=True)
+
+    def charge(session):
+        session.add(first := Effect(n=1))
+        session.commit()
+        with suppress(KeyError), session.begin_nested():
+            session.add(Effect(n=2))
+            session.flush()
+            raise KeyError
+        with session.begin_nested():
+            session.add(Effect(n=3))
+        session.begin_nested()
+        session.add(Effect(n=4))
+        return first.n
+
+    jobs.work(q.name)(lambda job: job.transaction("charge", charge, using=SOURCES["sessionmaker"]()))
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    assert (get_job(db, q.name, job_id).result, effects(db, table)) == (1, [1, 3, 4])

@@ -145,14 +145,14 @@ class Job(Delivery[T]):
         the step is atomic; by default it is with strict_steps.
         """
         own = None if conn is None else Transaction(conn)
-        return run_now(self._steps.step(name, function, own, transaction, False))
+        return run_now(self._steps.step(name, False, function, own, transaction))
 
     def transaction(self, name: str, function: Callable[[Any], object], using: Using) -> Any:
         """A step whose function gets a connection or session. What it writes there commits with the step, exactly once.
 
         using is a sessionmaker, an Engine, a pool, a Cluster, a connection, or a function that opens one.
         """
-        return run_now(self._steps.step(name, function, Transaction(using, self), None, False))
+        return run_now(self._steps.step(name, False, function, Transaction(using, self), None))
 
     def step_key(self, name: str | None = None) -> UUID:
         """An idempotency key for a step's calls to the outside. Without a name, it is that of the step under way."""
@@ -164,42 +164,49 @@ class Job(Delivery[T]):
 
     def sleep(self, name: str, seconds: Duration) -> None:
         """Frees the worker for so long. As after each wait, the handler then runs again from its start."""
-        run_now(self._steps.sleep(name, seconds, False))
+        run_now(self._steps.sleep(name, False, seconds))
 
     def wait_for_signal(self, name: str, timeout: Duration | None = None) -> Any:
         """Waits for signal_job. Returns the signal's value, True if it has none, or None after the timeout.
 
         Called again with the same name, it waits for another signal.
         """
-        return run_now(self._steps.wait_for_signal(name, timeout, False))
+        return run_now(self._steps.wait_for_signal(name, False, timeout))
 
     def children(
         self, name: str, jobs: Iterable[object], *, on_failure: OnFailure = _RUN, timeout: Duration | None = None
     ) -> list[JobResult]:
         """Enqueues each message or NewJob once, by default in this queue. Waits, and returns how they have ended."""
-        return run_now(self._steps.children(name, jobs, None if on_failure is _RUN else on_failure, timeout, False))
+        return run_now(self._steps.children(name, False, jobs, None if on_failure is _RUN else on_failure, timeout))
 
     def needs(self) -> dict[str, JobResult]:
         """Returns how the jobs that this one needs have ended, by their names."""
         return run_now(self._steps.needs(False))
 
-    async def step_async(self, name: str, function: Callable[[], object], conn: Connection | None = None) -> Any:
+    async def step_async(
+        self,
+        name: str,
+        function: Callable[[], object],
+        conn: Connection | None = None,
+        *,
+        transaction: bool | None = None,
+    ) -> Any:
         """Like step. What the function returns is awaited if it can be."""
-        return await self._steps.step(name, function, None if conn is None else Transaction(conn), None, True)
+        return await self._steps.step(name, True, function, None if conn is None else Transaction(conn), transaction)
 
     async def transaction_async(self, name: str, function: Callable[[Any], object], using: Using) -> Any:
-        return await self._steps.step(name, function, Transaction(using, self), None, True)
+        return await self._steps.step(name, True, function, Transaction(using, self), None)
 
     async def sleep_async(self, name: str, seconds: Duration) -> None:
-        await self._steps.sleep(name, seconds, True)
+        await self._steps.sleep(name, True, seconds)
 
     async def wait_for_signal_async(self, name: str, timeout: Duration | None = None) -> Any:
-        return await self._steps.wait_for_signal(name, timeout, True)
+        return await self._steps.wait_for_signal(name, True, timeout)
 
     async def children_async(
         self, name: str, jobs: Iterable[object], *, on_failure: OnFailure = _RUN, timeout: Duration | None = None
     ) -> list[JobResult]:
-        return await self._steps.children(name, jobs, None if on_failure is _RUN else on_failure, timeout, True)
+        return await self._steps.children(name, True, jobs, None if on_failure is _RUN else on_failure, timeout)
 
     async def needs_async(self) -> dict[str, JobResult]:
         return await self._steps.needs(True)

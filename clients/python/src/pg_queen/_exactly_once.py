@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable
-from contextlib import AsyncExitStack
 from functools import partial, wraps
 from typing import Any
 
@@ -37,8 +36,7 @@ async def settle_with(work: Callable[[Connection], Any], given: Any, using: Usin
     if steps:
         steps.is_one_transaction = True
     transaction = Transaction(using, deliveries[0])
-    async with AsyncExitStack() as stack:
-        await transaction.open(stack, is_async)
+    async with transaction.open(is_async, is_test):
         if transaction.has_joined and not is_test:
             raise Fail("the handler's connection is in a transaction already: pass a pool, Engine or sessionmaker")
         result = await transaction.call(work, is_async)

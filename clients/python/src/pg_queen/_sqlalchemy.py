@@ -42,6 +42,11 @@ def open_transactions(conn: Any) -> list[Any]:
     return list(filter(_is_postgresql, [conn] if hasattr(conn, "exec_driver_sql") else _enlisted(conn)))
 
 
+def is_autocommit(conn: Any) -> bool:
+    conn = synchronous(conn)
+    return hasattr(conn, "exec_driver_sql") and getattr(conn.connection, "autocommit", False) is True
+
+
 def bind_of(session: Any) -> Any:
     """Returns the Engine or Connection on which a session that has not begun would call queen."""
     bind = _default_bind(synchronous(session))

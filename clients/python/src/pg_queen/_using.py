@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, AsyncExitStack, closing, contextmanager
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager, closing, contextmanager
 from functools import partial
 from typing import Any, TypeAlias
 
@@ -29,34 +29,57 @@ Using: TypeAlias = Any
 
 
 class Transaction:
-    """It ends with the stack that it was opened on."""
-
     conn: Connection
     """For queen's own statement."""
     has_joined: bool
     """It is only a savepoint in a transaction of the caller."""
+    saved: Any = None
+    """Once a step is saved in it: the result and the transaction's id."""
 
     def __init__(self, using: Using, delivery: object = None) -> None:
         """Without a delivery, using must be a connection, which the function has already."""
         is_connection = (is_connection_class(type(using)) and not callable(using)) or is_django(using)
         self.is_borrowed = delivery is not None and not is_connection
-        self.conn, self._delivery = using, delivery
+        self.using, self.conn, self._delivery = using, using, delivery
         self._session: Any = None
 
-    async def open(self, stack: AsyncExitStack, is_async: bool) -> None:
-        if self.is_borrowed:
-            self.conn = await _borrow(stack, self.conn, self._delivery, is_async)
-            is_session = is_of_sqlalchemy(self.conn) and hasattr(self.conn, "flush")
-            if is_session and is_async_connection(self.conn) == is_async and not self.conn.in_transaction():
-                self._session, bind = self.conn, _sqlalchemy.bind_of(self.conn)
-                self.conn = await _enter(stack, bind.connect(), is_async) if hasattr(bind, "dispose") else bind
-        self.has_joined = await begin(stack, self.conn, is_async) and not self.is_borrowed
+    @asynccontextmanager
+    async def open(self, is_async: bool, is_test: bool) -> AsyncIterator[None]:
+        failure = None
+        async with AsyncExitStack() as lending:
+            if self.is_borrowed:
+                self.conn = await _borrow(lending, self.using, self._delivery, is_async)
+            lent = self.conn if self.is_borrowed else None
+            try:
+                async with AsyncExitStack() as stack:
+                    was_open = await self._begin(stack, is_async)
+                    self.has_joined = was_open and self.conn is not lent
+                    yield
+                # A lender that has begun the transaction, if only with a SET, may close it without a commit.
+                is_in_block = getattr(lent, "_num_transactions", 0)  # of psycopg, which commits that itself
+                if was_open and hasattr(lent, "commit") and not (self.has_joined or is_in_block or is_test):
+                    await called(self.conn.commit, is_async)
+            except BaseException as error:
+                failure = error
+                raise
+        if failure is not None:  # the lender has swallowed it
+            raise failure
+
+    async def _begin(self, stack: AsyncExitStack, is_async: bool) -> bool:
+        is_session = self.is_borrowed and is_of_sqlalchemy(self.conn) and hasattr(self.conn, "flush")
+        if is_session and is_async_connection(self.conn) == is_async and not self.conn.in_transaction():
+            self._session, bind = self.conn, _sqlalchemy.bind_of(self.conn)
+            self.conn = await _enter(stack, bind.connect(), is_async) if hasattr(bind, "dispose") else bind
+        if self._delivery and is_of_sqlalchemy(self.conn) and _sqlalchemy.is_autocommit(self.conn):
+            raise TypeError("an Engine with the isolation level AUTOCOMMIT has no transactions: pass another one")
+        was_open = await begin(stack, self.conn, is_async)
         if self._session:
             await _enter(stack, self._session, is_async)  # so that it closes before the transaction ends
             if is_async:
                 await self._session.run_sync(_sqlalchemy.confine, self.conn.sync_connection)
             else:
                 _sqlalchemy.confine(self._session, self.conn)
+        return was_open
 
     async def call(self, function: Callable[..., Any], is_async: bool) -> Any:
         """A commit() of the function takes effect only with the whole transaction."""

@@ -1,8 +1,10 @@
 """The slips that ordinary code makes with steps, with the defaults of 1.4 and without them."""
 
 import asyncio
+import builtins
 import threading
 from contextlib import suppress
+from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from functools import partial
@@ -420,3 +422,125 @@ def test_unknown_options_are_refused(jobs):
         pg_queen.App(strict_step=True)
     with pytest.raises(ValueError, match="wake_on must be 'step' or 'any'"):
         jobs.work("orders", wake_on="all")
+
+
+@dataclass(frozen=True, slots=True)
+class Declined(Exception):
+    code: tuple
+
+
+class Picky(OSError):
+    def __new__(cls, *, status):
+        return super().__new__(cls)
+
+    def __init__(self, *, status):
+        super().__init__(status, "busy")
+        self.problems = {1: [self, KeyError("seat")]}
+
+
+def chained():
+    error = RuntimeError("outer")
+    error.__cause__ = FileNotFoundError(2, "missing", "a.txt")
+    return error
+
+
+@pytest.mark.parametrize(
+    ("make", "look"),
+    [
+        (lambda: Declined((5, b"1")), lambda it: it.code),
+        (lambda: Picky(status=7), lambda it: (it.errno, it.problems[1][0] is it, repr(it.problems[1][1]))),
+        (chained, lambda it: (type(it.__cause__), it.__cause__.errno, it.__cause__.filename)),
+        (lambda: UnicodeDecodeError("utf-8", b"\xff", 0, 1, "bad"), lambda it: (it.object, it.reason)),
+        (lambda: builtins.ExceptionGroup("two", [KeyError(1), chained()]), lambda it: repr(it.split(KeyError))),
+    ],
+)
+def test_a_replayed_error_has_what_the_first_had(db, q, jobs, drain, make, look):
+    seen = []
+
+    @jobs.work(q.name)
+    def handler(job):
+        try:
+            job.step("ship", lambda: fail(make()))
+        except Exception as error:
+            seen.append((type(error), str(error), look(error)))
+        job.wait_for_signal("go")
+
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    signal_job(db, q.name, job_id, "go")
+    drain()
+    assert seen == [seen[0]] * 2
+
+
+def test_an_attribute_that_a_replayed_error_lacks_is_not_retried(db, q, jobs, drain):
+    @jobs.work(q.name)
+    def handler(job):
+        try:
+            job.step("ship", lambda: fail(OutOfStock("ink", shelf=dict)))
+        except OutOfStock as error:
+            job.wait_for_signal(error.shelf.__name__)
+
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    signal_job(db, q.name, job_id, "dict")
+    drain()
+    assert get_job(db, q.name, job_id).state == "dead"
+
+
+def test_a_step_that_was_cancelled_does_not_run_in_a_replay(db, q, jobs, drain):
+    events = []
+
+    @jobs.work(q.name)
+    async def handler(job):
+        async def ship():
+            events.append("ship")
+            shipping.cancel()
+            await asyncio.Event().wait()
+
+        shipping = asyncio.create_task(job.step_async("ship", ship))
+        with suppress(asyncio.CancelledError, asyncio.TimeoutError):
+            await shipping
+        await job.step_async("refund", lambda: events.append("refund"))
+        await job.wait_for_signal_async("go")
+
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    signal_job(db, q.name, job_id, "go")
+    drain()
+    assert (get_job(db, q.name, job_id).state, events) == ("completed", ["ship", "refund"])
+
+
+def test_trouble_with_a_saved_step_cannot_be_compensated(db, q, jobs, drain):
+    codec, refunds = Scrambler(), []
+
+    @jobs.work(q.name)
+    def handler(job):
+        codec.trouble = ConnectionError() if job.attempt == 1 else None
+        try:
+            return job.step("ship", lambda: "shipped")
+        except Exception:
+            job.step("refund", lambda: refunds.append(1))
+
+    job_id = enqueue(db, q.name, 1)
+    drain(codec=codec)
+    q.column("SELECT queen.run_job(%s, %s)", job_id)
+    drain(codec=codec)
+    assert (get_job(db, q.name, job_id, codec=codec).result, refunds) == ("shipped", [])
+
+
+def test_a_role_that_may_not_load_its_steps_replays_them_one_by_one(db, q, jobs, drain, role):
+    conninfo, events = role("consumer"), []
+    db.execute(f"REVOKE ALL ON FUNCTION queen.load_steps FROM {conninfo.removeprefix('user=')}")
+
+    @jobs.work(q.name)
+    def handler(job):
+        with suppress(KeyError):
+            job.step("ship", lambda: events.append("ship") or fail(KeyError()))
+        events.append(job.transaction("refund", lambda _: ({1: 2}, 1e22), using=partial(psycopg.connect, conninfo)))
+        return [job.wait_for_signal("go", timeout) for timeout in (0, HOUR)]
+
+    job_id = enqueue(db, q.name, 1)
+    drain(conninfo)
+    signal_job(db, q.name, job_id, "go", 7)
+    drain(conninfo)
+    assert (get_job(db, q.name, job_id).result, events) == ([None, 7], ["ship", *[[{"1": 2}, 10**22]] * 2])

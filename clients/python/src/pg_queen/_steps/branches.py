@@ -26,18 +26,11 @@ class Branches:
     _seen: set[asyncio.Task[Any]] = field(default_factory=set)
     _ranks: tuple[int, ...] = ()
 
-    def calling(self, branch: Branch) -> Branches:
-        """For a with statement around a step or wait."""
+    def begin_call(self, branch: Branch) -> None:
+        self.calls += 1
         if branch and branch is not self.root and branch not in self._seen:
             self._seen.add(branch)
             branch.add_done_callback(self._seen.discard)
-        return self
-
-    def __enter__(self) -> None:
-        self.calls += 1
-
-    def __exit__(self, *exception: object) -> None:
-        self.calls -= 1
 
     @property
     def are_between_calls(self) -> bool:
@@ -60,6 +53,20 @@ async def let_results_arrive() -> None:
     """That of a branch takes some turns of the event loop to reach the handler."""
     for _ in range(10):
         await asyncio.sleep(0)
+
+
+def cancel_later() -> None:
+    """Repeats a cancellation that came too late for a step, unless its timeout ends with that step."""
+    task: Any = asyncio.current_task()
+
+    def cancel() -> None:
+        if not hasattr(task, "uncancel"):  # before Python 3.11
+            task.cancel()
+        elif task.cancelling():
+            task.uncancel()
+            task.cancel()
+
+    task.get_loop().call_soon(cancel)
 
 
 def current(is_async: bool) -> Branch:

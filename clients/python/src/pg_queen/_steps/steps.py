@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-import inspect
 import json
+import logging
 import time
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import AsyncExitStack, contextmanager, suppress
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from shlex import quote
-from typing import Any, NamedTuple, NoReturn, TypeVar
+from typing import Any, Concatenate, NamedTuple, NoReturn, ParamSpec, TypeVar
 from uuid import UUID
 
 from .._calls import Call, listed, only_on
@@ -20,14 +20,16 @@ from .._defaults import warn_of_trap
 from .._drivers import Connection, execute, execute_async, nesting
 from .._encoding import Duration, interval, to_choice, to_json, to_name
 from .._flows import flow_json
+from .._threads import run_now
 from .._using import Transaction, called
 from .._values import pack, pack_error, unpack, unpack_error
 from .._verdicts import Fail
-from ..errors import EncodeError, WrongNode, describe, sqlstate
-from .branches import PATIENCE, PAUSE, Branch, Branches, current, let_results_arrive
+from ..errors import EncodeError, OutcomeUnknown, WrongNode, describe, sqlstate
+from .branches import PATIENCE, PAUSE, Branch, Branches, cancel_later, current, let_results_arrive
 from .store import STEP, Store, Suspended, json_call
-from .writes import connections_near, has_writes
+from .writes import connections_near, has_writes, is_harmless_to_ask
 
+P = ParamSpec("P")
 T = TypeVar("T")
 
 _ADD_CHILDREN = f"SELECT count(*)::text FROM queen.enqueue_children({STEP}, %s::text::jsonb, %s::text::jsonb)"
@@ -36,6 +38,8 @@ _IS_OPEN = "SELECT (txid_status(%s::text::bigint) = 'in progress' AND txid_curre
 _TRANSACTION_ID = json_call("SELECT txid_current()::text")
 # After so many calls past the end of its delivery, a handler is taken to be in a loop that catches Suspended.
 _MOST_LATE_CALLS = 100
+_RESET = {"reset_attempts": True}
+_decode = json.JSONDecoder().raw_decode
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,15 +58,23 @@ class Framework:
 
     own_transaction = "use job.transaction(name, function, using=...), which opens one for the step"
 
-    def connection(self) -> Connection | None:
-        """The one on which steps write."""
-        return None
+    @property
+    def connection(self) -> Connection:
+        """The one on which steps write. Only an integration is asked for this and the next three."""
+        raise NotImplementedError
 
-    def open_transaction(self) -> Connection | None:
-        return None
+    def is_in_transaction(self) -> bool:
+        raise NotImplementedError
+
+    def has_other_transaction(self) -> bool:
+        raise NotImplementedError
+
+    async def in_thread(self, perform: Callable[[Callable[[], Any]], T], function: Callable[[], Any]) -> T:
+        """Calls perform where the connection can be used, with a blocking version of the function."""
+        raise NotImplementedError
 
     def is_still_open(self) -> bool:
-        """Of the savepoint that stands for the last open_transaction in a test, where the server cannot tell."""
+        """Of the savepoint that stands for the last open transaction in a test, where the server cannot tell."""
         return False
 
     def check_children(self, jobs: list[object]) -> None:
@@ -87,12 +99,54 @@ class Test(NamedTuple):
 class _Failure(NamedTuple):
     step: str
     number: int
-    error: Exception
-    branch: Branch
+    error: BaseException
+    branch: Branch = None
+    seconds: float = 0
 
 
 _PLAIN = Framework()
-_IN_STEP: ContextVar[tuple[Steps, str] | None] = ContextVar("pg_queen_step", default=None)
+_IN_STEP: ContextVar[tuple[Steps, str, Transaction | None] | None] = ContextVar("pg_queen_step", default=None)
+
+
+def _claiming(
+    act: Callable[Concatenate[Steps, str, bool, P], Awaitable[T]],
+) -> Callable[Concatenate[Steps, str, bool, P], Coroutine[Any, Any, T]]:
+    """The rules that steps and waits have in common."""
+    is_signal = act.__name__ == "wait_for_signal"
+
+    async def claimed(self: Steps, name: str, is_async: bool, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        while is_async and self.waits_in_progress:
+            await asyncio.sleep(PAUSE)
+        if self.end or self.refusal or self._branches.is_closed or (self.cancelled and self.cancelled.is_set()):
+            self._late_calls += 1
+            if self.is_stuck:  # it must leave the event loop and the processor to others
+                await _pause(0.1, is_async)
+            self._check_goes_on()
+        if (name := to_name(name)) in (None, "needs"):
+            raise ValueError(f"a step cannot be named {name!r}")
+        if self.is_one_transaction:
+            self.refuse(
+                f"this job is one transaction, so it cannot have the step or wait {name!r}: remove transaction= or"
+                f" @exactly_once, and {self.framework.own_transaction}"
+            )
+        if name in self._rounds and not (is_signal and self._rounds[name]):
+            raise ValueError(f"this job already has a step named {name!r}: in a loop, add the item to the name")
+        self._rounds[name] = self._rounds.get(name, 0) + is_signal
+        self._branches.begin_call(current(is_async))
+        try:
+            return await act(self, name, is_async, *args, **kwargs)
+        except BaseException as error:
+            if (rounds := self._rounds.pop(name, 0)) > 1:  # the handler may try it again
+                self._rounds[name] = rounds - 1
+            # Trouble with the server or the codec is no failure of the step, and a replay would not see it.
+            is_foreign = not any(error is it.error for it in self._failures)
+            if isinstance(error, Exception) and is_foreign and self.options.get("save_failures"):
+                self.refusal = self.refusal or error
+            raise
+        finally:
+            self._branches.calls -= 1
+
+    return claimed
 
 
 @dataclass(eq=False, slots=True)
@@ -104,7 +158,7 @@ class Steps(Store):
     on_reset: Callable[[], None] | None = None
     """Only after a failed attempt: called when a step has made the attempts count anew."""
     is_one_transaction: bool = False
-    refusal: Fail | None = None
+    refusal: Exception | None = None
     """Decides the outcome, even if the handler catches it."""
     has_worked: bool = False
     waits_in_progress: int = 0
@@ -112,7 +166,7 @@ class Steps(Store):
     _rounds: dict[str, int] = field(default_factory=dict)  # the names in use; 0 unless it is that of a signal
     _failures: tuple[_Failure, ...] = ()  # all that the handler has got
     _unsaved: tuple[_Failure, ...] = ()
-    _held: tuple[Connection, ...] = ()  # by the transactions of steps in progress
+    _transactions: tuple[Transaction, ...] = ()  # of the steps in progress
     _uncommitted: tuple[str, int] | None = None  # a step that has joined a transaction, and the id of that
     _late_calls: int = 0
 
@@ -125,88 +179,91 @@ class Steps(Store):
     def is_stuck(self) -> bool:
         return self._late_calls > _MOST_LATE_CALLS and not self.is_in_batch
 
+    @_claiming
     async def step(
-        self, name: str, function: Callable[..., Any], own: Transaction | None, is_atomic: bool | None, is_async: bool
+        self, name: str, is_async: bool, function: Callable[..., Any], own: Transaction | None, is_atomic: bool | None
     ) -> Any:
         if not callable(function):  # it was probably called already, and each retry would call it again
             self.refuse(f"step {name!r} needs a function, such as a lambda, not a {type(function).__name__}")
-        await self._admit(is_async)
-        with self._claiming(name, is_async) as name:
-            number = 1 + [it.step for it in self._failures].count(name)
-            outcome, stored = await self._replay(name, number, is_async) if self.has_steps else ("absent", None)
-            if outcome == "absent":
-                if self._unsaved:
-                    await self._go_on(name, is_async)
-                self._stop_if_asked()
-                token = _IN_STEP.set((self, name))
-                try:
-                    stored = await self._do(name, function, own, is_atomic, is_async)
-                except Exception as error:
-                    self._failures += (failure := _Failure(name, number, error, current(is_async)),)
-                    self._unsaved += (failure,)
-                    raise
-                finally:
-                    _IN_STEP.reset(token)
-            return unpack(name, unseal(self.codec, stored))
+        outcome, stored = await self._replay(name, is_async) if self.has_steps else ("absent", None)
+        if outcome == "absent":
+            if self._unsaved:
+                await self._go_on(name, is_async)
+            if self.is_stopping() and not (self.is_in_batch or self.current_step):
+                if self.options.get("stop_between_steps"):
+                    self._unwind("stopped")
+                self._warn("stop_between_steps", "a stopping worker begins a step, which its timeout may cut short")
+            if self.framework is not _PLAIN:
+                stored = await self._perform_in_framework(name, function, own, is_atomic, is_async, current(is_async))
+            else:
+                stored = await self._perform(name, function, own, is_async, current(is_async))
+            self.has_worked = True
+            if self.on_reset and self.options.get("reset_attempts"):
+                self.on_reset()
+            elif self.on_reset:
+                self._warn("reset_attempts", f"step {name!r} is saved, but attempts and backoff are not reset")
+        return unpack(name, unseal(self.codec, stored))
 
-    async def sleep(self, name: str, duration: Duration, is_async: bool) -> None:
-        await self._admit(is_async)
-        with self._claiming(name, is_async) as name:
-            if self.run:
-                await self._wait(name, duration, is_async, "signalled", sleep=True)
+    @_claiming
+    async def sleep(self, name: str, is_async: bool, duration: Duration) -> None:
+        if self.run:
+            await self._wait(name, duration, is_async, "signalled", sleep=True)
 
-    async def wait_for_signal(self, name: str, timeout: Duration | None, is_async: bool) -> Any:
-        await self._admit(is_async)
-        with self._claiming(name, is_async, is_signal=True) as name:
-            again = {"round": self._rounds[name]} if self._rounds[name] > 1 else {}
-            outcome, stored = await self._wait(name, timeout, is_async, "signalled", **again)
-            value = unseal(self.codec, stored)
-            return None if outcome == "timed_out" else True if value is None else value
+    @_claiming
+    async def wait_for_signal(self, name: str, is_async: bool, timeout: Duration | None) -> Any:
+        again = {"round": self._rounds[name]} if self._rounds[name] > 1 else {}
+        outcome, stored = await self._wait(name, timeout, is_async, "signalled", **again)
+        value = unseal(self.codec, stored)
+        return None if outcome == "timed_out" else True if value is None else value
 
+    @_claiming
     async def children(
-        self, name: str, jobs: Iterable[object], on_failure: str | None, timeout: Duration | None, is_async: bool
+        self, name: str, is_async: bool, jobs: Iterable[object], on_failure: str | None, timeout: Duration | None
     ) -> list[JobResult]:
         chosen = self.options.get("on_child_failure") if on_failure is None else to_choice(on_failure, "run", "wait")
-        await self._admit(is_async)
-        with self._claiming(name, is_async) as name:
-            outcome, page = await self._recall((name, 1, False), is_async, "absent", "pending", "ended", "timed_out")
-            if outcome == "absent":
-                await self._check_can_wait(name, is_async)
-                await self._go_on(name, is_async)
-                self.framework.check_children(elements := listed(jobs))
-                text, options = flow_json(elements, self.queue, self.codec), to_json({"on_failure": chosen or "run"})
-                call = json_call(_ADD_CHILDREN, self.job_id, self.receipt, name, text, options)
-                await self._run(replace(call, route=("flow", ())), is_async)
-            if page is None:
-                _, page = await self._wait(name, timeout, is_async, "ended")
-            results = await self._results(name, page, is_async)
-            if not chosen and any(it.state == "dead" for it in results):
-                self._warn("on_child_failure", f"a child of {name!r} is dead, and stays so for its parent if retried")
-            return results
+        outcome, page = await self._recall((name, 1, False), is_async, "absent", "pending", "ended", "timed_out")
+        if outcome == "absent":
+            await self._check_can_wait(name, is_async)
+            await self._go_on(name, is_async)
+            self.framework.check_children(elements := listed(jobs))
+            text, options = flow_json(elements, self.queue, self.codec), to_json({"on_failure": chosen or "run"})
+            call = json_call(_ADD_CHILDREN, self.job_id, self.receipt, name, text, options)
+            await self._run(replace(call, route=("flow", ())), is_async)
+        if page is None:
+            _, page = await self._wait(name, timeout, is_async, "ended")
+        results = await self._results(name, page, is_async)
+        if not chosen and any(it.state == "dead" for it in results):
+            self._warn("on_child_failure", f"a child of {name!r} is dead, and stays so for its parent if retried")
+        return results
 
     async def needs(self, is_async: bool) -> dict[str, JobResult]:
         if not self.has_steps:
             return {}
-        with self._branches.calling(current(is_async)):
+        self._branches.begin_call(current(is_async))
+        try:
             _, page = await self._look("needs", is_async, "ended", "timed_out", "pending")
             if page is None:
                 _, page = await self._wait("needs", None, is_async, "ended")
             return {str(it.name): it for it in await self._results("needs", page, is_async)}
+        finally:
+            self._branches.calls -= 1
 
     def verdict(self, error: BaseException | None) -> BaseException | None:
         """Returns what counts as the handler's exception. A retry would only replay a saved failure."""
         if self.refusal or not (error and self._failures):
             return self.refusal or error
-        causes = [error]
-        for cause in causes:
-            inner = getattr(cause, "exceptions", None)  # of a TaskGroup
-            links = cause.__cause__, *(inner if isinstance(inner, tuple) else ())
-            causes += [it for it in links if isinstance(it, BaseException) and it not in causes]
+        # A replayed error lacks the attributes that could not be saved.
+        pending, causes = [error, error.__context__ if isinstance(error, AttributeError) else None], set()
+        for cause in pending:
+            if isinstance(cause, BaseException) and id(cause) not in causes:
+                causes.add(id(cause))
+                inner = getattr(cause, "exceptions", None)  # of a TaskGroup
+                pending += cause.__cause__, *(inner if isinstance(inner, tuple) else ())
         for failure in self._failures:
-            if failure.error in causes and failure not in self._unsaved:
+            if id(failure.error) in causes and failure not in self._unsaved:
                 summary = describe(error).partition("\n")[0]
                 self.refusal = Fail(
-                    f"step {failure.step!r} has failed, and the job has gone on, so a retry would only replay this:"
+                    f"step {failure.step!r} failed earlier and the job continued, so a retry would replay this error:"
                     f" {summary}\nTo run the step again, use queen.forget_failure, or queen dead"
                     f" {quote(self.queue)} {self.job_id} --retry --forget {quote(failure.step)}"
                 )
@@ -233,18 +290,9 @@ class Steps(Store):
         if option not in self.options and self.run:
             warn_of_trap(self.queue, option, text)
 
-    async def _admit(self, is_async: bool) -> None:
-        while is_async and self.waits_in_progress:
-            await asyncio.sleep(PAUSE)
-        if self.end or self.refusal or self._branches.is_closed or (self.cancelled and self.cancelled.is_set()):
-            self._late_calls += 1
-            if self.is_stuck:  # it must leave the event loop and the processor to others
-                await called(lambda: (asyncio.sleep if is_async else time.sleep)(0.1), is_async)
-            self._check_goes_on()
-
     def _check_goes_on(self) -> None:
         if self.refusal:
-            self._stop("is about to become a dead letter")
+            self._stop("has failed, and cannot go on")
         is_nested = self.current_step is not None  # a step under way may finish
         if self.end and not (is_nested and self.end == "stopped"):
             self._unwind(self.end)
@@ -253,33 +301,22 @@ class Steps(Store):
         if self._branches.is_closed and not is_nested:
             self._stop("has left its handler")
 
-    @contextmanager
-    def _claiming(self, name: str, is_async: bool, is_signal: bool = False) -> Iterator[str]:
-        if (name := to_name(name)) in (None, "needs"):
-            raise ValueError(f"a step cannot be named {name!r}")
-        if self.is_one_transaction:
-            self.refuse(
-                f"this job is one transaction, so it cannot have the step or wait {name!r}: remove transaction= or"
-                f" @exactly_once, and {self.framework.own_transaction}"
-            )
-        if name in self._rounds and not (is_signal and self._rounds[name]):
-            raise ValueError(f"this job already has a step named {name!r}: in a loop, add the item to the name")
-        self._rounds[name] = self._rounds.get(name, 0) + is_signal
-        try:
-            with self._branches.calling(current(is_async)):
-                yield name
-        except BaseException:
-            if (rounds := self._rounds.pop(name, 0)) > 1:  # the handler may try it again
-                self._rounds[name] = rounds - 1
-            raise
+    def _next_number(self, name: str) -> int:
+        return 1 + sum(it.step == name for it in self._failures)
 
-    async def _replay(self, name: str, number: int, is_async: bool) -> tuple[str, Any]:
-        """Raises the step's failure of that number, if it is saved."""
+    async def _replay(self, name: str, is_async: bool) -> tuple[str, Any]:
+        """Raises the step's next failure, if that is saved."""
         if self.options.get("save_failures") or await self._load(is_async):
-            outcome, stored = await self._recall((name, number, True), is_async)
+            outcome, stored = await self._recall((name, number := self._next_number(name), True), is_async)
             if outcome == "failed":
-                self._failures += (_Failure(name, number, unpack_error(unseal(self.codec, stored)), None),)
-                raise self._failures[-1].error
+                error: BaseException = unpack_error(saved := unseal(self.codec, stored))
+                try:
+                    if is_async and "cancelled_after" in saved:  # the handler gets the time to cancel it again
+                        await asyncio.sleep(saved["cancelled_after"] + PATIENCE * PAUSE)
+                except asyncio.CancelledError as cancellation:
+                    error = cancellation
+                self._failures += (_Failure(name, number, error),)
+                raise error
         return await self._recall((name, 1, False), is_async, "saved", "absent")
 
     async def _go_on(self, name: str, is_async: bool) -> None:
@@ -293,60 +330,96 @@ class Steps(Store):
         if not self.options.get("save_failures"):
             return self._warn("save_failures", f"step {passed()[0].step!r} has failed, and a replay would run it again")
         # The error of another branch may be on its way out of the handler, for an ordinary retry.
-        for _ in range(PATIENCE if is_async and (branch := current(True)) is not self._branches.root else 0):
-            if self._branches.is_closed or all(it.branch is branch for it in passed()):
+        branch, root = current(is_async), self._branches.root
+        is_beside = branch is not root if is_async else root and not asyncio._get_running_loop()
+        for _ in range(PATIENCE if is_beside else 0):
+            if self._branches.is_closed or (branch and all(it.branch is branch for it in passed())):
                 break
-            await asyncio.sleep(PAUSE)
+            await _pause(PAUSE, is_async)
         self._check_goes_on()
         for failure in () if await self._is_locked(is_async) else passed():
-            text = str(seal(self.codec, pack_error(failure.error))[0])
-            if not (await self._run(self._saving(failure.step, text, failure=failure.number), is_async))[0]:
+            text = str(seal(self.codec, pack_error(failure.error, failure.seconds))[0])
+            if not await self._run(self._saving(failure.step, text, failure=failure.number), is_async):
                 await self._look(failure.step, is_async, "failed", failure=failure.number)
             self._unsaved = tuple(it for it in self._unsaved if it is not failure)
 
-    def _stop_if_asked(self) -> None:
-        if self.is_stopping() and not (self.is_in_batch or self.current_step):
-            if self.options.get("stop_between_steps"):
-                self._unwind("stopped")
-            self._warn("stop_between_steps", "a stopping worker begins a step, which its stop timeout may cut short")
-
-    async def _do(
-        self, name: str, function: Callable[..., Any], own: Transaction | None, is_atomic: bool | None, is_async: bool
+    async def _perform_in_framework(
+        self,
+        name: str,
+        function: Callable[..., Any],
+        own: Transaction | None,
+        is_atomic: bool | None,
+        is_async: bool,
+        branch: Branch,
     ) -> Any:
-        if not is_async:
-            conn = self.framework.open_transaction()
-            if conn is None and (self.options.get("strict_steps") if is_atomic is None else is_atomic):
-                conn = self.framework.connection()
-            own = own or (None if conn is None else Transaction(conn))
-        newer = {"reset_attempts": True} if self.on_reset and self.options.get("reset_attempts") else None
-        if own:
-            stored = await self._do_in(own, name, function, newer, is_async)
-        else:
-            await self._check_unlocked(name, is_async)
-            try:
-                text = await self._work(name, function, None, is_async)
-            except Exception:
-                if is_atomic is None and not is_async and self.framework.connection():
-                    self._warn("strict_steps", f"step {name!r} has failed outside a transaction, so its writes stay")
-                raise
-            stored = await self._save(name, text, newer, is_async)
-        self.has_worked = True
-        if self.on_reset and newer:
-            self.on_reset()
-        elif self.on_reset:
-            self._warn("reset_attempts", f"step {name!r} is saved, but the job's attempts and backoff count on")
-        return stored
+        framework = self.framework
+        wants_own = not own and (self.options.get("strict_steps") if is_atomic is None else is_atomic)
+        if is_async and wants_own:
+            return await framework.in_thread(
+                lambda it: run_now(self._perform_in_framework(name, it, None, True, False, branch)), function
+            )
+        if not is_async and framework.has_other_transaction():
+            self._object_to(f"step {name!r} is inside a transaction of another database alias, which could undo it")
+        if not is_async and (framework.is_in_transaction() or wants_own):
+            own = own or Transaction(framework.connection)
+        try:
+            return await self._perform(name, function, own, is_async, branch)
+        except Exception:
+            if is_atomic is None and not own:
+                self._warn("strict_steps", f"step {name!r} has failed outside a transaction, so its writes stay")
+            raise
 
-    async def _work(self, name: str, function: Callable[..., Any], own: Transaction | None, is_async: bool) -> str:
-        """Calls the function, and returns what to save."""
-        is_watched = self.run and self.options.get("strict_steps") is not False
+    async def _perform(
+        self, name: str, function: Callable[..., Any], own: Transaction | None, is_async: bool, branch: Branch
+    ) -> Any:
+        """Does the step's work, and returns what is saved."""
+        if (outer := _IN_STEP.get()) and outer[0] is self and outer[2] and self.options.get("strict_steps"):
+            self.refuse(f"step {name!r} is in the transaction of step {outer[1]!r}, which could undo it: move it out")
+        if self._uncommitted and not own:
+            await self._check_unlocked(name, is_async)
+        newer = _RESET if self.on_reset and self.options.get("reset_attempts") else None
+        token, start = _IN_STEP.set((self, name, own)), time.monotonic()
+        try:
+            if own:
+                self._transactions += (own,)
+                value = await self._work_in(own, name, function, newer, is_async)
+            else:
+                value = await self._work(name, function, None, is_async)
+        except (Exception, asyncio.CancelledError) as error:
+            if not (own and await self._has_committed(own, name, error, is_async)):
+                if isinstance(error, Exception) or self.options.get("save_failures"):
+                    failure = _Failure(name, self._next_number(name), error, branch, time.monotonic() - start)
+                    self._failures += (failure,)
+                    self._unsaved += (failure,)
+                raise
+        finally:
+            _IN_STEP.reset(token)
+            if own:
+                self._transactions = tuple(it for it in self._transactions if it is not own)
+        if own and own.saved:
+            return own.saved[0]
+        text = value if own else self._text(name, value)
+        try:
+            saved = await self._run(self._saving(name, text, newer), is_async) if self.run else text
+        except Exception as error:
+            if sqlstate(error) == "54000":
+                self.refuse(f"step {name!r} has run, but its result cannot be saved: {error}", error)
+            raise
+        # A call that was repeated after its answer got lost finds its own step.
+        return _decode(saved)[0] if saved else (await self._look(name, is_async, "saved"))[1]
+
+    async def _work(self, name: str, function: Callable[..., Any], own: Transaction | None, is_async: bool) -> Any:
+        is_strict = self.options.get("strict_steps")
+        is_watched = self.run and (is_strict or (is_strict is None and not own))
         near = connections_near(function, self._branches.root) if is_watched else []
-        if near and not own:
-            await self._check_writes(near, f"step {name!r} is inside a transaction with uncommitted writes", is_async)
+        if near and not is_strict:
+            near = list(filter(is_harmless_to_ask, near))
         elif near and own:  # those from before are not the step's
             near = [it for it in near if it is not own.conn and not await has_writes(it, is_async, None)]
-        value = await (own.call(function, is_async) if own else called(function, is_async))
-        if inspect.isawaitable(value):
+        elif near:
+            await self._check_writes(near, f"step {name!r} is inside a transaction with uncommitted writes", is_async)
+        value = await own.call(function, is_async) if own else await called(function, True) if is_async else function()
+        if hasattr(type(value), "__await__"):
             raise TypeError(f"the function of step {name!r} is asynchronous: await job.step_async")
         if self.refusal:
             raise self.refusal
@@ -354,15 +427,19 @@ class Steps(Store):
             self._stop("was told to stop")
         if near:
             await self._check_writes(near, f"step {name!r} has left its writes uncommitted", is_async)
+        return value
+
+    def _text(self, name: str, value: object, own: Transaction | None = None) -> str:
         try:
             return str(seal(self.codec, pack(name, value))[0])
         except EncodeError as error:
             hint = f"return None or a JSON value instead of this {type(value).__name__}"
-            self.refuse(f"step {name!r} has run, but its result cannot be saved: {hint}", error)
+            undone = ". Its transaction is rolled back" if own else ""
+            self.refuse(f"step {name!r} has run, but its result cannot be saved: {hint}{undone}", error)
 
     async def _check_writes(self, near: list[Connection], text: str, is_async: bool) -> None:
         for conn in near:
-            is_of_sibling = any(conn is it for it in self._held)
+            is_of_sibling = any(conn is it.using for it in self._transactions)
             if not is_of_sibling and await has_writes(conn, is_async, self.test and self.test.transaction_id):
                 self._object_to(f"{text}, and would stay saved if a wait or an error rolled them back")
 
@@ -371,21 +448,9 @@ class Steps(Store):
             self.refuse(f"{text}: {self.framework.own_transaction}")
         self._warn("strict_steps", f"{text}: {self.framework.own_transaction}")
 
-    async def _save(self, name: str, text: str, newer: Mapping[str, object] | None, is_async: bool) -> Any:
-        if not self.run:
-            return json.loads(text)
-        try:
-            is_saved, stored, _ = await self._run(self._saving(name, text, newer), is_async)
-        except Exception as error:
-            if sqlstate(error) == "54000":
-                self.refuse(f"step {name!r} has run, but its result cannot be saved: {error}", error)
-            raise
-        # A call that was repeated after its answer got lost finds its own step.
-        return stored if is_saved else (await self._look(name, is_async, "saved"))[1]
-
-    async def _do_in(
+    async def _work_in(
         self, own: Transaction, name: str, work: Callable[..., Any], newer: Mapping[str, object] | None, is_async: bool
-    ) -> Any:
+    ) -> str:
         async def run(call: Call[Any]) -> Any:
             call = call if self.node is None else only_on(self.node, self.queue, call)
             try:
@@ -395,29 +460,40 @@ class Steps(Store):
                     raise WrongNode(f"step {name!r} belongs on node {self.node}: use Cluster.transaction") from error
                 raise
 
-        def release() -> None:
-            self._held = tuple(it for it in self._held if it is not given)
-
-        given = own.conn
-        is_nested_in_test = self.test and self.test.is_nested(given)
-        async with AsyncExitStack() as stack:
-            self._held += (given,)
-            stack.callback(release)
-            await own.open(stack, is_async)
+        is_nested_in_test = self.test and self.test.is_nested(own.conn)
+        async with own.open(is_async, bool(self.test)):
             if own.has_joined and self.run:
                 if not self.test or is_nested_in_test or await run(_TRANSACTION_ID) != self.test.transaction_id:
                     self._object_to(f"step {name!r} is inside an open transaction, which could undo it")
             if self._uncommitted and self._uncommitted[1] != await run(_TRANSACTION_ID):
                 await self._check_unlocked(name, is_async)
-            text = await self._work(name, work, own, is_async)
-            if not self.run or (self.test and own.is_borrowed):  # only the test's connection may see the job
-                return await self._save(name, text, newer, is_async)
-            is_saved, stored, transaction = await run(self._saving(name, text, newer))
-            if not is_saved:
-                self._unwind("lost")
-            if own.has_joined:
-                self._uncommitted = name, transaction
-        return stored
+            text = self._text(name, await self._work(name, work, own, is_async), own)
+            if self.run and not (self.test and own.is_borrowed):  # only the test's connection may see the job
+                answer = await run(self._saving(name, text, newer, "json_build_array(result, txid_current())"))
+                own.saved = json.loads(answer) if answer else self._unwind("lost")
+                if own.has_joined:
+                    self._uncommitted = name, own.saved[1]
+        return text
+
+    async def _has_committed(self, own: Transaction, name: str, error: BaseException, is_async: bool) -> bool:
+        """An error at the commit may be that of a lost answer, a hook or a cancellation, which undo nothing."""
+        is_wanted = own.is_borrowed or self.options.get("save_failures") or self.options.get("strict_steps")
+        if not (own.saved and is_wanted) or own.has_joined or (self.cancelled and self.cancelled.is_set()):
+            return False
+        for _ in range(PATIENCE):
+            if not await self._run(json_call(_IS_OPEN, str(own.saved[1])), is_async):
+                break
+            await _pause(0.1, is_async)
+        else:
+            raise OutcomeUnknown(f"the commit of step {name!r} has failed, but its transaction is open") from error
+        if (await self._look(name, is_async, "saved", "absent"))[0] == "absent":
+            return False
+        if isinstance(error, Exception):
+            log = logging.getLogger("pg_queen")
+            log.error("step %r of job %s has committed despite this error", name, self.job_id, exc_info=error)
+        else:
+            cancel_later()
+        return True
 
     async def _is_locked(self, is_async: bool) -> bool:
         """Has the open transaction of an earlier step locked the job? Another connection would wait for it forever."""
@@ -489,6 +565,10 @@ class Steps(Store):
             if "resume_after" not in page:
                 return results
             _, page = await self._look(name, is_async, "ended", "timed_out", after=page["resume_after"])
+
+
+async def _pause(seconds: float, is_async: bool) -> None:
+    await asyncio.sleep(seconds) if is_async else time.sleep(seconds)
 
 
 async def supervise(handler: Awaitable[T], of_jobs: Sequence[Steps]) -> T:

@@ -10,10 +10,11 @@ import json
 import threading
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
+from functools import cache
 from time import monotonic
 from typing import Any, Literal, NoReturn, TypeAlias
 
-from .._calls import Call
+from .._calls import Call, Rows
 from .._codec import Codec
 from .._encoding import Duration, interval, to_json
 from ..errors import Error, Lost, NotAllowed, Outdated, sqlstate
@@ -41,6 +42,18 @@ class Suspended(BaseException):
 
 def json_call(sql: str, *params: str | None) -> Call[Any]:
     return Call(sql, params, lambda rows: json.loads(rows[0][0]))
+
+
+def _first_value(rows: Rows) -> str:
+    return rows[0][0] or ""
+
+
+@cache
+def _save_sql(options: str, answer: str) -> str:
+    return (
+        f"SELECT CASE WHEN queen.save_step({STEP}, result, {options}) THEN {answer}::text END"
+        " FROM (SELECT %s::text::jsonb) given (result)"
+    )
 
 
 def _options(options: Mapping[str, object], newer: Mapping[str, object] | None) -> tuple[str, list[str]]:
@@ -79,14 +92,12 @@ class Store:
         sql = f"SELECT to_json(it)::text FROM queen.await_step({STEP}, %s::text::interval, {given}) it"
         return json_call(sql, self.job_id, self.receipt, name, interval(timeout), *texts)
 
-    def _saving(self, name: str, text: str, newer: Mapping[str, object] | None = None, **options: object) -> Call[Any]:
-        """The result comes back as later runs will get it: jsonb reorders keys."""
+    def _saving(
+        self, name: str, text: str, newer: Mapping[str, object] | None = None, answer: str = "result", **options: object
+    ) -> Call[str]:
+        """Returns the result as later runs will get it, since jsonb reorders keys. It is empty if nothing was saved."""
         given, texts = _options(options, newer)
-        sql = (
-            f"SELECT json_build_array(queen.save_step({STEP}, result, {given}), result, txid_current())::text"
-            " FROM (SELECT %s::text::jsonb) given (result)"
-        )
-        return json_call(sql, self.job_id, self.receipt, name, *texts, text)
+        return Call(_save_sql(given, answer), (self.job_id, self.receipt, name, *texts, text), _first_value)
 
     async def _load(self, is_async: bool) -> Mapping[Key, dict[str, Any]] | None:
         """Returns the steps of earlier runs in the order of their writing, or None if each has to be looked up."""

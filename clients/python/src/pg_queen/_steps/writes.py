@@ -25,24 +25,29 @@ _STATE: Call[tuple[int | None, bool]] = Call(
     lambda rows: (rows[0][0] and int(rows[0][0]), bool(rows[0][1])),
 )
 _MOST_ATTRIBUTES = 50
+# At least so many lie between a handler and _variables. To look at a frame is to make an object of it.
+_OWN_FRAMES = 7
 
 
 def connections_near(function: object, root: Branch) -> list[Connection]:
     """Those that the function or the handler's frames refer to: directly, by an attribute, or through functions."""
     found, seen = [], set()
-    pending = [(function, 1)] + [(it, 1) for frame in _frames(root) for it in list(frame.f_locals.values())]
-    for value, depth in pending:
-        kind: Any = type(value)  # isinstance would wake lazy objects
-        if (role := _role(kind)) and id(value) not in seen:
+    values = [function, *_variables(root)]
+    attributes: list[object] = []  # of which no further attributes are read
+    for level in values, attributes:
+        for value in level:
+            kind: Any = type(value)  # isinstance would wake lazy objects
+            if not (role := _role(kind)) or id(value) in seen:
+                continue
             seen.add(id(value))
             if role == "connection":
                 found.append(value)
             elif role == "function":
-                pending += [(it, depth) for it in _captured(value)]
-            elif depth and len(attributes := object.__getattribute__(value, "__dict__")) <= _MOST_ATTRIBUTES:
-                pending += [(it, 0) for it in list(attributes.values())]
-                if state := attributes.get("_sa_instance_state"):  # an object of SQLAlchemy's ORM
-                    pending.append((state.session, 0))
+                level += _captured(value)
+            elif level is values and len(members := object.__getattribute__(value, "__dict__")) <= _MOST_ATTRIBUTES:
+                attributes += members.values()
+                if state := members.get("_sa_instance_state"):  # an object of SQLAlchemy's ORM
+                    attributes.append(state.session)
     return found
 
 
@@ -83,17 +88,19 @@ def _owner(module: str) -> str:
     return "steps" if module.startswith("pg_queen.") else "handler"
 
 
-def _frames(root: Branch) -> Iterator[FrameType]:
-    frame: FrameType | None = sys._getframe()
+def _variables(root: Branch) -> list[object]:
+    values: list[object] = []
+    frame: FrameType | None = sys._getframe(_OWN_FRAMES)
     while frame and (owner := _owner(frame.f_globals.get("__name__", ""))) != "worker":
         if owner == "handler":
-            yield frame
+            values += frame.f_locals.values()
         frame = frame.f_back
     coroutine: Any = root and root.get_coro()  # a branch's stack does not reach the handler
     while frame := getattr(coroutine, "cr_frame", None):
         if _owner(frame.f_globals.get("__name__", "")) == "handler":
-            yield frame
+            values += frame.f_locals.values()
         coroutine = coroutine.cr_await
+    return values
 
 
 async def has_writes(conn: Connection, is_async: bool, ignored: int | None) -> bool:
@@ -114,12 +121,23 @@ async def has_writes(conn: Connection, is_async: bool, ignored: int | None) -> b
     return False
 
 
+def is_harmless_to_ask(conn: Connection) -> bool:
+    """After a step that is about to run: the query neither fixes a snapshot, nor gets in the way of another task."""
+    with suppress(Exception):  # asyncpg has no info
+        return not is_async_connection(conn) if is_of_sqlalchemy(conn) else not conn.info.transaction_status
+    return False
+
+
 def _is_open(conn: Any) -> bool:
-    is_asyncpg = hasattr(conn, "is_in_transaction")
-    return bool(conn.is_in_transaction() if is_asyncpg else conn.info.transaction_status == TransactionStatus.INTRANS)
+    """On an older server, or one that only speaks the protocol, the query would abort the transaction."""
+    if hasattr(conn, "is_in_transaction"):  # asyncpg
+        return bool(conn.is_in_transaction() and conn.get_server_version().major >= 10)
+    is_postgresql = conn.info.server_version >= 100000 and not conn.info.parameter_status("crdb_version")
+    return bool(is_postgresql and conn.info.transaction_status == TransactionStatus.INTRANS)
 
 
 def _ask_sqlalchemy(conn: Any) -> list[tuple[int | None, bool]]:
-    states = [_STATE.parse(_sqlalchemy.run(it, _STATE)) for it in _sqlalchemy.open_transactions(conn)]
+    conns = [it for it in _sqlalchemy.open_transactions(conn) if it.dialect.name == "postgresql"]
+    states = [_STATE.parse(_sqlalchemy.run(it, _STATE)) for it in conns if it.dialect.server_version_info >= (10,)]
     is_unflushed = hasattr(conn, "dirty") and (conn.new or conn.deleted or any(map(conn.is_modified, conn.dirty)))
     return [*states, (None, bool(is_unflushed))]

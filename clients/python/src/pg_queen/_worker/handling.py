@@ -273,7 +273,7 @@ async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], b
 async def _warn_of_skipped_wait(lease: Lease, steps: Steps, is_async: bool) -> None:
     if name := await steps.skipped_wait(is_async):
         text = (
-            f"{lease} has completed without coming back to the wait {name!r}, which has woken it. A handler runs again"
+            f"{lease} has completed without coming back to the wait {name!r}, which woke it. A handler runs again"
             " from its start, so a condition that its own steps change belongs in a step"
         )
         log.warning("%s", text)

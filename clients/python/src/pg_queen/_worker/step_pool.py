@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
 import threading
+from queue import SimpleQueue
 from typing import Any
 
 import psycopg
@@ -26,7 +26,9 @@ class StepPool:
     def __init__(self, conninfo: Conninfo, proxy: StepPool | None = None) -> None:
         self._conninfo = conninfo
         self._proxy = proxy
-        self._turns = threading.Semaphore(_SIZE)
+        self._turns: SimpleQueue[None] = SimpleQueue()  # a Semaphore is much slower
+        for _ in range(_SIZE):
+            self._turns.put(None)
         self._lock = threading.Lock()
         self._idle: list[Connection] = []
 
@@ -34,11 +36,12 @@ class StepPool:
         """Outlasts an outage for as long as the lease does, or a step's work would be done again."""
         if self._proxy and call.route[0] == "flow":  # it creates the children's queues on all nodes
             return await self._proxy.run(cancelled, call.on_proxy(), is_async)
-        silences = 0
-        for failures in itertools.count(1):
+        failures = silences = 0
+        while True:
             try:
                 return await asyncio.to_thread(self._run, call) if is_async else self._run(call)
             except (CannotConnect, NoAnswer) as error:
+                failures += 1
                 silences += isinstance(error, NoAnswer)
                 if cancelled.is_set() or silences == _MAX_SILENCES:
                     raise
@@ -55,25 +58,26 @@ class StepPool:
 
     def _run(self, call: Call[Any]) -> Any:
         params: Any = call.params
-        with self._turns:
+        self._turns.get()
+        with self._lock:
+            home = self._idle
+            conn = home.pop() if home else Connection(self._conninfo)
+        has_opened = False
+        try:
+            conn.open()
+            has_opened = True
+            return call.parse([[conn.run(call.numbered_sql(), params)]])
+        except psycopg.Error as error:
+            # QN005 also refuses a child whose key belongs to another node.
+            if not (conn.is_open or (has_opened and isinstance(error, NoAnswer)) or error.sqlstate == "QN005"):
+                raise CannotConnect(str(error)) from error
+            if better := translate(error):
+                raise better from error
+            raise
+        finally:
             with self._lock:
-                home = self._idle
-                conn = home.pop() if home else Connection(self._conninfo)
-            has_opened = False
-            try:
-                conn.open()
-                has_opened = True
-                return call.parse([[conn.run(call.numbered_sql(), params)]])
-            except psycopg.Error as error:
-                # QN005 also refuses a child whose key belongs to another node.
-                if not (conn.is_open or (has_opened and isinstance(error, NoAnswer)) or error.sqlstate == "QN005"):
-                    raise CannotConnect(str(error)) from error
-                if better := translate(error):
-                    raise better from error
-                raise
-            finally:
-                with self._lock:
-                    if home is self._idle:
-                        home.append(conn)
-                    else:
-                        conn.close()
+                if home is self._idle:
+                    home.append(conn)
+                else:
+                    conn.close()
+            self._turns.put(None)

@@ -1,9 +1,12 @@
 """Flows of tasks: the calls of pg_queen, with tasks for messages, and the ids of results for those of jobs."""
 
+import asyncio
 import dataclasses
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Literal
 
+from asgiref.sync import async_to_sync, sync_to_async
+from django.db import connections
 from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, Task, TaskResult
 from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
 from django.tasks.signals import task_enqueued
@@ -14,6 +17,8 @@ from pg_queen._drivers import execute
 from pg_queen._encoding import Duration
 from pg_queen._flows import Signalling, await_end
 from pg_queen._steps import Framework
+from pg_queen._steps.branches import cancel_later
+from pg_queen._using import called
 
 from ._backend import QueenBackend, queen_backend
 from ._messages import decode_call, decode_result
@@ -116,6 +121,10 @@ def _check_backend(backend: QueenBackend, jobs: Iterable[object]) -> None:
             raise InvalidTask(f"All tasks of this flow must use the backend {backend.alias!r}: {job.task.module_path}")
 
 
+def _depth(connection: Any) -> int:
+    return sum(not block._from_testcase for block in connection.atomic_blocks)
+
+
 class TaskSteps(Framework):
     own_transaction = "call the step outside atomic(), since it opens its own transaction with strict_steps"
 
@@ -123,16 +132,42 @@ class TaskSteps(Framework):
         self._backend = backend
         self._savepoint: str | None = None
 
+    @property
     def connection(self) -> Any:
         return self._backend.connection
 
-    def open_transaction(self) -> Any:
+    def is_in_transaction(self) -> bool:
         """A step that was saved apart from the task's atomic block would outlive the rollback of its work."""
-        connection = self._backend.connection
-        depth = sum(not block._from_testcase for block in connection.atomic_blocks)
+        connection, depth = self.connection, _depth(self.connection)
         # In a TestCase, even the task's outermost block is a savepoint.
         self._savepoint = connection.savepoint_ids[-depth] if 0 < depth <= len(connection.savepoint_ids) else None
-        return connection if depth else None
+        return depth > 0
+
+    def has_other_transaction(self) -> bool:
+        return any(_depth(it) for it in connections.all(initialized_only=True) if it.alias != self.connection.alias)
+
+    async def in_thread(self, perform: Callable[[Callable[[], Any]], Any], function: Callable[[], Any]) -> Any:
+        """The task's thread serves only this function meanwhile, so no other branch writes in its transaction."""
+        inner: list[Any] = []
+        is_cancelled = False
+
+        async def call() -> Any:
+            if is_cancelled:
+                raise asyncio.CancelledError
+            inner.append(asyncio.current_task())
+            return await called(function, True)
+
+        outer = asyncio.ensure_future(sync_to_async(lambda: perform(async_to_sync(call)))())
+        while not outer.done():  # only the function can be cancelled, and not the commit
+            try:
+                await asyncio.wait([outer])
+            except asyncio.CancelledError:
+                is_cancelled = True
+                for task in inner:
+                    task.cancel()
+        if is_cancelled and not outer.cancelled():
+            cancel_later()
+        return outer.result()
 
     def is_still_open(self) -> bool:
         return self._savepoint is not None and self._savepoint in self._backend.connection.savepoint_ids

@@ -17,6 +17,8 @@ def notes():
 
 @override_settings(TASKS=tasks_with(defaults="1.4"))
 class StepTests(TestCase):
+    databases = {"default", "other"}
+
     def test_a_step_is_atomic_and_keeps_its_types(self):
         result = steps.charge.enqueue()
         run_tasks(raise_errors=False)
@@ -76,6 +78,22 @@ class StepTests(TestCase):
         run_tasks()
         self.assertEqual({it.step for it in list_steps(result.id)}, {"a", "b"})
 
+    def test_an_async_step_is_atomic(self):
+        steps.charge_in_branches.enqueue()
+        steps.give_up_shipping.enqueue()
+        run_tasks(raise_errors=False)
+        self.assertEqual(notes(), ["booked", "charged 2", "refunded"])
+
+    def test_a_step_inside_atomic_of_another_alias_is_refused(self):
+        steps.charge_in_another_atomic.enqueue()
+        with self.assertRaisesMessage(pg_queen.Fail, "another database alias"):
+            run_tasks()
+
+    def test_a_replayed_validation_error_has_its_messages(self):
+        result = steps.validate.enqueue()
+        run_tasks(replay=True)
+        self.assertEqual(wait_job(result.id).return_value, [["none left", "1"], "late"])
+
     def test_a_duplicate_flow_adds_nothing(self):
         flow = [new_job(tasks.echo, name="first"), new_job(tasks.echo.using(dedup_key="key"), needs=["first"])]
         _, last = enqueue_flow(flow)
@@ -92,3 +110,11 @@ class StepWorkerTests(TransactionTestCase):
         self.assertEqual(repr([it.return_value for it in results]), "['19.80', {'long': 1, 'a': 2}]")
         self.assertEqual((refused.status, refused.attempts), ("FAILED", 1))
         self.assertEqual(notes(), ["before", "charged 2", "credited 2"])
+
+    def test_a_step_that_has_committed_has_not_failed_and_async_steps_are_atomic(self):
+        self.addCleanup(clear_tasks)
+        chosen = steps.ship_with_a_failing_hook, steps.charge_in_branches, steps.give_up_shipping
+        with worker(options={"defaults": "1.4"}):
+            results = [wait_job(it.enqueue().id, PATIENCE) for it in chosen]
+        self.assertEqual([it.return_value for it in results], ["shipped", None, None])
+        self.assertEqual(notes(), ["booked", "charged 2", "refunded", "shipped"])

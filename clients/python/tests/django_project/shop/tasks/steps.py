@@ -1,6 +1,8 @@
 import asyncio
 from decimal import Decimal
 
+from asgiref.sync import sync_to_async
+from django.core.exceptions import ValidationError
 from django.db import transaction
 from django.tasks import task
 
@@ -60,3 +62,61 @@ def fulfil():
 @task
 async def wait_for_both():
     return await asyncio.gather(*map(current_job().wait_for_signal_async, "ab"))
+
+
+@task
+async def charge_in_branches():
+    job = current_job()
+
+    async def charge():
+        await sync_to_async(write_and_fail_once)("charged")
+
+    async def book():
+        return (await Note.objects.acreate(text="booked")).pk
+
+    await asyncio.gather(job.step_async("book", book), job.step_async("charge", charge))
+
+
+@task
+async def give_up_shipping():
+    job = current_job()
+
+    async def ship():
+        await Note.objects.acreate(text="shipped")
+        shipping.cancel()
+        await asyncio.Event().wait()
+
+    shipping = asyncio.create_task(job.step_async("ship", ship))
+    await asyncio.wait([shipping])
+    await job.step_async("refund", sync_to_async(lambda: Note.objects.create(text="refunded").pk))
+
+
+@task
+def ship_with_a_failing_hook():
+    def ship():
+        transaction.on_commit(lambda: 1 / 0)
+        return Note.objects.create(text="shipped").text
+
+    try:
+        return current_job().step("ship", ship)
+    except ZeroDivisionError:
+        return "refunded"
+
+
+@task
+def charge_in_another_atomic():
+    with transaction.atomic("other"):
+        current_job().step("charge", int)
+
+
+@task
+def validate():
+    def clean():
+        raise ValidationError({"seat": "none left", "at": ValidationError("%(n)d", code="late", params={"n": 1})})
+
+    try:
+        current_job().step("clean", clean)
+    except ValidationError as error:
+        for name in "note", "mail":
+            current_job().step(name, int)
+        return [error.messages, error.error_dict["at"][0].code]
