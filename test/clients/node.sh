@@ -76,7 +76,7 @@ run_tests() {
 	mapfile -t all < <(names test/*.test.js | sed 's/\.test$//')
 	if command -v micromamba >/dev/null; then
 		run_pinned newest "${all[@]}"
-		run_pinned oldest client defaults flows jobs logs orms outages
+		run_pinned oldest client defaults flows jobs logs orms outages steps
 	else
 		say "ok node, oldest and newest # SKIP not available: micromamba"
 		run_files node "${all[@]}"

@@ -172,6 +172,23 @@ for (const [name, { module, open, ended = '25P01' }] of Object.entries(libraries
     });
   });
 
+  test(`${name}: a deferred constraint fails a step, and a nested transaction does not`, needs(module), async (t) => {
+    const library = await open(t);
+    const [queue, using] = [await workQueue({ max_delivery_attempts: 1 }), sourceOf(library)];
+    await rows(`CREATE TABLE ${queue} (n integer UNIQUE INITIALLY DEFERRED)`);
+    const insert = (tx, values) => library.run(tx, `INSERT INTO ${queue} VALUES ${values}`);
+    const refund = async (tx) => {
+      await library.savepoint(tx, async (inner) => { await insert(inner, '(2)'); });
+      await rolledBack((work) => library.savepoint(tx, work), (inner) => insert(inner, '(3)'));
+    };
+    await createWorker(t, { defaults: '1.4' }).work(queue, async (job) => {
+      await job.transaction('ship', async (tx) => { await insert(tx, '(1), (1)'); }, { using })
+        .catch(() => job.transaction('refund', refund, { using }));
+    }).start();
+    const { lastError } = await queen.waitJob(queue, await queen.enqueue(queue, 1), { timeout: '1 hour' });
+    assert.deepEqual(await column(`TABLE ${queue}`), [2], lastError);
+  });
+
   test(`${name}: the helpers for tests replay a job with transactions`, needs(module), async (t) => {
     const library = await open(t);
     const queue = unique();

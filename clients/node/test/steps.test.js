@@ -82,6 +82,51 @@ test("a step's transaction outlives no cancellation, and its broken connection e
   assert.deepEqual(await effects(), []);
 });
 
+test('a commit that is still under way when its connection breaks is not compensated', async (t) => {
+  const unwound = gate();
+  const breaking = (work) => new Promise((_, reject) => {
+    inTransaction((client) => work(client).then(() => reject(new Error('Connection terminated'))).then(() => unwound));
+  });
+  const { ends, effects } = await start(t, async (job) => {
+    job.retry(0);
+    await job.transaction('ship', (client) => write(client, job, 'ship'), { using: breaking })
+      .finally(unwound.open).catch(() => job.transaction('refund', (client) => write(client, job, 'refund'), using));
+    job.fail('the end');
+  }, { queueOptions: { retry_delay: 0 } });
+  assert.match((await ends('dead')).lastError, /the end/);
+  assert.deepEqual(await effects(), ['ship']);
+});
+
+test('a deferred constraint or a swallowed error fails its step, even with a pool of one', async (t) => {
+  const small = new Pool({ max: 1 });
+  t.after(() => small.end());
+  const { ends, effects } = await start(t, async (job) => {
+    await job.step('prepare', () => rows(`ALTER TABLE ${job.queue} ADD UNIQUE (effect) INITIALLY DEFERRED`));
+    const codes = await Promise.all([
+      (client) => write(client, job, 'twice').then(() => write(client, job, 'twice')),
+      (client) => write(client, job, 'undone').then(() => client.query('SELECT 1 / 0').catch(() => {})),
+      (client) => write(client, job, 'kept').then(() => 'none'),
+    ].map((work, n) => job.transaction(`part ${n}`, work, { using: small }).catch(({ code }) => code)));
+    await job.sleep('nap', 0);
+    return codes;
+  });
+  assert.deepEqual([(await ends('completed')).result, await effects()], [['23505', '25P02', 'none'], ['kept']]);
+});
+
+test("a handler's transaction that is repeated completes its job again", async (t) => {
+  let state;
+  const twice = async (work) => {
+    await inTransaction(work, 'ROLLBACK');
+    await inTransaction(async (client) => {
+      await work(client);
+      ({ state } = await queen.using(client).getJob(...client.job));
+    });
+  };
+  const { ends } = await start(t, (job, client) => { client.job = [job.queue, job.id]; }, { transaction: twice });
+  await ends('completed');
+  assert.equal(state, 'completed');
+});
+
 const swallowed = (promise) => promise.catch(() => {});
 const misplaced = {
   'a wait inside a step': (job) => job.step('pay', () => swallowed(job.sleep('settle', 0))),
@@ -90,6 +135,7 @@ const misplaced = {
     await swallowed(job.waitForSignal('settle'));
   }, using),
   "a step inside a step's transaction": (job) => job.transaction('pay', () => job.step('mail', assert.fail), using),
+  "a completion inside a step's transaction": (job) => job.transaction('pay', (client) => job.complete(client), using),
   "a step inside the handler's own transaction": (job) => (
     inTransaction((transaction) => job.step('pay', assert.fail, { transaction }))),
 };
@@ -202,6 +248,92 @@ test('a caught failure is replayed with its class and fields', () => {
     assert.deepEqual([text, tries], ['a string', 3]);
     assert.doesNotMatch(JSON.stringify(await queen.using(tx).listSteps(queue, id)), /blue/);
   }, { defaults, codec: mirror });
+});
+
+/** What a replay catches in the place of each of these. */
+async function replayed(...errors) {
+  let seen;
+  await simulate(async (job) => {
+    seen = [];
+    for (const error of errors) await job.step('ship', () => Promise.reject(error)).catch((one) => seen.push(one));
+    await job.sleep('nap', 0);
+  }, async ({ run }) => assert.equal((await run()).outcome, 'completed'));
+  return seen;
+}
+
+test('a replayed error is no instance of a namesake with other ancestors', async () => {
+  const [error] = await replayed(new OutOfStock());
+  const namesakes = [class OutOfStock extends Error {}, class ShopError extends TypeError {}];
+  assert.deepEqual([...namesakes, OutOfStock].map((one) => error instanceof one), [false, false, true]);
+});
+
+test('odd errors are replayed', async () => {
+  const [nothing, empty, late, several, touchy] = await replayed(undefined, null,
+    Object.assign(new Error('late'), { retryAt: new Date(7) }), new AggregateError([new RangeError('first')]),
+    Object.defineProperty(new Error('touchy'), 'code', { get: fail }));
+  assert.deepEqual([nothing, empty, late.retryAt], [undefined, null, new Date(7)]);
+  assert.deepEqual([several.constructor, several.errors[0].constructor], [AggregateError, RangeError]);
+  assert.match(touchy.message, /touchy/);
+});
+
+const compensating = (ship, ran) => async (job) => {
+  await job.step('ship', ship).catch(() => swallowed(job.step('refund', () => ran.push('refund'))));
+  await job.sleep('nap', '1 day');
+};
+
+test('a step whose result cannot be saved is not compensated', () => {
+  const ran = [];
+  return simulate(compensating(() => 1n, ran), async ({ run }) => {
+    assert.deepEqual([(await run({ throwErrors: false })).outcome, ran], ['dead', []]);
+  });
+});
+
+test('a step that the codec cannot open is not compensated', () => {
+  const [ran, codec] = [[], { ...mirror }];
+  return simulate(compensating(() => 'shipped', ran), async ({ run }) => {
+    await run();
+    codec.decode = (data) => (data.length > 1 ? fail() : data);
+    assert.deepEqual([(await run({ scheduled: true, throwErrors: false })).outcome, ran], ['failed', []]);
+  }, { defaults, codec });
+});
+
+test('a step beside a refused one is saved', () => {
+  const refused = gate();
+  return simulate((job) => Promise.all([
+    job.step('ship', () => refused), misplaced['a wait inside a step'](job).finally(refused.open),
+  ]), async ({ run, client, queue, id }) => {
+    assert.equal((await run({ throwErrors: false })).outcome, 'dead');
+    assert.deepEqual((await client.listSteps(queue, id)).map(({ step }) => step), ['ship']);
+  });
+});
+
+test('an uncaught failure is retried although a limit on concurrency has started the next step', () => simulate(
+  (job) => {
+    const first = job.step('first', () => fail(new Retry(0)));
+    return Promise.all([swallowed(first).then(() => job.step('second', () => {})), first.then().then()]);
+  }, async ({ run, client, queue, id }) => {
+    assert.deepEqual([(await run()).outcome, await client.listSteps(queue, id)], ['failed', []]);
+  }));
+
+test('steps that the handler does not await are not dropped after a failure', () => {
+  const ran = [];
+  return simulate((job) => {
+    job.step('ship', fail).catch(() => job.step('refund', () => ran.push('refund')));
+  }, async ({ run }) => assert.deepEqual([(await run()).outcome, ran], ['completed', ['refund']]));
+});
+
+test("a failure is saved within the handler's own transaction, which locks the job", async (t) => {
+  let tries = 0;
+  const { ends } = await start(t, async (job) => {
+    await inTransaction(async (transaction) => {
+      await job.step('charge', () => {}, { transaction });
+      await swallowed(job.step('ship', () => ++tries && fail(), { transaction }));
+      await job.step('refund', () => {}, { transaction });
+    });
+    await job.sleep('nap', 0);
+    return tries;
+  }, { strictSteps: false });
+  assert.equal((await ends('completed')).result, 1);
 });
 
 test('the tries of a step are all saved if the handler goes on, and none if the last one escapes', () => {

@@ -28,6 +28,13 @@ export async function onClient<T>(client: PoolClient, begin: string, work: () =>
   }
 }
 
+/** Has the server answered a COMMIT with an error, as for a deferred constraint? ORMs wrap that in several ways. */
+export function isRefusedCommit(error: unknown, depth = 3): boolean {
+  const { code, originalCode = code, cause, original = cause } = Object(error) as Record<string, unknown>;
+  return /^(2[2-7]|40|42|P0)\w{3}$|^P200[234]$/.test(String(originalCode))
+    || (depth > 0 && isRefusedCommit(original, depth - 1));
+}
+
 type Orm = Record<'$transaction' | 'begin' | 'transaction', Open>;
 
 /** `option` names it in the error. */

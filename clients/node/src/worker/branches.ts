@@ -5,12 +5,16 @@ import { MINUTE, SECOND } from '../duration';
 // An application's tests may replace the timers later.
 const { setImmediate, setTimeout, clearTimeout } = timers;
 
+export const nextTurn = () => new Promise((resolve) => { setImmediate(resolve); });
+
 export interface Call {
   /** Its place among the steps that were written before this delivery; -1 until that is known. */
   rank: number;
   isWait?: boolean;
   /** The application's code of a step is running. */
   isWorking?: boolean;
+  /** That code has failed, in this run or an earlier one. */
+  hasFailed?: boolean;
   /** It has its answer, which the handler gets from this. */
   answer?: () => void;
   onAnswer?: () => void;

@@ -32,6 +32,8 @@ export abstract class Delivery<T> {
   readonly idempotencyKey: string;
   /** @internal What the handler has chosen. It takes effect when the handler ends. */
   declare verdict?: Verdict;
+  /** @internal The handler has completed it in a transaction. */
+  declare isFinished?: boolean;
   readonly #abort: Abort;
   readonly #node?: ClusterNode;
   #isClosed = false;
@@ -74,7 +76,7 @@ export abstract class Delivery<T> {
     this.#choose(verdictFor('fail', error));
   }
 
-  /** @internal Completes it in the transaction in which its handler has run, unless that has done so. */
+  /** @internal Completes it in the transaction in which its handler has run. */
   abstract finish(transaction: Database, result: unknown): Promise<void>;
 
   /** @internal Its handler has ended. */
@@ -185,7 +187,8 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
   async complete(transaction: Database, result?: unknown): Promise<void> {
     const hold = this.#hold;
     const { source, taken: { id, lease } } = hold;
-    this.#steps?.throwIfExited();
+    this.#steps?.checkCompletion();
+    this.isFinished = true;
     const begin = callsIn(transaction, 'complete()', source);
     if (result !== undefined) this.setResult(result);
     const results = this.result === undefined ? [] : [{ json: this.result }];
@@ -198,8 +201,6 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
 
   /** @internal */
   async finish(transaction: Database, result: unknown): Promise<void> {
-    this.#steps?.throwIfExited();
-    if (this.#hold.maybeCompleted) return;
     try {
       if (result !== undefined) this.setResult(result);
     } catch (error) {
@@ -235,13 +236,14 @@ export class Message<T = unknown> extends Delivery<T> {
     const hold = this.#hold;
     const { lease, offset, ids } = hold.taken;
     const calls = callsIn(transaction, 'ack()', hold.source)();
+    this.isFinished = true;
     hold.acknowledged = Math.max(hold.acknowledged, this.offset - offset + 1);
     const ack = () => calls.ack(lease, this.offset);
     await (this.offset === offset + ids.length - 1 ? hold.completing(ack) : ack());
   }
 
   /** @internal */
-  async finish(transaction: Database): Promise<void> {
-    if (this.#hold.acknowledged <= this.offset - this.#hold.taken.offset) await this.ack(transaction);
+  finish(transaction: Database): Promise<void> {
+    return this.ack(transaction);
   }
 }

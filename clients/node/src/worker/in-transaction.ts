@@ -13,10 +13,15 @@ export async function callInTransaction(source: Source, call: HandlerCall): Prom
   let result;
   try {
     await atomically(openerIn(source, source.transaction, 'transaction'), async (transaction) => {
+      // An application may repeat a transaction that has failed to commit.
+      delivery.isFinished = false;
       result = await source.handler(call, transaction);
+      if ('usedSteps' in delivery) delivery.usedSteps?.checkCompletion();
       if (delivery.verdict ?? call.signal.aborted) throw ROLL_BACK;
       return result;
-    }, (transaction, value) => delivery.finish(transaction, value));
+    }, async (transaction, value) => {
+      if (!delivery.isFinished) await delivery.finish(transaction, value);
+    });
   } catch (error) {
     if (error instanceof Misplaced) delivery.fail(error);
     if (error !== ROLL_BACK) throw error;

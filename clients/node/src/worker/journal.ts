@@ -21,7 +21,7 @@ interface Place {
   failure?: number;
 }
 
-type Outcomes = Step['outcome'][];
+type Outcomes = readonly Step['outcome'][];
 
 export const isWritten = ({ outcome }: Step) => outcome !== 'absent' && outcome !== 'pending';
 export const keyOf = (name: string, { round = 1, failure }: Place = {}) => (

@@ -212,7 +212,7 @@ export class JobRun extends Run<JobHold> implements StepHost {
     const ending = await this.call(jobs);
     const hasSteps = jobs.some((job) => job.usedSteps);
     if (hasSteps) {
-      const settled = Promise.all(jobs.map(async (job) => job.usedSteps?.end(ending)));
+      const settled = Promise.all(jobs.map(async (job) => job.usedSteps?.end(ending, job.verdict !== undefined)));
       // Steps that run beside a wait or an error would otherwise be repeated.
       if (!this.abort.reason) await this.supervise(() => settled);
     }
@@ -245,7 +245,7 @@ export class JobRun extends Run<JobHold> implements StepHost {
   private async warnOfSkippedWait(hold: JobHold, job: Job): Promise<void> {
     const name = await job.steps.skippedWait();
     if (name === undefined) return;
-    this.context.log.warn(`${nameOf(hold)} is completed without coming back to its wait "${name}"; `
+    this.context.log.warn(`${nameOf(hold)} completed without coming back to its wait "${name}"; `
       + 'a handler runs again from its start, so put the checks before a wait into steps');
   }
 

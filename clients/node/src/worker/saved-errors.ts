@@ -1,5 +1,6 @@
 /** What a step has thrown, as JSON, and as a replay throws it again. */
 import { isDeepStrictEqual } from 'node:util';
+import { isDate, isNativeError } from 'node:util/types';
 import { warnOnce } from '../checks';
 import { toJson } from '../encoding';
 import { describe } from '../errors';
@@ -10,12 +11,15 @@ export interface SavedError {
   /** The names of its class and of those above that. Without them, `value` is what was thrown. */
   classes?: string[];
   fields?: Record<string, unknown>;
-  /** The fields that are errors, such as `cause`. */
-  inner?: Record<string, SavedError>;
+  /** The fields that are errors, such as `cause`, or lists of them. */
+  inner?: Record<string, SavedError | SavedError[]>;
+  dates?: Record<string, number>;
   value?: unknown;
 }
 
 const MAX_FIELD_LENGTH = 16_000;
+const MAX_ERRORS = 100;
+const BUILT_IN = [Error, TypeError, RangeError, SyntaxError, ReferenceError, URIError, EvalError, AggregateError];
 
 /** Does JSON keep it as it is? That leaves out the requests in an HTTP client's errors, with their credentials. */
 function isPlain(value: unknown): boolean {
@@ -27,44 +31,75 @@ function isPlain(value: unknown): boolean {
   }
 }
 
+const isError = (value: unknown) => value instanceof Error || isNativeError(value);
+
+/** The names of a prototype's class and of those above that. */
+function lineage(prototype: object | null): string[] {
+  return prototype ? [prototype.constructor.name, ...lineage(Reflect.getPrototypeOf(prototype))] : [];
+}
+
+const builtIn = (classes: string[]) => BUILT_IN.find(({ prototype }) => isDeepStrictEqual(lineage(prototype), classes));
+
+function partsOf(thrown: Partial<AggregateError> & { code?: unknown }, depth: number): Partial<SavedError> {
+  const classes = lineage(Reflect.getPrototypeOf(thrown));
+  const [name = 'Object'] = classes;
+  const isKnown = Object.prototype.isPrototypeOf.call(Error, thrown.constructor) && Object.isExtensible(Error);
+  if (name !== 'Object' && !isKnown && !builtIn(classes)) {
+    warnOnce(`in a replay, a step's error is no instanceof ${name}; test its name or code instead`);
+  }
+  const parts = { classes, fields: {}, inner: {}, dates: {} };
+  const all = { ...thrown, name: thrown.name, code: thrown.code, cause: thrown.cause, errors: thrown.errors };
+  const nested = (error: unknown) => toSaved(error, depth - 1);
+  for (const [field, value] of Object.entries(all)) {
+    if (isPlain(value)) Reflect.set(parts.fields, field, value);
+    else if (isDate(value)) Reflect.set(parts.dates, field, value.getTime());
+    else if (depth > 0 && isError(value)) Reflect.set(parts.inner, field, nested(value));
+    else if (depth > 0 && Array.isArray(value) && value.length <= MAX_ERRORS && value.every(isError)) {
+      Reflect.set(parts.inner, field, value.map(nested));
+    }
+  }
+  if (typeof thrown.message === 'string') Reflect.set(parts.fields, 'message', describe(thrown.message));
+  return parts;
+}
+
 export function toSaved(thrown: unknown, depth = 3): SavedError {
   const [error = ''] = describe(thrown).split('\n');
   if (thrown === undefined || isPlain(thrown)) return { error, value: thrown };
-  const own = Object(thrown) as Error & { code?: unknown };
-  const classes = [];
-  for (let level: unknown = own; (level = Object.getPrototypeOf(level));) classes.push(level.constructor.name);
-  const [name = 'Object'] = classes;
-  if (name !== 'Error' && name !== 'Object' && !Object.prototype.isPrototypeOf.call(Error, own.constructor)) {
-    warnOnce(`in a replay, a step's error is no instanceof ${name}; test its name or code instead`);
+  try {
+    return { error, ...partsOf(Object(thrown) as Error, depth) };
+  } catch {
+    return { error }; // One of its getters throws.
   }
-  const message = typeof own.message === 'string' ? describe(own.message) : error;
-  const all = Object.entries({ ...own as object, name: own.name, code: own.code, cause: own.cause });
-  const inner = all.filter(([, value]) => depth > 0 && value instanceof Error);
-  return {
-    error, classes,
-    fields: { ...Object.fromEntries(all.filter(([, value]) => isPlain(value))), message },
-    inner: Object.fromEntries(inner.map(([field, value]) => [field, toSaved(value, depth - 1)])),
-  };
 }
 
 const classesOf = new WeakMap<object, string[]>();
+const usualHasInstance = Function.prototype[Symbol.hasInstance];
 
 /**
- * A replay knows only the names of an error's classes, and `instanceof` asks the class. Classes inherit this method
- * from Error, which gets it when the first error is replayed. For all other objects it answers as usual.
+ * A replay in another process knows only the names of an error's classes, and `instanceof` tells nobody but the class
+ * what it looks for. Classes inherit this method from Error, which gets it when the first error that needs it is
+ * replayed. For all other objects it answers as usual.
  */
 function hasInstance(this: ErrorConstructor, value: object): boolean {
-  if (Function.prototype[Symbol.hasInstance].call(this, value)) return true;
-  if (!classesOf.get(value)?.includes(this.name)) return false;
+  if (usualHasInstance.call(this, value)) return true;
+  const saved = classesOf.get(value);
+  if (!saved) return false;
+  const asked = lineage(this.prototype);
+  if (asked.length === 0 || !isDeepStrictEqual(saved.slice(-asked.length), asked)) return false;
   // This gives it the methods of the class.
   Reflect.setPrototypeOf(value, this.prototype);
   return true;
 }
 
-export function fromSaved({ error: line, classes, fields, inner = {}, value }: SavedError): unknown {
-  if (!classes) return value ?? new Error(line);
-  const error = Object.assign(new Error(String(fields?.message)), fields);
-  for (const [field, saved] of Object.entries(inner)) Reflect.set(error, field, fromSaved(saved));
+export function fromSaved({ error: line, classes, fields, inner = {}, dates = {}, value }: SavedError): unknown {
+  if (!classes) return value !== undefined || line === 'undefined' ? value : new Error(line);
+  const error = Object.assign(new Error(line), fields);
+  for (const [field, time] of Object.entries(dates)) Reflect.set(error, field, new Date(time));
+  for (const [field, saved] of Object.entries(inner)) {
+    Reflect.set(error, field, Array.isArray(saved) ? saved.map(fromSaved) : fromSaved(saved));
+  }
+  const known = builtIn(classes);
+  if (known) return Object.setPrototypeOf(error, known.prototype);
   classesOf.set(error, classes);
   if (!Object.hasOwn(Error, Symbol.hasInstance)) {
     Reflect.defineProperty(Error, Symbol.hasInstance, { value: hasInstance, configurable: true, writable: true });

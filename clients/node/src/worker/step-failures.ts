@@ -2,6 +2,7 @@
 import { seal, unseal } from '../codec';
 import { warnOfTrap } from '../defaults';
 import { messageOf, SavedFailure } from '../errors';
+import type { ConsumerCalls } from '../sql/consumer';
 import type { Call } from './branches';
 import type { JobHold } from './hold';
 import { isWritten, type Journal } from './journal';
@@ -17,8 +18,9 @@ export class StepFailures {
 
   constructor(private readonly hold: JobHold, private readonly journal: Journal) {}
 
-  get hasUnsaved(): boolean {
-    return this.unsaved.length > 0;
+  /** Is a failure unsaved? Trying the failed step again is not going on, so those of `next` do not count. */
+  isPending(next?: string): boolean {
+    return this.unsaved.some(({ name }) => name !== next);
   }
 
   isUnsaved(thrown: unknown): boolean {
@@ -33,6 +35,7 @@ export class StepFailures {
     const error = fromSaved(await unseal(this.hold.source.codec, step.result) as SavedError);
     this.counts.set(name, failure);
     this.saved.set(error, name);
+    call.hasFailed = true;
     throw error;
   }
 
@@ -44,20 +47,24 @@ export class StepFailures {
     this.unsaved.push({ name, failure, error, json });
   }
 
-  /** No branch goes on until the failures so far are saved. Trying the failed step again is not going on. */
-  save(next?: string): Promise<void> {
+  /**
+   * No branch goes on until the failures so far are saved. The handler's own transaction may lock the job, so a step
+   * that has `joined` it saves them there. Since that can be undone, they are saved again later.
+   */
+  save(next?: string, joined?: ConsumerCalls): Promise<void> {
     const { source: { codec, rules }, taken } = this.hold;
-    const failures = this.unsaved.every(({ name }) => name === next) ? [] : this.unsaved.splice(0);
-    if (failures.length && rules.saveFailures === undefined) {
+    if (!this.isPending(next)) return this.saving;
+    const failures = joined ? [...this.unsaved] : this.unsaved.splice(0);
+    if (rules.saveFailures === undefined) {
       warnOfTrap('saveFailures: true', 'a handler went on after a step had failed, and a replay runs that step again');
     }
-    if (!failures.length || !rules.saveFailures) return this.saving;
+    if (!rules.saveFailures) return this.saving;
     return this.saving = this.saving.then(async () => {
       for (const { name, failure, error, json } of failures) {
         const stored = codec ? (await seal(codec, { json })).json : json;
         // If the job is lost, the next step finds that out.
-        await this.journal.calls.saveStep(taken, name, stored, { failure });
-        this.saved.set(error, name);
+        await (joined ?? this.journal.calls).saveStep(taken, name, stored, { failure });
+        if (!joined) this.saved.set(error, name);
       }
     });
   }
@@ -72,7 +79,7 @@ export class StepFailures {
           + `run it again, use queen dead ${queue} ${id} --retry --forget ${name}, or queen.forget_failure`,
         { cause: thrown });
       }
-      error = (Object(error) as Error).cause;
+      error = Object.getOwnPropertyDescriptor(Object(error), 'cause')?.value;
     }
     return undefined;
   }

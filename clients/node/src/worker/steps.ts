@@ -11,8 +11,8 @@ import { Waiting } from '../signals';
 import type { ConsumerCalls, Wait } from '../sql/consumer';
 import { isDatabase, type Database } from '../sql/drivers';
 import { checkedFlow, ProducerCalls } from '../sql/producer';
-import { atomically } from '../sql/transactions';
-import { Branches, type Call } from './branches';
+import { atomically, isRefusedCommit } from '../sql/transactions';
+import { Branches, nextTurn, type Call } from './branches';
 import { breaksConnection } from './connection';
 import type { JobHold } from './hold';
 import { isWritten, Journal, keyOf } from './journal';
@@ -33,13 +33,19 @@ interface Scope {
   name: string;
   call: Call;
   isTransaction: boolean;
+  /** What a call from its work was refused with. */
+  refusal?: Error;
 }
 
 type Save = (value: unknown, calls: ConsumerCalls) => Promise<void>;
 
 /** After so many refused steps in a row, the handler is a loop that catches everything. */
 const MAX_REFUSALS = 1000;
+const TOO_LARGE = '54000';
 const NOT_SAVED = new Error('the step is saved already, or its job is lost');
+/** The outcomes that a wait can have. */
+const SIGNAL = ['pending', 'timed_out', 'signalled'] as const;
+const JOBS = ['pending', 'timed_out', 'ended'] as const;
 
 const scopes = new AsyncLocalStorage<Scope>();
 
@@ -75,6 +81,8 @@ export class Steps {
   /** How the delivery ends, whatever the handler does. */
   private exit?: 'wait' | 'requeue' | { error: unknown };
   private ending?: Ending;
+  /** The handler has ended, and does not complete the job. */
+  private hasFailed = false;
   private hasSaved = false;
   private hasWaitInStep = false;
 
@@ -103,7 +111,8 @@ export class Steps {
     return scope?.steps === this && scope.call.isWorking ? scope : undefined;
   }
 
-  throwIfExited(): void {
+  checkCompletion(): void {
+    this.checkOutside('complete()');
     if (this.refusal) throw this.refusal;
   }
 
@@ -117,7 +126,7 @@ export class Steps {
   }
 
   step(name: string, work: () => unknown, options: StepOptions): Promise<unknown> {
-    return this.named(name, (call) => {
+    return this.named(name, 'step', (call) => {
       checkFunction(work, `the work of step "${name}"`);
       if (isDatabase(options)) throw new TypeError('a step takes its transaction as { transaction }');
       const own = checked(options, ['transaction']);
@@ -130,7 +139,7 @@ export class Steps {
   }
 
   transaction(name: string, work: (transaction: never) => unknown, options: TransactionOptions): Promise<unknown> {
-    return this.named(name, (call) => {
+    return this.named(name, 'step', (call) => {
       const { source } = this.hold;
       checkFunction(work, `the work of step "${name}"`);
       if (isDatabase(options)) throw new TypeError('transaction() takes its pool as { using }');
@@ -142,25 +151,23 @@ export class Steps {
   }
 
   sleep(name: string, time: Duration | Date): Promise<void> {
-    return this.named(name, async (call) => {
+    return this.named(name, 'wait', async (call) => {
       const timeout = interval(Math.max(milliseconds(time instanceof Date ? time.getTime() - Date.now() : time), 0));
-      call.isWait = true;
       await this.goOn(name);
-      if (isWritten(await this.journal.recall(call, name, ['pending', 'timed_out', 'signalled']))) return;
+      if (isWritten(await this.journal.recall(call, name, SIGNAL))) return;
       this.checkWait(name);
       await this.wait(call, { name, timeout, options: { sleep: true } });
     });
   }
 
   waitForSignal(name: string, options: WaitOptions): Promise<unknown> {
-    return this.named(name, async (call, nth) => {
+    return this.named(name, 'signal', async (call, nth) => {
       const timeout = interval(checked(options, ['timeout']).timeout);
       const place = nth > 1 ? { round: nth } : {};
-      call.isWait = true;
       await this.goOn(name);
-      let step = await this.journal.recall(call, name, ['pending', 'timed_out', 'signalled'], place);
+      let step = await this.journal.recall(call, name, SIGNAL, place);
       if (!isWritten(step)) {
-        step = await this.journal.look(name, ['pending', 'timed_out', 'signalled'], place);
+        step = await this.journal.look(name, SIGNAL, place);
         // Only the next run learns in which order it and the waits beside it have ended.
         if (isWritten(step) && this.branches.hasRival(call)) throw this.unwind('requeue');
       }
@@ -174,18 +181,17 @@ export class Steps {
         warnOfTrap('plainSignal: true', 'waitForSignal has returned a falsy null for a signal without a value');
       }
       return value ?? this.rules.plainSignal ?? null;
-    }, true);
+    });
   }
 
   children(name: string, jobs: readonly ChildJob[], options: ChildrenOptions): Promise<JobEnd[]> {
-    return this.named(name, async (call) => {
+    return this.named(name, 'wait', async (call) => {
       const { journal, hold: { source: { codec, node }, taken } } = this;
       const { onFailure = this.rules.onChildFailure, timeout } = checked(options, ['onFailure', 'timeout']);
       const wait = { name, timeout: interval(timeout) };
       const own = checkedFlow(jobs);
-      call.isWait = true;
       await this.goOn(name);
-      const step = await journal.recall(call, name, ['pending', 'timed_out', 'ended']);
+      const step = await journal.recall(call, name, JOBS);
       if (isWritten(step)) {
         const ends = await journal.endsOf(name, step);
         if (!onFailure && ends.some(({ state }) => state === 'dead')) {
@@ -207,7 +213,7 @@ export class Steps {
 
   needs(): Promise<Record<string, JobEnd>> {
     return this.track(async (call) => {
-      const step = await this.journal.recall(call, 'needs', ['pending', 'timed_out', 'ended']);
+      const step = await this.journal.recall(call, 'needs', JOBS);
       if (step.outcome === 'pending') await this.wait(call, { name: 'needs' });
       const ends = isWritten(step) ? await this.journal.endsOf('needs', step) : [];
       return Object.fromEntries(ends.map((end) => [end.name ?? end.id, end]));
@@ -215,13 +221,13 @@ export class Steps {
   }
 
   /** The handler has ended. The promise ends with the steps that are under way. */
-  end(ending: Ending): Promise<void> {
+  end(ending: Ending, hasVerdict: boolean): Promise<void> {
     this.ending = ending;
+    this.hasFailed = hasVerdict || 'error' in ending;
     if ('value' in ending && this.branches.wasImpatient && this.branches.isEmpty) this.warnOfHoldUp();
     if (this.branches.hasWaits) this.unwindAtEnd(ending);
     if (this.isCutShort && 'error' in ending && this.failures.isUnsaved(ending.error)) this.exit = ending;
-    // Another branch must not build on a failure that is not saved, nor save one that has ended the handler.
-    if (this.failures.hasUnsaved && this.rules.saveFailures) this.refusal ??= new Waiting();
+    this.stopAfterFailure();
     return this.branches.settled();
   }
 
@@ -243,7 +249,8 @@ export class Steps {
   async leave(): Promise<void> {
     const { hold, exit, journal } = this;
     if (typeof exit === 'object') {
-      const isFinal = exit.error instanceof Misplaced || exit.error instanceof SavedFailure;
+      const isFinal = exit.error instanceof Misplaced || exit.error instanceof SavedFailure
+        || (exit.error === this.refusal && codeOf(exit.error) === TOO_LARGE);
       hold.verdict = verdictOnThrow(exit.error, isFinal ? 'fail' : 'retry');
       hold.thrown = exit;
       return;
@@ -271,7 +278,7 @@ export class Steps {
     call: Call, name: string, joined: ConsumerCalls | undefined, perform: (save: Save) => Promise<void>,
   ): Promise<unknown> {
     const { journal, hold: { source: { codec }, taken } } = this;
-    await this.goOn(name);
+    await this.goOn(name, joined);
     await this.failures.replay(call, name);
     const saved = await journal.recall(call, name, ['saved'], {}, joined);
     if (isWritten(saved)) return unseal(codec, saved.result);
@@ -280,9 +287,10 @@ export class Steps {
     if (!joined && !this.scope) this.checkStop();
 
     const options = this.rules.resetAttempts ? { reset_attempts: true } : {};
-    const state: { json?: string; mayBeSaved?: boolean } = {};
+    const state: { json?: string; isSaving?: boolean; mayBeSaved?: boolean } = {};
     try {
       await perform(async (value, calls) => {
+        state.isSaving = true;
         // Work that returns after its signal may be incomplete.
         if (this.hold.abort.reason) throw this.hold.abort.reason;
         const json = state.json = value === undefined ? undefined : resultJson(name, value);
@@ -290,29 +298,40 @@ export class Steps {
         const isSaved = await calls.saveStep(taken, name, stored, options);
         state.mayBeSaved = !joined;
         if (!isSaved) throw NOT_SAVED;
+        state.isSaving = false;
       });
     } catch (error) {
       // The answer to a save or a commit may have got lost.
       const found = state.mayBeSaved ? await journal.look(name, ['saved']) : undefined;
-      if (found && isWritten(found)) return unseal(codec, found.result);
+      if (found && isWritten(found)) {
+        this.noteProgress(joined);
+        return unseal(codec, found.result);
+      }
       if (error === NOT_SAVED) this.lose();
+      // A commit whose connection has broken may still be under way.
+      call.hasFailed = !state.isSaving && (!state.mayBeSaved || isRefusedCommit(error));
       call.onAnswer = () => { this.noteFailure(name, error); };
-      if (error instanceof Misplaced) this.refuse(error);
       throw error;
     }
+    this.noteProgress(joined);
+    return state.json === undefined ? undefined : JSON.parse(state.json) as unknown;
+  }
+
+  private noteProgress(joined?: ConsumerCalls): void {
+    const { taken } = this.hold;
     this.hasSaved = true;
     if (this.rules.resetAttempts && taken.attempt > 1) taken.is_last = false;
     // The waits have not outlasted this step, whose branch can go on in the next run.
     if (this.isCutShort && !joined) this.exit = 'requeue';
-    return state.json === undefined ? undefined : JSON.parse(state.json) as unknown;
   }
 
-  private async within(scope: Omit<Scope, 'steps'>, work: () => unknown): Promise<unknown> {
+  private async within(step: Omit<Scope, 'steps'>, work: () => unknown): Promise<unknown> {
+    const scope: Scope = { ...step, steps: this };
     scope.call.isWorking = true;
     try {
-      const value = await scopes.run({ ...scope, steps: this }, work);
+      const value = await scopes.run(scope, work);
       // The work has caught it.
-      if (this.refusal instanceof Misplaced) throw this.refusal;
+      if (scope.refusal) throw scope.refusal;
       return value;
     } finally {
       scope.call.isWorking = false;
@@ -320,21 +339,37 @@ export class Steps {
   }
 
   private noteFailure(name: string, error: unknown): void {
-    if (error instanceof Waiting || error instanceof Misplaced || this.hold.abort.reason) return;
+    if (error instanceof Waiting || typeof this.exit === 'object' || this.hold.abort.reason) return;
     // The handler is unwinding, so it cannot deal with the error, and no wait would bring the job back for it.
     if (this.isCutShort) this.exit = { error };
     this.failures.note(name, error);
-    if (this.ending && this.rules.saveFailures) this.refusal ??= new Waiting();
+    this.stopAfterFailure();
+  }
+
+  /** Another branch must not build on a failure that is not saved, nor save one that has ended the handler. */
+  private stopAfterFailure(): void {
+    if (this.hasFailed && this.rules.saveFailures && this.failures.isPending()) this.refusal ??= new Waiting();
   }
 
   /** The handler goes on to a step or a wait, so the failures that it has seen by now must stay true. */
-  private async goOn(name: string): Promise<void> {
+  private async goOn(name: string, joined?: ConsumerCalls): Promise<void> {
     const { journal, rules: { saveFailures, resetAttempts, wakeOn } } = this;
-    await this.failures.save(name);
+    if (saveFailures && this.failures.isPending(name)) {
+      // A limit on concurrency starts the next step while the error is still on its way out of the handler.
+      await nextTurn();
+      if (this.hasFailed && this.refusal) throw this.refusal;
+    }
+    await this.failures.save(name, joined);
     if ((saveFailures || resetAttempts || wakeOn === 'any') && !await journal.isCurrent()) {
       // It is no failure of a step, for which a handler should compensate.
       this.refuse(new QueenError(`${outdated()}, and grant its consumers their right again`, '42883'));
     }
+  }
+
+  private checkOutside(what: string): void {
+    const { scope } = this;
+    if (!scope?.isTransaction) return;
+    this.refuse(new Misplaced(`${what} is inside the transaction of step "${scope.name}"; move it out`));
   }
 
   private checkWait(name: string): void {
@@ -356,22 +391,23 @@ export class Steps {
     warnOfTrap('stopBetweenSteps: true', 'a stopping worker has begun a step, which is repeated if it is cut short');
   }
 
-  private named<T>(name: string, work: (call: Call, nth: number) => Promise<T>, mayRepeat = false): Promise<T> {
+  private named<T>(
+    name: string, kind: 'step' | 'wait' | 'signal', work: (call: Call, nth: number) => Promise<T>,
+  ): Promise<T> {
     return this.track(async (call) => {
-      const { scope, uses } = this;
+      const { uses } = this;
+      call.isWait = kind !== 'step';
       checkName(name);
       if (this.hold.source.transaction) {
         this.refuse(new Misplaced(`"${name}" is inside the transaction of its handler; `
           + 'drop the option transaction, and use job.transaction for each step'));
       }
-      if (scope?.isTransaction) {
-        this.refuse(new Misplaced(`"${name}" is inside the transaction of step "${scope.name}"; move it out`));
-      }
+      this.checkOutside(`"${name}"`);
       const nth = (uses.get(name) ?? 0) + 1;
-      if (nth > 1 && !(mayRepeat && this.signals.has(name))) {
+      if (nth > 1 && !(kind === 'signal' && this.signals.has(name))) {
         throw new TypeError(`step "${name}" is repeated; in a loop, add the index to its name`);
       }
-      if (mayRepeat) this.signals.add(name);
+      if (kind === 'signal') this.signals.add(name);
       uses.set(name, nth);
       try {
         return await work(call, nth);
@@ -390,17 +426,26 @@ export class Steps {
       return new Promise(ignore);
     }
     if (refusal && (this.ending ?? this.branches.wasImpatient)) this.warnOfHoldUp();
-    const result: Promise<T> = this.branches.run(refusal ? () => Promise.reject(refusal) : work).finally(() => {
+    const result: Promise<T> = this.branches.run(
+      (call) => (refusal ? Promise.reject(refusal) : work(call)).catch((error: unknown) => this.raise(call, error)),
+    ).finally(() => {
       // A handler that unwinds never gets to await its other steps, whose rejections would end the process.
       if (this.refusal ?? this.hold.abort.reason) result.catch(ignore);
     });
     return result;
   }
 
+  /** Only the failure of a step's own work is replayed, so a handler must not act on any other error. */
+  private raise(call: Call, error: unknown): never {
+    const isOwn = call.hasFailed === true || error instanceof Waiting || this.hold.abort.reason !== undefined;
+    if (error instanceof Misplaced || (this.rules.saveFailures && !isOwn)) this.refuse(error as Error);
+    throw error;
+  }
+
   private warnOfHoldUp(): void {
     if (!this.isCutShort) return;
     warnOnce(`a job of queue "${this.hold.source.queue}" is held up by the wait of another of its branches; `
-      + 'beside a wait or after a race, put slow work into steps');
+      + 'alongside a wait or after Promise.race, put slow work into steps');
   }
 
   private wait(call: Call, wait: Wait): Promise<never> {
@@ -428,6 +473,8 @@ export class Steps {
   }
 
   private refuse(error: Error): never {
+    const { scope } = this;
+    if (scope) scope.refusal = error;
     if (!(this.refusal instanceof Interruption)) [this.exit, this.refusal] = [{ error }, error];
     this.branches.unwind(error);
     throw error;
