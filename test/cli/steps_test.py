@@ -139,7 +139,7 @@ def forget(db):
 @test
 def failures_on_display(db):
     """queen show and the job's page have a saved failure's error, and the page can forget it"""
-    id = die_of(db, "ship", 2)
+    id, numbered = die_of(db, "ship", 2), die_of(db, "item#3", 2)
     assert re.search(r"ship +failure +failed +OutOfStock: <blue>\n",
                      db.queen("show", id, "--format", "table").stdout.decode())
     equal(db.rows("show", id)[0]["steps"][1]["result"], {"error": "OutOfStock: <blue>"})
@@ -152,13 +152,15 @@ def failures_on_display(db):
         contains(body, '<li class="warning">', "<p>OutOfStock: &lt;blue&gt;</p>", "<b>ship#2</b>")
         equal(body.count("Forget this"), 1)
         visitor.outcome(visitor.confirm(html.unescape(re.search(r'href="([^"]*)">Forget this', body)[1])))
+        equal(visitor.get(address("/message", queue="orders", id=numbered)).body.count("Forget this"), 1)
     equal(standing(db, id), ("ready", ["charge"]))
 
 
 @test
 def program_results(db):
     """a program's JSON reaches the job that needs it, and no other output makes a job fail"""
-    said = {"whole": '{\n  "a": "é"\n}', "last": 'working\n[1, 2]', "text": "done", "zero": '"\\u0000"', "none": ""}
+    said = {"whole": '{\n  "a": "é"\n}', "last": 'working\n[1, 2]', "text": "done", "zero": '"\\u0000"', "none": "",
+            "tiny": "1e-99999", "long": "0." + "1" * 20000}
     add_flow(db, {**{name: {"say": text} for name, text in said.items()},
                   "chatty": {"say": "working\n", "times": 300000, "then": "5"},
                   "large": {"say": " ", "times": 3 << 20, "then": "1"},
@@ -167,7 +169,7 @@ def program_results(db):
     needs = json.loads(work(db, "sums", *SPEAKER))
     equal({job["state"] for job in needs.values()}, {"completed"})
     equal(results_in(needs), {"whole": {"a": "é"}, "last": [1, 2], "chatty": 5, "sealed": SEALED,
-                              **dict.fromkeys(["text", "zero", "none", "large", "open"])})
+                              **dict.fromkeys(["text", "zero", "none", "tiny", "long", "large", "open"])})
 
 
 @test
@@ -182,6 +184,18 @@ def which_results(db):
     add_flow(db, {"a": {"say": "7"}})
     work(db, "parts", "--results", "none", *SPEAKER)
     equal(results_of_parts(db), {"a": None})
+
+
+@test
+def denied_needs(db):
+    """a role that may not read needs runs its jobs, with one warning"""
+    db.sql("CREATE ROLE taker LOGIN; SELECT queen.grant_consumer('taker')")
+    db.sql("REVOKE ALL ON FUNCTION queen.await_step FROM taker")
+    for _ in range(2):
+        add_flow(db, {"a": {}})
+    work(db, "parts", *SPEAKER)
+    equal(work(db, "-U", "taker", "sums", *SPEAKER).count("may not call queen.await_step"), 1)
+    equal(db.sql("SELECT state FROM queen.list_jobs('sums')"), [])
 
 
 @test
@@ -224,12 +238,13 @@ def url_results(db):
                      QUEEN_WEBHOOK_SECRET=base64.b64encode(b"k" * 32).decode())
             return endpoint.requests[-1]
 
-        request = request_of_sum(["json", "text", "cut"])
+        assert "Queen-Needs" not in request_of_sum(["json"]).headers
+        request = request_of_sum(["json", "text", "cut"], "--defaults", "1.4")
         equal(request.body, b"{}")
         equal(results_in(json.loads(urllib.parse.unquote(request.headers["Queen-Needs"]))),
               {"json": {"a": "100%"}, "text": None, "cut": None})
         assert "Queen-Needs" not in endpoint.requests[0].headers
-        equal(request_of_sum(["long"]).headers["Queen-Needs"], "null")
+        equal(request_of_sum(["long"], "--needs", "header").headers["Queen-Needs"], "null")
         request = request_of_sum(["long"], "--needs", "body")
     body = json.loads(request.body)
     equal((body["message"], results_in(body["needs"])), ({}, {"long": "x" * 500000}))

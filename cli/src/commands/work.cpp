@@ -57,7 +57,7 @@ handlers_of(const Arguments &arguments, Log &log)
 
 	EndpointOptions endpoint = {.url = *arguments.text("url"),
 								.retries_gone = arguments.choice("on-410", {"fail", "retry"}) == "retry",
-								.wraps = arguments.choice("needs", {"header", "body"}) == "body"};
+								.wraps = arguments.text("needs") == "body"};
 
 	for (const std::string &header : arguments.all("header"))
 		for (const std::string &line : header.starts_with('@') ? lines_of(header.substr(1)) : std::vector{header})
@@ -162,6 +162,8 @@ run_work(const Arguments &arguments)
 		.stop_timeout = arguments.duration("stop-timeout", 25s),
 		.timeout = arguments.has("timeout") ? std::optional(arguments.duration("timeout", 0s)) : std::nullopt,
 		.posts_to_url = arguments.has("url"),
+		.passes_needs = arguments.has("needs") ? arguments.choice("needs", {"none", "header", "body"}) != "none"
+											   : safer || !arguments.has("url"),
 		.results = !arguments.has("results") && safer ? "all" : arguments.choice("results", {"needed", "all", "none"}),
 		.keys_by_content = is_second(arguments, "idempotency-key", "id", "content", safer),
 		.standard_retries = is_second(arguments, "retries", "queue", "standard", safer),
@@ -212,14 +214,14 @@ const CommandEntry work_entry({
 		"pauses and uses up no attempts. With a secret from --secret-file or QUEEN_WEBHOOK_SECRET, requests are signed as "
 		"in Standard Webhooks.\n"
 		"JSON of up to 1 MB is the job's result: a program's standard output or else its last line, or the body of a 2xx "
-		"response. A job that needs others gets their results by name, in the file QUEEN_NEEDS_FILE or the header Queen-Needs.\n"
+		"response. A job that needs others gets their results by name, in the file QUEEN_NEEDS_FILE or as --needs says.\n"
 		"On a proxy, the worker connects to every node, and shares its concurrency among them.\n"
 		"With QUEEN_HEALTH=[HOST:]PORT, it answers GET /live and GET /ready.\n"
 		"After SIGTERM, SIGINT or SIGHUP, the worker takes no more messages, and lets those in progress finish.",
 	.options =
 		{
 			{"defaults", 0, "VERSION",
-			 "1.4 implies --retries standard, --idempotency-key content and --results all (default: QUEEN_DEFAULTS, or 1.3)"},
+			 "1.4 implies --retries standard, --idempotency-key content, --results all and --needs header (default: QUEEN_DEFAULTS, or 1.3)"},
 			{"group", 'g', "GROUP", "consumer group for the log queues (default: default)"},
 			{"concurrency", 'c', "N", "messages in progress at once (default: 1)"},
 			{"timeout", 0, "DURATION",
@@ -229,7 +231,7 @@ const CommandEntry work_entry({
 			{"idempotency-key", 0, "FROM",
 			 "with content, a corrected job gets a new key; with id, it keeps its key (default: id)"},
 			{"results", 0, "WHICH",
-			 "pass on the results of jobs that are needed; of all, for a queue with keep_finished; or of none (default: needed)"},
+			 "which jobs return a result: needed, none, or all, for a queue with keep_finished (default: needed)"},
 			{"stop-timeout", 0, "DURATION",
 			 "when stopping, end the work after so long and give its messages back (default: 25s)"},
 			{"until-empty", 0, nullptr, "stop when no message is ready, in progress or waiting for a retry"},
@@ -237,7 +239,7 @@ const CommandEntry work_entry({
 			{"url", 0, "URL", "post the messages to this URL"},
 			{"header", 'H', "HEADER", "add \"Name: value\" to each request; @FILE adds the lines of a file", true},
 			{"needs", 0, "WHERE",
-			 "body posts {\"message\": ..., \"needs\": ...}, for results that are too large for a header (default: header)"},
+			 "how the URL gets the results of a job's dependencies: header sends Queen-Needs, and body posts {\"message\": ..., \"needs\": ...} (default: none)"},
 			{"on-410", 0, "ACTION", "retry treats status 410 like any other failure (default: fail)"},
 			{"on-429", 0, "ACTION", "pause-key holds back only the message's key or partition (default: pause-all)"},
 			{"secret-file", 0, "FILE", "sign the requests with the secrets in this file"},

@@ -3,6 +3,8 @@
  */
 #include "ui/flow_card.h"
 
+#include <set>
+
 #include <fmt/format.h>
 
 #include "output/units.h"
@@ -58,7 +60,7 @@ struct FlowCard
 
 	Result read_page(Data &column, const char *cursor, queries::StepSelection selection) const;
 	Data job_column(const char *cursor, const std::string &only, const OptionalText &step) const;
-	void add_step(Data &rows, const Row &step) const;
+	void add_step(Data &rows, const Row &step, std::set<std::string> &failed) const;
 	void fill(Data &flow) const;
 	void fill_holdup(Data &holdup) const;
 };
@@ -93,16 +95,19 @@ FlowCard::job_column(const char *cursor, const std::string &only, const Optional
 }
 
 void
-FlowCard::add_step(Data &rows, const Row &step) const
+FlowCard::add_step(Data &rows, const Row &step, std::set<std::string> &failed) const
 {
 	const std::string_view state = step["state"].view();
 	const bool has_jobs = step["total"].integer() > 0;
 	const bool is_late = state == "timed_out" && step["kind"].view() != "sleep";
 	const bool is_failure = step["kind"].view() == "failure";
+	const std::string name = step["step"].text();
 	/* later failures are listed as NAME#2, and are forgotten with the first */
-	const bool can_forget = is_failure && job.state == "dead" && step["step"].view().find('#') == std::string::npos;
+	const bool can_forget = is_failure && job.state == "dead" && !failed.contains(name.substr(0, name.rfind('#')));
 	const bool has_losses = step["ended"].integer() > step["completed"].integer();
 
+	if (can_forget)
+		failed.insert(name);
 	rows.add(
 		{{"step", step["step"]},
 		 {"kind", step["kind"].view() == state || step["kind"].view() == "needs" || is_failure ? Data() : step["kind"]},
@@ -112,13 +117,12 @@ FlowCard::add_step(Data &rows, const Row &step) const
 		 {"tone", state == "waiting" || state == "pending" ? state
 				  : is_late || has_losses || is_failure	   ? "warning"
 														   : "ok"},
-		 {"url", has_jobs ? Data(request.url.with("step", step["step"].text()).with("jobs_after", {})) : Data()},
+		 {"url", has_jobs ? Data(request.url.with("step", name).with("jobs_after", {})) : Data()},
 		 {"progress", has_jobs ? progress_of(step) : Data()},
 		 {"result", is_failure ? Data() : step["result"]},
 		 {"failure", is_failure ? step["result"] : Data()},
-		 {"forget", can_forget ? request.action("retry-dead",
-												{{"queue", job.queue}, {"id", job.id}, {"forget", step["step"].text()}})
-							   : Data()},
+		 {"forget",
+		  can_forget ? request.action("retry-dead", {{"queue", job.queue}, {"id", job.id}, {"forget", name}}) : Data()},
 		 {"time", step["finished_at"]},
 		 {"until", step["wait_until"]}});
 }
@@ -127,11 +131,12 @@ void
 FlowCard::fill(Data &flow) const
 {
 	Data steps;
+	std::set<std::string> failed;
 	const Result rows = read_page(steps, "steps_after", {"steps", steps_per_page});
 	const Data dependents = job_column("dependents_after", "dependents", {});
 
 	for (int at = 0; at < std::min(rows.size(), steps_per_page); at++)
-		add_step(steps["rows"], rows[at]);
+		add_step(steps["rows"], rows[at], failed);
 	if (steps.empty() && dependents.empty())
 		return;
 	flow = {{"steps", steps}, {"dependents", dependents}};

@@ -27,6 +27,7 @@ struct WorkerOptions
 	Milliseconds stop_timeout;
 	std::optional<Milliseconds> timeout; /* prevails over a queue's time_limit; zero: none */
 	bool posts_to_url;
+	bool passes_needs;
 	std::string results; /* of which jobs: none, needed or all */
 
 	/* Unset, these are false, and the worker warns when that does harm. */

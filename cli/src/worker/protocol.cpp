@@ -116,7 +116,9 @@ add_needs(Connection &connection, Delivery &delivery)
 		if (error.status != ExitStatus::failed)
 			throw;
 		/* a role that may only take jobs still runs them */
-		if (error.sqlstate != permission_denied)
+		if (error.sqlstate == permission_denied)
+			delivery.needs_are_denied = true;
+		else
 			delivery.needs_error = error.what();
 	}
 }
@@ -223,11 +225,11 @@ storable_error(Connection &connection, const Verdict &verdict)
 
 /* Such a result would kill a needed job whose work is done, or even fail the whole statement. */
 void
-drop_unstorable_result(Connection &connection, Verdict &verdict)
+drop_unstorable_result(Connection &connection, Verdict &verdict, bool is_needed)
 {
 	try
 	{
-		if (connection.server_encoding() != "UTF8" || verdict.result.find("\\u0000") != std::string::npos)
+		if (is_needed || connection.server_encoding() != "UTF8" || verdict.result.find("\\u0000") != std::string::npos)
 			run_in_time(connection, Statement("SELECT ").value(verdict.result).sql("::jsonb IS NULL"));
 	}
 	catch (const Error &error)
@@ -235,7 +237,7 @@ drop_unstorable_result(Connection &connection, Verdict &verdict)
 		if (!error.sqlstate.starts_with("22") && error.sqlstate != "0A000")
 			throw;
 		verdict.result.clear();
-		verdict.lost_result = "has a character that the database cannot store";
+		verdict.lost_result = "has a character or number that the database cannot store";
 	}
 }
 
@@ -259,7 +261,7 @@ json_of_reports(Connection &connection, const std::vector<Report> &reports)
 		if (kind == Report::verdict && !verdict.error.empty())
 			json += ",\"error\":" + json_string(storable_error(connection, verdict));
 		if (kind == Report::verdict && !verdict.result.empty())
-			drop_unstorable_result(connection, verdict);
+			drop_unstorable_result(connection, verdict, task->delivery.is_needed);
 		if (kind == Report::verdict && !verdict.result.empty())
 			json += ",\"result\":" + json_string(verdict.result);
 		if (kind == Report::verdict && verdict.delay)
@@ -428,7 +430,7 @@ Protocol::run_take(Connection &connection, const Statement &call)
 		{
 			if (delivery.is_json && delivery.body.size() > longest_normalized_json)
 				normalize(connection, delivery.body);
-			if (delivery.has_steps)
+			if (delivery.has_steps && options_.passes_needs)
 				add_needs(connection, delivery);
 		}
 		return reply;

@@ -14,7 +14,7 @@ inline constexpr size_t longest_result = size_t{1} << 20;
 /* A program's whole output if that is JSON, or else its last line, so that it can also log. */
 std::string_view answer_in(std::string_view output);
 
-/* No answer makes the job fail: its work is done, and the answer may never have been meant as a result. */
+/* An unusable answer never fails the job: its work is done, and the answer may never have been meant as a result. */
 Verdict completed_with(const Delivery &delivery, std::string_view answer, bool is_whole = true);
 
 /* {"message": ..., "needs": ...} */

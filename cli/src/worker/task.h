@@ -35,6 +35,7 @@ struct Delivery
 	bool has_steps = false;
 	std::string needs;		 /* JSON: how the jobs that it needs have ended, or null if that is too large */
 	std::string needs_error; /* why they could not be read */
+	bool needs_are_denied = false;
 	bool wants_result = false;
 
 	std::string lease;
