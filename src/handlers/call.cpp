@@ -5,6 +5,7 @@
  */
 #include "handlers/call.h"
 
+#include "log/push/push_buffer.h"
 #include "server/calls/clipping.h"
 #include "server/calls/sql_call.h"
 #include "server/calls/uuids.h"
@@ -96,6 +97,7 @@ evaluate_watched(const HandlerRow *row, const HandlerTarget *target, BatchItems 
 	auto call = [&] { result = evaluate(row, target, items); };
 
 	watch->queue = row->queue;
+	watch->count_pushes = push_buffer_count;
 	watch->options = step_options_read(row->step_options);
 	if (is_single_job && items[0].has_steps)
 		watch->unreached =

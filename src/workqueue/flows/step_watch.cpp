@@ -8,7 +8,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "log/push/push_buffer.h"
 #include "server/calls/json.h"
 #include "workqueue/flows/running_job.h"
 
@@ -109,7 +108,7 @@ has_written_since_wait(const StepWatch *watch)
 	if (watch->awaited == nullptr || !TransactionIdIsCurrentTransactionId(watch->awaited_in))
 		return false;
 	CommandCounterIncrement();
-	return GetCurrentCommandId(false) != watch->command_after || push_buffer_count() != watch->pushes_before;
+	return GetCurrentCommandId(false) != watch->command_after || watch->count_pushes() != watch->pushes_before;
 }
 
 } // namespace
@@ -286,7 +285,7 @@ step_watch_note_wait(const char *step, bool must_return)
 	watch->awaited = MemoryContextStrdup(watch->context, step);
 	watch->awaited_in = GetCurrentTransactionId();
 	watch->command_after = GetCurrentCommandId(false);
-	watch->pushes_before = push_buffer_count();
+	watch->pushes_before = watch->count_pushes();
 }
 
 } // namespace queen

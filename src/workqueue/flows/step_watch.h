@@ -34,6 +34,7 @@ struct StepWatch
 
 	MemoryContext context;
 	const char *queue;
+	uint64 (*count_pushes)(); /* which write only at the commit */
 	StepOptions options;
 	TimestampTz began_at;
 	int nest_level;
