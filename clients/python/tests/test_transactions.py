@@ -379,6 +379,22 @@ def test_a_lender_cannot_swallow_the_error_of_the_commit(db, q, jobs, drain, tab
     assert get_job(db, q.name, job_id).state == "retrying"
 
 
+def test_a_scoped_session_stays_in_the_transaction_after_a_remove(db, q, jobs, drain, table):
+    scoped = SOURCES["scoped_session"]()
+
+    @jobs.work(q.name, transaction=scoped)
+    def handler(job, _):
+        scoped.remove()
+        write(scoped, table, job.attempt)
+        scoped.commit()
+        if job.attempt == 1:
+            raise pg_queen.Retry(0)
+
+    enqueue(db, q.name, 1)
+    drain()
+    assert effects(db, table) == [2]
+
+
 def test_an_engine_without_transactions_is_refused_before_the_work(db, q, jobs, drain, table):
     using = engine().execution_options(isolation_level="AUTOCOMMIT")
     jobs.work(q.name, transaction=using)(lambda job, conn: write(conn, table))

@@ -13,7 +13,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, fields, replace
 from datetime import datetime, timedelta, tzinfo
-from functools import lru_cache, partial
+from functools import partial
 from typing import Any, Generic, Literal, TypeAlias, TypeVar
 from uuid import UUID
 
@@ -49,13 +49,7 @@ Cancellation: TypeAlias = Literal["cancelled", "cancelling", "finished", "absent
 Route: TypeAlias = tuple[Literal["work", "log", "proxy", "outbox", "lease", "flow"], Sequence[str]]
 
 
-@lru_cache(maxsize=200)
-def _numbered(sql: str) -> str:
-    numbers = itertools.count(1)
-    return re.sub("%s", lambda _: f"${next(numbers)}", sql)
-
-
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # a frozen one is slow to make
 class Call(Generic[T_co]):
     """A statement with %s for its parameters, and the function that makes a result of its rows.
 
@@ -71,7 +65,8 @@ class Call(Generic[T_co]):
     sleep: float = 0
 
     def numbered_sql(self) -> str:
-        return _numbered(self.sql)
+        numbers = itertools.count(1)
+        return re.sub("%s", lambda _: f"${next(numbers)}", self.sql)
 
     def on_proxy(self) -> Call[T_co]:
         return replace(self, sql=self.sql.replace("queen.", "queen_cluster."))

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import sys
-from functools import cache
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import cache, partial
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -14,6 +17,8 @@ _NAME_THE_BIND = 'session.connection(bind_arguments={"mapper": Model})'
 
 # For each transaction of a session with several binds, the connection that its calls use.
 _joined: WeakKeyDictionary[Any, Any] = WeakKeyDictionary()
+# The sessions of new_session, by their scopes.
+_in_force: dict[tuple[object, object], Any] = {}
 
 
 def run(conn: Any, call: Call[Any]) -> Rows:
@@ -53,6 +58,29 @@ def bind_of(session: Any) -> Any:
     if session is synchronous(session):
         return bind
     return sys.modules["sqlalchemy.ext.asyncio"].AsyncEngine(bind) if hasattr(bind, "dispose") else session.bind
+
+
+@contextmanager
+def new_session(registry: Any) -> Iterator[Any]:
+    """In the current scope, a scoped session refers to it for so long, even after a remove()."""
+    if getattr(registry.createfunc, "func", None) is not _session_for:
+        registry.createfunc = partial(_session_for, registry, registry.createfunc)
+    outer, scope = registry(), _scope(registry)
+    _in_force.pop(scope, None)
+    registry.clear()
+    try:
+        yield _in_force.setdefault(scope, registry())
+    finally:
+        _in_force.pop(scope, None)
+        registry.set(outer)
+
+
+def _scope(registry: Any) -> tuple[object, object]:
+    return registry, getattr(registry, "scopefunc", threading.get_ident)()
+
+
+def _session_for(registry: Any, create: Callable[[], Any]) -> Any:
+    return _in_force.get(_scope(registry)) or create()
 
 
 def confine(session: Any, conn: Any) -> None:

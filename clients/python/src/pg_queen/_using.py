@@ -45,25 +45,28 @@ class Transaction:
 
     @asynccontextmanager
     async def open(self, is_async: bool, is_test: bool) -> AsyncIterator[None]:
-        failure = None
+        errors: list[BaseException] = []
+
+        def note(_: object, error: BaseException | None, __: object) -> None:
+            if error is not None:
+                errors.append(error)
+
         async with AsyncExitStack() as lending:
             if self.is_borrowed:
                 self.conn = await _borrow(lending, self.using, self._delivery, is_async)
             lent = self.conn if self.is_borrowed else None
-            try:
-                async with AsyncExitStack() as stack:
-                    was_open = await self._begin(stack, is_async)
-                    self.has_joined = was_open and self.conn is not lent
-                    yield
-                # A lender that has begun the transaction, if only with a SET, may close it without a commit.
-                is_in_block = getattr(lent, "_num_transactions", 0)  # of psycopg, which commits that itself
-                if was_open and hasattr(lent, "commit") and not (self.has_joined or is_in_block or is_test):
-                    await called(self.conn.commit, is_async)
-            except BaseException as error:
-                failure = error
-                raise
-        if failure is not None:  # the lender has swallowed it
-            raise failure
+            lending.push(note)
+            async with AsyncExitStack() as stack:
+                was_open = await self._begin(stack, is_async)
+                self.has_joined = was_open and self.conn is not lent
+                stack.push(note)
+                yield
+            # A lender that has begun the transaction, if only with a SET, may close it without a commit.
+            is_in_block = getattr(lent, "_num_transactions", 0)  # of psycopg, which commits that itself
+            if was_open and hasattr(lent, "commit") and not (self.has_joined or is_in_block or is_test or errors):
+                await called(self.conn.commit, is_async)
+        if errors:  # the lender or the driver has swallowed it
+            raise errors[0]
 
     async def _begin(self, stack: AsyncExitStack, is_async: bool) -> bool:
         is_session = self.is_borrowed and is_of_sqlalchemy(self.conn) and hasattr(self.conn, "flush")
@@ -85,7 +88,7 @@ class Transaction:
         """A commit() of the function takes effect only with the whole transaction."""
         with _deferring_commit(self.conn) as conn:
             value = await called(partial(function, self._session or conn) if self._delivery else function, is_async)
-            if self._session:
+            while self._session and self._session.in_transaction():  # version 1.4 ends one savepoint at a time
                 await called(self._session.commit, is_async)
         return value
 
@@ -106,10 +109,8 @@ async def _borrow(stack: AsyncExitStack, using: Any, delivery: object, is_async:
     if isinstance(using, Router):
         cluster: Any = using
         return await _enter(stack, (cluster.transaction_async if is_async else cluster.transaction)(delivery), is_async)
-    if is_of_sqlalchemy(using):  # a scoped session, which means a new one for so long
-        stack.callback(using.registry.set, using())
-        using.registry.clear()
-        return await _enter(stack, using(), is_async)
+    if is_of_sqlalchemy(using):  # a scoped session
+        return await _enter(stack, stack.enter_context(_sqlalchemy.new_session(using.registry)), is_async)
     if hasattr(using, "getconn") and not hasattr(using, "connection"):  # a pool of psycopg2
         stack.callback(using.putconn, conn := using.getconn())
         return conn

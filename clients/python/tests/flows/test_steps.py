@@ -454,6 +454,7 @@ def chained():
         (lambda: builtins.ExceptionGroup("two", [KeyError(1), chained()]), lambda it: repr(it.split(KeyError))),
     ],
 )
+@pytest.mark.skipif(not hasattr(builtins, "ExceptionGroup"), reason="Python 3.11")
 def test_a_replayed_error_has_what_the_first_had(db, q, jobs, drain, make, look):
     seen = []
 
@@ -508,6 +509,49 @@ def test_a_step_that_was_cancelled_does_not_run_in_a_replay(db, q, jobs, drain):
     signal_job(db, q.name, job_id, "go")
     drain()
     assert (get_job(db, q.name, job_id).state, events) == ("completed", ["ship", "refund"])
+
+
+@pytest.mark.skipif(not hasattr(asyncio, "TaskGroup"), reason="Python 3.11")
+def test_a_step_that_a_task_group_has_cancelled_stays_cancelled(db, q, jobs, drain):
+    events = []
+
+    @jobs.work(q.name)
+    async def handler(job):
+        has_begun = asyncio.Event()
+
+        async def ship():
+            events.append("ship")
+            has_begun.set()
+            await asyncio.Event().wait()
+
+        async def reserve():
+            await has_begun.wait()
+            raise KeyError
+
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(job.step_async("ship", ship))
+                group.create_task(job.step_async("reserve", reserve))
+        except Exception as error:
+            events.append([type(it) for it in error.exceptions])
+        await job.wait_for_signal_async("go")
+
+    job_id = enqueue(db, q.name, 1)
+    drain()
+    signal_job(db, q.name, job_id, "go")
+    drain()
+    assert events == ["ship", [KeyError], [KeyError]]
+
+
+def test_the_extension_at_1_3_lets_no_handler_go_past_a_failure(db, jobs, drain):
+    jobs.work("past", options={"retry_delay": HOUR})(go_past_a_failure)
+    db.execute("CREATE DATABASE failures_1_3")
+    with psycopg.connect(dbname="failures_1_3", autocommit=True) as old:
+        old.execute("CREATE EXTENSION queen VERSION '1.3'")
+        job_id = enqueue(old, "past", 1)
+        drain("dbname=failures_1_3")
+        assert "needs queen 1.4" in get_job(old, "past", job_id).last_error and not list_steps(old, "past", job_id)
+    db.execute("DROP DATABASE failures_1_3 WITH (FORCE)")
 
 
 def test_trouble_with_a_saved_step_cannot_be_compensated(db, q, jobs, drain):

@@ -24,7 +24,7 @@ from .._threads import run_now
 from .._using import Transaction, called
 from .._values import pack, pack_error, unpack, unpack_error
 from .._verdicts import Fail
-from ..errors import EncodeError, OutcomeUnknown, WrongNode, describe, sqlstate
+from ..errors import EncodeError, OutcomeUnknown, Outdated, WrongNode, describe, sqlstate
 from .branches import PATIENCE, PAUSE, Branch, Branches, cancel_later, current, let_results_arrive
 from .store import STEP, Store, Suspended, json_call
 from .writes import connections_near, has_writes, is_harmless_to_ask
@@ -36,6 +36,7 @@ _ADD_CHILDREN = f"SELECT count(*)::text FROM queen.enqueue_children({STEP}, %s::
 # A test helper makes this call in that very transaction.
 _IS_OPEN = "SELECT (txid_status(%s::text::bigint) = 'in progress' AND txid_current_if_assigned() IS NULL)::text"
 _TRANSACTION_ID = json_call("SELECT txid_current()::text")
+_HAS_FAILURES = json_call("SELECT (to_regproc('queen.load_steps') IS NOT NULL)::text")
 # After so many calls past the end of its delivery, a handler is taken to be in a loop that catches Suspended.
 _MOST_LATE_CALLS = 100
 _RESET = {"reset_attempts": True}
@@ -337,6 +338,8 @@ class Steps(Store):
                 break
             await _pause(PAUSE, is_async)
         self._check_goes_on()
+        if not await self._run(_HAS_FAILURES, is_async):
+            raise Outdated("save_failures needs queen 1.4: install it and run ALTER EXTENSION queen UPDATE")
         for failure in () if await self._is_locked(is_async) else passed():
             text = str(seal(self.codec, pack_error(failure.error, failure.seconds))[0])
             if not await self._run(self._saving(failure.step, text, failure=failure.number), is_async):

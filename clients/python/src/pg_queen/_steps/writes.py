@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
 from contextlib import suppress
 from functools import lru_cache, partial
 from types import FrameType, FunctionType, MethodType, ModuleType
@@ -61,24 +60,24 @@ def _role(kind: type) -> str | None:
     return "object" if not is_foreign and any("__dict__" in vars(base) for base in kind.__mro__) else None
 
 
-def _captured(function: Any) -> Iterator[object]:
-    if isinstance(function, partial):
-        yield from (function.func, *function.args, *function.keywords.values())
-    elif isinstance(function, MethodType):
-        yield function.__self__
-    else:
-        yield from function.__defaults__ or ()
-        for cell in function.__closure__ or ():
-            with suppress(ValueError):  # not yet assigned
-                yield cell.cell_contents
-        # Of the globals, only a scoped session is sure to be this handler's alone. Flask has it in db.session.
-        if orm := sys.modules.get("sqlalchemy.orm"):
-            for value in map(function.__globals__.get, function.__code__.co_names):
-                kind: Any = type(value)
-                if _role(kind) == "object":
-                    value = object.__getattribute__(value, "__dict__").get("session")
-                if issubclass(type(value), orm.scoped_session):
-                    yield value
+def _captured(function: Any) -> list[object]:
+    if type(function) is partial:
+        return [function.func, *function.args, *function.keywords.values()]
+    if type(function) is MethodType:
+        return [function.__self__]
+    values = [*(function.__defaults__ or ())]
+    for cell in function.__closure__ or ():
+        with suppress(ValueError):  # not yet assigned
+            values.append(cell.cell_contents)
+    # Of the globals, only a scoped session is sure to be this handler's alone. Flask has it in db.session.
+    if orm := sys.modules.get("sqlalchemy.orm"):
+        for value in map(function.__globals__.get, function.__code__.co_names):
+            kind: Any = type(value)
+            if _role(kind) == "object":
+                value = object.__getattribute__(value, "__dict__").get("session")
+            if issubclass(type(value), orm.scoped_session):
+                values.append(value)
+    return values
 
 
 @lru_cache(maxsize=1000)

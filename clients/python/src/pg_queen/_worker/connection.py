@@ -12,17 +12,18 @@ import select
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from time import monotonic
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Protocol
 from weakref import WeakSet
 
 import psycopg
 from psycopg.pq import ExecStatus
-from psycopg.pq.abc import PGresult
+from psycopg.pq.abc import PGconn, PGresult
 
 from .._drivers import is_unprepared, open_connection, process_name
 
 DEADLINE = 30.0
 _LATE = 10.0
+_FAILED = int(ExecStatus.FATAL_ERROR)
 
 # A pooler makes up the process id that it announces; behind one, the isolation level would reach other clients. The
 # encoding and the name are settings that it keeps for each client.
@@ -40,14 +41,9 @@ class NoAnswer(psycopg.OperationalError):
     """A statement has passed its deadline, and may still commit."""
 
 
-class _Statement(NamedTuple):
-    sql: bytes
-    values: list[bytes | None]
-
-
-def _name_of(sql: bytes) -> bytes:
+def _name_of(sql: str) -> bytes:
     """If a proxy mixes up sessions, a name must not lead to another client's statement."""
-    return b"queen_" + hashlib.sha256(sql).hexdigest()[:32].encode()
+    return b"queen_" + hashlib.sha256(sql.encode()).hexdigest()[:32].encode()
 
 
 class Connection:
@@ -63,11 +59,11 @@ class Connection:
         self._result: PGresult | None = None
         self.backend_pid = 0
         self.is_direct = self._may_prepare = False
-        self._names: dict[bytes, bytes | None] = {}  # None after the first use
+        self._names: dict[str, bytes | None] = {}  # None after the first use
         # Of the statement in progress.
         self.overdue_at = math.inf
         self.is_sending = False
-        self._statement: _Statement | None = None  # only if it goes by name
+        self._statement: tuple[str, list[bytes | None]] | None = None  # only if it goes by name
         close_after_fork(self)
 
     @property
@@ -123,21 +119,20 @@ class Connection:
 
     def send(self, sql: str, params: Sequence[str | None] = (), sleep: float = 0) -> None:
         """Blocks only to connect. Parameters are written $1, $2 and so on."""
-        self.open()
-        statement = _Statement(sql.encode(), [None if param is None else param.encode() for param in params])
+        conn = self._conn or self.open()
+        values = [None if param is None else param.encode() for param in params]
         self.overdue_at = monotonic() + sleep + DEADLINE  # first, since a signal's handler may raise at any point
-        self._send(statement)
+        self._send(conn.pgconn, sql, values)
 
-    def _send(self, statement: _Statement) -> None:
-        pgconn, (sql, values) = self.open().pgconn, statement
-        self._statement = statement if sql in self._names else None
+    def _send(self, pgconn: PGconn, sql: str, values: list[bytes | None]) -> None:
+        self._statement = (sql, values) if sql in self._names else None
         try:
             if name := self._names.get(sql):
                 pgconn.send_query_prepared(name, values)
             elif self._statement:
-                pgconn.send_prepare(_name_of(sql), sql)
+                pgconn.send_prepare(_name_of(sql), sql.encode())
             else:
-                pgconn.send_query_params(sql, values)
+                pgconn.send_query_params(sql.encode(), values)
                 if self._may_prepare and values:
                     self._names[sql] = None
             self.is_sending = bool(pgconn.flush())
@@ -148,12 +143,22 @@ class Connection:
     def receive(self) -> str:
         try:
             while True:
-                await_sockets([self], self.overdue_at - monotonic())
+                self._await_socket(self.overdue_at - monotonic())
                 if (value := self.poll()) is not None:
                     return value
-        finally:
+        except BaseException:
             if self.is_busy:  # a signal's handler has raised
                 self.close()
+            raise
+
+    def _await_socket(self, seconds: float) -> None:
+        """Each step comes here, so the usual case is kept short."""
+        if 0 < seconds < 3600 and not self.is_sending and hasattr(select, "poll") and (number := self.fileno()) >= 0:
+            poller = select.poll()
+            poller.register(number, select.POLLIN)
+            poller.poll(int(seconds * 1000) + 1)
+        else:
+            await_sockets([self], seconds)
 
     def poll(self) -> str | None:
         """Like receive, but returns None rather than block.
@@ -168,7 +173,7 @@ class Connection:
             self.close()
             raise
         self.overdue_at, self._statement = math.inf, None
-        if result.status != ExecStatus.FATAL_ERROR:
+        if result.status != _FAILED:
             return (result.ntuples and result.get_value(0, 0) or b"").decode(errors="replace")
         error = psycopg.errors.error_from_result(result)
         if self.fileno() < 0 or error.sqlstate is None or error.sqlstate.startswith(_WRONG_SERVER):
@@ -179,15 +184,15 @@ class Connection:
         """Returns true if the statement had yet to run: it has only been prepared, or its name was refused."""
         if not (statement := self._statement):
             return False
-        if result.status != ExecStatus.FATAL_ERROR:
-            if self._names[statement.sql]:
+        if result.status != _FAILED:
+            if self._names[sql := statement[0]]:
                 return False
-            self._names[statement.sql] = _name_of(statement.sql)
+            self._names[sql] = _name_of(sql)
         elif is_unprepared(psycopg.errors.error_from_result(result)):
             self._names, self._may_prepare = {}, False
         else:
             return False
-        self._send(statement)
+        self._send(self.open().pgconn, *statement)
         return True
 
     def _read(self) -> PGresult | None:
@@ -198,7 +203,7 @@ class Connection:
             self.is_sending = was_sending and bool(pgconn.flush())
             pgconn.consume_input()
         except psycopg.OperationalError:
-            if self._result is None or self._result.status != ExecStatus.FATAL_ERROR:
+            if self._result is None or self._result.status != _FAILED:
                 raise
             # The server has said why it hangs up.
             raise psycopg.errors.error_from_result(self._result) from None
@@ -208,7 +213,7 @@ class Connection:
                 result, self._result = self._result, None
                 return result
             # The commit can still fail after the rows have come.
-            if self._result is None or self._result.status != ExecStatus.FATAL_ERROR:
+            if self._result is None or self._result.status != _FAILED:
                 self._result = result
         # If it was this process that stood still, the rest of the answer is on its way.
         if monotonic() >= self.overdue_at and not await_sockets([self], 0.1):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
+from functools import lru_cache
 from queue import SimpleQueue
 from typing import Any
 
@@ -18,6 +19,12 @@ from .connection import Connection, NoAnswer
 _SIZE = 4
 # A call that stays unanswered on connections that open well is slow or blocked, and each try leaves a backend behind.
 _MAX_SILENCES = 3
+
+
+@lru_cache(maxsize=100)
+def _without_text(sql: str) -> str:
+    """These connections have no adapters to avoid, so the server can read each parameter as its type at once."""
+    return Call(sql.replace("::text::", "::"), ()).numbered_sql()
 
 
 class StepPool:
@@ -66,7 +73,7 @@ class StepPool:
         try:
             conn.open()
             has_opened = True
-            return call.parse([[conn.run(call.numbered_sql(), params)]])
+            return call.parse([[conn.run(_without_text(call.sql), params)]])
         except psycopg.Error as error:
             # QN005 also refuses a child whose key belongs to another node.
             if not (conn.is_open or (has_opened and isinstance(error, NoAnswer)) or error.sqlstate == "QN005"):
