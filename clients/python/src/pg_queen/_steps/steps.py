@@ -11,7 +11,7 @@ from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from shlex import quote
-from typing import Any, Concatenate, NamedTuple, NoReturn, ParamSpec, TypeVar
+from typing import Any, Concatenate, NamedTuple, NoReturn, ParamSpec, TypeAlias, TypeVar
 from uuid import UUID
 
 from .._calls import Call, listed, only_on
@@ -20,17 +20,17 @@ from .._defaults import warn_of_trap
 from .._drivers import Connection, execute, execute_async, nesting
 from .._encoding import Duration, interval, to_choice, to_json, to_name
 from .._flows import flow_json
-from .._threads import run_now
 from .._using import Transaction, called
 from .._values import pack, pack_error, unpack, unpack_error
 from .._verdicts import Fail
 from ..errors import EncodeError, OutcomeUnknown, Outdated, WrongNode, describe, sqlstate
 from .branches import PATIENCE, PAUSE, Branch, Branches, cancel_later, current, let_results_arrive
-from .store import STEP, Store, Suspended, json_call
+from .store import STEP, Options, Store, Suspended, json_call
 from .writes import connections_near, has_writes, is_harmless_to_ask
 
 P = ParamSpec("P")
 T = TypeVar("T")
+Work: TypeAlias = Callable[..., Any]
 
 _ADD_CHILDREN = f"SELECT count(*)::text FROM queen.enqueue_children({STEP}, %s::text::jsonb, %s::text::jsonb)"
 # A test helper makes this call in that very transaction.
@@ -59,20 +59,10 @@ class Framework:
 
     own_transaction = "use job.transaction(name, function, using=...), which opens one for the step"
 
-    @property
-    def connection(self) -> Connection:
-        """The one on which steps write. Only an integration is asked for this and the next three."""
-        raise NotImplementedError
-
-    def is_in_transaction(self) -> bool:
-        raise NotImplementedError
-
-    def has_other_transaction(self) -> bool:
-        raise NotImplementedError
-
-    async def in_thread(self, perform: Callable[[Callable[[], Any]], T], function: Callable[[], Any]) -> T:
-        """Calls perform where the connection can be used, with a blocking version of the function."""
-        raise NotImplementedError
+    def perform(
+        self, steps: Steps, name: str, work: Work, own: Transaction | None, is_atomic: bool | None, is_async: bool
+    ) -> Awaitable[Any]:
+        return steps.perform(name, work, own, is_async, current(is_async))
 
     def is_still_open(self) -> bool:
         """Of the savepoint that stands for the last open transaction in a test, where the server cannot tell."""
@@ -181,11 +171,9 @@ class Steps(Store):
         return self._late_calls > _MOST_LATE_CALLS and not self.is_in_batch
 
     @_claiming
-    async def step(
-        self, name: str, is_async: bool, function: Callable[..., Any], own: Transaction | None, is_atomic: bool | None
-    ) -> Any:
-        if not callable(function):  # it was probably called already, and each retry would call it again
-            self.refuse(f"step {name!r} needs a function, such as a lambda, not a {type(function).__name__}")
+    async def step(self, name: str, is_async: bool, work: Work, own: Transaction | None, is_atomic: bool | None) -> Any:
+        if not callable(work):  # it was probably called already, and each retry would call it again
+            self.refuse(f"step {name!r} needs a function, such as a lambda, not a {type(work).__name__}")
         outcome, stored = await self._replay(name, is_async) if self.has_steps else ("absent", None)
         if outcome == "absent":
             if self._unsaved:
@@ -193,16 +181,13 @@ class Steps(Store):
             if self.is_stopping() and not (self.is_in_batch or self.current_step):
                 if self.options.get("stop_between_steps"):
                     self._unwind("stopped")
-                self._warn("stop_between_steps", "a stopping worker begins a step, which its timeout may cut short")
-            if self.framework is not _PLAIN:
-                stored = await self._perform_in_framework(name, function, own, is_atomic, is_async, current(is_async))
-            else:
-                stored = await self._perform(name, function, own, is_async, current(is_async))
+                self.warn("stop_between_steps", "a stopping worker begins a step, which its timeout may cut short")
+            stored = await self.framework.perform(self, name, work, own, is_atomic, is_async)
             self.has_worked = True
             if self.on_reset and self.options.get("reset_attempts"):
                 self.on_reset()
             elif self.on_reset:
-                self._warn("reset_attempts", f"step {name!r} is saved, but attempts and backoff are not reset")
+                self.warn("reset_attempts", f"step {name!r} is saved, but attempts and backoff are not reset")
         return unpack(name, unseal(self.codec, stored))
 
     @_claiming
@@ -234,7 +219,7 @@ class Steps(Store):
             _, page = await self._wait(name, timeout, is_async, "ended")
         results = await self._results(name, page, is_async)
         if not chosen and any(it.state == "dead" for it in results):
-            self._warn("on_child_failure", f"a child of {name!r} is dead, and stays so for its parent if retried")
+            self.warn("on_child_failure", f"a child of {name!r} is dead, and stays so for its parent if retried")
         return results
 
     async def needs(self, is_async: bool) -> dict[str, JobResult]:
@@ -287,7 +272,7 @@ class Steps(Store):
             self.refusal = error
         raise error from cause
 
-    def _warn(self, option: str, text: str) -> None:
+    def warn(self, option: str, text: str) -> None:
         if option not in self.options and self.run:
             warn_of_trap(self.queue, option, text)
 
@@ -329,7 +314,7 @@ class Steps(Store):
         if not (passed() and self.run):
             return
         if not self.options.get("save_failures"):
-            return self._warn("save_failures", f"step {passed()[0].step!r} has failed, and a replay would run it again")
+            return self.warn("save_failures", f"step {passed()[0].step!r} has failed, and a replay would run it again")
         # The error of another branch may be on its way out of the handler, for an ordinary retry.
         branch, root = current(is_async), self._branches.root
         is_beside = branch is not root if is_async else root and not asyncio._get_running_loop()
@@ -346,35 +331,7 @@ class Steps(Store):
                 await self._look(failure.step, is_async, "failed", failure=failure.number)
             self._unsaved = tuple(it for it in self._unsaved if it is not failure)
 
-    async def _perform_in_framework(
-        self,
-        name: str,
-        function: Callable[..., Any],
-        own: Transaction | None,
-        is_atomic: bool | None,
-        is_async: bool,
-        branch: Branch,
-    ) -> Any:
-        framework = self.framework
-        wants_own = not own and (self.options.get("strict_steps") if is_atomic is None else is_atomic)
-        if is_async and wants_own:
-            return await framework.in_thread(
-                lambda it: run_now(self._perform_in_framework(name, it, None, True, False, branch)), function
-            )
-        if not is_async and framework.has_other_transaction():
-            self._object_to(f"step {name!r} is inside a transaction of another database alias, which could undo it")
-        if not is_async and (framework.is_in_transaction() or wants_own):
-            own = own or Transaction(framework.connection)
-        try:
-            return await self._perform(name, function, own, is_async, branch)
-        except Exception:
-            if is_atomic is None and not own:
-                self._warn("strict_steps", f"step {name!r} has failed outside a transaction, so its writes stay")
-            raise
-
-    async def _perform(
-        self, name: str, function: Callable[..., Any], own: Transaction | None, is_async: bool, branch: Branch
-    ) -> Any:
+    async def perform(self, name: str, function: Work, own: Transaction | None, is_async: bool, branch: Branch) -> Any:
         """Does the step's work, and returns what is saved."""
         if (outer := _IN_STEP.get()) and outer[0] is self and outer[2] and self.options.get("strict_steps"):
             self.refuse(f"step {name!r} is in the transaction of step {outer[1]!r}, which could undo it: move it out")
@@ -411,7 +368,7 @@ class Steps(Store):
         # A call that was repeated after its answer got lost finds its own step.
         return _decode(saved)[0] if saved else (await self._look(name, is_async, "saved"))[1]
 
-    async def _work(self, name: str, function: Callable[..., Any], own: Transaction | None, is_async: bool) -> Any:
+    async def _work(self, name: str, function: Work, own: Transaction | None, is_async: bool) -> Any:
         is_strict = self.options.get("strict_steps")
         is_watched = self.run and (is_strict or (is_strict is None and not own))
         near = connections_near(function, self._branches.root) if is_watched else []
@@ -444,16 +401,14 @@ class Steps(Store):
         for conn in near:
             is_of_sibling = any(conn is it.using for it in self._transactions)
             if not is_of_sibling and await has_writes(conn, is_async, self.test and self.test.transaction_id):
-                self._object_to(f"{text}, and would stay saved if a wait or an error rolled them back")
+                self.object_to(f"{text}, and would stay saved if a wait or an error rolled them back")
 
-    def _object_to(self, text: str) -> None:
+    def object_to(self, text: str) -> None:
         if self.options.get("strict_steps"):
             self.refuse(f"{text}: {self.framework.own_transaction}")
-        self._warn("strict_steps", f"{text}: {self.framework.own_transaction}")
+        self.warn("strict_steps", f"{text}: {self.framework.own_transaction}")
 
-    async def _work_in(
-        self, own: Transaction, name: str, work: Callable[..., Any], newer: Mapping[str, object] | None, is_async: bool
-    ) -> str:
+    async def _work_in(self, own: Transaction, name: str, work: Work, newer: Options, is_async: bool) -> str:
         async def run(call: Call[Any]) -> Any:
             call = call if self.node is None else only_on(self.node, self.queue, call)
             try:
@@ -467,7 +422,7 @@ class Steps(Store):
         async with own.open(is_async, bool(self.test)):
             if own.has_joined and self.run:
                 if not self.test or is_nested_in_test or await run(_TRANSACTION_ID) != self.test.transaction_id:
-                    self._object_to(f"step {name!r} is inside an open transaction, which could undo it")
+                    self.object_to(f"step {name!r} is inside an open transaction, which could undo it")
             if self._uncommitted and self._uncommitted[1] != await run(_TRANSACTION_ID):
                 await self._check_unlocked(name, is_async)
             text = self._text(name, await self._work(name, work, own, is_async), own)

@@ -25,6 +25,7 @@ RunStep: TypeAlias = Callable[[Call[Any], bool], Awaitable[Any]]
 End: TypeAlias = Literal["waiting", "lost", "stopped"]
 # A step's name, its round or the number of its failure, and whether it is a failure.
 Key: TypeAlias = tuple[str, int, bool]
+Options: TypeAlias = Mapping[str, object] | None
 
 STEP = "%s::text::uuid, %s::text::uuid, %s::text"
 LOAD = "SELECT queen.load_steps(%s::text::uuid, %s::text::uuid)::text"
@@ -56,7 +57,7 @@ def _save_sql(options: str, answer: str) -> str:
     )
 
 
-def _options(options: Mapping[str, object], newer: Mapping[str, object] | None) -> tuple[str, list[str]]:
+def _options(options: Mapping[str, object], newer: Options) -> tuple[str, list[str]]:
     """Returns SQL and its parameters. Version 1.3 would refuse the newer options, and a step can do without them."""
     if not newer:
         return ("%s::text::jsonb", [to_json(options)]) if options else ("NULL", [])
@@ -85,16 +86,12 @@ class Store:
     _loaded: dict[Key, dict[str, Any]] | None = None
     _is_loading: bool = False
 
-    def awaiting(
-        self, name: str, timeout: Duration | None = None, newer: Mapping[str, object] | None = None, **options: object
-    ) -> Call[Any]:
+    def awaiting(self, name: str, timeout: Duration | None = None, newer: Options = None, **options: Any) -> Call[Any]:
         given, texts = _options(options, newer)
         sql = f"SELECT to_json(it)::text FROM queen.await_step({STEP}, %s::text::interval, {given}) it"
         return json_call(sql, self.job_id, self.receipt, name, interval(timeout), *texts)
 
-    def _saving(
-        self, name: str, text: str, newer: Mapping[str, object] | None = None, answer: str = "result", **options: object
-    ) -> Call[str]:
+    def _saving(self, name: str, text: str, newer: Options = None, answer: str = "result", **options: Any) -> Call[str]:
         """Returns the result as later runs will get it, since jsonb reorders keys. It is empty if nothing was saved."""
         given, texts = _options(options, newer)
         return Call(_save_sql(given, answer), (self.job_id, self.receipt, name, *texts, text), _first_value)

@@ -82,7 +82,7 @@ def _captured(function: Any) -> list[object]:
 
 @lru_cache(maxsize=1000)
 def _owner(module: str) -> str:
-    if module.startswith(("pg_queen._worker.", "pg_queen.django.", "asyncio.")):
+    if module.startswith(("pg_queen._worker.", "pg_queen.django._runner", "asyncio.")):
         return "worker"
     return "steps" if module.startswith("pg_queen.") else "handler"
 

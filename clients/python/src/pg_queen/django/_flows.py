@@ -16,9 +16,10 @@ from pg_queen._calls import OnFailure
 from pg_queen._drivers import execute
 from pg_queen._encoding import Duration
 from pg_queen._flows import Signalling, await_end
-from pg_queen._steps import Framework
-from pg_queen._steps.branches import cancel_later
-from pg_queen._using import called
+from pg_queen._steps import Framework, Steps, Work
+from pg_queen._steps.branches import cancel_later, current
+from pg_queen._threads import run_now
+from pg_queen._using import Transaction, called
 
 from ._backend import QueenBackend, queen_backend
 from ._messages import decode_call, decode_result
@@ -125,6 +126,30 @@ def _depth(connection: Any) -> int:
     return sum(not block._from_testcase for block in connection.atomic_blocks)
 
 
+async def _in_thread(perform: Callable[[Work], Any], function: Work) -> Any:
+    """The task's thread serves only this function meanwhile, so no other branch writes in its transaction."""
+    inner: list[Any] = []
+    is_cancelled = False
+
+    async def call() -> Any:
+        if is_cancelled:
+            raise asyncio.CancelledError
+        inner.append(asyncio.current_task())
+        return await called(function, True)
+
+    outer = asyncio.ensure_future(sync_to_async(lambda: perform(async_to_sync(call)))())
+    while not outer.done():  # only the function can be cancelled, and not the commit
+        try:
+            await asyncio.wait([outer])
+        except asyncio.CancelledError:
+            is_cancelled = True
+            for task in inner:
+                task.cancel()
+    if is_cancelled and not outer.cancelled():
+        cancel_later()
+    return outer.result()
+
+
 class TaskSteps(Framework):
     own_transaction = "call the step outside atomic(), since it opens its own transaction with strict_steps"
 
@@ -132,42 +157,31 @@ class TaskSteps(Framework):
         self._backend = backend
         self._savepoint: str | None = None
 
-    @property
-    def connection(self) -> Any:
-        return self._backend.connection
+    async def perform(
+        self, steps: Steps, name: str, work: Work, own: Transaction | None, is_atomic: bool | None, is_async: bool
+    ) -> Any:
+        branch = current(is_async)
+        wants_own = not own and (steps.options.get("strict_steps") if is_atomic is None else is_atomic)
 
-    def is_in_transaction(self) -> bool:
-        """A step that was saved apart from the task's atomic block would outlive the rollback of its work."""
-        connection, depth = self.connection, _depth(self.connection)
-        # In a TestCase, even the task's outermost block is a savepoint.
-        self._savepoint = connection.savepoint_ids[-depth] if 0 < depth <= len(connection.savepoint_ids) else None
-        return depth > 0
-
-    def has_other_transaction(self) -> bool:
-        return any(_depth(it) for it in connections.all(initialized_only=True) if it.alias != self.connection.alias)
-
-    async def in_thread(self, perform: Callable[[Callable[[], Any]], Any], function: Callable[[], Any]) -> Any:
-        """The task's thread serves only this function meanwhile, so no other branch writes in its transaction."""
-        inner: list[Any] = []
-        is_cancelled = False
-
-        async def call() -> Any:
-            if is_cancelled:
-                raise asyncio.CancelledError
-            inner.append(asyncio.current_task())
-            return await called(function, True)
-
-        outer = asyncio.ensure_future(sync_to_async(lambda: perform(async_to_sync(call)))())
-        while not outer.done():  # only the function can be cancelled, and not the commit
+        def perform_here(function: Work) -> Any:
+            connection = self._backend.connection
+            if any(_depth(it) for it in connections.all(initialized_only=True) if it.alias != connection.alias):
+                steps.object_to(f"step {name!r} is inside a transaction of another database alias, which could undo it")
+            # A step that was saved apart from the task's atomic block would outlive the rollback of its work.
+            depth = _depth(connection)
+            # In a TestCase, even the task's outermost block is a savepoint.
+            self._savepoint = connection.savepoint_ids[-depth] if 0 < depth <= len(connection.savepoint_ids) else None
+            chosen = own or (Transaction(connection) if depth or wants_own else None)
             try:
-                await asyncio.wait([outer])
-            except asyncio.CancelledError:
-                is_cancelled = True
-                for task in inner:
-                    task.cancel()
-        if is_cancelled and not outer.cancelled():
-            cancel_later()
-        return outer.result()
+                return run_now(steps.perform(name, function, chosen, False, branch))
+            except Exception:
+                if is_atomic is None and not chosen:
+                    steps.warn("strict_steps", f"step {name!r} has failed outside a transaction, so its writes stay")
+                raise
+
+        if not is_async:
+            return perform_here(work)
+        return await (_in_thread(perform_here, work) if wants_own else steps.perform(name, work, own, True, branch))
 
     def is_still_open(self) -> bool:
         return self._savepoint is not None and self._savepoint in self._backend.connection.savepoint_ids
