@@ -26,9 +26,9 @@ class Branches:
     _seen: set[asyncio.Task[Any]] = field(default_factory=set)
     _ranks: tuple[int, ...] = ()
 
-    def begin_call(self, branch: Branch) -> None:
+    def begin_call(self, is_async: bool) -> None:
         self.calls += 1
-        if branch and branch is not self.root and branch not in self._seen:
+        if is_async and (branch := current(True)) and branch is not self.root and branch not in self._seen:
             self._seen.add(branch)
             branch.add_done_callback(self._seen.discard)
 

@@ -123,7 +123,7 @@ def _claiming(
         if name in self._rounds and not (is_signal and self._rounds[name]):
             raise ValueError(f"this job already has a step named {name!r}: in a loop, add the item to the name")
         self._rounds[name] = self._rounds.get(name, 0) + is_signal
-        self._branches.begin_call(current(is_async))
+        self._branches.begin_call(is_async)
         try:
             return await act(self, name, is_async, *args, **kwargs)
         except BaseException as error:
@@ -225,7 +225,7 @@ class Steps(Store):
     async def needs(self, is_async: bool) -> dict[str, JobResult]:
         if not self.has_steps:
             return {}
-        self._branches.begin_call(current(is_async))
+        self._branches.begin_call(is_async)
         try:
             _, page = await self._look("needs", is_async, "ended", "timed_out", "pending")
             if page is None:

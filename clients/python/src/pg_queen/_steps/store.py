@@ -93,7 +93,7 @@ class Store:
 
     def _saving(self, name: str, text: str, newer: Options = None, answer: str = "result", **options: Any) -> Call[str]:
         """Returns the result as later runs will get it, since jsonb reorders keys. It is empty if nothing was saved."""
-        given, texts = _options(options, newer)
+        given, texts = _options(options, newer) if options or newer else ("NULL", [])
         return Call(_save_sql(given, answer), (self.job_id, self.receipt, name, *texts, text), _first_value)
 
     async def _load(self, is_async: bool) -> Mapping[Key, dict[str, Any]] | None:

@@ -14,7 +14,7 @@ import time
 import traceback
 import types
 from collections.abc import Awaitable, Callable, Coroutine, Generator
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from functools import lru_cache, partial
 from typing import Any, TypeAlias, TypeVar
 
@@ -41,6 +41,7 @@ _LONGEST_TURN = 1.0
 _LONGEST_REASON = 100_000
 _LARGEST_RESULT = 64 << 20
 
+_UNWRAPPED = nullcontext()  # an ExitStack is slow to make
 _ENDS = {"waiting": WAITING, "lost": STEP_LOST, "stopped": STOPPED}
 
 
@@ -132,17 +133,23 @@ def _delivery(lease: Lease, index: int, is_stopping: Callable[[], bool] = bool) 
     return Message(**common, group=handler.group, partition=taken["partition"], offset=taken["offset"] + index)
 
 
+def _wrap(wrappers: ExitStack, handler: Handler, deliveries: list[Delivery[Any]]) -> None:
+    if handler.own_codec is not DEFAULT:
+        wrappers.enter_context(defaulting_to(handler.own_codec))
+    if _tracing.is_tracing():
+        wrappers.enter_context(_tracing.span(deliveries, no_error=(Postpone, Suspended)))
+    for middleware in handler.middleware:
+        wrappers.enter_context(middleware(deliveries))
+
+
 async def _call(task: Task, deliveries: list[Delivery[Any]], resolve: Resolve) -> tuple[Any, BaseException | None]:
     """Returns the handler's result, or its exception."""
     handler, result = task.handler, None
     try:
-        with ExitStack() as wrappers:
-            if handler.own_codec is not DEFAULT:
-                wrappers.enter_context(defaulting_to(handler.own_codec))
-            if _tracing.is_tracing():
-                wrappers.enter_context(_tracing.span(deliveries, no_error=(Postpone, Suspended)))
-            for middleware in handler.middleware:
-                wrappers.enter_context(middleware(deliveries))
+        is_wrapped = handler.middleware or handler.own_codec is not DEFAULT or _tracing.is_tracing()
+        with ExitStack() if is_wrapped else _UNWRAPPED as wrappers:
+            if wrappers:
+                _wrap(wrappers, handler, deliveries)
             value = handler.function(deliveries[0] if handler.batch_size is None else list(deliveries))
             if value is not None and inspect.isawaitable(value):
                 value = await resolve(supervise(value, [lease.steps for lease in task.leases if lease.steps]))

@@ -72,7 +72,7 @@ class Loop:
         self._shared = Shared(handlers, declaration, burst, self._inbox, self.slots, log, self._fail)
         self._nodes = Nodes(self._shared, conninfo) if cluster else None
         self.servers = [] if cluster else [Server(self._shared, conninfo)]
-        self._runner = Runner(event_loop, self._on_finish, lambda: self.is_stopping)
+        self._runner = Runner(event_loop, self._on_finish, lambda: self._interrupt_at != math.inf)
         self._stop_timeout = stop_timeout
         self._log = log
         self._on_started = on_started
