@@ -51,6 +51,8 @@ is(after_commit(q{signal('again')}) . ' ' . sql(q{SELECT state('again')}), 'sign
 
 sql(q{SELECT queen.declare_queue('orders', 'work'); BEGIN; SELECT queen.enqueue('orders', '17', dedup_key => 'order-17')});
 is(after_commit(q{queen.signal_by_key('orders', 'order-17', 'approval')}), 'signalled', 'and a key whose job is being added');
+sql(q{SELECT queen.complete(message_id, receipt) FROM queen.dequeue('orders'); BEGIN; SELECT queen.enqueue('orders', '17', dedup_key => 'order-17')});
+is(after_commit(q{queen.signal_by_key('orders', 'order-17', 'approval')}), 'signalled', 'also if a finished job had that key');
 
 foreach my $round (1 .. 3)
 {
