@@ -73,7 +73,7 @@ def calls(proxy: Server, nodes: list[Session], queues: list[str]) -> None:
 def by_key(p: Session, queues: list[str]) -> None:
     for queue in queues:
         p.rows("SELECT enqueue(%s, '1', dedup_key => 'order')", queue)
-        check("signal_by_key", [p.value("SELECT signal_by_key(%s, %s, 'ok')", queue, key) for key in ("order", "other")],
+        check("signal_by_key", [p.value("SELECT signal_by_key(%s, %s, 'ok')", queue, it) for it in ("order", "other")],
               ["signalled", "absent"])
         job = take(p, queue)
         p.rows("""SELECT save_step(%s, %s, 'ship', NULL, '{"failure": 1}')""", *job)
