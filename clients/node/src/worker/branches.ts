@@ -81,7 +81,8 @@ export class Branches {
     if (!this.isEmpty) await new Promise<void>((resolve) => { this.onSettled = resolve; });
   }
 
-  private schedule(): void {
+  /** Looks for a call to answer in the next turn. */
+  schedule(): void {
     if (this.isScheduled) return;
     this.isScheduled = true;
     clearTimeout(this.timer);

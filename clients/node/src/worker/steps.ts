@@ -328,6 +328,8 @@ export class Steps {
   private async within(step: Omit<Scope, 'steps'>, work: () => unknown): Promise<unknown> {
     const scope: Scope = { ...step, steps: this };
     scope.call.isWorking = true;
+    // The answers of other calls were held back until this one had its rank.
+    this.branches.schedule();
     try {
       const value = await scopes.run(scope, work);
       // The work has caught it.
