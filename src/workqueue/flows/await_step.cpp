@@ -32,9 +32,9 @@ enum Option : int
 	option_count,
 };
 
-constexpr JsonField option_fields[option_count] = {{"wait", BOOLOID},	{"sleep", BOOLOID},	  {"after", UUIDOID},
-												   {"round", INT4OID},	{"failure", INT4OID}, {"also", JSONBOID},
-												   {"wake_on", TEXTOID}};
+constexpr JsonField await_fields[option_count] = {{"wait", BOOLOID},   {"sleep", BOOLOID},	 {"after", UUIDOID},
+												  {"round", INT4OID},  {"failure", INT4OID}, {"also", JSONBOID},
+												  {"wake_on", TEXTOID}};
 
 /* What a call waits for. */
 struct Wait
@@ -269,7 +269,7 @@ queen_await_step(PG_FUNCTION_ARGS)
 	Datum result = 0;
 
 	running_job_open(&running, fcinfo, "queen.await_step()");
-	json_object_read(json_field_jsonb(fcinfo->args[4]), "options", option_fields, options, "option");
+	json_object_read(json_field_jsonb(fcinfo->args[4]), "options", await_fields, options, "option");
 
 	const int32 failure = json_option_count(options[opt_failure], "failure", max_steps, 0);
 	const bool waits = json_option_flag(options[opt_wait], true) && failure == 0;
