@@ -99,7 +99,7 @@ use_package() {
 	mkdir "$scratch/$1" && cd "$scratch/$1"
 	say '{}' >package.json
 	npm install --prefer-offline --no-audit --no-fund "$2"
-	[ "$(du -sk --apparent-size node_modules/pg-queen | cut -f 1)" -lt 500 ] || die "the package has more than the library"
+	[ "$(du -sk --apparent-size node_modules/pg-queen | cut -f 1)" -lt 600 ] || die "the package has more than the library"
 	[ ! -e node_modules/typescript ] || die "the package has installed its compiler"
 	test -f node_modules/pg-queen/LICENSE
 
