@@ -49,6 +49,16 @@ sub drop_backlog
 	return $reader;
 }
 
+# Those of the dropped log do not count: the compactor can start for the jobs' table before the keeper has deleted them.
+sub dumped_segments
+{
+	my $partition = sql(q{SELECT partition_id FROM queen.log_partitions JOIN queen.queues q USING (log_id) WHERE q.name = 'log'});
+	my ($dump) = run_command([ 'pg_dump', $node->connstr('postgres') ]);
+	my ($rows) = $dump =~ /^COPY queen\.log_segments .*?\n(.*?)^\\\./ms;
+
+	return scalar(() = $rows =~ /^$partition\t/mg);
+}
+
 sub await_compactor { in_time("SELECT count(*) = 1 FROM $compactor AND query ~ 'VACUUM'") }
 
 sql(q{CREATE TABLE noise AS SELECT string_agg(sha512(int4send(n)), '') AS bytes FROM generate_series(1, 26) n});
@@ -71,7 +81,7 @@ foreach my $signal ('cancel', 'terminate')
 	pass("pg_${signal}_backend stops the compactor");
 }
 await_compactor();
-$node->command_like([ 'pg_dump', 'postgres' ], qr/COPY queen.log_segments .*\n(\d.*\n){301}\\\./, 'a dump has all segments');
+is(dumped_segments(), 301, 'a dump has all segments');
 $reader->quit;
 in_time($is_small);
 like(follow($later), qr/^1\|/, 'a follower gets only the new one of the moved messages');
