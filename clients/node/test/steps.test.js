@@ -475,6 +475,21 @@ test('a job completes while the loser of its race is open', () => simulate(
     assert.equal((await run()).result, true);
   }));
 
+for (const options of [{ defaults }, {}]) {
+  test(`no step passes a wait whose await was forgotten, with defaults ${options.defaults ?? '1.3'}`, () => {
+    const done = [];
+    return simulate(async (job) => {
+      await job.step('welcome', () => { done.push('welcome'); });
+      job.sleep('trial', '14 days');
+      await job.step('note', () => {});
+      await job.step('bill', () => { done.push('bill'); });
+    }, async ({ run }) => {
+      assert.deepEqual([(await run()).outcome, done], ['waiting', ['welcome']]);
+      assert.deepEqual([(await run({ scheduled: true })).outcome, done], ['completed', ['welcome', 'bill']]);
+    }, options);
+  });
+}
+
 test('a job waits again for a name, and gets signals by its key, or that were kept', () => simulate(async (job) => {
   const answers = [];
   while (answers.length < 3) answers.push(await job.waitForSignal('approval', { timeout: '1 day' }) ?? 'nothing');

@@ -11,6 +11,8 @@ export interface Call {
   /** Its place among the steps that were written before this delivery; -1 until that is known. */
   rank: number;
   isWait?: boolean;
+  /** It is a wait whose promise the handler has neither awaited nor passed to `Promise.all` or the like. */
+  isUnheeded?: boolean;
   /** The application's code of a step is running. */
   isWorking?: boolean;
   /** That code has failed, in this run or an earlier one. */
@@ -20,6 +22,19 @@ export interface Call {
   onAnswer?: () => void;
   /** It is a wait that has not ended, which this unwinds. */
   unwind?: (error: Error) => void;
+}
+
+/** A promise that tells when somebody waits for it: `await` calls `then` only on a subclass. */
+export class Heeded<T> extends Promise<T> {
+  onHeed?: () => void;
+
+  override then<Value = T, Other = never>(
+    onValue?: ((value: T) => Value | PromiseLike<Value>) | null,
+    onError?: ((error: unknown) => Other | PromiseLike<Other>) | null,
+  ): Promise<Value | Other> {
+    this.onHeed?.();
+    return super.then(onValue, onError);
+  }
 }
 
 /**
@@ -49,16 +64,19 @@ export class Branches {
     return [...this.open].some((call) => call.unwind);
   }
 
+  get hasUnheededWait(): boolean {
+    return [...this.open].some((call) => call.unwind && call.isUnheeded);
+  }
+
   hasRival(wait: Call): boolean {
     return [...this.open].some((call) => call.isWait && call !== wait);
   }
 
-  run<T>(work: (call: Call) => Promise<T>): Promise<T> {
-    const call: Call = { rank: -1 };
+  run<T>(call: Call, work: () => Promise<T>): Promise<T> {
     this.open.add(call);
     this.atLarge = Math.max(this.atLarge - 1, 0);
     this.schedule();
-    return work(call).finally(() => new Promise<void>((resolve) => {
+    return work().finally(() => new Promise<void>((resolve) => {
       call.answer = resolve;
       this.schedule();
     }));
@@ -93,6 +111,8 @@ export class Branches {
   }
 
   private advance(): void {
+    // No step may pass a wait whose `await` was forgotten.
+    if (this.hasUnheededWait) this.onStuck();
     let first: Call | undefined;
     for (const call of this.open) {
       if (call.unwind) continue;

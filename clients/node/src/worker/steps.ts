@@ -12,7 +12,7 @@ import type { ConsumerCalls, Wait } from '../sql/consumer';
 import { isDatabase, type Database } from '../sql/drivers';
 import { checkedFlow, ProducerCalls } from '../sql/producer';
 import { atomically, isRefusedCommit } from '../sql/transactions';
-import { Branches, nextTurn, type Call } from './branches';
+import { Branches, Heeded, nextTurn, type Call } from './branches';
 import { breaksConnection } from './connection';
 import type { JobHold } from './hold';
 import { isWritten, Journal, keyOf } from './journal';
@@ -398,7 +398,6 @@ export class Steps {
   ): Promise<T> {
     return this.track(async (call) => {
       const { uses } = this;
-      call.isWait = kind !== 'step';
       checkName(name);
       if (this.hold.source.transaction) {
         this.refuse(new Misplaced(`"${name}" is inside the transaction of its handler; `
@@ -418,22 +417,24 @@ export class Steps {
         uses.set(name, nth - 1);
         throw error;
       }
-    });
+    }, kind !== 'step');
   }
 
-  private track<T>(work: (call: Call) => Promise<T>): Promise<T> {
+  private track<T>(work: (call: Call) => Promise<T>, isWait = false): Promise<T> {
     const refusal = this.refusal ?? this.hold.abort.reason;
     if (refusal && this.branches.isEmpty && ++this.refusals > MAX_REFUSALS) {
       if (!this.ending) this.host.giveUp(refusal);
       return new Promise(ignore);
     }
     if (refusal && (this.ending ?? this.branches.wasImpatient)) this.warnOfHoldUp();
-    const result: Promise<T> = this.branches.run(
-      (call) => (refusal ? Promise.reject(refusal) : work(call)).catch((error: unknown) => this.raise(call, error)),
+    const call: Call = { rank: -1, isWait, isUnheeded: isWait };
+    let result: Promise<T> = this.branches.run(
+      call, () => (refusal ? Promise.reject(refusal) : work(call)).catch((error: unknown) => this.raise(call, error)),
     ).finally(() => {
       // A handler that unwinds never gets to await its other steps, whose rejections would end the process.
       if (this.refusal ?? this.hold.abort.reason) result.catch(ignore);
     });
+    if (isWait) result = Object.assign(Heeded.resolve(result), { onHeed: () => { call.isUnheeded = false; } });
     return result;
   }
 
@@ -462,7 +463,8 @@ export class Steps {
 
   /** The job does not wait for what has lost a race, or has been overtaken by an error. */
   private unwindAtEnd(ending: Ending): void {
-    const counts = 'error' in ending ? ending.error instanceof Waiting : !this.branches.hasOvertaken;
+    const { hasOvertaken, hasUnheededWait } = this.branches;
+    const counts = 'error' in ending ? ending.error instanceof Waiting : !hasOvertaken || hasUnheededWait;
     this.unwind(counts ? 'wait' : undefined);
   }
 
