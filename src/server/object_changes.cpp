@@ -11,7 +11,13 @@ namespace queen
 namespace
 {
 
-constinit ObjectListener listeners[4] = {};
+struct ObjectListening
+{
+	ObjectListener listener;
+	bool hears_alter;
+};
+
+constinit ObjectListening listeners[8] = {};
 constinit Size listener_count = 0;
 constinit object_access_hook_type next_hook = nullptr;
 
@@ -24,14 +30,15 @@ queen_object_access(ObjectAccessType access, Oid class_id, Oid object_id, int su
 {
 	if (next_hook != nullptr)
 		next_hook(access, class_id, object_id, sub_id, arg);
-	if (access == OAT_POST_CREATE || access == OAT_TRUNCATE || access == OAT_DROP)
+	if (access == OAT_POST_CREATE || access == OAT_TRUNCATE || access == OAT_DROP || access == OAT_POST_ALTER)
 		for (Size i = 0; i < listener_count; i++)
-			listeners[i](access, class_id, object_id);
+			if (access != OAT_POST_ALTER || listeners[i].hears_alter)
+				listeners[i].listener(access, class_id, object_id);
 }
 }
 
 void
-object_changes_listen(ObjectListener listener)
+object_changes_listen(ObjectListener listener, bool hears_alter)
 {
 	if (listener_count == 0)
 	{
@@ -39,7 +46,7 @@ object_changes_listen(ObjectListener listener)
 		object_access_hook = queen_object_access;
 	}
 	Assert(listener_count < lengthof(listeners));
-	listeners[listener_count++] = listener;
+	listeners[listener_count++] = {listener, hears_alter};
 }
 
 } // namespace queen

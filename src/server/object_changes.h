@@ -1,5 +1,5 @@
 /*
- * object_changes.h: hearing of objects that are created, truncated or dropped.
+ * object_changes.h: hearing of objects that are created, altered, truncated or dropped.
  *
  * The server calls its hook for each function of each query, too, so all listeners share one that filters those out.
  */
@@ -14,7 +14,7 @@ namespace queen
 using ObjectListener = void (*)(ObjectAccessType access, Oid class_id, Oid object_id);
 
 /* Only during _PG_init. Listeners are called in this order, and may raise. */
-void object_changes_listen(ObjectListener listener);
+void object_changes_listen(ObjectListener listener, bool hears_alter = false);
 
 } // namespace queen
 
