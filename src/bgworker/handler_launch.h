@@ -11,9 +11,10 @@ namespace queen
 
 struct HandlerPlan
 {
-	int room;	  /* the budget, as far as the server has slots for it */
-	int taken;	  /* by handlers */
-	Agenda *next; /* the database whose request is to be met, or null */
+	int room;	   /* the budget, as far as the server has slots for it */
+	int taken;	   /* by handlers */
+	Agenda *next;  /* the database whose request is to be met, or null */
+	bool is_spare; /* and that outside the budget */
 	core::Micros again;
 };
 
@@ -22,7 +23,7 @@ HandlerPlan handler_launch_plan(std::span<const core::TurnDatabase> databases, i
 								core::Micros now);
 
 /* Returns false if the server has no free slot. The caller holds the lock of evict.h. */
-bool handler_launch(Agenda *agenda, BackgroundWorker worker);
+bool handler_launch(const HandlerPlan &plan, BackgroundWorker worker);
 
 } // namespace queen
 

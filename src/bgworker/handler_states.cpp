@@ -80,7 +80,8 @@ take_survey()
 
 	survey.slots = handler_slots_read(MyDatabaseId, &survey.request);
 	/* a handler that needed its first process would have replaced the request for a further one */
-	if (std::ranges::count(survey.slots, survey.request.handler, &HandlerSlot::handler) > 0)
+	if (std::ranges::any_of(survey.slots,
+							[&](const HandlerSlot &slot) { return slot.is_serving(survey.request.handler); }))
 		survey.request = {};
 	return survey;
 }

@@ -209,10 +209,10 @@ take_turns(core::Micros now)
 
 	taken += handlers.taken;
 	next = Min(next, handlers.again);
-	if (handlers.next != nullptr && taken < handlers.room)
+	if (handlers.next != nullptr && (taken < handlers.room || handlers.is_spare))
 	{
 		launch(handlers.next->database, taken,
-			   [&](const char *name) { return handler_launch(handlers.next, describe_child("handler", name)); });
+			   [&](const char *name) { return handler_launch(handlers, describe_child("handler", name)); });
 		return 0;
 	}
 

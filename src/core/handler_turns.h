@@ -15,7 +15,7 @@ struct HandlerProcess
 {
 	Activity activity; /* busy, resting or leaving */
 	Micros since;	   /* when it began to work, or was asked to leave */
-	bool has_sibling;  /* its handler has another process */
+	bool has_sibling;  /* its handlers have another process */
 };
 
 enum class HandlerNeed

@@ -24,6 +24,7 @@ constexpr AttrNumber job_receipt_attribute = 3;
 constexpr AttrNumber job_message_attribute = 4;
 constexpr AttrNumber job_attempt_attribute = 8;
 constexpr AttrNumber log_offset_attribute = 3;
+constexpr AttrNumber log_id_attribute = 4;
 constexpr AttrNumber log_message_attribute = 5;
 constexpr AttrNumber log_attempt_attribute = 9;
 constexpr AttrNumber log_lease_attribute = 11;
@@ -81,10 +82,9 @@ add_item(Batch *batch, TupleTableSlot *slot)
 	item.lease = *DatumGetUUIDP(slot_datum(slot, (batch->is_of_log ? log_lease_attribute : job_receipt_attribute) - 1));
 	item.attempt =
 		DatumGetInt32(slot_datum(slot, (batch->is_of_log ? log_attempt_attribute : job_attempt_attribute) - 1));
+	item.id = *DatumGetUUIDP(slot_datum(slot, (batch->is_of_log ? log_id_attribute : job_id_attribute) - 1));
 	if (batch->is_of_log)
 		item.offset = slot_int8(slot, log_offset_attribute - 1);
-	else
-		item.job_id = *DatumGetUUIDP(slot_datum(slot, job_id_attribute - 1));
 	if (batch->items.count > 0 && share_lease(batch->items.end()[-1], item))
 		batch->items.end()[-1].ends_lease = false;
 	batch->items.append(item);
@@ -107,12 +107,12 @@ each_lease(BatchItems items, Visit visit)
 }
 
 void
-end_jobs(const Batch *batch, BatchItems items, DeliveryEnd end, Datum detail)
+end_jobs(const Batch *batch, BatchItems items, DeliveryEnd end, Datum detail, int64 delay = delay_of_queue)
 {
 	LocalArray<JobVerdict> verdicts = {};
 
 	for (const BatchItem &item : items)
-		verdicts.append({&item.job_id, &item.lease, end, detail});
+		verdicts.append({&item.id, &item.lease, end, detail, delay});
 	deliveries_end({verdicts.items, items.size()}, &batch->lessee);
 }
 
@@ -162,7 +162,7 @@ batch_lock(const Batch *batch, BatchItems items)
 
 		receipt_reader_open(&reader);
 		for (const BatchItem &item : items)
-			if (receipt_lock(&reader, &item.job_id, &item.lease) && !delivery_end_if_cancelled(&reader))
+			if (receipt_lock(&reader, &item.id, &item.lease) && !delivery_end_if_cancelled(&reader))
 			{
 				BatchItem *locked = held.append(item);
 
@@ -206,15 +206,14 @@ batch_complete(const Batch *batch, BatchItems items, Datum result)
 }
 
 void
-batch_report(const Batch *batch, BatchItems items, DeliveryEnd end, const char *error)
+batch_report(const Batch *batch, BatchItems items, DeliveryEnd end, const char *error, int64 delay)
 {
 	text *detail = error != nullptr ? cstring_to_text(error) : nullptr;
 
 	if (!batch->is_of_log)
-		return end_jobs(batch, items, end, PointerGetDatum(detail));
+		return end_jobs(batch, items, end, PointerGetDatum(detail), delay);
 	each_lease(items, [&](HeldLease *lease, BatchItems of_lease) {
-		const LeaseReport report = {&of_lease[0].lease,	   end, of_lease[0].offset, detail, delay_of_queue,
-									DeliveryPhase::running};
+		const LeaseReport report = {&of_lease[0].lease, end, of_lease[0].offset, detail, delay, DeliveryPhase::running};
 
 		(void) lease_report(lease, &report, &batch->lessee);
 	});

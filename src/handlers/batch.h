@@ -15,7 +15,7 @@ struct BatchItem
 	Datum row;		 /* a queen.delivery or a queen.message */
 	Datum message;	 /* its JSON; 0 if it has bytes */
 	pg_uuid_t lease; /* or receipt */
-	pg_uuid_t job_id;
+	pg_uuid_t id;
 	int64 offset;
 	int32 attempt;
 	bool ends_lease; /* no later item has this lease */
@@ -45,7 +45,7 @@ bool batch_is_overtaken(BatchItems items);
 
 /* These two act on locked items, and skip those on which the handler has given a verdict of its own. */
 void batch_complete(const Batch *batch, BatchItems items, Datum result);
-void batch_report(const Batch *batch, BatchItems items, DeliveryEnd end, const char *error);
+void batch_report(const Batch *batch, BatchItems items, DeliveryEnd end, const char *error, int64 delay);
 
 } // namespace queen
 

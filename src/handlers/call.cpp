@@ -80,10 +80,10 @@ warn_of_unreached_wait(const HandlerRow *row, const BatchItem &item, const char 
 	ReceiptReader reader;
 
 	receipt_reader_open(&reader);
-	if (receipt_find(&reader, &item.job_id, &item.lease))
+	if (receipt_find(&reader, &item.id, &item.lease))
 		ereport(WARNING, (errcode(ERRCODE_WARNING),
 						  errmsg("job %s of queue \"%s\" has completed without coming back to its wait \"%s\"",
-								 uuid_text(&item.job_id), row->queue, step_name_shown(step)),
+								 uuid_text(&item.id), row->queue, step_name_shown(step)),
 						  errhint("After a wait, the function runs again from its start. Check for an early RETURN.")));
 	receipt_reader_close(&reader);
 }
@@ -101,7 +101,7 @@ evaluate_watched(const HandlerRow *row, const HandlerTarget *target, BatchItems 
 	watch->options = step_options_read(row->step_options);
 	if (is_single_job && items[0].has_steps)
 		watch->unreached =
-			wait_that_woke(steps_of_job({target->queue.queue_id, uuid_from_datum(UUIDPGetDatum(&items[0].job_id))}));
+			wait_that_woke(steps_of_job({target->queue.queue_id, uuid_from_datum(UUIDPGetDatum(&items[0].id))}));
 	step_watch_run(
 		watch, [](void *fn) { (*(decltype(call) *) fn)(); }, &call);
 	if (is_single_job)
@@ -162,6 +162,7 @@ handler_reset_session()
 	DropAllPreparedStatements();
 	LockReleaseSession(USER_LOCKMETHOD);
 	ResetTempTableNamespace();
+	ResetSequenceCaches();
 }
 
 const char *

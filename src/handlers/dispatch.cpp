@@ -20,8 +20,8 @@ namespace queen
 namespace
 {
 
-/* A process that is free has so long to take the message, before another is asked for. */
-constexpr core::Micros take_time = 20 * 1000;
+/* A process says when it expects a long call. One that it did not expect is found by looking. */
+constexpr core::Micros surprise_interval = 500 * 1000;
 
 constexpr core::Micros locked_interval = 250 * 1000;
 
@@ -29,7 +29,7 @@ enum class Demand
 {
 	followed,
 	wanted, /* it has messages, and waits for its turn to ask */
-	served, /* it has asked, or has all its processes, which follow the queue themselves */
+	served, /* it has asked, has all its processes, or those of its role follow the queue themselves */
 };
 
 /* It has the index of its member. */
@@ -38,6 +38,7 @@ struct Entry
 	HandlerRow row;
 	Demand demand;
 	Oid role;
+	bool is_long;
 };
 
 /* In the memory of their set. The second is for a new set, which is used only if it gets complete. */
@@ -46,19 +47,37 @@ constinit LocalArray<Entry> new_entries = {};
 constinit const QueueSet *new_set = nullptr;
 
 /* As of the start of this step. */
+constinit QueueSet *dispatch_set = nullptr;
 constinit LocalArray<HandlerSlot> slots = {};
 constinit HandlerRequest request = {};
 
 int64
 count_processes(int64 handler)
 {
-	return std::ranges::count(slots, handler, &HandlerSlot::handler);
+	return std::ranges::count_if(slots, [&](const HandlerSlot &slot) { return slot.is_serving(handler); });
+}
+
+/* Has its role a process, and are all of them back soon? */
+bool
+is_attended(const Entry &entry)
+{
+	bool has_process = false;
+
+	for (const HandlerSlot &slot : slots)
+		if (slot.is_for(entry.role, entry.row.tenant))
+		{
+			if (slot.is_engaged || slot.is_spare || slot.has_run_for(handler_short_time))
+				return false;
+			has_process = true;
+		}
+	return has_process;
 }
 
 bool
-is_served(const HandlerRow &row)
+is_served(const Entry &entry)
 {
-	return count_processes(row.id) >= row.workers || (OidIsValid(request.role) && request.handler == row.id);
+	return count_processes(entry.row.id) >= entry.row.workers || is_attended(entry) ||
+		   (OidIsValid(request.role) && request.handler == entry.row.id);
 }
 
 void
@@ -71,7 +90,7 @@ add_members(QueueSet *set)
 	PushActiveSnapshot(GetTransactionSnapshot());
 	for (const HandlerRow &row : handlers_read())
 	{
-		new_entries.append({row});
+		new_entries.append({row, Demand::followed, get_role_oid(row.role, true)});
 		queue_set_add(set, &row.tenant, name_from_cstring(row.queue),
 					  name_from_cstring(row.is_of_log() ? row.group : "default"),
 					  row.is_of_log() ? WantedKind::log : WantedKind::work);
@@ -85,11 +104,13 @@ before_looks(QueueSet *set)
 {
 	if (set == new_set)
 		dispatch_entries = new_entries;
+	dispatch_set = set;
 	slots = handler_slots_read(MyDatabaseId, &request);
 	for (int i = 0; i < dispatch_entries.count; i++)
-		if (dispatch_entries.items[i].demand == Demand::served && !is_served(dispatch_entries.items[i].row))
+		if (Entry *entry = &dispatch_entries.items[i];
+			entry->demand != Demand::followed && (entry->demand == Demand::served) != is_served(*entry))
 		{
-			dispatch_entries.items[i].demand = Demand::followed;
+			entry->demand = Demand::followed;
 			set->members.items[i].known = Known::nothing;
 			set->until = 0;
 		}
@@ -101,7 +122,8 @@ find_need(QueueSet *set, SetMember *member, Entry *entry)
 {
 	const core::Micros now = monotonic_now();
 	const auto is_free = [&](const HandlerSlot &slot) {
-		return slot.handler == entry->row.id && slot.running_since == 0;
+		return slot.is_for(entry->role, entry->row.tenant) && !(slot.is_spare && entry->is_long) &&
+			   slot.running_since == 0;
 	};
 	bool is_ready = false;
 	HandlerTarget target;
@@ -112,14 +134,17 @@ find_need(QueueSet *set, SetMember *member, Entry *entry)
 		return now + locked_interval;
 	if (error == nullptr && (!is_ready || member->problem != MemberProblem::none))
 		return Max(member->until, now);
-	if (std::ranges::any_of(slots, is_free))
-		return now + take_time;
 	/* nothing announces that a function has been created again, or a right granted */
 	if (handler_check_rights(&entry->row, &target).message != nullptr ||
 		handler_trouble(entry->row.id, handler_retry_interval) != nullptr)
 		return now + handler_retry_interval;
 	entry->role = target.role;
-	return 0;
+	entry->is_long = handler_takes_long(&entry->row);
+	for (const HandlerSlot &slot : slots)
+		if (is_free(slot) && slot.is_resting)
+			handler_slot_poke(slot.key);
+	/* a process that is free has so long to take the message, before another is asked for */
+	return std::ranges::any_of(slots, is_free) ? now + handler_short_time : 0;
 }
 
 void
@@ -127,7 +152,7 @@ look(QueueSet *set, SetMember *member)
 {
 	Entry *entry = &dispatch_entries.items[member - set->members.items];
 
-	if (is_served(entry->row))
+	if (is_served(*entry))
 		entry->demand = Demand::served;
 	else if (const core::Micros again = find_need(set, member, entry); again != 0)
 	{
@@ -141,23 +166,61 @@ look(QueueSet *set, SetMember *member)
 	member_set_idle(set, member, core::never);
 }
 
-/* Handlers without a process come first, in a circle that goes on after the last request. */
+/* One member is enough, since each step reconsiders all handlers. */
 void
-after_looks()
+look_again(const Entry *entry)
 {
-	const auto rank = [](const Entry &entry) {
-		return std::tuple(count_processes(entry.row.id), (uint64) entry.row.id - (uint64) request.handler - 1);
+	member_set_idle(dispatch_set, &dispatch_set->members.items[entry - dispatch_entries.items],
+					monotonic_now() + surprise_interval);
+}
+
+bool
+could_be_kept_waiting(const Entry &entry)
+{
+	return entry.demand == Demand::served && std::ranges::any_of(slots, [&](const HandlerSlot &slot) {
+			   return slot.is_for(entry.role, entry.row.tenant) &&
+					  (slot.handler != entry.row.id || entry.row.workers > 1);
+		   });
+}
+
+/*
+ * Handlers without a process come first, in a circle that goes on after the last request. While all processes are in long
+ * calls, short handlers come before long ones.
+ */
+void
+ask_for_process()
+{
+	const LocalArray<HandlerSlot> of_server = handler_slots_read(InvalidOid);
+	const auto is_long = [](const HandlerSlot &slot) { return slot.is_spare || slot.has_run_for(handler_long_call); };
+	const bool are_all_long = of_server.count > 0 && std::ranges::all_of(of_server, is_long);
+	const auto need = [&](int64 id, bool takes_long) {
+		return std::tuple(count_processes(id), takes_long && are_all_long);
+	};
+	const auto rank = [&](const Entry &entry) {
+		return std::tuple(need(entry.row.id, entry.is_long), (uint64) entry.row.id - (uint64) request.handler - 1);
 	};
 	Entry *next = nullptr;
 
 	for (Entry &entry : dispatch_entries)
 		if (entry.demand == Demand::wanted && (next == nullptr || rank(entry) < rank(*next)))
 			next = &entry;
-	if (next == nullptr ||
-		(OidIsValid(request.role) && count_processes(request.handler) <= count_processes(next->row.id)))
-		return;
-	next->demand = Demand::served;
-	handler_request_post(next->row.id, next->role);
+	if (!OidIsValid(request.role) || need(next->row.id, next->is_long) < need(request.handler, request.is_long))
+	{
+		next->demand = Demand::served;
+		handler_request_post({next->row.id, next->role, next->row.tenant, handler_takes_long(&next->row)});
+	}
+	else if (of_server.count > 0)
+		look_again(next);
+}
+
+void
+after_looks()
+{
+	if (std::ranges::count(dispatch_entries, Demand::wanted, &Entry::demand) > 0)
+		ask_for_process();
+	if (const Entry *entry = std::ranges::find_if(dispatch_entries, could_be_kept_waiting);
+		entry != dispatch_entries.end())
+		look_again(entry);
 }
 
 } // namespace

@@ -1,12 +1,11 @@
 /*
- * process.cpp: the background process that runs one handler, as its role. See README.md.
+ * process.cpp: the background process that runs the handlers of one role and tenant. See README.md.
  *
  * An error outside the function ends the process. Locks: those of round.cpp. Runs in handlers' processes.
  */
 #include <csignal>
 
-#include "consumer/list_wait.h"
-#include "handlers/round.h"
+#include "handlers/assignments.h"
 #include "handlers/watchdog.h"
 #include "server/calls/uuids.h"
 #include "server/processes/handler_slots.h"
@@ -18,19 +17,14 @@ namespace queen
 namespace
 {
 
-/* An idle process stays for so long, unless its slot is needed. */
-constexpr int64 linger_time = 5 * USECS_PER_SEC;
+/* An application gets new sessions with each deployment. This bounds whatever else may go stale in ours. */
+constexpr int64 process_lifetime = USECS_PER_MINUTE;
 
-/* A message that comes within this time has flushed the last call's commit with its own. */
-constexpr int64 flush_delay = USECS_PER_SEC / 50;
+/* As the role has it, in milliseconds. Before version 17 there is none. */
+constinit int transaction_timeout = 0;
 
-struct Process
-{
-	HandlerRun run;
-	QueueSet *set;
-	const char *activity;
-	int64 vain_waits; /* in a row, after which nothing could be taken */
-};
+/* An error is then not that of the handler which was served last. */
+constinit bool is_between_handlers = false;
 
 /* A shutdown must use no attempt. Any other termination does, or a function that causes it would run forever. */
 void
@@ -68,44 +62,27 @@ connect_as_role()
 	CommitTransactionCommand();
 	SetConfigOption("application_name", MyBgworkerEntry->bgw_type, PGC_USERSET, PGC_S_OVERRIDE);
 	SetConfigOption("default_transaction_isolation", "read committed", PGC_USERSET, PGC_S_OVERRIDE);
+	/* each round checks that the role may have it */
+	SetConfigOption("queen.tenant", uuid_text(&my_handler_slot->tenant), PGC_SUSET, PGC_S_OVERRIDE);
+	/* it would end the process, whatever the handler's own limit, and cost the whole batch an attempt */
+	if (const char *value = GetConfigOption("transaction_timeout", true, false))
+	{
+		transaction_timeout = pg_strtoint32(value);
+		SetConfigOption("transaction_timeout", "0", PGC_USERSET, PGC_S_OVERRIDE);
+	}
 	watchdog_start();
 	action.sa_sigaction = on_termination;
 	action.sa_flags = SA_SIGINFO | SA_RESTART;
 	(void) sigaction(SIGTERM, &action, nullptr);
 }
 
-bool
-find_handler(Process *process)
+int64
+role_timeout()
 {
-	const HandlerRow *row = &process->run.row;
+	const int least = StatementTimeout == 0 || transaction_timeout == 0 ? Max(StatementTimeout, transaction_timeout)
+																		: Min(StatementTimeout, transaction_timeout);
 
-	StartTransactionCommand();
-	PushActiveSnapshot(GetTransactionSnapshot());
-	for (const HandlerRow &other : handlers_read())
-	{
-		if (other.id != my_handler_slot->handler)
-			continue;
-		MemoryContextSwitchTo(TopMemoryContext);
-		if (!handler_find(&other.tenant, name_from_cstring(other.queue), name_from_cstring(other.group),
-						  &process->run.row))
-			break;
-		process->set = queue_set_create();
-		queue_set_add(process->set, &row->tenant, name_from_cstring(row->queue),
-					  name_from_cstring(row->is_of_log() ? row->group : "default"),
-					  row->is_of_log() ? WantedKind::log : WantedKind::work);
-		process->activity = psprintf("queen handler: %s for queue \"%s\"", handler_function_text(row), row->queue);
-		/* each round checks that the role may have it */
-		SetConfigOption("queen.tenant", uuid_text(&row->tenant), PGC_SUSET, PGC_S_OVERRIDE);
-	}
-	PopActiveSnapshot();
-	CommitTransactionCommand();
-	return process->set != nullptr;
-}
-
-bool
-must_leave()
-{
-	return my_handler_slot->order != HandlerOrder::none || !setting_handlers;
+	return (int64) least * 1000;
 }
 
 /* The next process would not know that it must take singly. */
@@ -116,85 +93,78 @@ owes_progress(const HandlerRun *run)
 }
 
 RoundEnd
-run_rounds(Process *process)
+run_rounds(Assignment *assignment)
 {
+	assignment->run.role_timeout = role_timeout();
 	SetCurrentStatementStartTimestamp();
 	StartTransactionCommand();
-	debug_query_string = process->activity;
-	pgstat_report_activity(STATE_RUNNING, process->activity);
+	debug_query_string = assignment->activity;
+	pgstat_report_activity(STATE_RUNNING, assignment->activity);
 	if (SPI_connect_ext(SPI_OPT_NONATOMIC) != SPI_OK_CONNECT)
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not connect to SPI")));
 
-	const RoundEnd end = handler_rounds(&process->run);
+	const RoundEnd end = handler_rounds(&assignment->run);
 
 	SPI_finish();
 	CommitTransactionCommand();
+	debug_query_string = nullptr;
 	pgstat_report_stat(false);
 	return end;
 }
 
-/* These two return false if no message has come. */
-bool
-rest(const Process *process, int64 timeout)
+/* Ask for a successor that begins with this handler. */
+void
+hand_over(const HandlerRow *row)
 {
-	ListWait wait = {process->set, "a handler", timeout};
-
-	wait.is_called_off = must_leave;
-	list_wait_pace(&wait, process->vain_waits);
-	StartTransactionCommand();
-	MemoryContextSwitchTo(PortalContext);
-
-	const bool is_ready = list_wait(&wait).count > 0;
-
-	CommitTransactionCommand();
-	process->run.flush.settle();
-	return is_ready;
+	handler_slot_end_turn(my_handler_slot->key);
+	my_handler_slot->handler = 0;
+	handler_request_post({row->id, my_handler_slot->role, row->tenant, handler_takes_long(row)});
 }
 
-bool
-wait_for_messages(Process *process)
+void
+attend_to_server()
 {
-	pgstat_report_activity(STATE_IDLE, nullptr);
-	my_handler_slot->is_resting = true;
-
-	const bool is_ready = (process->vain_waits == 0 && rest(process, flush_delay)) || rest(process, linger_time);
-
-	my_handler_slot->is_resting = false;
-	process->vain_waits++;
-	return is_ready;
+	MemoryContextSwitchTo(TopMemoryContext);
+	MemoryContextReset(PortalContext);
+	/* with endless work, it would otherwise outlive the postmaster, and keep the next one from starting */
+	(void) WaitLatch(nullptr, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, 0, PG_WAIT_EXTENSION);
+	if (ConfigReloadPending)
+	{
+		ConfigReloadPending = false;
+		ProcessConfigFile(PGC_SIGHUP);
+	}
 }
 
 pg_noinline void
-serve_handler()
+serve_handlers()
 {
-	Process process = {{.commits = true}};
+	const core::Micros retires_at = monotonic_now() + process_lifetime;
+	Assignments all = {};
 
 	/* SPI keeps what outlasts its commits there */
 	PortalContext = AllocSetContextCreate(TopMemoryContext, "queen handler", ALLOCSET_DEFAULT_SIZES);
-	if (!find_handler(&process))
-		return;
-	/* however short its turn is, it gets one round */
-	for (bool is_first = true; is_first || !must_leave() || owes_progress(&process.run); is_first = false)
+	assignments_read(&all);
+	while (Assignment *assignment = assignments_next(&all))
 	{
-		const RoundEnd end = run_rounds(&process);
+		HandlerRun *run = &assignment->run;
+		RoundEnd end;
 
-		if (is_first)
-			handler_note_trouble(nullptr);
-		if (end != RoundEnd::idle)
-			process.vain_waits = 0;
-		if (end == RoundEnd::barred || (end != RoundEnd::more && !wait_for_messages(&process)))
-			break;
-		MemoryContextSwitchTo(TopMemoryContext);
-		MemoryContextReset(PortalContext);
-		/* with endless work, it would otherwise outlive the postmaster, and keep the next one from starting */
-		(void) WaitLatch(nullptr, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, 0, PG_WAIT_EXTENSION);
-		if (ConfigReloadPending)
+		is_between_handlers = false;
+		do
 		{
-			ConfigReloadPending = false;
-			ProcessConfigFile(PGC_SIGHUP);
-		}
+			end = run_rounds(assignment);
+			attend_to_server();
+		} while (end == RoundEnd::more && owes_progress(run));
+		assignments_note_end(&all, assignment, end);
+		is_between_handlers = true;
+		if (end == RoundEnd::stale)
+			hand_over(&run->row);
+		/* a new session may also be the cure for trouble */
+		if (end == RoundEnd::stale || end == RoundEnd::troubled || handler_must_leave() ||
+			monotonic_now() >= retires_at)
+			break;
 	}
-	process.run.flush.settle();
+	all.flush.settle();
 }
 
 } // namespace
@@ -215,7 +185,7 @@ queen_handler_main(Datum)
 	connect_as_role();
 	PG_TRY();
 	{
-		serve_handler();
+		serve_handlers();
 	}
 	PG_CATCH();
 	{
@@ -227,7 +197,7 @@ queen_handler_main(Datum)
 		EmitErrorReport();
 		AbortOutOfAnyTransaction();
 		FlushErrorState();
-		if (error->sqlerrcode != ERRCODE_QUERY_CANCELED)
+		if (error->sqlerrcode != ERRCODE_QUERY_CANCELED && !is_between_handlers)
 			handler_note_trouble(error->message);
 	}
 	PG_END_TRY();

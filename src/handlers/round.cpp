@@ -8,6 +8,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "handlers/blame.h"
 #include "handlers/call.h"
 #include "handlers/watchdog.h"
 #include "limits/admission.h"
@@ -27,7 +28,8 @@ namespace queen
 namespace
 {
 
-constexpr int64 default_timeout = 5 * USECS_PER_MINUTE;
+/* A message for which memory has run out may be the cause, so the others go first. */
+constexpr int64 memory_delay = 30 * USECS_PER_SEC;
 
 /* A lease outlasts each call by at least this much, so that limits hold until the call's end has been recorded. */
 constexpr int64 lease_margin = 30 * USECS_PER_SEC;
@@ -51,16 +53,17 @@ struct Round
 	bool has_limits;
 	bool has_failed;
 	bool is_broken_off;
+	Blame blame;	 /* for that, if not the message's */
 	StepWatch watch; /* of the last call */
 	const char *first_error;
 	ErrorData *cancel; /* by the client */
 };
 
 int64
-timeout_of(const HandlerRow *row, const QueueRow *queue)
+timeout_of(const HandlerRun *run, const QueueRow *queue)
 {
-	const int64 of_role =
-		my_handler_slot != nullptr && StatementTimeout > 0 ? (int64) StatementTimeout * 1000 : default_timeout;
+	const HandlerRow *row = &run->row;
+	const int64 of_role = run->role_timeout != 0 ? run->role_timeout : default_handler_timeout;
 	const int64 wanted = row->timeout != 0						   ? row->timeout
 						 : queue->options.time_limit != option_off ? queue->options.time_limit
 																   : of_role;
@@ -135,7 +138,7 @@ take(Round *round)
 		run->tenant_checked_at = round->leased_at;
 	if (!round->target.has_queue || round->target.is_paused)
 		return true;
-	round->timeout = timeout_of(row, &round->target.queue);
+	round->timeout = timeout_of(run, &round->target.queue);
 
 	const ledger::Limits limits = limits_of(&round->target.queue);
 
@@ -178,9 +181,9 @@ drop_next(Round *round, const ErrorData *error)
 }
 
 void
-report(Round *round, BatchItems items, DeliveryEnd end, const char *error = nullptr)
+report(Round *round, BatchItems items, DeliveryEnd end, const char *error = nullptr, int64 delay = delay_of_queue)
 {
-	with_tables([&] { batch_report(&round->batch, batch_lock(&round->batch, items), end, error); });
+	with_tables([&] { batch_report(&round->batch, batch_lock(&round->batch, items), end, error, delay); });
 	if (round->run->commits)
 		round->run->flush.commit();
 }
@@ -301,6 +304,26 @@ fail(Round *round, BatchItems item, ErrorData *error)
 	warn_of_short_retries(round, item[0]);
 }
 
+/* Give back these items and those after them, since the error is not theirs. */
+void
+excuse(Round *round, BatchItems items, const ErrorData *error)
+{
+	const HandlerRow *row = &round->run->row;
+
+	round->is_broken_off = true;
+	if (round->blame == Blame::memory)
+		report(round, items, DeliveryEnd::postpone, handler_error_text(error), memory_delay);
+	report(round, items_from(round, items), DeliveryEnd::requeue);
+	if (round->blame == Blame::session)
+		return;
+	if (my_handler_slot != nullptr)
+		handler_note_trouble(psprintf("of trouble in the server: %s", error->message));
+	ereport(WARNING, (errcode(error->sqlerrcode),
+					  errmsg("handler %s of queue \"%s\" is held up by trouble in the server: %s",
+							 handler_function_text(row), row->queue, error->message),
+					  errdetail("Its messages wait, and have used no attempt.")));
+}
+
 /* The calls for a failing batch may take long. A turn ends only after a failed attempt, or the next would begin anew. */
 bool
 may_go_on(const Round *round)
@@ -336,6 +359,7 @@ handle(Round *round, BatchItems items)
 		watchdog_begin_call(round->timeout);
 		error = attempt(round, items);
 		interruption = watchdog_end_call();
+		blame_note_call(round->run->row.id, error);
 		if (my_handler_slot != nullptr)
 			with_tables(handler_reset_session);
 		else
@@ -345,8 +369,13 @@ handle(Round *round, BatchItems items)
 	if (error != nullptr && interruption == Interruption::timeout)
 		explain_timeout(round, error);
 	round->is_broken_off = error != nullptr && must_break_off(round, error, interruption);
+	if (error != nullptr && !round->is_broken_off && interruption == Interruption::none &&
+		!step_watch_is_final(&round->watch, error))
+		round->blame = blame_for(round->run->row.id, error, &round->batch, items);
 	if (round->is_broken_off)
 		report(round, items_from(round, items), DeliveryEnd::requeue);
+	else if (round->blame != Blame::message)
+		excuse(round, items, error);
 	else if (error != nullptr && items.size() == 1)
 		fail(round, items, error);
 	MemoryContextSwitchTo(caller);
@@ -435,6 +464,8 @@ handler_rounds(HandlerRun *run)
 		MemoryContextSwitchTo(round.memory);
 		if (!play(&round))
 			end = RoundEnd::barred;
+		else if (round.blame != Blame::message)
+			end = round.blame == Blame::session ? RoundEnd::stale : RoundEnd::troubled;
 		/* after a burial, a transaction takes no more */
 		else if (round.batch.items.count > 0 || (round.batch.has_more && run->commits))
 			end = RoundEnd::more;

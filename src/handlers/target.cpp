@@ -8,6 +8,7 @@
 #include <algorithm>
 
 #include "server/calls/uuids.h"
+#include "server/processes/handler_slots.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
 
@@ -204,6 +205,12 @@ const char *
 handler_function_text(const HandlerRow *row)
 {
 	return psprintf("%s(%s)", quote_qualified_identifier(row->schema, row->function), row->argument);
+}
+
+bool
+handler_takes_long(const HandlerRow *row)
+{
+	return row->timeout > default_handler_timeout || handler_is_long(row->id);
 }
 
 Obstacle

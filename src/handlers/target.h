@@ -55,6 +55,11 @@ const HandlerSignature *handler_set_function(HandlerRow *row, Oid function);
 /* Such as public.book(jsonb). */
 const char *handler_function_text(const HandlerRow *row);
 
+inline constexpr int64 default_handler_timeout = 5 * USECS_PER_MINUTE;
+
+/* Do its calls take long, by its declaration or by experience? Such a handler does not get the spare process. */
+bool handler_takes_long(const HandlerRow *row);
+
 /*
  * Check role, rights and function; then also queue and group. A role's tenant is not cached by the server, so a process
  * need not check it for each message.

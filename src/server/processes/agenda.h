@@ -26,6 +26,8 @@ struct HandlerRequest
 {
 	int64 handler; /* it stays when the request has been met, so that handlers take turns */
 	Oid role;	   /* InvalidOid: there is no request */
+	pg_uuid_t tenant;
+	bool is_long; /* see handler_is_long */
 	core::Micros since;
 };
 
@@ -65,7 +67,7 @@ struct Agenda
 
 	/* for handler_slots, whose lock guards the first */
 	HandlerRequest handler_request;
-	std::atomic<bool> has_handler_news; /* a process has started or exited */
+	std::atomic<bool> has_handler_news; /* a process has started, exited or become engaged */
 	std::atomic<bool> handler_has_died;
 	std::atomic<bool> handlers_were_swept; /* since the server started */
 

@@ -11,6 +11,7 @@
 #include "server/calls/clipping.h"
 #include "server/clock.h"
 #include "server/memory/shared_memory.h"
+#include "server/object_changes.h"
 
 namespace queen
 {
@@ -29,10 +30,19 @@ struct Trouble
 	char message[256];
 };
 
+/* On a long handler, or on a hash of a suspect message. The oldest makes way. */
+struct HandlerMark
+{
+	Oid database;
+	int64 id;
+	core::Micros noted_at;
+};
+
 struct Slots
 {
 	LWLockPadded lock;
 	Trouble troubles[64];
+	HandlerMark marks[128];
 	HandlerSlot items[FLEXIBLE_ARRAY_MEMBER];
 };
 
@@ -40,6 +50,18 @@ constinit Slots *shared_slots = nullptr;
 
 /* A bit for each slot, modulo 64, that this transaction's commit tells of a cancellation. */
 constinit uint64 cancellations = 0;
+
+/* Whose sessions this transaction's commit makes outdated. */
+enum class Outdated
+{
+	none,
+	database,
+	server,
+};
+
+constinit Outdated outdated = Outdated::none;
+
+constinit core::Micros claimed_at = 0;
 
 Size
 measure_slots()
@@ -106,10 +128,55 @@ give_order(HandlerSlot *slot, HandlerOrder order)
 }
 
 void
+poke(HandlerSlot *slot)
+{
+	slot->is_poked = true;
+	if (slot->pid != 0)
+		SetLatch(&ProcGlobal->allProcs[slot->procno].procLatch);
+}
+
+HandlerMark *
+find_mark(Oid database, int64 id)
+{
+	for (HandlerMark &mark : shared_slots->marks)
+		if (mark.database == database && mark.id == id)
+			return &mark;
+	return nullptr;
+}
+
+void
+set_mark(Oid database, int64 id)
+{
+	HandlerMark *mark = find_mark(database, id);
+
+	if (mark == nullptr)
+		mark = std::ranges::min_element(shared_slots->marks, {}, &HandlerMark::noted_at);
+	*mark = {database, id, monotonic_now()};
+}
+
+int64
+mark_of_message(const pg_uuid_t *id)
+{
+	return (int64) hash_bytes_extended(id->data, UUID_LEN, 0);
+}
+
+const Trouble *
+find_trouble(int64 handler, core::Micros max_age)
+{
+	for (const Trouble &trouble : shared_slots->troubles)
+		if (trouble.database == MyDatabaseId && trouble.handler == handler)
+			return monotonic_now() - trouble.noted_at < max_age ? &trouble : nullptr;
+	return nullptr;
+}
+
+void
 release(HandlerSlot *slot)
 {
 	Agenda *agenda = agenda_of(slot->database);
 
+	for (HandlerSlot &other : slots())
+		if (other.database == slot->database && other.is_for(slot->role, slot->tenant))
+			poke(&other);
 	memset((void *) slot, 0, sizeof(HandlerSlot));
 	if (agenda != nullptr)
 		handler_tell_attendant(agenda);
@@ -163,17 +230,59 @@ tell_cancellations(bool committed)
 	cancellations = 0;
 }
 
+/* A session keeps its role's settings, and PL/pgSQL the types of columns, which no invalidation reaches. */
+void
+notice_migration(ObjectAccessType access, Oid class_id, Oid object_id)
+{
+	if (class_id == DbRoleSettingRelationId)
+		outdated = Outdated::server;
+	else if (access == OAT_POST_CREATE || access == OAT_TRUNCATE || outdated != Outdated::none)
+		return;
+	else if (class_id == RelationRelationId
+				 ? get_rel_relkind(object_id) != '\0' && get_rel_persistence(object_id) != RELPERSISTENCE_TEMP
+				 : class_id == ProcedureRelationId || class_id == ExtensionRelationId ||
+					   (class_id == TypeRelationId && access == OAT_POST_ALTER))
+		outdated = Outdated::database;
+}
+
+/* Without the lock: if a slot has changed hands, its process just leaves early. */
+void
+end_transaction(bool committed)
+{
+	tell_cancellations(committed);
+	if (committed && outdated != Outdated::none && shared_slots != nullptr)
+		for (HandlerSlot &slot : slots())
+			if (slot.pid != 0 && (slot.database == MyDatabaseId || outdated == Outdated::server))
+				give_order(&slot, HandlerOrder::leave);
+	outdated = Outdated::none;
+}
+
 } // namespace
+
+bool
+HandlerSlot::is_for(Oid of_role, const pg_uuid_t &of_tenant) const
+{
+	return role == of_role && memcmp(&tenant, &of_tenant, UUID_LEN) == 0 && order == HandlerOrder::none;
+}
+
+bool
+HandlerSlot::has_run_for(int64 microseconds) const
+{
+	const TimestampTz began_at = running_since;
+
+	return began_at != 0 && GetCurrentTimestamp() - began_at >= microseconds;
+}
 
 void
 handler_slots_init()
 {
 	static constinit const SharedPart part = {"queen handlers",		   0,		lay_out_slots,
 											  attach_to<shared_slots>, nullptr, measure_slots};
-	static constinit const TransactionParticipant participant = {.ended = tell_cancellations};
+	static constinit const TransactionParticipant participant = {.ended = end_transaction};
 
 	shared_memory_join(&part);
 	transaction_join(TransactionStage::handlers, &participant);
+	object_changes_listen(notice_migration, true);
 }
 
 LocalArray<HandlerSlot>
@@ -199,9 +308,10 @@ is_handler_key(uint64 key)
 }
 
 void
-handler_request_post(int64 handler, Oid role)
+handler_request_post(HandlerRequest request)
 {
-	under_lock([&] { agenda_here()->handler_request = {handler, role, monotonic_now()}; });
+	request.since = monotonic_now();
+	under_lock([&] { agenda_here()->handler_request = request; });
 	agenda_wake_launcher();
 }
 
@@ -233,17 +343,18 @@ handler_tell_attendant(Agenda *agenda)
 }
 
 uint64
-handler_slot_reserve(Agenda *agenda)
+handler_slot_reserve(Agenda *agenda, bool is_spare)
 {
 	HandlerRequest *request = &agenda->handler_request;
 	uint64 key = 0;
 
 	with_slot(0, [&](HandlerSlot *slot) {
-		if (!OidIsValid(request->role))
+		if (!OidIsValid(request->role) || (is_spare && request->is_long))
 			return;
 		/* random, because tags outlast a restart */
 		key = key_mark << 32 | pg_prng_uint32(&pg_global_prng_state);
-		*slot = {agenda->database, request->role, request->handler, key, 0, 0, monotonic_now()};
+		*slot = {agenda->database, request->role, request->tenant, request->handler, key, is_spare, 0, 0,
+				 monotonic_now()};
 		request->role = InvalidOid;
 	});
 	handler_tell_attendant(agenda);
@@ -265,6 +376,15 @@ void
 handler_slot_end_turn(uint64 key)
 {
 	with_slot(key, [](HandlerSlot *slot) { give_order(slot, HandlerOrder::leave); });
+}
+
+void
+handler_slot_displace(uint64 key)
+{
+	with_slot(key, [](HandlerSlot *slot) {
+		set_mark(slot->database, slot->handler);
+		give_order(slot, HandlerOrder::break_off);
+	});
 }
 
 int
@@ -289,12 +409,67 @@ handler_slot_claim(uint64 key)
 	with_slot(key, [](HandlerSlot *slot) {
 		slot->pid = MyProcPid;
 		slot->procno = my_proc_number();
-		slot->since = monotonic_now();
+		slot->since = claimed_at = monotonic_now();
 		my_handler_slot = slot;
 	});
 	if (my_handler_slot != nullptr)
 		on_shmem_exit(at_exit, (Datum) 0);
 	return my_handler_slot != nullptr;
+}
+
+HandlerTakeUp
+handler_slot_take_up(int64 handler, int32 workers)
+{
+	Agenda *agenda = agenda_here();
+	HandlerTakeUp result = HandlerTakeUp::done;
+	bool meets_request = false;
+
+	under_lock([&] {
+		int32 others = 0;
+
+		for (const HandlerSlot &slot : slots())
+			others += &slot != my_handler_slot && slot.database == MyDatabaseId && slot.is_serving(handler);
+		if (find_trouble(handler, handler_retry_interval) != nullptr)
+			result = HandlerTakeUp::has_trouble;
+		else if (others >= workers)
+			result = HandlerTakeUp::is_full;
+		if (result != HandlerTakeUp::done)
+			return;
+		/* the view is to show no more processes than the handler may have */
+		for (HandlerSlot &slot : slots())
+			if (slot.database == MyDatabaseId && slot.handler == handler && slot.is_resting)
+				slot.handler = 0;
+		if (HandlerMark *mark = find_mark(MyDatabaseId, handler); mark != nullptr && !my_handler_slot->is_spare)
+			*mark = {};
+		meets_request = OidIsValid(agenda->handler_request.role) && agenda->handler_request.handler == handler &&
+						!my_handler_slot->is_serving(handler);
+		if (meets_request)
+			agenda->handler_request.role = InvalidOid;
+		my_handler_slot->handler = handler;
+		my_handler_slot->is_resting = false;
+	});
+	if (meets_request)
+		handler_tell_attendant(agenda);
+	return result;
+}
+
+void
+handler_note_suspect(const pg_uuid_t *message_id)
+{
+	under_lock([&] { set_mark(MyDatabaseId, mark_of_message(message_id)); });
+}
+
+bool
+handler_is_newer_than_suspect(const pg_uuid_t *message_id)
+{
+	bool is_newer = false;
+
+	under_lock([&] {
+		const HandlerMark *mark = find_mark(MyDatabaseId, mark_of_message(message_id));
+
+		is_newer = mark != nullptr && mark->noted_at <= claimed_at;
+	});
+	return is_newer;
 }
 
 void
@@ -303,17 +478,36 @@ handler_note_trouble(const char *message)
 	under_lock([&] { set_trouble(my_handler_slot, message); });
 }
 
+bool
+handler_is_long(int64 handler)
+{
+	bool is_long = false;
+
+	under_lock([&] {
+		is_long =
+			find_mark(MyDatabaseId, handler) != nullptr || std::ranges::any_of(slots(), [&](const HandlerSlot &slot) {
+				return slot.database == MyDatabaseId && slot.handler == handler && slot.has_run_for(handler_long_call);
+			});
+	});
+	return is_long;
+}
+
+void
+handler_slot_poke(uint64 key)
+{
+	with_slot(key, poke);
+}
+
 const char *
 handler_trouble(int64 handler, core::Micros max_age)
 {
 	Trouble found = {};
 
 	under_lock([&] {
-		for (const Trouble &trouble : shared_slots->troubles)
-			if (trouble.database == MyDatabaseId && trouble.handler == handler)
-				found = trouble;
+		if (const Trouble *trouble = find_trouble(handler, max_age))
+			found = *trouble;
 	});
-	return found.noted_at != 0 && monotonic_now() - found.noted_at < max_age ? pstrdup(found.message) : nullptr;
+	return found.noted_at != 0 ? pstrdup(found.message) : nullptr;
 }
 
 void
