@@ -32,7 +32,7 @@ COMMENT ON FUNCTION queen.declare_handler(text, regprocedure, text, jsonb) IS
 - "retries": "standard" stores the libraries'' retry defaults with the queue or group, which must exist or be created by this call (42704). "queue", the default, changes nothing.
 - "workers": the most concurrent calls, by default 1. Partitions stay in order, but jobs may overtake each other.
 - max_messages: the largest array, by default 100 and at most 10,000.
-- "timeout": the time limit of a call, at most queen.max_handler_timeout. It defaults to the queue''s time_limit, then the role''s statement_timeout, then 5 minutes.
+- "timeout": the time limit of a call, at most queen.max_handler_timeout. It defaults to the queue''s time_limit, then the role''s statement_timeout or transaction_timeout, then 5 minutes.
 - "role": the role to run as, instead of the current one. You must be able to SET ROLE to it.
 - "start": where a new group begins, as in queen.subscribe; by default "earliest".
 - write_after_wait: what happens if a function for one job writes after its job has begun to wait: "warn" (the default), "allow", or "refuse", which rolls the call back and makes a dead letter.

@@ -8,7 +8,7 @@ import statistics
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -41,10 +41,13 @@ class Load(NamedTuple):
     size: int  # in messages
     pause: float = 0  # between them; 0 for a backlog
     fails: bool = False
+    queues: int = 1  # each message of a load with pauses goes to one at random
 
 
 COSTS = {
     "single jobs, 100 a second": Load("work", 1, 100, pause=0.01),
+    "single jobs, 20 a second, 4 handlers": Load("work", 1, 60, pause=0.05, queues=4),
+    "single jobs, 20 a second, 20 handlers": Load("work", 1, 60, pause=0.05, queues=20),
     "single jobs, a backlog": Load("work", 1, 600),
     "jobs in batches of 100": Load("work", 100, 4000),
     "events in batches of 1,000": Load("log", 1000, 30_000),
@@ -65,6 +68,7 @@ class Machine(Postgres):
     def __init__(self, stack: ExitStack, kind: str, *settings: str) -> None:
         super().__init__(stack, CURRENT, *settings)
         self.kind = kind
+        self.queues = ["q"]
         self.workers: list[int] = []
         self.watcher = self.connect()
         stack.callback(self.watcher.close)
@@ -74,6 +78,11 @@ class Machine(Postgres):
         server = super().usage()
         return server._replace(microseconds=server.microseconds + sum(map(family_time, self.workers))
                                - process_time(self.watcher.info.backend_pid))
+
+    def create_queues(self, count: int) -> list[str]:
+        self.queues += [f"q{number}" for number in range(1, count)]
+        self.execute(*(f"SELECT queen.create_queue('{name}', '{self.kind}')" for name in self.queues[1:]))
+        return self.queues
 
     def send(self, message: str, queue: str = "q") -> None:
         self.call(f"SELECT {SEND[self.kind]}(%s, %s::jsonb)", queue, message)
@@ -106,7 +115,8 @@ def with_handler(load: Load, stack: ExitStack, *settings: str) -> Machine:
         argument = "delivery" if load.kind == "work" else "message"
         machine.execute(FAILS_ONCE.format(argument))
         function = f"fail_once(queen.{argument})"
-    machine.execute(f"SELECT queen.declare_handler('q', '{function}', options => '{json.dumps(options)}')")
+    for queue in machine.create_queues(load.queues):
+        machine.execute(f"SELECT queen.declare_handler('{queue}', '{function}', options => '{json.dumps(options)}')")
     return machine
 
 
@@ -114,7 +124,8 @@ def with_python(load: Load, completion: str, stack: ExitStack) -> Machine:
     machine = Machine(stack, load.kind)
     environment = {**os.environ, **machine.environment, "PYTHONPATH": f"{CURRENT.tree}/clients/python/src"}
     machine.workers.append(spawn(stack, sys.executable, str(PROGRAMS / "inserting_worker.py"), load.kind,
-                                 str(load.batch), "0" if load.pause else "500", completion, env=environment).pid)
+                                 str(load.batch), "0" if load.pause else "500", completion,
+                                 *machine.create_queues(load.queues), env=environment).pid)
     return machine
 
 
@@ -126,7 +137,7 @@ def life(load: Load, texts: list[str], machine: Machine) -> Figures:
         if load.pause:
             for text in texts:
                 due = time.monotonic() + load.pause
-                machine.send(text)
+                machine.send(text, messages.draw.choice(machine.queues))
                 time.sleep(max(0, due - time.monotonic()))
         else:
             machine.fill(texts)
@@ -243,26 +254,29 @@ def processes_started(machine: Machine) -> int:
 
 
 def private_sizes(load: Load) -> list[int]:
-    """Kilobytes after each fiftieth of the messages. Unlike its memory contexts, this includes what malloc holds."""
+    """Kilobytes of the longest-lived process after each fiftieth of the messages, including what malloc holds."""
     texts = messages.orders(scaled(load.size // 50))
-    sizes, pids = [], set()
+    sizes: dict[int, list[int]] = {}
     with ExitStack() as stack:
         machine = with_handler(load, stack, "fsync = off")
         for _ in range(50):
             machine.fill(texts)
             machine.finish(len(texts))
-            pids.update(machine.processes())
-            if len(pids) != 1:
-                raise Failure("the handler's process was replaced")
-            sizes.append(int(Path(f"/proc/{min(pids)}/status").read_text().partition("RssAnon:")[2].split()[0]))
-    return sizes
+            for pid in machine.processes():
+                with suppress(FileNotFoundError, IndexError):  # a process retires after a minute
+                    size = int(Path(f"/proc/{pid}/status").read_text().partition("RssAnon:")[2].split()[0])
+                    sizes.setdefault(pid, []).append(size)
+    longest = max(sizes.values(), key=len)
+    if len(longest) < 10:
+        raise Failure("no process has lasted for a fifth of the messages")
+    return longest
 
 
 def memory() -> None:
     found = {f"{scaled(load.size):,} {title}": private_sizes(load)
              for title, load in MEMORY.items() if is_chosen("ROWS", title)}
     # malloc gives memory back and takes it again, so peaks are compared
-    peaks = {title: [max(sizes[:end]) for end in (10, 25, 50)] for title, sizes in found.items()}
+    peaks = {title: [max(sizes[:len(sizes) // part]) for part in (5, 2, 1)] for title, sizes in found.items()}
     print_table(["a process's private memory, kB", "after a fifth", "after half", "at the end"],
                 ([title, *map(number, sizes)] for title, sizes in peaks.items()))
     for title, sizes in peaks.items():

@@ -114,12 +114,14 @@ find_need(const LocalArray<HandlerSlot> &slots, bool prefers_short, Agenda **nex
 									 : core::HandlerNeed::further;
 }
 
-/* Only automatic settings allow it, and it leaves a slot for the first pop of a consumer group. */
+/* A limit that somebody has set holds. An automatic one gives way, but leaves a slot for a group's first pop. */
 bool
-may_have_spare()
+may_have_spare(int handlers, int own_processes, int room)
 {
-	return setting_max_workers < 0 && setting_max_handler_workers < 0 &&
-		   worker_slots_taken() + 1 < max_worker_processes;
+	if (setting_max_handler_workers >= 0 && handlers >= setting_max_handler_workers)
+		return false;
+	return setting_max_workers < 0 ? worker_slots_taken() + 1 < max_worker_processes
+								   : handlers + Max(own_processes, 1) < room;
 }
 
 void
@@ -183,11 +185,11 @@ handler_launch_plan(std::span<const core::TurnDatabase> databases, int room, int
 
 	const bool wants_spare =
 		are_all_long && !move.starts && need == core::HandlerNeed::first && !handler_request_of(next).is_long;
-	const bool starts_spare = wants_spare && spare == nullptr && may_have_spare();
+	const bool starts_spare = wants_spare && spare == nullptr && may_have_spare(processes.count, own_processes, room);
 
 	if (spare != nullptr)
 		watch_spare(spare, are_all_long, wants_spare, now);
-	return {room, processes.count, move.starts || starts_spare ? next : nullptr, starts_spare,
+	return {room, processes.count + (spare != nullptr && setting_max_workers >= 0), move.starts || starts_spare ? next : nullptr, starts_spare,
 			spare != nullptr ? Min(move.again, now + spare_interval) : move.again};
 }
 

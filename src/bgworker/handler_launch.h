@@ -14,7 +14,7 @@ struct HandlerPlan
 	int room;	   /* the budget, as far as the server has slots for it */
 	int taken;	   /* by handlers */
 	Agenda *next;  /* the database whose request is to be met, or null */
-	bool is_spare; /* and that outside the budget */
+	bool is_spare; /* by the spare process */
 	core::Micros again;
 };
 

@@ -30,9 +30,10 @@ foreach my $queue (qw(endless_1 endless_2 endless_3))
 	declare($queue, function => 'forever(queen.delivery)', handler => '"workers": 5');
 	send_to($queue, 1 .. 10);
 }
-sql_as('app', q{SELECT queen.declare_handler('many' || n, 'act(jsonb)'), queen.enqueue('many' || n, '{"queue": "many", "n": 1, "see": "pg_backend_pid()"}') FROM generate_series(1, 20) n});
-await_effects('many', 20);
-is(sql(q{SELECT count(DISTINCT seen) FROM effects WHERE queue = 'many'}), 20, 'handlers take turns with endless ones, and share no session');
+new_role($_) foreach qw(ann bob);
+sql_as($_, q{SELECT queen.declare_handler(user || n, 'act(jsonb)'), queen.enqueue(user || n, '{"queue": "many", "n": 1, "see": "user"}') FROM generate_series(1, 7) n}) foreach qw(app ann bob);
+await_effects('many', 21);
+is(sql(q{SELECT seen, count(*) FROM effects WHERE queue = 'many' GROUP BY 1 ORDER BY 1}), "ann|7\napp|7\nbob|7", 'handlers of any role take turns with endless ones');
 sql("SELECT queen.drop_handler('endless_$_')") foreach 2 .. 3;
 declare('endless_1', function => 'forever(queen.delivery)');
 handler_is('endless_1', q{state = 'running' AND cardinality(pids) = 1});
@@ -44,11 +45,12 @@ close_gate();
 declare('full', handler => '"workers": 8', queue => $once);
 send_to('full', map { qq{$_, "gate": 1} } 1 .. 8);
 at_gate(2);
-send_to('jobs', 2);
-handler_is('jobs', q{state = 'waiting' AND wait_reason = 'no process is free'});
+declare('long', handler => '"timeout": "30 min"');
+send_to('long', 1);
+handler_is('long', q{state = 'waiting' AND wait_reason = 'no process is free'});
 sql(q{SELECT queen.create_queue('timed', 'log'), queen.schedule('timed', 'k', '1', delay => '0.1 s')});
 await(q{count(*) = 1 FROM queen.peek('timed')});
-is(sql(q{SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'queen handler'}), 2, 'with stock settings, handlers get two processes, and timers go on');
+is(sql(q{SELECT sum(cardinality(pids)) FROM queen.pg_stat_queen_handlers WHERE state = 'running'}), 2, 'with stock settings, long calls get two processes, and timers go on');
 
 switch_handlers('off');
 handler_is('full', q{state = 'off' AND pids = '{}'});

@@ -28,10 +28,11 @@ sql(q{
 
 foreach my $queue (qw(first second))
 {
-	declare($queue, function => 'nap(queen.delivery)');
+	new_role($queue);
+	declare($queue, role => $queue, function => 'nap(queen.delivery)');
 	send_to($queue, 1 .. 4);
 	# the server has signals of its own, which may end a few of the sleeps
-	like(await_effects($queue, 4), qr/^1(=-1 \d)*=0/, "$queue: a handler has its own interpreter, and can sleep undisturbed");
+	like(await_effects($queue, 4), qr/^1(=-1 \d)*=0/, "$queue: a role's handlers have their own interpreter, and can sleep undisturbed");
 }
 
 declare('hung', function => 'hang()', queue => '"max_delivery_attempts": 1', handler => '"timeout": 5');

@@ -1,6 +1,6 @@
-"""inserting_worker.py work|log BATCH PREFETCH library|statement: inserts each message in the transaction that ends it.
+"""inserting_worker.py work|log BATCH PREFETCH library|statement QUEUE…: a worker that inserts each message.
 
-It completes through the library, or in the INSERT's own statement, which saves round trips.
+It completes it in the same transaction: through the library, or in the INSERT's own statement, which saves round trips.
 """
 import json
 import logging
@@ -42,8 +42,9 @@ if completion == "statement":
     logging.disable(logging.WARNING)  # the worker would report each job as lost
 queen = import_module("pg_queen")
 app = queen.App("")
-if batch == 1:
-    (app.consume if kind == "log" else app.work)("q")(lambda item: handle([item]))
-else:
-    (app.consume_batch if kind == "log" else app.work_batch)("q", batch_size=batch)(handle)
+for name in sys.argv[5:]:
+    if batch == 1:
+        (app.consume if kind == "log" else app.work)(name)(lambda item: handle([item]))
+    else:
+        (app.consume_batch if kind == "log" else app.work_batch)(name, batch_size=batch)(handle)
 queen.Worker(app, concurrency=1, prefetch=prefetch).run()

@@ -28,7 +28,7 @@ struct HandlerSlot
 	pg_uuid_t tenant;
 	volatile int64 handler; /* that it serves, or served last; 0: none */
 	uint64 key;				/* in the tags of its deliveries */
-	bool is_spare;			/* it is outside the budget, and only for short calls */
+	bool is_spare;			/* it is beyond the handlers' share, and only for short calls */
 	int pid;				/* 0: it has not started yet */
 	int procno;
 	core::Micros since; /* of its launch, its start, or its order */
