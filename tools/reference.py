@@ -197,6 +197,7 @@ def values_of(option_type: str, low: int, high: int) -> str:
     return {"duration": span, "age": f"`off`, or {span}", "backoff": f"`exponential`, or {span}",
             "integer": f"{low} to {high}", "codec": f"`none`, `zstd`, `zstd:{low}` to `zstd:{high}`",
             "boolean": "`true`, `false`", "on_duplicate": "`drop`, `error`", "limit": f"`off`, or {low} to {high}",
+            "deliveries": f"`unlimited`, or {low} to {high}",
             "expiry_end": "`delete`, `dead`", "dedup_end": "`delivered`, `done`, `window`"}[option_type]
 
 

@@ -258,6 +258,24 @@ declaration_store_defaults(Name queue, QueueRow row, Jsonb *defaults)
 	return true;
 }
 
+bool
+declaration_store_group_defaults(QueueRow row, const GroupRow *group, Jsonb *defaults)
+{
+	if (defaults == nullptr || !group_set_defaults(group, defaults))
+		return false;
+
+	const JsonbValue *wanted = jsonb_member(library_defaults_print(defaults), "max_deliveries");
+
+	queue_options_add_defaults(&row, defaults);
+	if (wanted != nullptr && wanted->type == jbvString && row.options.max_deliveries != unlimited_deliveries)
+		ereport(WARNING, (errcode(ERRCODE_WARNING),
+						  errmsg("consumer group \"%s\" of queue \"%s\" gives up on a message after %d deliveries",
+								 group->name, row.name, row.options.max_deliveries),
+						  errdetail("The queue's option \"max_deliveries\" prevails over a group's unlimited retries."),
+						  errhint("Set that option to null or to \"unlimited\".")));
+	return true;
+}
+
 const char *
 declaration_source(const QueueRow *row, const char *name)
 {

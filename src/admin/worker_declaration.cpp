@@ -43,11 +43,14 @@ void
 read_defaults(Jsonb *given, Jsonb **defaults)
 {
 	constexpr JsonField kinds[] = {{"log", JSONBOID}, {"work", JSONBOID}};
+	const char *name = given != nullptr ? JsonbToCString(nullptr, &given->root, 0) : "";
 	NullableDatum fields[lengthof(kinds)];
 
-	if (given != nullptr && strcmp(JsonbToCString(nullptr, &given->root, 0), "\"standard\"") == 0)
+	if (strcmp(name, "\"standard\"") == 0)
 		given = DatumGetJsonbP(jsonb_parse(standard_defaults));
-	json_object_read(given, "defaults other than \"standard\"", kinds, fields);
+	else if (strcmp(name, "\"unlimited\"") == 0)
+		given = DatumGetJsonbP(jsonb_parse(unlimited_defaults));
+	json_object_read(given, "defaults other than \"standard\" or \"unlimited\"", kinds, fields);
 	for (const QueueKind kind : {QueueKind::log, QueueKind::work})
 		if (Jsonb *of_kind = json_field_jsonb(fields[(int) kind]))
 			defaults[(int) kind] = library_defaults_parse(kind, of_kind);
@@ -131,7 +134,7 @@ set_up_group(const Declaration *declaration, const Source *source, const QueueRo
 	if (!declaration->on_node && !group_find(row->queue_id, source->group, &group))
 		subscribe(declaration, source);
 	if (defaults != nullptr && group_find(row->queue_id, source->group, &group))
-		(void) group_set_defaults(&group, defaults);
+		(void) declaration_store_group_defaults(*row, &group, defaults);
 }
 
 /* The queue as it would be with nothing but these options and the library's defaults. */

@@ -31,6 +31,7 @@ enum class Type
 	backoff, /* the last of those that are stored as bigint */
 	integer,
 	limit,
+	deliveries,
 	codec,
 	boolean,
 	on_duplicate,
@@ -184,17 +185,17 @@ duration_option(const char *option, const JsonbValue *value, int64 least, int64 
 }
 
 int32
-integer_option(const char *option, const JsonbValue *value, int32 least, int32 most)
+integer_option(const char *option, const JsonbValue *value, int32 least, int32 most, const char *or_word = "")
 {
 	double number;
 
 	if (value->type != jbvNumeric)
-		raise_option_type(option, value, "an integer");
+		raise_option_type(option, value, psprintf("an integer%s", or_word));
 	number = option_number(value);
 	if (!(number >= least && number <= most) || number != (double) (int32) number)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						errmsg("option \"%s\" value %.15g is out of range", option, number),
-						errhint("The value must be an integer between %d and %d.", least, most)));
+						errhint("The value must be an integer between %d and %d%s.", least, most, or_word)));
 	return (int32) number;
 }
 
@@ -274,6 +275,10 @@ parse(const Option &option, const JsonbValue *value)
 		case Type::integer:
 		case Type::limit:
 			return integer_option(option.name, value, (int32) option.least, (int32) option.most);
+		case Type::deliveries:
+			if (value->type == jbvString && strcmp(string_of(value), "unlimited") == 0)
+				return unlimited_deliveries;
+			return integer_option(option.name, value, (int32) option.least, (int32) option.most, " or \"unlimited\"");
 		case Type::codec:
 			return compression_option(value);
 		case Type::on_duplicate:
@@ -303,6 +308,8 @@ to_json(const Option &option, int64 value)
 		case Type::integer:
 		case Type::limit:
 			return psprintf("%d", (int) value);
+		case Type::deliveries:
+			return value == unlimited_deliveries ? json_string("unlimited") : psprintf("%d", (int) value);
 		case Type::codec:
 			return json_string(value == 0 ? "none" : psprintf("zstd:%d", (int) value));
 		case Type::on_duplicate:
@@ -592,6 +599,9 @@ retry_delay_of(const QueueOptions *options, int32 attempts)
 			delay *= 2;
 		delay = Min(delay, options->retry_delay_max);
 	}
+	/* a message that never succeeds must not keep a processor busy for ever */
+	if (options->max_deliveries == unlimited_deliveries && attempts >= max_deliveries_limit)
+		delay = Max(delay, USECS_PER_SEC);
 	/* it only shortens, so that the ceiling holds and the delays at the ceiling still differ */
 	if (options->retry_jitter > 0)
 		delay -= (int64) pg_prng_uint64_range(&pg_global_prng_state, 0, (uint64) (delay * options->retry_jitter / 100));

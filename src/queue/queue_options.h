@@ -14,6 +14,9 @@ namespace queen
 inline constexpr int64 retry_exponential = -1;
 inline constexpr int64 option_off = -1;
 
+/* No count of deliveries reaches it. It is also the stored value. */
+inline constexpr int32 unlimited_deliveries = PG_INT32_MAX;
+
 /* Each kind has its own SQL functions. */
 enum class QueueKind
 {
@@ -31,6 +34,7 @@ inline constexpr int64 max_fixed_retry_delay = 12 * USECS_PER_HOUR;
 inline constexpr int64 min_visibility = USECS_PER_SEC;
 inline constexpr int64 max_visibility = 6 * USECS_PER_HOUR;
 inline constexpr int32 max_attempts_limit = PG_INT16_MAX;
+inline constexpr int32 max_deliveries_limit = 1000;
 inline constexpr int64 min_ttl = USECS_PER_SEC;
 inline constexpr int64 ttl_default = 7 * USECS_PER_DAY;
 inline constexpr int64 max_ttl = max_retention;
@@ -61,8 +65,9 @@ using duration = int64; /* microseconds */
 using age = int64;		/* the same, or option_off */
 using backoff = int64;	/* the same, or retry_exponential */
 using integer = int32;
-using limit = int32; /* or option_off */
-using codec = int32; /* a level of zstd; 0 stores messages as they are */
+using limit = int32;	  /* or option_off */
+using deliveries = int32; /* or unlimited_deliveries */
+using codec = int32;	  /* a level of zstd; 0 stores messages as they are */
 using boolean = bool;
 using on_duplicate = OnDuplicate;
 using dedup_end = DedupUntil;

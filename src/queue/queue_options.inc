@@ -19,8 +19,8 @@ OPTION(keep_finished, work, age, option_off, 0, max_retention, in_jsonb,
 	   "keeps completed, cancelled, expired and replaced jobs for this long, with their results, and records each failed attempt")
 OPTION(lease_time, log, duration, 30 * USECS_PER_SEC, min_lease_time, max_lease_time, 0,
 	   "how long a lease lasts, unless pop says otherwise")
-OPTION(max_deliveries, log, integer, 5, 1, 1000, 1,
-	   "deliveries of a message to a group before it becomes a dead letter")
+OPTION(max_deliveries, log, deliveries, 5, 1, max_deliveries_limit, 1,
+	   "deliveries of a message to a group before it becomes a dead letter. With unlimited, its partition waits until it succeeds or is skipped")
 OPTION(worker_timeout, both, duration, 5 * USECS_PER_MINUTE, 0, max_visibility, in_jsonb,
 	   "how long a worker that is silent, but not known to be dead, keeps its messages; at least visibility_timeout or lease_time")
 OPTION(time_limit, both, age, option_off, USECS_PER_SEC / 1000, 24 * USECS_PER_DAY, in_jsonb,

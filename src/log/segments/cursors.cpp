@@ -204,7 +204,7 @@ int32
 cursor_deliveries(const Cursor *cursor, int64 offset)
 {
 	if (cursor->attempt_offset == offset)
-		return cursor->attempts;
+		return Min(cursor->attempts, max_counted_deliveries - 1);
 	return offset <= cursor->delivered_to ? 1 : 0;
 }
 
@@ -308,8 +308,7 @@ cursor_add_failures(Oid install_id, int64 partition_id, int64 group_id, int64 he
 		cursor->blocked_until = failed.not_before;
 		cursor->delivered_to = Max(cursor->delivered_to, failed.delivered_to);
 		cursor->attempt_offset = head;
-		if (pg_add_s32_overflow(deliveries, aborted, &cursor->attempts))
-			cursor->attempts = PG_INT32_MAX;
+		cursor->attempts = (int32) Min((int64) deliveries + aborted, max_counted_deliveries);
 	}
 	return aborted;
 }

@@ -16,6 +16,9 @@ namespace queen
 
 extern const EraTable cursor_table;
 
+/* With unlimited deliveries, a message's count stops here. An export accepts no more. */
+inline constexpr int32 max_counted_deliveries = 1000000000;
+
 struct Cursor
 {
 	int64 committed = -1; /* last completed offset */
