@@ -29,7 +29,7 @@ COMMENT ON FUNCTION queen.declare_handler(text, regprocedure, text, jsonb) IS
 'Makes the server call a function for a queue''s messages, and returns whether the handler changed. It replaces the previous handler of the queue or group, with all its options, and creates a missing queue or group. Without consumer_group, a new queue is a work queue, and an existing log uses the group "default". An unsuitable function raises 42P13. The options are:
 
 - "defaults": "1.4" chooses the safer defaults of that version for the other options.
-- "retries": "standard" stores the libraries'' retry defaults with the queue or group, which must exist or be created by this call (42704). "queue", the default, changes nothing.
+- "retries": "standard" stores the libraries'' retry defaults with the queue or group, which must exist or be created by this call (42704). With "unlimited", a log''s partition waits at a failing message until it succeeds or is skipped. "queue", the default, changes nothing.
 - "workers": the most concurrent calls, by default 1. Partitions stay in order, but jobs may overtake each other.
 - max_messages: the largest array, by default 100 and at most 10,000.
 - "timeout": the time limit of a call, at most queen.max_handler_timeout. It defaults to the queue''s time_limit, then the role''s statement_timeout or transaction_timeout, then 5 minutes.

@@ -49,6 +49,12 @@ raise_bad_option(const char *message, const char *hint)
 	pg_unreachable();
 }
 
+bool
+has_defaults_of_1_4(const NullableDatum *options)
+{
+	return json_option_choice(options[option_defaults], "defaults", {"1.3", "1.4"}) == 1;
+}
+
 /* Move the options of steps to the row, and read the others. "defaults" only chooses values for those that were left out. */
 void
 read_handler_options(Jsonb *given, HandlerRow *row, NullableDatum *options)
@@ -60,21 +66,34 @@ read_handler_options(Jsonb *given, HandlerRow *row, NullableDatum *options)
 		if (is_object)
 			others = jsonb_without(others, field.name);
 	json_object_read(others, "options", handler_option_fields, options, "option");
-	if (json_option_choice(options[option_defaults], "defaults", {"1.3", "1.4"}) == 1)
-	{
+	if (has_defaults_of_1_4(options))
 		row->step_options = DatumGetJsonbP(jsonb_parse(step_options_of_1_4));
-		if (options[option_retries].isnull)
-			options[option_retries] = {CStringGetTextDatum("standard"), false};
-	}
 	for (const JsonField &field : step_option_fields)
 		if (JsonbValue *value = jsonb_member(given, field.name); value != nullptr && value->type != jbvNull)
 			row->step_options = jsonb_with(row->step_options, field.name, json_of(value));
 	(void) step_options_read(row->step_options);
 }
 
+/* Returns null for the queue's own. */
+const char *
+chosen_retries(const HandlerRow *row, const NullableDatum *options)
+{
+	constexpr const char *choices[] = {nullptr, standard_defaults, unlimited_defaults};
+
+	if (options[option_retries].isnull)
+		return has_defaults_of_1_4(options) ? unlimited_defaults : nullptr;
+
+	const char *chosen =
+		choices[json_option_choice(options[option_retries], "retries", {"queue", "standard", "unlimited"})];
+
+	if (chosen == unlimited_defaults && !row->is_of_log())
+		raise_bad_option("unlimited retries are only for a log", "Name a consumer group, or choose \"standard\".");
+	return chosen;
+}
+
 /* Store them as a library's worker would. Returns whether they are new. */
 bool
-set_standard_retries(const HandlerRow *row, const HandlerTarget *target)
+set_retries(const HandlerRow *row, const HandlerTarget *target, const char *retries)
 {
 	if (!target->has_queue)
 		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg("queue \"%s\" does not exist", row->queue),
@@ -82,11 +101,10 @@ set_standard_retries(const HandlerRow *row, const HandlerTarget *target)
 						errhint("Create the queue first%s.",
 								setting_auto_create ? ", or grant the producer privilege for it" : "")));
 
-	JsonbValue *of_kind =
-		jsonb_member(DatumGetJsonbP(jsonb_parse(standard_defaults)), row->is_of_log() ? "log" : "work");
+	JsonbValue *of_kind = jsonb_member(DatumGetJsonbP(jsonb_parse(retries)), row->is_of_log() ? "log" : "work");
 	Jsonb *defaults = library_defaults_parse(target->queue.kind, JsonbValueToJsonb(of_kind));
 
-	return row->is_of_log() ? group_set_defaults(&target->group, defaults)
+	return row->is_of_log() ? declaration_store_group_defaults(target->queue, &target->group, defaults)
 							: declaration_store_defaults(name_from_cstring(row->queue), target->queue, defaults);
 }
 
@@ -231,15 +249,15 @@ queen_declare_handler(PG_FUNCTION_ARGS)
 	set_options(&row, signature, options);
 	raise_if_obstacle(handler_check_rights(&row, &target));
 
-	const bool is_standard = json_option_choice(options[option_retries], "retries", {"queue", "standard"}) == 1;
+	const char *retries = chosen_retries(&row, options);
 	/* like queen.drop_queue, lock an existing queue or group before its handlers */
-	bool has_new_retries = is_standard && handler_resolve(&row, &target).message == nullptr && target.has_queue &&
-						   set_standard_retries(&row, &target);
+	bool has_new_retries = retries != nullptr && handler_resolve(&row, &target).message == nullptr &&
+						   target.has_queue && set_retries(&row, &target, retries);
 	const bool exists = handler_find(&row.tenant, queue, name_from_cstring(row.group), &before, true);
 
 	create_source(&row, options[option_start]);
 	raise_if_obstacle(handler_resolve(&row, &target));
-	has_new_retries = has_new_retries || (is_standard && set_standard_retries(&row, &target));
+	has_new_retries = has_new_retries || (retries != nullptr && set_retries(&row, &target, retries));
 	if (!exists)
 	{
 		warn_of_second_group(row, queue);

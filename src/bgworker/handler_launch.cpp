@@ -189,7 +189,8 @@ handler_launch_plan(std::span<const core::TurnDatabase> databases, int room, int
 
 	if (spare != nullptr)
 		watch_spare(spare, are_all_long, wants_spare, now);
-	return {room, processes.count + (spare != nullptr && setting_max_workers >= 0), move.starts || starts_spare ? next : nullptr, starts_spare,
+	return {room, processes.count + (spare != nullptr && setting_max_workers >= 0),
+			move.starts || starts_spare ? next : nullptr, starts_spare,
 			spare != nullptr ? Min(move.again, now + spare_interval) : move.again};
 }
 

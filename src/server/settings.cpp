@@ -298,7 +298,8 @@ settings_init()
 	define_int("queen.max_workers", &setting_max_workers, -1, INT_MAX, PGC_SIGHUP, 0,
 			   "Sets the maximum number of background processes, the launcher included.",
 			   "-1 means half of max_worker_processes, and one more while long calls of handlers hold up short ones. "
-"The minimum is 2.", check_max_workers);
+			   "The minimum is 2.",
+			   check_max_workers);
 	define_bool("queen.handlers", &setting_handlers, PGC_SIGHUP, "Enables running handlers in background processes.",
 				"If off, their messages wait. queen.run_handlers() runs them by hand.");
 	define_int("queen.max_handler_workers", &setting_max_handler_workers, -1, INT_MAX, PGC_SIGHUP, 0,

@@ -38,7 +38,10 @@ sql(q{SELECT queen.configure('plain', '{"max_delivery_attempts": 3}')});
 is(attempts("'plain'"), '3|admin', "an admin's option prevails");
 
 sql_as('modest', declaration('log', $safer) . q{; SELECT queen.subscribe('log', 'other')});
-is(attempts("'log', 'g'") . ' ' . attempts("'log', 'other'"), '1000|library 5|server', "in a log, they apply to the handler's group alone");
+is(attempts("'log', 'g'") . ' ' . attempts("'log', 'other'"), '"unlimited"|library 5|server', "in a log, the handler's group waits at a failure, and no other");
+sql_as('modest', declaration('log', '{"defaults": "1.4", "retries": "standard"}'));
+is(attempts("'log', 'g'"), '1000|library', 'unless it chooses the standard retries');
+like(error_as('app', declaration('own', '{"retries": "unlimited"}')), qr/22023: unlimited retries are only for a log/, 'jobs cannot wait for good');
 
 sql_as('app', declaration('own', $_)) foreach '{"defaults": "1.4", "retries": "queue"}', '{"defaults": "1.3"}';
 is(attempts("'own'"), '5|server', 'a given option prevails, and the defaults of 1.3 change nothing');
