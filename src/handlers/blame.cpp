@@ -7,8 +7,8 @@
 
 #include <algorithm>
 #include <string_view>
-#include <utility>
 
+#include "server/clock.h"
 #include "server/processes/handler_slots.h"
 
 namespace queen
@@ -17,10 +17,16 @@ namespace queen
 namespace
 {
 
-constinit bool has_called = false;
+/* An error that a new session has had is believed for so long, or each burial would cost a process. */
+constexpr core::Micros proof_time = USECS_PER_MINUTE;
 
-/* An error that does not come from this session's age. Others like it are believed, or each burial would cost a process. */
-constinit std::pair<int64, int> proven_error = {};
+constinit core::Micros first_call_at = 0;
+
+uint64
+hash_of_error(int64 handler, const ErrorData *error)
+{
+	return hash_bytes_uint32_extended((uint32) error->sqlerrcode, (uint64) handler);
+}
 
 bool
 is_raised_in(const ErrorData *error, std::initializer_list<std::string_view> files)
@@ -52,8 +58,11 @@ is_trouble_of_server(const ErrorData *error)
 void
 blame_note_call(int64 handler, const ErrorData *error)
 {
-	if (!std::exchange(has_called, true) && error != nullptr)
-		proven_error = {handler, error->sqlerrcode};
+	if (my_handler_slot == nullptr || first_call_at != 0)
+		return;
+	first_call_at = monotonic_now();
+	if (error != nullptr)
+		handler_mark_set(hash_of_error(handler, error));
 }
 
 Blame
@@ -64,16 +73,22 @@ blame_for(int64 handler, const ErrorData *error, const Batch *batch, BatchItems 
 		return items.size() == 1 ? Blame::memory : Blame::message;
 	if (is_trouble_of_server(error))
 		return Blame::server;
-	if (my_handler_slot == nullptr || items.size() > 1 || !batch->has_last_attempt ||
-		proven_error == std::pair(handler, error->sqlerrcode))
+	if (my_handler_slot == nullptr || items.size() > 1 || !batch->has_last_attempt)
 		return Blame::message;
-	/* other messages may always get ahead of it in a new process */
-	if (handler_is_newer_than_suspect(&items[0].id))
+
+	const uint64 suspect = hash_bytes_extended(items[0].id.data, UUID_LEN, (uint64) handler);
+	const core::Micros proven_at = handler_mark_time(hash_of_error(handler, error));
+	const core::Micros suspected_at = handler_mark_time(suspect);
+
+	if (proven_at != 0 && monotonic_now() - proven_at < proof_time)
+		return Blame::message;
+	/* other messages may get ahead of it in each new process */
+	if (suspected_at != 0 && suspected_at < first_call_at)
 	{
-		proven_error = {handler, error->sqlerrcode};
+		handler_mark_set(hash_of_error(handler, error));
 		return Blame::message;
 	}
-	handler_note_suspect(&items[0].id);
+	handler_mark_set(suspect);
 	return Blame::session;
 }
 

@@ -34,7 +34,8 @@ sub effects_after
 my $at_commit = 'DECLARE c CURSOR WITH HOLD FOR SELECT';
 
 sql(q{CREATE FUNCTION fail_twice() RETURNS int LANGUAGE plpgsql AS $$ BEGIN RAISE 'first'; EXCEPTION WHEN others THEN RAISE 'second'; END $$});
-foreach my $case ([ attempt => $once ], [ rate => qq{$once, "rate_limit": 20, "rate_interval": "1 hour"} ])
+# The first failure is repeated in a new session, and that call counts towards the rate.
+foreach my $case ([ attempt => $once ], [ rate => qq{$once, "rate_limit": 21, "rate_interval": "1 hour"} ])
 {
 	my ($queue, $options) = @$case;
 

@@ -85,9 +85,8 @@ advance_clock(61, 'monotonic');
 ok(handler_is('endless', qq{state = 'running' AND NOT pids && '$processes'}), 'a busy process is replaced after a minute');
 sql(q{SELECT queen.drop_handler('endless')});
 
-SKIP:
+if ($node->pg_version >= 17)
 {
-	skip 'transaction_timeout is new in version 17', 2 if $node->pg_version < 17;
 	new_role('ann');
 	declare('patient', role => 'ann', queue => $once, handler => '"timeout": "4 min"');
 	declare('hasty', role => 'ann', queue => $once);

@@ -13,7 +13,7 @@ use Queen;
 use Test::More;
 
 my $node = handlers_node('handler_trouble');
-my $library = tempdir_short() . '/version.so';
+my $library = PostgreSQL::Test::Utils::tempdir_short() . '/version.so';
 my ($libraries) = run_command([ 'pg_config', '--pkglibdir' ]);
 
 sub problem { return "SELECT detail FROM queen.list_problems('$_[0]') WHERE code = 'handler_blocked'" }

@@ -30,7 +30,7 @@ struct Trouble
 	char message[256];
 };
 
-/* On a long handler, or on a hash of a suspect message. The oldest makes way. */
+/* On a long handler, or on a hash of handlers/blame.cpp. The oldest makes way. */
 struct HandlerMark
 {
 	Oid database;
@@ -60,8 +60,6 @@ enum class Outdated
 };
 
 constinit Outdated outdated = Outdated::none;
-
-constinit core::Micros claimed_at = 0;
 
 Size
 measure_slots()
@@ -152,12 +150,6 @@ set_mark(Oid database, int64 id)
 	if (mark == nullptr)
 		mark = std::ranges::min_element(shared_slots->marks, {}, &HandlerMark::noted_at);
 	*mark = {database, id, monotonic_now()};
-}
-
-int64
-mark_of_message(const pg_uuid_t *id)
-{
-	return (int64) hash_bytes_extended(id->data, UUID_LEN, 0);
 }
 
 const Trouble *
@@ -409,7 +401,7 @@ handler_slot_claim(uint64 key)
 	with_slot(key, [](HandlerSlot *slot) {
 		slot->pid = MyProcPid;
 		slot->procno = my_proc_number();
-		slot->since = claimed_at = monotonic_now();
+		slot->since = monotonic_now();
 		my_handler_slot = slot;
 	});
 	if (my_handler_slot != nullptr)
@@ -454,22 +446,21 @@ handler_slot_take_up(int64 handler, int32 workers)
 }
 
 void
-handler_note_suspect(const pg_uuid_t *message_id)
+handler_mark_set(uint64 hash)
 {
-	under_lock([&] { set_mark(MyDatabaseId, mark_of_message(message_id)); });
+	under_lock([&] { set_mark(MyDatabaseId, (int64) hash); });
 }
 
-bool
-handler_is_newer_than_suspect(const pg_uuid_t *message_id)
+core::Micros
+handler_mark_time(uint64 hash)
 {
-	bool is_newer = false;
+	core::Micros noted_at = 0;
 
 	under_lock([&] {
-		const HandlerMark *mark = find_mark(MyDatabaseId, mark_of_message(message_id));
-
-		is_newer = mark != nullptr && mark->noted_at <= claimed_at;
+		if (const HandlerMark *mark = find_mark(MyDatabaseId, (int64) hash))
+			noted_at = mark->noted_at;
 	});
-	return is_newer;
+	return noted_at;
 }
 
 void

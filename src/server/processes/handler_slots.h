@@ -112,9 +112,9 @@ enum class HandlerTakeUp
 /* Make this the handler that the process serves, until it rests or takes up another. */
 HandlerTakeUp handler_slot_take_up(int64 handler, int32 workers);
 
-/* Note that a message is to get a call in a new process, and find out whether this is one. */
-void handler_note_suspect(const pg_uuid_t *message_id);
-bool handler_is_newer_than_suspect(const pg_uuid_t *message_id);
+/* Leave a hash for this database's later processes, and find out when that was; 0 if it was not, or is forgotten. */
+void handler_mark_set(uint64 hash);
+core::Micros handler_mark_time(uint64 hash);
 
 /* Its handler cannot take messages for this reason, and gets no process for a while. Null ends that. */
 void handler_note_trouble(const char *message);
