@@ -494,9 +494,10 @@ class Steps(Store):
             self.waits_in_progress += 1
             try:
                 answer = await self._run(self.awaiting(name, timeout, newer, **options), is_async)
+                # Until this has noted that the job waits, the worker's thread would take the lease's end for a loss.
+                return self._read(name, answer, expected, "timed_out")
             finally:
                 self.waits_in_progress -= 1
-            return self._read(name, answer, expected, "timed_out")
         finally:
             parked.pop(branch, None)
 
