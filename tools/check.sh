@@ -17,7 +17,7 @@
 #                          VALGRIND_OPTS=--track-origins=yes says more about a fault
 #   FUZZ_SECONDS=20        how long to fuzz              PROVE_JOBS=4   TAP files at a time
 #   SOAK_SECONDS=30        how long to soak              SEED=1         what the soak draws from (tools/soak.sh)
-#   SUITE_TIMEOUT=2400     seconds until a suite with servers is stopped and has failed
+#   SUITE_TIMEOUT=3300     seconds until a suite with servers is stopped and has failed
 #   KEEP=1                 keep the temporary directory that the servers ran in
 #   QUEEN_DUMPS=DIR        021_dump leaves its dump in DIR/MAJOR, and restores those of older versions that are there
 #

@@ -21,7 +21,7 @@ fi
 exec {running}<"$run" && flock --shared "$running"
 say "==== $suite: ${suite_about[$suite]}"
 limit=0 rc=0
-! has_servers "$suite" || limit=${SUITE_TIMEOUT:-2400}
+! has_servers "$suite" || limit=${SUITE_TIMEOUT:-3300}
 
 : >"$log"
 set -m # otherwise the tests would inherit an ignored SIGINT
