@@ -3,6 +3,7 @@
 import asyncio
 import subprocess
 import sys
+import threading
 from contextlib import closing, suppress
 from pathlib import Path
 
@@ -12,6 +13,8 @@ from support import PATIENCE, Reports, Scrambler, cut_off, need, until
 
 import pg_queen
 from pg_queen import NewJob, aio, enqueue, enqueue_flow, get_job, list_steps, signal_job, wait_job
+from pg_queen._steps.store import Store
+from pg_queen._worker.slots import Slots
 from pg_queen.testing import assert_enqueued, make_job, run_jobs, run_jobs_async
 
 HOUR = 3600
@@ -327,6 +330,28 @@ def test_many_async_jobs_race_with_their_signals(db, q, jobs, start, monkeypatch
         assert signal_job(db, q.name, charged.next(), "go", 40) == "signalled"
     assert {(it.result, it.attempts) for it in (wait_job(db, q.name, it, PATIENCE) for it in ids)} == {(42, 1)}
     assert charged.empty() and "job " not in caplog.text
+
+
+def test_a_wait_whose_answer_is_read_late_is_no_loss(db, q, jobs, start, monkeypatch, caplog):
+    monkeypatch.setattr("pg_queen._worker.leases.Lease.heartbeat_interval", 0.01)
+    unwind, watch, seen, reports = Store._unwind, Slots._watch_task, threading.Event(), Reports()
+
+    def unwind_late(store, end):
+        reports.put(seen.wait(PATIENCE))
+        unwind(store, end)
+
+    def watch_and_tell(slots, task, now):
+        is_lost, due = task.is_lost, watch(slots, task, now)
+        if is_lost:
+            seen.set()
+        return due
+
+    monkeypatch.setattr(Store, "_unwind", unwind_late)
+    monkeypatch.setattr(Slots, "_watch_task", watch_and_tell)
+    jobs.work(q.name)(lambda job: job.sleep("rest", HOUR))
+    enqueue(db, q.name, 1)
+    start()
+    assert reports.next() and "job " not in caplog.text
 
 
 @pytest.mark.parametrize("driver", ["psycopg", "asyncpg"])
