@@ -174,6 +174,9 @@ CREATE TABLE queen.log_cursors (
 	last_error      text        COLLATE "C",
 	delivery_tag    uuid,                   -- src/message/delivery_tag.h
 	completions     bytea,                  -- when offsets were completed: src/core/completions.h
+	replay_from     bigint,                 -- the offsets of a replay that is under way: src/log/segments/replay_range.h
+	replay_to       bigint,
+	replay_letter   bigint,
 	PRIMARY KEY (partition_id, group_id, era)
 );
 -- 97 % of updates are HOT, 94 % at fillfactor 100. A vacuum takes 52 ms, with a cost delay 194; the threshold is 0.5 MB.
@@ -210,6 +213,7 @@ COMMENT ON TABLE queen.dead_letters IS
 'The dead letters of all tenants: failed or skipped messages, expired jobs, and undeliverable timers. Rows may be deleted. JSON is in "message", and bytes in "payload". "attempts" counts deliveries, "error" is the last one reported, and "priority" is 3 (high), 2 (medium) or 1 (low).';
 CREATE INDEX dead_letters_queue_id_dead_id_idx ON queen.dead_letters (queue_id, dead_id);
 CREATE INDEX dead_letters_message_id_idx ON queen.dead_letters (message_id);
+CREATE INDEX dead_letters_partition_id_msg_offset_idx ON queen.dead_letters (partition_id, msg_offset) WHERE partition_id IS NOT NULL;
 
 -- Messages that are not in the log yet. Keyed by names: the queue need not exist before the fire, and no row names a partition's id, so
 -- that no work on partitions grows with timers. The row goes with the commit that pushes its message: no state, no tombstone.

@@ -83,7 +83,7 @@ CREATE FUNCTION queen.list_blocked(queue text, max_rows integer DEFAULT 100,
 	OUT attempts integer, OUT blocked_until timestamptz, OUT error text, OUT blocking_xid xid)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_blocked';
 COMMENT ON FUNCTION queen.list_blocked(text, integer) IS
-'Returns the rows of pg_stat_queen_blocked for one log queue; a work queue has none. It omits a group''s uncommitted first pop from a partition. Its cost is bounded: if partitions times groups exceed 1,000, it checks only the ten partitions of each group that had the most messages behind a retry at the last collection.';
+'Returns the rows of pg_stat_queen_blocked for one log queue; a work queue has none. A consumer sees the groups that its grants cover. It omits a group''s uncommitted first pop from a partition. Its cost is bounded: if partitions times groups exceed 1,000, it checks only the ten partitions of each group that had the most messages behind a retry at the last collection.';
 
 CREATE FUNCTION queen.list_limit_stats(queue text, max_rows integer DEFAULT 100,
 	OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT key text, OUT at_limit text, OUT in_flight bigint,

@@ -298,6 +298,7 @@ FROM (VALUES ('queues', 24), ('log_partitions', 4), ('log_starts', 3), ('log_dro
 		-- the update adds these after those of users
 		AND NOT (k.name = 'messages' AND a.attname IN ('ttl_chosen', 'expires_by_id', 'message_text', 'delivery_tag'))
 		AND (k.name, a.attname) NOT IN (('log_cursors', 'delivery_tag'), ('log_cursors', 'completions'), ('log_groups', 'library_defaults'))
+		AND NOT (k.name = 'log_cursors' AND a.attname IN ('replay_from', 'replay_to', 'replay_letter'))
 		AND (k.name, a.attname) NOT IN (('log_txns', 'blob'), ('log_segments', 'pushed_at'), ('log_timers', 'message_text'))
 		AND NOT (k.name IN ('messages', 'log_timers', 'dead_letters') AND a.attname = 'dedup_hash')
 		AND (k.name, a.attname) NOT IN (('messages', 'flow'), ('messages', 'awaited_step'), ('dead_letters', 'flow'), ('handlers', 'step_options'))

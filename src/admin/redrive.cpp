@@ -1,10 +1,11 @@
 /*
  * redrive.cpp: queen.redrive and retry_dead, which send dead letters again.
  *
- * Raises. Waits for an erasure, and locks the queue's row; then waits for and locks the letters, in dead_id order.
+ * Raises. Waits for an erasure, locks the queue's row, and waits for seeks; then waits for and locks the letters, in dead_id order.
  */
 #include <algorithm>
 
+#include "admin/dead_order.h"
 #include "admin/dead_selection.h"
 #include "erase/erase_lock.h"
 #include "log/catalog/groups.h"
@@ -332,6 +333,22 @@ check_groups(const QueueRow *queue, const Letter *letters, int count)
 	}
 }
 
+/* Leave out the sorted letters whose messages a replay is about to deliver. Returns how many are left. */
+int
+keep_needed(const Redrive *redrive, const QueueRow *queue, Letter *letters, int count)
+{
+	DeadOrder order;
+	int needed = 0;
+
+	dead_order_open(&order, queue, &redrive->scan);
+	for (const Letter &letter : std::span(letters, (Size) count))
+		if (letter.group == nullptr ||
+			dead_order_needs_copy(&order, letter.group, letter.partition, {letter.msg_offset, letter.message_id}))
+			letters[needed++] = letter;
+	dead_order_close(&order);
+	return needed;
+}
+
 void
 push_all(Redrive *redrive, const QueueRow *queue, Letter *letters, int count)
 {
@@ -343,6 +360,8 @@ push_all(Redrive *redrive, const QueueRow *queue, Letter *letters, int count)
 	if (work != nullptr)
 		put_open(work, &queue->tenant, redrive->selection.choice.queue, false);
 	std::sort(letters, letters + count, letter_precedes);
+	if (work == nullptr)
+		count = keep_needed(redrive, queue, letters, count);
 	for (int i = 0; i < count; i = next)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(per_message);
@@ -380,6 +399,8 @@ send_again(Redrive *redrive)
 	redrive->keep_ids &= queue.kind == QueueKind::work;
 	if (redrive->keep_ids)
 		exhausted_bury_all(&queue);
+	if (queue.kind == QueueKind::log)
+		lock_wait(replay_lock_tag(queue.queue_id), ShareLock);
 	dead_scan_open(&redrive->scan, choice, RowExclusiveLock);
 	letters = take_letters(redrive, &queue);
 	redrive->has_more = letters.count == redrive->most && dead_scan_next(&redrive->scan);

@@ -1,13 +1,15 @@
 /*
  * seek.cpp: queen.seek, seek_to_time, seek_to_end.
  *
- * Raises. Waits for and locks the group's cursors in partition order, and after each one may briefly take the
+ * Raises. Waits for redrives of the queue. Then waits for and locks the group's cursors in partition order, and after each one may briefly take the
  * partition's seek lock. Works at every isolation level.
  */
 #include "admin/cursor_moves.h"
+#include "admin/seek_retention.h"
 #include "log/catalog/partition_walk.h"
 #include "log/segments/ends_walk.h"
 #include "log/segments/partition_lock.h"
+#include "log/segments/replay.h"
 #include "log/segments/starts.h"
 #include "server/calls/call_site.h"
 #include "server/calls/errors.h"
@@ -71,6 +73,20 @@ count_skipped(Seek *seek, int64 partition_id, int64 from, int64 to)
 	}
 }
 
+/* Begin a replay at the target, unless one has got under way and is only to skip or retry something. */
+void
+move_and_replay(Cursor *cursor, int64 target, const PartitionEnds *ends)
+{
+	const ReplayRange replay = cursor->replay;
+	const bool goes_on = replay.from <= cursor->committed && cursor->committed <= target && target < replay.to;
+
+	cursor_move(cursor, target);
+	if (goes_on)
+		cursor->replay = replay;
+	else if (target < ends->last)
+		replay_begin(cursor);
+}
+
 /* Move a cursor, waiting for it if necessary. */
 void
 move_cursor(Seek *seek, const PartitionRow *partition)
@@ -91,7 +107,7 @@ move_cursor(Seek *seek, const PartitionRow *partition)
 	if (is_new)
 		from = group_start_in(positions, partition_id, &seek->moves.group, &ends, snapshot, false);
 	target = wanted_offset(seek, partition_id, &ends, snapshot);
-	cursor_move(&cursor, log_settled(positions, partition_id, &ends, target, snapshot));
+	move_and_replay(&cursor, log_settled(positions, partition_id, &ends, target, snapshot), &ends);
 	UnregisterSnapshot(snapshot);
 	Assert(holds_seek_lock(partition_id));
 	cursor_moves_store(&seek->moves, partition_id, &cursor, is_new);
@@ -135,7 +151,7 @@ move_cursor_as_seen(Seek *seek, const PartitionRow *partition, const PageEnds *e
 		log_start_read(partition_id, &start);
 		target = Max(target, start.offset - 1);
 	}
-	cursor_move(&cursor, target);
+	move_and_replay(&cursor, target, ends);
 	cursor_moves_store(moves, partition_id, &cursor, is_new);
 	if (moves_back)
 		partition_seek_unlock(partition_id);
@@ -197,9 +213,12 @@ run(FunctionCallInfo fcinfo, int partition_argno, Seek *seek)
 	const bool pinned = has_filter(fcinfo, partition_argno, "partition");
 	const QueueRow *queue = &seek->moves.queue;
 	Snapshot snapshot;
+	int64 partition_id = 0;
 	int64 count = 1;
 
 	cursor_moves_open(&seek->moves, fcinfo, hint_for_seek);
+	/* a copy that appeared after the replay had found its end would be delivered, too */
+	lock_wait(replay_lock_tag(queue->queue_id), RowExclusiveLock);
 	/* a time and the end mean the same in all partitions, but an offset was probably meant for one */
 	seek->counts_skipped = !pinned && seek->to == SeekTo::offset;
 	snapshot = register_latest_snapshot();
@@ -209,7 +228,11 @@ run(FunctionCallInfo fcinfo, int partition_argno, Seek *seek)
 
 		partition_walk_open_one(&walk, queue->log_id, name_argument(fcinfo, partition_argno, "partition"), queue->name,
 								snapshot);
-		move_cursor(seek, partition_walk_next(&walk));
+
+		const PartitionRow *partition = partition_walk_next(&walk);
+
+		partition_id = partition->partition_id;
+		move_cursor(seek, partition);
 		partition_walk_close(&walk);
 	}
 	else
@@ -221,6 +244,8 @@ run(FunctionCallInfo fcinfo, int partition_argno, Seek *seek)
 					name_from_cstring(queue->name));
 	if (seek->skipped > 0)
 		warn_of_skipped(seek);
+	if (seek->to != SeekTo::end)
+		warn_of_deleted(queue, partition_id, seek->to == SeekTo::time ? seek->at : DT_NOBEGIN, seek->offset);
 	return Int64GetDatum(count);
 }
 

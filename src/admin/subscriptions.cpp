@@ -4,6 +4,7 @@
  * Raises. Locks the group's unique key (subscribe) or row (unsubscribe), and the keys of new cursors. Waits for
  * transactions that are creating the queue, or creating or changing the group.
  */
+#include "admin/seek_retention.h"
 #include "hotlist/xact_notes.h"
 #include "log/catalog/groups.h"
 #include "log/segments/ends_walk.h"
@@ -145,6 +146,8 @@ queen_subscribe(PG_FUNCTION_ARGS)
 		group_touch(&group);
 	else if (start.latest)
 		seed_at_end(&queue, &group);
+	else if (start.has_time)
+		warn_of_deleted(&queue, 0, start.at);
 	PG_RETURN_VOID();
 }
 

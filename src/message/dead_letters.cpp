@@ -69,6 +69,12 @@ dead_is_of(TupleTableSlot *slot, int64 queue_id, const pg_uuid_t *tenant, Name q
 		   memcmp(DatumGetUUIDP(slot_datum(slot, dead_col_tenant)), tenant, UUID_LEN) == 0;
 }
 
+bool
+dead_is_of_group(TupleTableSlot *slot, const char *group)
+{
+	return text_is(slot, dead_col_consumer_group, name_from_cstring(group));
+}
+
 static bool
 is_chosen(const DeadChoice *choice, TupleTableSlot *slot)
 {

@@ -70,6 +70,9 @@ struct DeadChoice
 /* Does the letter in the slot belong to this queue? */
 bool dead_is_of(TupleTableSlot *slot, int64 queue_id, const pg_uuid_t *tenant, Name queue);
 
+/* Is it one of this consumer group? */
+bool dead_is_of_group(TupleTableSlot *slot, const char *group);
+
 /* Letters under one queue_id, in dead_id order. */
 struct DeadStream
 {

@@ -278,6 +278,11 @@ next_position(Export *out, Line *line)
 			set_crashes(line, position_line_crashes, cursor.tag, cursor.leased);
 		line->set(position_line_retry_at, TimestampTzGetDatum(cursor.blocked_until), !cursor.blocked);
 		line->set(position_line_last_error, PointerGetDatum(cursor.last_error), cursor.last_error == nullptr);
+		if (cursor.replay.to > cursor.committed)
+		{
+			line->set(position_line_replay_from, Int64GetDatum(cursor.replay.from));
+			line->set(position_line_replay_to, Int64GetDatum(cursor.replay.to), cursor.replay.to == replay_end_unknown);
+		}
 		return true;
 	}
 	return false;

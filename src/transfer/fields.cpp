@@ -93,6 +93,8 @@ constexpr Field position_fields[] = {
 	{"crashes", position_line_crashes, integer, optional, 0, max_attempts_limit},
 	{"retry_at", position_line_retry_at, time},
 	{"last_error", position_line_last_error, FieldKind::text},
+	{"replay_from", position_line_replay_from, bigint, optional, 0, max_offset},
+	{"replay_to", position_line_replay_to, bigint, optional, 0, max_offset},
 };
 
 constexpr Field dedup_key_fields[] = {

@@ -25,6 +25,7 @@ struct ImportedPartition
 	int64 next_offset;
 	TimestampTz newest_at;
 	bool has_messages;	 /* of the export */
+	int64 first_offset;	 /* of these */
 	core::Uuid first_id; /* of the messages that it had before */
 };
 

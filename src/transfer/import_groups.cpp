@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "log/segments/positions.h"
+#include "log/segments/replay.h"
 #include "transfer/import.h"
 
 namespace queen
@@ -127,7 +128,11 @@ import_position(Import *in, const Line *line)
 	cursor.blocked_until = line->int8(position_line_retry_at);
 	if (line->has(position_line_last_error))
 		cursor.last_error = DatumGetTextPP(line->values[position_line_last_error]);
-	if (Max(cursor.committed, Max(cursor.attempt_offset, cursor.delivered_to)) >= partition->next_offset)
+	if (line->has(position_line_replay_from))
+		cursor.replay = {line->int8(position_line_replay_from),
+						 line->int8(position_line_replay_to, replay_end_unknown)};
+	if (line->int8(position_line_replay_to, -1) >= partition->next_offset ||
+		Max(cursor.committed, Max(cursor.attempt_offset, cursor.delivered_to)) >= partition->next_offset)
 		raise_bad_line("the position is after the end of its partition");
 	if (!group_find(in->queue.queue_id, line->name(position_line_group), &group))
 		raise_unknown_group(in->queue.name, line->name(position_line_group));
@@ -163,6 +168,7 @@ import_group_starts(Import *in)
 		if (!start_matters(group))
 			continue;
 		cursor_move(&cursor, before(group.is_exported ? group.exported_start : DT_NOBEGIN));
+		replay_begin(&cursor);
 		if (cursor.committed == before(group.row.start_at))
 			continue;
 		if (group.is_exported)

@@ -11,6 +11,7 @@
 #include "log/push/segment_builder.h"
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
+#include "log/segments/replay.h"
 #include "log/segments/segment_rows.h"
 #include "log/segments/starts.h"
 #include "queue/event_counts.h"
@@ -135,7 +136,7 @@ check_absent(Import *in, const core::Uuid &id)
 
 /* Others may push to the partition, so this is a push too. Two ranges of a log overlap if one begins in the other. */
 void
-push_frame(Import *in, const core::Frame &frame)
+push_frame(Import *in, const core::Frame &frame, int64 offset)
 {
 	ImportedPartition *partition = &in->state->partition;
 
@@ -143,7 +144,10 @@ push_frame(Import *in, const core::Frame &frame)
 		check_absent(in, frame.message_id);
 	else if (frame.message_id == partition->first_id)
 		raise_already_there(in, frame.message_id);
-	if (!frame.erased)
+	if (!partition->has_messages)
+		partition->first_offset = offset;
+	/* every group gets the original, and at other offsets a copy could not be told from a new event */
+	if (!frame.erased && place_of_original(&frame, offset).offset < partition->first_offset)
 		push_buffer_add_frame(push_target(name_from_cstring(in->queue.name), name_from_cstring(partition->name)),
 							  &frame, nullptr);
 }
@@ -242,7 +246,7 @@ import_message(Import *in, const Line *line)
 	if (partition->is_new)
 		add_frame(in, frame, offset, Min(at, in->state->began));
 	else
-		push_frame(in, frame);
+		push_frame(in, frame, offset);
 	partition->next_offset = offset + 1;
 	partition->newest_at = at;
 	partition->has_messages = true;

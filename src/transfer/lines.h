@@ -101,6 +101,8 @@ enum PositionLine : int
 	position_line_retry_at,
 	position_line_last_error,
 	position_line_crashes,
+	position_line_replay_from,
+	position_line_replay_to,
 };
 
 /* A row of queen.log_txns or queen.job_keys, with the partition's name in the place of the first column. */

@@ -197,7 +197,7 @@ clean_entry(Relation table, IndexScan *scan, int64 *next_partition)
 } // namespace
 
 bool
-log_start_raise(int64 log_id, int64 offset)
+log_start_raise(int64 log_id, int64 offset, TimestampTz deleted_until)
 {
 	const int64 id = log_start_of_new(log_id);
 	LogStart start;
@@ -206,12 +206,13 @@ log_start_raise(int64 log_id, int64 offset)
 	if (tables_are_of_1_0())
 		return true;
 	log_start_read(id, &start);
-	if (start.offset >= offset)
+	if (start.offset >= offset && start.last_created_at >= deleted_until)
 		return true;
 	if (!partition_lock(id))
 		return false;
 	log_start_read(id, &start);
 	start.offset = Max(start.offset, offset);
+	start.last_created_at = Max(start.last_created_at, deleted_until);
 	log_start_write(id, &start);
 	return true;
 }
@@ -251,7 +252,7 @@ partition_expire(const PartitionRow *partition, const LogStart *start, Timestamp
 	log_start_read(id, &now);
 	if (now.offset == log_start_deleted || now.last_created_at >= unused ||
 		row_exists(Table::log_segments, {1, 2}, id) || row_exists(Table::log_txns, {1, 2}, id) ||
-		!log_start_raise(partition->log_id, now.offset))
+		!log_start_raise(partition->log_id, now.offset, now.last_created_at))
 	{
 		partition_unlock(id);
 		return false;

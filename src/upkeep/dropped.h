@@ -16,8 +16,9 @@ namespace queen
 /*
  * Make partitions that are created in the log from now on begin at this offset or later (log_start_of_new). Holds that
  * row's lock to the end of the transaction. Returns false if the lock times out.
+ * deleted_until is the time of the newest message that an expiring partition had.
  */
-bool log_start_raise(int64 log_id, int64 offset);
+bool log_start_raise(int64 log_id, int64 offset, TimestampTz deleted_until = DT_NOBEGIN);
 
 /* Record for deletion a log that gets no more pushes. with_queue is true for a drop, false for a purge. */
 void dropped_file_log(const QueueRow *queue, bool with_queue);

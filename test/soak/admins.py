@@ -72,6 +72,7 @@ class Redriver(Actor):
             INSERT INTO soak.letters
             SELECT %s, dead_id, queue, partition, consumer_group, msg_offset, attempts FROM queen.dead_letters
             WHERE queue = %s AND (dead_id %% 5 = 0 OR NOT %s) AND (%s::text IS NULL OR consumer_group = %s)
+                AND consumer_group <> 'seek'
             ORDER BY random() LIMIT 50
             RETURNING dead_id""", tx, queue, purge, group, group)
         ids = [row[0] for row in self.cursor.fetchall()]

@@ -51,7 +51,7 @@ STRUCTURE["no walk finds what the hot-list has lost"] = """
     SELECT coalesce(sum(reseed_repairs), 0) FROM queen.pg_stat_queen_hotlist"""
 STRUCTURE["a dead letter is redriven or purged once"] = """
     SELECT (SELECT coalesce(sum(answer), 0) FROM soak.redrives) - (SELECT count(DISTINCT dead_id) FROM soak.letters l
-        WHERE NOT EXISTS (SELECT FROM queen.dead_letters d WHERE d.dead_id = l.dead_id))"""
+        WHERE grp <> 'seek' AND NOT EXISTS (SELECT FROM queen.dead_letters d WHERE d.dead_id = l.dead_id))"""
 STRUCTURE |= COUNTED | EFFECTS
 # What holds when the log is drained.
 REST = {
@@ -218,7 +218,7 @@ class Checker:
         letters = {}
         for queue, part, off, grp, purged in self.rows("""
                 SELECT DISTINCT ON (dead_id) queue, part, off, grp, dead_id % 5 = 0 FROM soak.letters l
-                WHERE NOT EXISTS (SELECT FROM queen.dead_letters d WHERE d.dead_id = l.dead_id)"""):
+                WHERE grp <> 'seek' AND NOT EXISTS (SELECT FROM queen.dead_letters d WHERE d.dead_id = l.dead_id)"""):
             letters.setdefault((queue, part), {}).setdefault((off, grp), []).append(purged)
         for key, log in self.partitions.items():
             log.check_redriven(letters.get(key, {}))

@@ -299,6 +299,11 @@ class Seeker(Pusher):
                 self.one(tx, queue)
             self.do("SELECT queen.seek_to_end(%s, %s, %s)", queue, self.group, part)
         self.do(MOVED, tx, queue, self.group, part, part)
+        # the replay will delete them
+        self.do("""
+            INSERT INTO soak.letters
+            SELECT %s, dead_id, queue, partition, consumer_group, msg_offset, attempts FROM queen.dead_letters
+            WHERE queue = %s AND consumer_group = %s""", tx, queue, self.group)
 
 
 class Latecomer(AutoConsumer):

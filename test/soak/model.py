@@ -191,6 +191,7 @@ class Cursor:
         self.partition = partition
         self.max_deliveries = max_deliveries
         self.position = 0
+        self.replay_from = 0  # the least position at which its replay may have begun
         self.lease = None  # that holds messages
         self.until = 0.0
         self.batch_end = 0  # position behind the lease's messages
@@ -208,11 +209,19 @@ class Cursor:
         """What lies between the position and offset was given up by a claim, or the cursor has passed it."""
         while self.position < len(self.partition.messages) and self.offset(self.position) < offset:
             off = self.offset(self.position)
+            if self.may_pass(self.position) and not self.counted.get(off):
+                self.position += 1
+                continue
             if off not in dead:
                 raise Violation("skipped", f"{self.name} went on at {offset}, offset {off} never completed")
             self.check_dead(off, dead[off])
             self.position += 1
             self.dead += 1
+
+    def may_pass(self, position: int) -> bool:
+        """A replay leaves out the copy of a message that it has had."""
+        was = self.partition.messages[position].was
+        return was is not None and self.partition.index[was[0]] >= self.replay_from
 
     def check_dead(self, off: int, attempts: list):
         """Where a seek went back, a message can have died more than once."""
@@ -372,7 +381,11 @@ class Cursor:
     def seek(self, e: Event):
         """The group was put behind offset off (also by its subscription): over nothing that could not be seen then."""
         messages = self.partition.messages
-        self.position = bisect.bisect_right(messages, e.off, key=lambda m: m.offset)
+        target = bisect.bisect_right(messages, e.off, key=lambda m: m.offset)
+        if target < self.position or self.seeks == self.completed == 0:
+            self.replay_from = target
+        self.replay_from = min(self.replay_from, target)
+        self.position = target
         if self.position > 0 and self.partition.latest_committed[self.position - 1] > e.at:
             raise Violation("skipped",
                             f"{self.name} was put behind offset {e.off}, "

@@ -32,7 +32,8 @@ struct Browse
 	FunctionCallInfo fcinfo;
 	Filter filter;
 	ListPage page;
-	bool keeps_text; /* put takes JSON text as well as jsonb */
+	TimestampTz since = DT_NOBEGIN; /* older messages are not listed */
+	bool keeps_text;				/* put takes JSON text as well as jsonb */
 	void (*put)(Browse *browse, const SelectedMessage *message);
 
 	QueueRow queue;

@@ -31,6 +31,14 @@ namespace
 {
 
 void
+drop_kept_frames(LogReader *reader)
+{
+	if (reader->kept != nullptr)
+		segment_frames_close(reader->kept);
+	reader->kept = nullptr;
+}
+
+void
 close_scan(LogReader *reader)
 {
 	if (reader->scan_open)
@@ -170,6 +178,7 @@ log_reader_expect(LogReader *reader, int64 messages)
 ReadResult
 log_reader_next(LogReader *reader)
 {
+	drop_kept_frames(reader);
 	for (;;)
 	{
 		int64 limit;
@@ -207,6 +216,7 @@ log_reader_next(LogReader *reader)
 void
 log_reader_take(LogReader *reader, TupleTableSlot *slot)
 {
+	reader->kept = nullptr;
 	reader->pushed_at = segment_time(slot);
 	reader->base = slot_int8(slot, segment_col_base_offset);
 	reader->end = slot_int8(slot, segment_col_end_offset);
@@ -224,6 +234,7 @@ log_reader_has_more(LogReader *reader)
 void
 log_reader_close(LogReader *reader)
 {
+	drop_kept_frames(reader);
 	close_scan(reader);
 	UnregisterSnapshot(reader->snapshot);
 }

@@ -54,6 +54,7 @@ struct LogReader
 	Datum blob;
 	/* behind_push: the transaction to wait for */
 	TransactionId running;
+	mutable struct SegmentFrames *kept; /* by segment_frames_keep, or null */
 };
 
 /* Read from an offset on. */
@@ -99,6 +100,7 @@ struct SegmentFrames
 	const char *partition;
 	int64 base;
 	int64 next_offset;
+	const core::Frame *unread; /* the frame at next_offset, if it has been decoded */
 };
 
 /*
@@ -118,6 +120,12 @@ bool segment_frames_next_any(SegmentFrames *frames, core::Frame *frame, int64 *o
 void segment_frames_check(const SegmentFrames *frames);
 
 void segment_frames_close(SegmentFrames *frames);
+
+/*
+ * Leave the frames to the reader instead. If they are opened next at the frame that was returned last, its block is not
+ * decoded again.
+ */
+void segment_frames_keep(const SegmentFrames *frames, const core::Frame *last, LogReader *reader);
 
 /*
  * The offset of the current segment's first message from an offset on; its end + 1 if these are all erased. What is

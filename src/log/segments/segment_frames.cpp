@@ -6,6 +6,9 @@
  */
 #include "log/segments/log_reader.h"
 
+#include <new>
+#include <utility>
+
 #include "message/json_text.h"
 
 namespace queen
@@ -79,6 +82,13 @@ segment_frames_open(SegmentFrames *frames, const LogReader *reader, int64 from, 
 {
 	MemoryContext caller;
 
+	if (reader->kept != nullptr && reader->kept->next_offset == from)
+	{
+		*frames = *std::exchange(reader->kept, nullptr);
+		frames->queue = queue;
+		frames->partition = partition;
+		return;
+	}
 	*frames = {};
 	frames->context = AllocSetContextCreate(CurrentMemoryContext, "queen segment", ALLOCSET_DEFAULT_SIZES);
 	frames->queue = queue;
@@ -93,11 +103,14 @@ segment_frames_open(SegmentFrames *frames, const LogReader *reader, int64 from, 
 bool
 segment_frames_next_any(SegmentFrames *frames, core::Frame *frame, int64 *offset)
 {
-	core::Status status;
+	core::Status status = core::Status::ok;
 
 	if (frames->trouble != nullptr)
 		return false;
-	status = frames->reader.next(*frame);
+	if (frames->unread != nullptr)
+		*frame = *std::exchange(frames->unread, nullptr);
+	else
+		status = frames->reader.next(*frame);
 	if (status == core::Status::end || !note(frames, status))
 		return false;
 	*offset = frames->next_offset++;
@@ -128,6 +141,15 @@ void
 segment_frames_close(SegmentFrames *frames)
 {
 	MemoryContextDelete(frames->context);
+}
+
+void
+segment_frames_keep(const SegmentFrames *frames, const core::Frame *last, LogReader *reader)
+{
+	Assert(reader->kept == nullptr);
+	reader->kept = new (MemoryContextAlloc(frames->context, sizeof(SegmentFrames))) SegmentFrames(*frames);
+	reader->kept->unread = new (MemoryContextAlloc(frames->context, sizeof(core::Frame))) core::Frame(*last);
+	reader->kept->next_offset--;
 }
 
 int64

@@ -17,7 +17,7 @@ namespace queen
 {
 
 inline constexpr int era_max_keys = 3;
-inline constexpr int era_max_columns = 17;
+inline constexpr int era_max_columns = 20;
 inline constexpr int64 era_length = 16;
 
 /*

@@ -81,6 +81,7 @@ constexpr std::array<int, table_count> newer_count = [] {
 
 constexpr int rule_columns_of_1_2 = 6;
 constexpr int message_columns_of_1_2 = 3;
+constexpr int cursor_columns_of_1_4 = 20;
 
 /* the install script's constraints, other than primary keys */
 constexpr const char *const own_constraints[] = {
@@ -107,6 +108,7 @@ constinit bool version_1_0 = false;
 constinit bool before_1_2 = false;
 constinit bool has_message_text = false;
 constinit bool has_key_runs = false;
+constinit bool has_replays = false;
 constinit int last_rule_column = 0;			  /* the number of the last that version 1.2 added; 0: none */
 constinit int newer_number[table_count] = {}; /* 0: the table has no such column */
 constinit uint64 loads = 0;					  /* of the oids */
@@ -161,6 +163,7 @@ load_oids()
 			get_attnum(oids[(int) Table::messages], "expires_by_id") == known_columns[(int) Table::messages];
 		has_key_runs =
 			!before_1_2 && get_attnum(oids[(int) Table::log_txns], "blob") == known_columns[(int) Table::log_txns];
+		has_replays = get_attnum(oids[(int) Table::log_cursors], "replay_letter") == cursor_columns_of_1_4;
 		last_rule_column = get_attnum(oids[(int) Table::log_timer_rules], "last_skipped_at");
 		for (const auto &column : newer_columns)
 			newer_number[(int) column.table] = get_attnum(oids[(int) column.table], column.name);
@@ -175,6 +178,8 @@ load_oids()
 int
 columns_of(int table)
 {
+	if (has_replays && table == (int) Table::log_cursors)
+		return cursor_columns_of_1_4;
 	if (newer_number[table] == known_columns[table] + 1)
 		return known_columns[table] + newer_count[(Size) table];
 	if (version_1_0 && table == (int) Table::log_dropped)
@@ -369,6 +374,13 @@ tables_are_before_1_3()
 	return newer_number[(int) Table::messages] == 0;
 }
 
+bool
+tables_have_replays()
+{
+	require_oids();
+	return has_replays;
+}
+
 int
 known_column_count(Table table)
 {
@@ -423,6 +435,8 @@ added_columns()
 		for (int i = columns_of(table); i < desc->natts; i++)
 			if (!TupleDescAttr(desc, i)->attisdropped && (i < late.first || i >= late.first + late.count) &&
 				(i < unused || i >= unused + message_columns_of_1_2 || unused < 0) &&
+				(table != (int) Table::log_cursors ||
+				 strncmp(NameStr(TupleDescAttr(desc, i)->attname), "replay_", strlen("replay_")) != 0) &&
 				(table != (int) Table::log_txns || namestrcmp(&TupleDescAttr(desc, i)->attname, "blob") != 0))
 				appendStringInfo(&found, "%s%s.%s", found.len > 0 ? ", " : "", RelationGetRelationName(rel),
 								 NameStr(TupleDescAttr(desc, i)->attname));

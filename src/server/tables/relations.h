@@ -73,6 +73,9 @@ bool tables_are_of_1_0();
 bool tables_are_before_1_2();
 bool tables_are_before_1_3();
 
+/* Do cursors store their replays? Not before version 1.4, nor if users' columns precede those. */
+bool tables_have_replays();
+
 /* How many of an open table's columns are the extension's. Never raises. */
 int known_column_count(Table table);
 

@@ -28,6 +28,7 @@ enum class LockClass : uint16
 	keys = 0x516B,		   /* the dedup_keys of a partition, while they are looked up and written */
 	job_key = 0x516C,	   /* a hash of a job's dedup_key, while its job and its row are being locked */
 	handlers = 0x516E,	   /* a hash of a queue's name, while its handlers are changed */
+	replay = 0x5172,	   /* a log queue, to keep seeks and redrives apart */
 };
 
 inline LOCKTAG
