@@ -86,13 +86,14 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('subscribe', 'consumer'),
 		('unsubscribe', 'consumer'),
 		('lag', 'consumer'),
+		('list_groups', 'consumer'),
+		('list_dead', 'consumer'),
+		('list_dead_causes', 'consumer'),
+		('search_dead', 'consumer'),
 		('hotlist_candidates', 'consumer'),
-		('list_dead', 'admin'),
 		('purge_dead', 'admin'),
 		('erase', 'admin'),
 		('redrive', 'admin'),
-		('list_dead_causes', 'admin'),
-		('search_dead', 'admin'),
 		('retry_dead', 'admin'),
 		('retry_blocked', 'admin'),
 		('delete_dead', 'admin'),
@@ -114,8 +115,8 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('seek', 'admin'),
 		('seek_to_time', 'admin'),
 		('seek_to_end', 'admin'),
+		('deleted_until', 'admin'),
 		('list_queues', 'admin'),
-		('list_groups', 'admin'),
 		('list_rights', 'admin'),
 		('status', 'admin'),
 		('maintain', 'admin'),
@@ -260,6 +261,8 @@ LANGUAGE sql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $
 		SELECT l.routine, l.right_of, l.routine = ANY (routines) AS is_held, CASE
 			-- these two were an admin's before they became a consumer's
 			WHEN l.routine IN ('unsubscribe', 'hotlist_candidates') AND 'create_queue' <> ALL (routines) THEN 1
+			-- so were these, and a reader has them in any version
+			WHEN l.routine = ANY ('{list_groups, list_dead, list_dead_causes, search_dead}') AND 'create_queue' <> ALL (routines) THEN NULL
 			WHEN l.routine = ANY ('{
 				push, push_batch, push_bytes, enqueue, enqueue_batch, schedule, cancel, cancel_prefix, schedule_cron, unschedule_cron, pop,
 				wait, notify_channel, peek, ack, ack_all, nack, extend, release, dequeue, acknowledge, acknowledge_batch, change_visibility,
@@ -283,11 +286,12 @@ LANGUAGE sql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $
 			ELSE max(r.release) FILTER (WHERE r.is_held) OVER (PARTITION BY r.right_of) END AS granted_in
 		FROM routine r),
 	judged AS (
-		SELECT d.*, bool_and(d.is_held OR d.release > coalesce(d.granted_in, 0)) OVER (PARTITION BY d.right_of) AS is_whole FROM dated d)
+		SELECT d.*, bool_and(d.is_held OR coalesce(d.release, 4) > coalesce(d.granted_in, 0)) OVER (PARTITION BY d.right_of) AS is_whole FROM dated d)
 	SELECT CASE WHEN bool_and(is_whole) THEN '{admin}' ELSE
 			array_agg(DISTINCT CASE WHEN is_whole AND right_of <> 'admin' THEN right_of ELSE routine END) FILTER (WHERE is_whole OR is_held) END,
 		array_agg(routine) FILTER (WHERE is_whole AND NOT is_held)
 			|| CASE WHEN bool_or(is_whole AND right_of = 'admin') AND 'drop_handler' <> ALL (routines) THEN '{drop_handler}'::text[] END
+			|| CASE WHEN bool_or(is_whole AND right_of = 'consumer') AND 'list_blocked' <> ALL (routines) THEN '{list_blocked}'::text[] END
 	FROM judged
 $$;
 COMMENT ON FUNCTION queen.name_rights(text[]) IS
@@ -409,7 +413,7 @@ DECLARE
 	routines regprocedure[] := '{queen.stat_queues(), queen.stat_groups(), queen.stat_blocked(), queen.stat_limits(),
 		queen.stat_queue_states(), queen.stat_group_states(text), queen.stat_consumers(text), "queen.throughput(text, text, interval, interval, timestamptz, uuid)",
 		"queen.list_problems(text, integer, uuid)", "queen.list_queue_stats(text, text, text, boolean, text, integer)", queen.sum_queue_stats(),
-		"queen.list_blocked(text, integer)", "queen.list_limit_stats(text, integer)", queen.stat_app_workers(), "queen.stat_job_types(text, jsonb)"}';
+		"queen.list_limit_stats(text, integer)", queen.stat_app_workers(), "queen.stat_job_types(text, jsonb)"}';
 	views text := 'queen.pg_stat_queen_queues, queen.pg_stat_queen_groups, queen.pg_stat_queen_blocked, queen.pg_stat_queen_limits,
 		queen.pg_stat_queen_consumers, queen.pg_stat_queen_app_workers, queen.pg_stat_queen_job_types';
 	is_marked boolean := EXISTS (
@@ -425,6 +429,10 @@ BEGIN
 	THEN
 		routines := routines || 'queen.stat_handlers(jsonb)'::regprocedure;
 		views := views || ', queen.pg_stat_queen_handlers';
+	END IF;
+	-- and a consumer keeps this function
+	IF give OR NOT EXISTS (SELECT FROM pg_proc p, aclexplode(p.proacl || '{}'::aclitem[]) a WHERE p.oid = 'queen.pop'::regproc AND a.grantee = role_id) THEN
+		routines := routines || 'queen.list_blocked(text, integer)'::regprocedure;
 	END IF;
 	EXECUTE format('%1$s USAGE ON TYPE queen.own_statistics %2$s %3$s; %1$s EXECUTE ON FUNCTION %4$s %2$s %3$s; %1$s SELECT ON %5$s %2$s %3$s',
 		CASE WHEN give THEN 'GRANT' ELSE 'REVOKE' END, CASE WHEN give THEN 'TO' ELSE 'FROM' END, role_id::regrole, array_to_string(routines, ', '), views);
@@ -573,6 +581,13 @@ BEGIN
 	END IF;
 	IF right_of IN ('admin', 'reader') AND (give OR NOT EXISTS (SELECT FROM unnest(kept) g WHERE right_by_routine ->> g.right_of IN ('admin', 'reader'))) THEN
 		PERFORM queen.change_statistics_right(grantee_id, give);
+	END IF;
+
+	-- consumers share queen.list_blocked() with those who read statistics
+	IF right_of IN ('consumer', 'admin') AND (give OR NOT EXISTS (SELECT FROM pg_proc p, aclexplode(p.proacl || '{}'::aclitem[]) a
+		WHERE p.oid = ANY (members) AND p.proname IN ('pop', 'stat_blocked') AND a.grantee = grantee_id))
+	THEN
+		EXECUTE format(CASE WHEN give THEN 'GRANT %s TO %I' ELSE 'REVOKE %s FROM %I' END, 'EXECUTE ON FUNCTION queen.list_blocked(text, integer)', role);
 	END IF;
 
 	-- what the right to handlers shares with others stays as long as one of them does

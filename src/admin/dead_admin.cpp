@@ -104,7 +104,7 @@ search_open(Search *search, FunctionCallInfo fcinfo)
 bool
 search_next(Search *search)
 {
-	while (dead_scan_next(&search->scan))
+	while (dead_next_visible(&search->scan, &search->selection))
 	{
 		search->stopped = !search->page.may_examine();
 		if (search->stopped)
@@ -181,7 +181,8 @@ QUEEN_FUNCTION(queen_delete_dead)
 Datum
 queen_list_dead(PG_FUNCTION_ARGS)
 {
-	DeadChoice choice = dead_ids_arguments(fcinfo, 1, -1).choice;
+	DeadSelection selection = dead_ids_arguments(fcinfo, 1, -1);
+	DeadChoice &choice = selection.choice;
 	int64 left = count_argument(fcinfo, 3, "max_rows", 1, max_dead_rows);
 	bool found = !PG_ARGISNULL(2);
 	DeadScan scan;
@@ -190,12 +191,12 @@ queen_list_dead(PG_FUNCTION_ARGS)
 		choice.after = PG_GETARG_INT64(2);
 	InitMaterializedSRF(fcinfo, 0);
 	scan_open(&scan, &choice, AccessShareLock);
-	for (; left > 0 && dead_scan_next(&scan); left--)
+	for (; left > 0 && dead_next_visible(&scan, &selection); left--)
 	{
 		put_letter(fcinfo, scan.slot);
 		found = true;
 	}
-	if (left == 0 && is_defaulted(fcinfo, 3, list_default_rows) && dead_scan_next(&scan))
+	if (left == 0 && is_defaulted(fcinfo, 3, list_default_rows) && dead_next_visible(&scan, &selection))
 		notice_default_limit(fcinfo, 3, "max_rows",
 							 "A WHERE clause sees only these. Pass max_rows, or continue with after_id.");
 	scan_close(&scan);
@@ -222,7 +223,8 @@ queen_search_dead(PG_FUNCTION_ARGS)
 		MemoryContextReset(per_row);
 	}
 	MemoryContextDelete(per_row);
-	if (search.page.is_full() && is_defaulted(fcinfo, arg_max_rows, list_default_rows) && dead_scan_next(&search.scan))
+	if (search.page.is_full() && is_defaulted(fcinfo, arg_max_rows, list_default_rows) &&
+		dead_next_visible(&search.scan, &search.selection))
 		notice_default_limit(fcinfo, arg_max_rows, "max_rows",
 							 "Pass max_rows, or the last resume_after as the argument after.");
 	return search_close(&search, fcinfo);

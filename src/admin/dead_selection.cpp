@@ -40,9 +40,21 @@ static_assert(arg_before + 1 == arg_after_selection);
 constexpr const char *everything_hint = "To select all dead letters of the queue, pass before => 'infinity'.";
 
 DeadSelection
-selection_of_queue(FunctionCallInfo fcinfo)
+selection_of_queue(FunctionCallInfo fcinfo, int group_arg, bool changes)
 {
-	return {{.tenant = setting_tenant(), .queue = queue_argument(fcinfo, Right::admin), .after = PG_INT64_MIN}};
+	const Name queue = queue_argument(fcinfo, changes ? Right::admin : Right::consumer);
+	DeadSelection selection = {{.tenant = setting_tenant(), .queue = queue, .after = PG_INT64_MIN}};
+
+	if (changes || may_see_group(fcinfo, queue, nullptr))
+		return selection;
+	selection.limited_call = fcinfo;
+	if (!PG_ARGISNULL(group_arg))
+	{
+		const Name group = name_argument(fcinfo, group_arg, "consumer_group");
+
+		check_queue_right(fcinfo, Right::consumer, queue, &group);
+	}
+	return selection;
 }
 
 std::string_view
@@ -86,7 +98,7 @@ check_kind(const DeadSelection *selection)
 DeadSelection
 dead_ids_arguments(FunctionCallInfo fcinfo, int group_arg, int ids_arg)
 {
-	DeadSelection selection = selection_of_queue(fcinfo);
+	DeadSelection selection = selection_of_queue(fcinfo, group_arg, ids_arg >= 0);
 	DeadChoice &choice = selection.choice;
 	Datum *elements;
 	bool *nulls;
@@ -120,7 +132,7 @@ dead_ids_arguments(FunctionCallInfo fcinfo, int group_arg, int ids_arg)
 DeadSelection
 dead_selection_arguments(FunctionCallInfo fcinfo, bool changes)
 {
-	DeadSelection selection = selection_of_queue(fcinfo);
+	DeadSelection selection = selection_of_queue(fcinfo, arg_group, changes);
 	bool any = false;
 	const auto given = [&](int argno, const char *what) {
 		const bool result = changes ? has_filter(fcinfo, argno, what) : has_argument(fcinfo, argno);
@@ -172,6 +184,16 @@ Datum
 dead_error(TupleTableSlot *slot)
 {
 	return slot_attisnull(slot, dead_col_error + 1) ? 0 : slot_datum(slot, dead_col_error);
+}
+
+bool
+dead_next_visible(DeadScan *scan, const DeadSelection *selection)
+{
+	while (dead_scan_next(scan))
+		if (selection->limited_call == nullptr || may_see_group(selection->limited_call, selection->choice.queue,
+																slot_cstring(scan->slot, dead_col_consumer_group)))
+			return true;
+	return false;
 }
 
 bool

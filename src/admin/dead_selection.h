@@ -19,8 +19,9 @@ struct DeadSelection
 	Filter filter;
 	TimestampTz since = DT_NOBEGIN;
 	TimestampTz before = DT_NOEND;
-	Name cause;		   /* null data: any */
-	const text *error; /* a part of it; null: any */
+	Name cause;					   /* null data: any */
+	const text *error;			   /* a part of it; null: any */
+	FunctionCallInfo limited_call; /* set if the caller may see only some groups */
 };
 
 /* Read the arguments queue, consumer_group and dead_ids; null means any. list_dead has no ids_arg. */
@@ -34,6 +35,9 @@ DeadSelection dead_selection_arguments(FunctionCallInfo fcinfo, bool changes);
 
 /* The max_rows of a function that changes letters. Null means no limit, unless a query left it null. */
 int64 limit_argument(FunctionCallInfo fcinfo, int argno);
+
+/* dead_scan_next for a function that only reads: it passes over the letters of groups that the caller may not see. */
+bool dead_next_visible(DeadScan *scan, const DeadSelection *selection);
 
 /* Does the letter that a scan has found meet the other criteria, too? Needs an active snapshot; keeps no memory. */
 bool dead_is_selected(const DeadSelection *selection, TupleTableSlot *slot);

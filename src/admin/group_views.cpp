@@ -4,6 +4,8 @@
  * Raises. Locks only tables, and works on a standby. Reads with one snapshot. Each partition and group costs one probe
  * for the cursor and, if it lags, two for a time.
  */
+#include <algorithm>
+
 #include "log/catalog/groups.h"
 #include "log/segments/ends_walk.h"
 #include "message/failed_deliveries.h"
@@ -213,7 +215,7 @@ QUEEN_FUNCTION(queen_list_partitions)
 Datum
 queen_list_groups(PG_FUNCTION_ARGS)
 {
-	Name queue_name = queue_argument(fcinfo, Right::admin);
+	Name queue_name = queue_argument(fcinfo, Right::consumer);
 	View view;
 	GroupRow *groups;
 	GroupSums *sums;
@@ -222,6 +224,10 @@ queen_list_groups(PG_FUNCTION_ARGS)
 	InitMaterializedSRF(fcinfo, 0);
 	view_open(&view, queue_name);
 	groups = group_list(view.queue.queue_id, view.snapshot, &count);
+	count =
+		(int) (std::remove_if(groups, groups + count,
+							  [&](const GroupRow &group) { return !may_see_group(fcinfo, queue_name, group.name); }) -
+			   groups);
 	sums = (GroupSums *) palloc0(sizeof(GroupSums) * (Size) Max(count, 1));
 	while (count > 0 && ends_walk_next(&view.walk))
 		for (int i = 0; i < count; i++)

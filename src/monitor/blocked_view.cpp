@@ -111,9 +111,12 @@ struct BlockedReport
 
 /* Counts the row, if it is wanted. */
 bool
-admit_row(BlockedReport *report, const QueueRow *queue)
+admit_row(BlockedReport *report, const QueueRow *queue, const char *group = nullptr)
 {
-	return (report->queue_id == 0 || report->queue_id == queue->queue_id) && report->rows_left-- > 0;
+	if (report->queue_id == 0)
+		return true;
+	return report->queue_id == queue->queue_id &&
+		   may_see_group(report->fcinfo, name_from_cstring(queue->name), group) && report->rows_left-- > 0;
 }
 
 /* Add a row if the cursor is blocked. */
@@ -129,7 +132,7 @@ report_cursor(BlockedReport *report, int64 partition_id, int64 group_id, Transac
 	/* a cursor without names is about to be cleaned up */
 	if (block.reason == nullptr || !partition_find_by_id(&report->partitions, partition_id, &partition) ||
 		!group_find_by_id(group_id, &group) || !queue_find_by_id(&report->queues, group.queue_id, &queue) ||
-		!admit_row(report, &queue))
+		!admit_row(report, &queue, group.name))
 		return;
 	put_row(report->fcinfo, {&queue.tenant, queue.name, partition.name, group.name, block.offset, block.reason,
 							 cursor_deliveries(cursor, block.offset), null_if(has_xid, cursor->blocked_until),
@@ -287,7 +290,7 @@ queen_stat_blocked(PG_FUNCTION_ARGS)
 Datum
 queen_list_blocked(PG_FUNCTION_ARGS)
 {
-	const Name name = queue_argument(fcinfo, Right::admin);
+	const Name name = queue_argument(fcinfo, Right::consumer);
 	BlockedReport report = {fcinfo};
 	LocalArray<CursorKey> keys = {};
 	QueueRow queue;

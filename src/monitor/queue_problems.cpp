@@ -292,6 +292,9 @@ put_into_words(const ProblemSearch *search, const Case &it)
 	const char *messages = counted(symptom.count, noun);
 	const char *backlog = symptom.count == 1 ? psprintf("1 %s has waited for %s.", noun, age)
 											 : psprintf("%s are waiting, the oldest for %s.", messages, age);
+	const char *remedy = it.queue.kind == QueueKind::work
+							 ? "call queen.retry_dead"
+							 : "replay from the first with queen.seek, which keeps the order of events";
 	const auto problem = [&](const char *predicate, const char *detail, const char *hint) {
 		return Problem{symptom.severity,
 					   codes[(int) symptom.rule],
@@ -347,13 +350,14 @@ put_into_words(const ProblemSearch *search, const Case &it)
 									"delivered again.",
 									symptom.pid));
 		case Rule::blocked_partitions:
-			return problem(psprintf("has %s", counted(symptom.count, "blocked partition")),
-						   psprintf("A partition waits until its failing message succeeds or becomes a dead letter. "
-									"That holds up %s.",
-									counted(it.group.gauges.blocked, noun)),
-						   psprintf("queen.list_blocked(%s) shows the errors. Fix their cause, or pass over a message "
-									"with queen.skip.",
-									queue));
+			return problem(
+				psprintf("has %s", counted(symptom.count, "blocked partition")),
+				psprintf("A partition waits until its failing message succeeds or becomes a dead letter. "
+						 "That holds up %s.",
+						 counted(it.group.gauges.blocked, noun)),
+				psprintf(
+					"queen.list_blocked(%s) shows the errors. Fix their cause and call queen.retry_blocked(%s), or pass over a message with queen.skip.",
+					queue, place));
 		case Rule::lapsed_messages:
 			return problem(psprintf("has %s that wait for another delivery", messages),
 						   "Their consumers have died or took longer than the lease, or too few take the retries.",
@@ -370,12 +374,11 @@ put_into_words(const ProblemSearch *search, const Case &it)
 						   psprintf("The first has been due for %s. They are tried again.", age),
 						   psprintf("queen.list_timers(%s) shows the reason in last_error.", queue));
 		case Rule::new_dead_letters:
-			return problem(psprintf("has %s", counted(symptom.count, "new dead letter")),
-						   psprintf("The last %s died %s ago.", noun,
-									duration_in_words(GetCurrentTimestamp() - it.queue.new_dead.last)),
-						   psprintf("queen.list_dead_causes(%s) groups their errors. Fix the cause, and call "
-									"queen.retry_dead.",
-									queue));
+			return problem(
+				psprintf("has %s", counted(symptom.count, "new dead letter")),
+				psprintf("The last %s died %s ago.", noun,
+						 duration_in_words(GetCurrentTimestamp() - it.queue.new_dead.last)),
+				psprintf("queen.list_dead_causes(%s) groups their errors. Fix the cause, and %s.", queue, remedy));
 		case Rule::expired_jobs:
 			return problem("has jobs that expired before they were done",
 						   psprintf("The time to live of the last one ended %s ago.",
@@ -388,9 +391,8 @@ put_into_words(const ProblemSearch *search, const Case &it)
 		case Rule::many_dead_letters:
 			return problem(psprintf("has %s", counted(symptom.count, "dead letter")),
 						   "None of them is new. They are kept for as long as dead_retention says.",
-						   psprintf("queen.list_dead_causes(%s) groups their errors. Call queen.retry_dead or "
-									"queen.delete_dead.",
-									queue));
+						   psprintf("queen.list_dead_causes(%s) groups their errors. Call queen.delete_dead, or %s.",
+									queue, remedy));
 	}
 	pg_unreachable();
 }

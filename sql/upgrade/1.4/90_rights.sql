@@ -3,6 +3,8 @@
 
 -- as installed: list_rights
 -- as installed: name_rights
+-- as installed: change_statistics_right
+-- as installed: change_rights
 
 -- All that this script has created belongs to the owner of the extension, not to the superuser that updates it, and is neither for PUBLIC
 -- nor for the roles that ALTER DEFAULT PRIVILEGES names. pg_monitor keeps the statistics.

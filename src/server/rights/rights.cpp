@@ -26,9 +26,10 @@ namespace queen
 namespace
 {
 
-/* They name no group, and serve every group of a log queue. Other such functions are those of work queues. */
-constexpr const char *functions_of_any_group[] = {"peek", "list_messages", "follow", "list_partitions",
-												  "notify_channel"};
+/* They name no group, and serve every group of a log queue; from list_groups on, they show it only its own rows. Other such functions are those of work queues. */
+constexpr const char *functions_of_any_group[] = {
+	"peek",		   "list_messages", "follow",	 "list_partitions", "notify_channel",
+	"list_groups", "list_blocked",	"list_dead", "search_dead",		"list_dead_causes"};
 
 /* A view's function that PUBLIC may call, and the released one, without arguments, whose privileges decide in its place. */
 constexpr const char *successors[][2] = {{"stat_queue_states", "stat_queues"}, {"stat_group_states", "stat_groups"}};
@@ -363,9 +364,10 @@ bool
 may_call(const Routine &routine, Name queue)
 {
 	const std::string_view right_of = routine.right_of;
-	const Call *call = cached_call(routine.function, right_of == "producer"	  ? Right::producer
-													 : right_of == "consumer" ? Right::consumer
-																			  : Right::admin);
+	const Call *call = cached_call(
+		routine.function, right_of == "producer"												? Right::producer
+						  : right_of == "consumer" || strcmp(routine.name, "list_blocked") == 0 ? Right::consumer
+																								: Right::admin);
 	const auto applies = [&](const StoredGrant &grant) { return queue.data == nullptr || covers_queue(grant, queue); };
 	const bool checks_queue = routine.is_of_readers || routine.is_of_admins;
 	const bool covers_it = call->all_queues || std::any_of(call->grants.begin(), call->grants.end(), applies);
@@ -437,6 +439,14 @@ bool
 may_use_queue(FunctionCallInfo fcinfo, Right right, Name queue, const Name *group)
 {
 	return covers(current_call(fcinfo, right), queue, group);
+}
+
+bool
+may_see_group(FunctionCallInfo fcinfo, Name queue, const char *group)
+{
+	const Name name = name_from_cstring(group != nullptr ? group : "");
+
+	return may_use_queue(fcinfo, Right::consumer, queue, &name);
 }
 
 bool

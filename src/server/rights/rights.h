@@ -37,6 +37,9 @@ void check_queue_right(FunctionCallInfo fcinfo, Right right, Name queue, const N
 /* May the current role use the queue in that way? */
 bool may_use_queue(FunctionCallInfo fcinfo, Right right, Name queue, const Name *group = nullptr);
 
+/* May the current role see the rows of this consumer group? Rows of no group need a grant for the whole queue. */
+bool may_see_group(FunctionCallInfo fcinfo, Name queue, const char *group);
+
 /* May a role call that function of ours, which needs this right, for the queue? */
 bool role_may_call(Oid role, const char *function, Right right, Name queue, const Name *group = nullptr);
 
