@@ -1,4 +1,41 @@
--- Rights. Beside what PUBLIC has by PostgreSQL's own defaults, ALTER DEFAULT PRIVILEGES of the role that creates the extension
+-- Who gets the routines: after an update, and at the installation.
+
+CREATE FUNCTION queen.update_grants()
+RETURNS void LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+DECLARE
+	holder record;
+BEGIN
+	PERFORM queen.adopt_grants();
+	FOR holder IN
+		WITH member AS (
+			SELECT p.oid, p.proname::text AS routine, p.proowner, p.proacl FROM pg_proc p JOIN pg_depend d ON d.objid = p.oid JOIN pg_extension e ON e.oid = d.refobjid
+			WHERE e.extname = 'queen' AND d.refclassid = 'pg_extension'::regclass AND d.deptype = 'e' AND d.classid = 'pg_proc'::regclass AND p.proacl IS NOT NULL),
+		alike AS (
+			SELECT array_agg(grantee) AS grantees, (queen.name_rights(routines)).due FROM (
+				SELECT a.grantee, array_agg(m.routine ORDER BY m.routine) AS routines FROM member m, aclexplode(m.proacl || '{}'::aclitem[]) a
+				WHERE a.grantee <> m.proowner GROUP BY a.grantee) g
+			GROUP BY routines)
+		SELECT (SELECT string_agg(CASE g WHEN 0 THEN 'PUBLIC' ELSE g::regrole::text END, ', ') FROM unnest(grantees) g) AS roles,
+			(SELECT string_agg(m.oid::regprocedure::text, ', ') FROM member m WHERE m.routine = ANY (due)) AS routines, due && '{get_job, list_jobs}' AS sees_jobs,
+			'pop_many' = ANY (due) AS pops
+		FROM alike WHERE due IS NOT NULL
+	LOOP
+		EXECUTE format('GRANT EXECUTE ON ROUTINE %s TO %s', holder.routines, holder.roles);
+		IF holder.sees_jobs THEN
+			EXECUTE format('GRANT USAGE ON TYPE queen.job TO %s', holder.roles);
+		END IF;
+		IF holder.pops THEN
+			EXECUTE format('GRANT USAGE ON TYPE queen.message_batch TO %s', holder.roles);
+		END IF;
+	END LOOP;
+	PERFORM queen.change_statistics_right(r.oid, true) FROM pg_roles r
+	WHERE r.rolname IN (SELECT g.role FROM queen.held_grants(NULL) g WHERE g.right_of IN ('admin', 'reader'));
+END
+$$;
+COMMENT ON FUNCTION queen.update_grants() IS
+'Grants the functions that later versions have added to a privilege, to roles that have all the rest of it. ALTER EXTENSION UPDATE does this automatically.';
+
+-- Beside what PUBLIC has by PostgreSQL's own defaults, ALTER DEFAULT PRIVILEGES of the role that creates the extension
 -- may have given a new object to anybody: all of it is taken away here, for all members at once.
 -- Not of the row types of tables: pg_dump knows of no rights on them, and warns.
 DO $$

@@ -12,6 +12,7 @@
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
 #include "log/segments/messages.h"
+#include "log/segments/replay.h"
 #include "log/segments/starts.h"
 #include "message/arguments.h"
 #include "message/dead_letters.h"
@@ -77,6 +78,7 @@ struct LogExport
 	int64 partition_id;
 	char partition[max_name_bytes + 1];
 	int64 last_offset; /* that has been exported */
+	int64 last_copy;   /* the same of the copies that redrives have made, or -1 */
 	IndexScan starts;
 	IndexScan segments;
 	IndexScan cursors;
@@ -207,6 +209,8 @@ next_message(Export *out, Line *line)
 		MemoryContextSwitchTo(caller);
 	}
 	log->last_offset = offset;
+	if (place_of_original(&frame, offset).offset >= 0)
+		log->last_copy = offset;
 	frame_datums(&frame, &parts, true);
 	*line = Line(frame.erased ? LineType::erased : LineType::message);
 	line->set(message_line_partition, CStringGetTextDatum(log->partition));
@@ -278,7 +282,8 @@ next_position(Export *out, Line *line)
 			set_crashes(line, position_line_crashes, cursor.tag, cursor.leased);
 		line->set(position_line_retry_at, TimestampTzGetDatum(cursor.blocked_until), !cursor.blocked);
 		line->set(position_line_last_error, PointerGetDatum(cursor.last_error), cursor.last_error == nullptr);
-		if (cursor.replay.to > cursor.committed)
+		/* only where it matters, since older versions refuse these fields */
+		if (cursor.replay.from <= cursor.committed && cursor.committed < Min(cursor.replay.to, log->last_copy))
 		{
 			line->set(position_line_replay_from, Int64GetDatum(cursor.replay.from));
 			line->set(position_line_replay_to, Int64GetDatum(cursor.replay.to), cursor.replay.to == replay_end_unknown);
@@ -302,6 +307,7 @@ begin_partition(LogExport *log, TupleTableSlot *slot)
 	index_scan_start(&log->cursors, {log->partition_id});
 	index_scan_start(&log->keys, {log->partition_id});
 	log->last_offset = start.offset - 1;
+	log->last_copy = -1;
 	log->part = PartitionPart::messages;
 	line.set(partition_line_name, CStringGetTextDatum(log->partition));
 	line.set(partition_line_first_offset, Int64GetDatum(start.offset));

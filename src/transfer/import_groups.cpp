@@ -128,6 +128,7 @@ import_position(Import *in, const Line *line)
 	cursor.blocked_until = line->int8(position_line_retry_at);
 	if (line->has(position_line_last_error))
 		cursor.last_error = DatumGetTextPP(line->values[position_line_last_error]);
+	replay_begin(&cursor);
 	if (line->has(position_line_replay_from))
 		cursor.replay = {line->int8(position_line_replay_from),
 						 line->int8(position_line_replay_to, replay_end_unknown)};

@@ -122,7 +122,9 @@ SELECT standing('groups holes', 'latest'), standing('groups holes', 'time');
 -- What retention has deleted is no lag; who starts at the beginning starts behind it.
 DELETE FROM queen.log_segments s USING queen.log_partitions p JOIN queen.queues q USING (log_id) WHERE q.name = 'groups holes' AND s.partition_id = p.partition_id AND base_offset = 0;
 INSERT INTO queen.log_starts SELECT partition_id, 3, clock_timestamp() FROM queen.log_partitions p JOIN queen.queues q USING (log_id) WHERE q.name = 'groups holes';
+\set VERBOSITY terse
 SELECT queen.subscribe('groups holes', 'early'), queen.subscribe('groups holes', 'long ago', '-infinity');
+\set VERBOSITY default
 SELECT g, standing('groups holes', g) FROM unnest(ARRAY['early', 'long ago']) g;
 SELECT msg_offset FROM queen.pop('groups holes', 'early', 10, auto_ack => true);
 DELETE FROM queen.log_segments s USING queen.log_partitions p JOIN queen.queues q USING (log_id) WHERE q.name = 'groups holes' AND s.partition_id = p.partition_id;

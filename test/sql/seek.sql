@@ -134,6 +134,7 @@ UPDATE queen.log_segments s SET created_at = '2020-01-01 UTC'::timestamptz + int
 DELETE FROM queen.log_segments s USING segments v WHERE (s.partition_id, s.base_offset) = (v.partition_id, v.base_offset) AND (v.n < 10 OR v.n IN (30, 31, 32, 33, 60, 61, 119) OR v.n BETWEEN 70 AND 90);
 INSERT INTO queen.log_starts SELECT partition_id, min(base_offset), min(created_at) FROM segments GROUP BY 1;
 SELECT queen.subscribe('seek times', 'g');
+SET client_min_messages = error; -- some of these times are not retained
 CREATE FUNCTION wrong(t timestamptz) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
 	expected bigint := coalesce((SELECT min(base_offset) - 1 FROM segments WHERE created_at >= t), (SELECT max(end_offset) FROM segments));
@@ -158,6 +159,7 @@ BEGIN
 END
 $$;
 SELECT count(*), count(wrong_start(created_at + interval '1 microsecond' * d)) AS wrong FROM segments, generate_series(-1, 0) d;
+RESET client_min_messages;
 -- An offset that is not retained any more is the first that is.
 SELECT queen.seek('seek times', 'g', 3);
 SELECT committed = (SELECT min(base_offset) - 1 FROM segments) AS first FROM cursors WHERE queue = 'seek times' AND consumer_group = 'g';

@@ -85,6 +85,12 @@ seek_to('skip', 0);
 drain('skip', most => 3);
 is(sql(q{SELECT queen.skip('skip', 'g', 'ann')}), '4', 'skip buries the next event, not the copy before it');
 
+sql(q{SELECT send('skip', '{5, 6, 7}')});
+seek_to('skip', 0);
+drain('skip', most => 3);
+is(sql(q{SELECT lease AS l FROM queen.pop('skip', 'g', 100) LIMIT 1 \gset
+	SELECT queen.ack(:'l', 5), queen.nack(:'l', dead => true)}) . ' ' . letters('skip'), '2|dead g:6', 'a lease that follows a copy counts only its own messages');
+
 sales('together');
 sql(q{BEGIN; SELECT queen.retry_dead('together', before => 'infinity'); SELECT queen.seek('together', 'g', 0); COMMIT});
 is(drain('together'), '1 100 2', 'a retry and a seek may share a transaction');

@@ -146,7 +146,8 @@ segment_frames_close(SegmentFrames *frames)
 void
 segment_frames_keep(const SegmentFrames *frames, const core::Frame *last, LogReader *reader)
 {
-	Assert(reader->kept == nullptr);
+	Assert(reader->kept == nullptr && reader->scan_open);
+	MemoryContextSetParent(frames->context, reader->scan.context);
 	reader->kept = new (MemoryContextAlloc(frames->context, sizeof(SegmentFrames))) SegmentFrames(*frames);
 	reader->kept->unread = new (MemoryContextAlloc(frames->context, sizeof(core::Frame))) core::Frame(*last);
 	reader->kept->next_offset--;
