@@ -33,7 +33,8 @@ command_named(const std::string &name)
 {
 	/* what other tools have a command for */
 	static const std::map<std::string_view, const char *> hints = {
-		{"retry", "Use \"queen dead QUEUE --retry\" for dead letters, and \"queen run\" for jobs that wait."},
+		{"retry",
+		 "Use \"queen dead QUEUE --retry\" for dead letters, and \"queen run\" for jobs and events that wait."},
 		{"stats", "Use \"queen status\", \"queen ls\" or \"queen throughput\"."},
 		{"list", "Use \"queen ls\"."},
 		{"create", "Use \"queen send --create\", or in SQL: SELECT queen.create_queue('QUEUE', 'work');"},

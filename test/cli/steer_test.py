@@ -351,6 +351,46 @@ def seek(db):
 
 
 @test
+def seek_beyond_retention(db):
+    """seek says before it asks that retention has deleted a part, and only if it has"""
+    db.sql("SELECT queen.create_queue('orders', options => '{\"retention\": \"1 s\"}')")
+    db.sql("SELECT queen.subscribe('orders', 'billing'), queen.push('orders', '1', 'p')")
+    until(lambda: db.sql("CALL queen.maintain()") or db.value("SELECT queen.deleted_until('orders') IS NOT NULL"))
+    db.sql("SELECT queen.configure('orders', '{\"retention\": \"1 day\"}')")
+    now = db.value("SELECT now()::text")
+    db.sql("SELECT queen.push('orders', '2', 'p')")
+    words = ["seek", "orders", "-g", "billing"]
+    for options in ["--time", "7d"], ["--beginning"], ["--offset", "0", "--partition", "p"]:
+        contains(db.error(*words, *options, status=2), "This replay is incomplete: retention has deleted")
+    contains(db.error(*words, "--time", "7d", "--yes", status=0), "queen: warning: replay of queue", "pushed up to")
+    for options in ["--time", now], ["--offset", "1", "--partition", "p"], ["--end"]:
+        assert "incomplete" not in db.error(*words, *options, "--yes", status=0)
+
+
+@test
+def retry_behind_newer(db):
+    """dead --retry passes on the warning of a broken order, with the replay, and ls shows the event once"""
+    kill_messages(db, "boom")
+    db.sql("SELECT queen.push('orders', '2', 'p')")
+    contains(db.error("dead", "orders", "--retry", "--all", status=0), "arrive after newer ones",
+             "queen.seek('orders', 'billing', 0, partition => 'p')")
+    equal([row["msg_offset"] for row in db.rows("ls", "orders")], [1, 0])
+
+
+@test
+def run_blocked(db):
+    """run --blocked ends the retry delays of a group, in one partition or in all"""
+    db.sql("SELECT queen.push('orders', '1', p) FROM unnest('{p,q,r}'::text[]) p")
+    db.sql("SELECT queen.nack(lease, delay => '1 h') FROM queen.pop('orders', 'billing', 3, max_partitions => 3)")
+    contains(db.queen("show", "orders", "--format", "table").stdout.decode(), "queen run orders --blocked")
+    words = ["run", "orders", "--blocked", "-g", "billing"]
+    equal([count(db, *words, *more) for more in (["--partition", "p"], [], [])], [1, 2, 0])
+    equal(db.value("SELECT blocked FROM queen.list_groups('orders')"), 0)
+    for wrong in [*words, ABSENT], [*words, "--delay", "1h"], ["run", "orders", "-g", "billing"], [*words, "--partition", ""]:
+        db.error(*wrong, status=2)
+
+
+@test
 def purge_and_drop(db):
     """purge and drop show what would be lost, and ask"""
     kill_jobs(db, "boom")
@@ -460,10 +500,12 @@ def rights(db):
            "queen.grant_admin('shop', queue_prefix => 'shop.'), queen.grant_consumer('shop', 'mail')")
     for role in ("sender", "shop"):
         for words in (["run", "mail", waiting], ["pause", "mail"], ["dead", "mail", "--retry", "--all"],
-                      ["dead", "mail"], ["limit", "mail"], ["cancel", "mail", "--all", "-y"]):
+                      ["limit", "mail"], ["cancel", "mail", "--all", "-y"]):
             contains(db.error(*words, PGUSER=role), "admin")
     db.queen("cancel", "mail", waiting, PGUSER="sender")
     db.queen("cancel", "mail", "--timer", "t", PGUSER="sender")
+    db.error("dead", "mail", PGUSER="sender")
+    equal([row["cause"] for row in db.rows("dead", "mail", PGUSER="shop")], ["theirs"])
     equal([row["cause"] for row in db.rows("dead", PGUSER="shop")], ["mine"])
 
 

@@ -44,6 +44,18 @@ def counted(db):
 
 
 @test
+def warned(db):
+    """the outcome has the server's warning"""
+    db.sql("SELECT queen.push('orders', to_jsonb(n)) FROM generate_series(1, 2) n")
+    db.sql("SELECT queen.nack(lease, dead => true) FROM queen.pop('orders', '<b>')")
+    with Site(db) as site:
+        visitor = site.visitor()
+        target = address("/action", do="retry-dead", queue="orders", all="yes")
+        outcome = visitor.outcome(visitor.post(target, visitor.form(target)))
+        contains(outcome.text, "Retried 1 dead letter.", "arrive after newer ones", "queen.seek('orders', '<b>', 0")
+
+
+@test
 def way_back(db):
     """it returns only to one of the pages"""
     kill(db, 1)

@@ -57,6 +57,7 @@ definitions()
 		 {"id", "all", "cause", "error", "group", "partition", "key", "containing", "headers", "matching", "search",
 		  "type", "since", "before", "max_rows"}},
 		{"skip", plan_skip, "admin", "skip", {"group", "partition", "offset"}},
+		{"retry-blocked", plan_retry_blocked, "admin", "retry_blocked", {"group", "partition"}},
 		{"seek", plan_seek, "admin", "seek", {"group", "partition", "to", "time", "offset"}},
 		{"purge", plan_purge, "admin", "purge_queue", {}},
 		{"drop", plan_drop, "admin", "drop_queue", {}},

@@ -521,7 +521,7 @@ plan_retry_dead(Plan &plan)
 	else
 		plan.effect =
 			"The messages are added at the end of their partitions with new ids, only for the groups in which "
-			"they failed.";
+			"they failed. They arrive after any newer ones; to keep the order, seek back to them instead.";
 	plan.effect += " One that fails again becomes a dead letter again.";
 
 	const Letters letters = by_id ? find_letters(plan) : Letters();

@@ -92,6 +92,7 @@ void plan_correct(Plan &plan);
 
 /* queue_actions.cpp */
 void plan_skip(Plan &plan);
+void plan_retry_blocked(Plan &plan);
 void plan_pause(Plan &plan);
 void plan_resume(Plan &plan);
 void plan_configure(Plan &plan);

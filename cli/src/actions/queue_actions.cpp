@@ -164,12 +164,14 @@ look_at_next_message(Plan &plan, const std::string &group, const std::string &pa
 						  .value(plan.queue);
 
 	query.sql(", p.partition, greatest(p.committed + 1, ").value(offset.value_or(0)).sql("), 100) m ON ");
-	/* the group passes over the dead letters that were retried for other groups */
+	/* the group passes over the dead letters that were retried for other groups, and over their backfills */
 	query
 		.sql("NOT coalesce(m.headers -> 'queen_redriven' @> jsonb_build_object('to_group_only', true, "
 			 "'new_message_id', m.message_id) AND NOT m.headers #> '{queen_redriven,consumer_groups}' ? ")
 		.value(group)
-		.sql(", false) WHERE p.partition = ")
+		.sql(", false) AND coalesce(m.headers #> '{queen_backfill,consumer_groups}' ? ")
+		.value(group)
+		.sql(", true) WHERE p.partition = ")
 		.value(partition)
 		.sql(" ORDER BY m.msg_offset LIMIT 1");
 
@@ -224,6 +226,30 @@ plan_skip(Plan &plan)
 			return unchanged(fmt::format("The message at offset {} is not the next one of this group.", offset));
 		return changed(1, fmt::format("The message at offset {} of partition {} is now a dead letter of group {}.",
 									  offset, in_quotes(partition), in_quotes(group)));
+	};
+}
+
+void
+plan_retry_blocked(Plan &plan)
+{
+	const std::string group = plan.required("group");
+	const OptionalText partition = plan.optional("partition");
+
+	plan.connection.require_1_4("retrying blocked partitions");
+	plan.title = "Retry the blocked partitions of queue " + in_quotes(plan.queue);
+	plan.verb = "Retry now";
+	plan.effect = "The messages that wait for a retry are delivered now. Each partition keeps its order.";
+	plan.facts = {{"Group", group}, {partition ? "Partition" : "Partitions", partition.value_or("all")}};
+	plan.statement = plan.call("retry_blocked").sql(", ").value(group);
+	if (partition)
+		plan.statement.sql(", jsonb_build_object('partition', ").value(*partition).sql("::text)");
+	plan.statement.sql(")");
+	plan.judge = [group](const Result &result) {
+		const std::int64_t count = result.value().integer();
+
+		return count > 0 ? changed(count, fmt::format("Group {} retries {} now.", in_quotes(group),
+													  counted(count, "partition")))
+						 : unchanged(fmt::format("No partition of group {} waits for a retry.", in_quotes(group)));
 	};
 }
 

@@ -25,7 +25,7 @@ struct Seek
 Statement
 moves_of(const Plan &plan, const Seek &seek)
 {
-	Statement moves("(SELECT p.partition, greatest(p.committed + 1, p.first_offset) AS next, "
+	Statement moves("(SELECT p.partition, p.first_offset, greatest(p.committed + 1, p.first_offset) AS next, "
 					"greatest(p.first_offset, least(p.end_offset + 1, ");
 
 	if (seek.time)
@@ -78,6 +78,32 @@ look_at_moves(Plan &plan, const Seek &seek)
 			.sql(")::integer) m WHERE next <> target AND m.msg_offset < greatest(next, target) LIMIT ")
 			.value(max_rows);
 	});
+}
+
+/* Says so if retention has deleted a part of what the seek asks for. */
+void
+look_at_retention(Plan &plan, const Seek &seek)
+{
+	if ((!seek.time && !seek.offset) || plan.connection.is_before_1_4())
+		return;
+
+	Statement query = Statement("SELECT until FROM queen.deleted_until(")
+						  .value(plan.queue)
+						  .named("partition", seek.partition)
+						  .sql(") until WHERE until >= ")
+						  .value(seek.time.value_or("-infinity"))
+						  .sql("::timestamptz");
+
+	if (seek.offset > 0)
+		query.sql(" AND EXISTS (SELECT FROM ")
+			.append(moves_of(plan, seek))
+			.sql(" WHERE first_offset > ")
+			.value(*seek.offset)
+			.sql(")");
+	if (const auto found = plan.glance(query); found && !found->empty())
+		plan.effect =
+			fmt::format("This replay is incomplete: retention has deleted messages that were pushed up to {}. {}",
+						found->value().text(), plan.effect);
 }
 
 /* Adds a fact, unless there are none. */
@@ -160,11 +186,13 @@ plan_seek(Plan &plan)
 	plan.connection.require_1_2("moving a group");
 	plan.title = "Move " + move;
 	plan.verb = "Move the group";
-	plan.effect = "The group gets all messages from there on, and none before. Its workers lose their leases. "
-				  "Its present positions are not kept.";
+	plan.effect =
+		"The group gets each message that the log has from there on, and none before. Its workers lose their leases. "
+		"Its present positions are not kept.";
 	plan.destroys = plan.needs_consent = plan.is_bulk = true;
 	plan.facts.push_back({seek.partition ? "Partition" : "Partitions", seek.partition.value_or("all")});
 	look_at_moves(plan, seek);
+	look_at_retention(plan, seek);
 	plan.statement = plan.call(seek.offset ? Sql("seek")
 							   : seek.time ? Sql("seek_to_time")
 										   : Sql("seek_to_end"))

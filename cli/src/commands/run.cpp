@@ -1,5 +1,5 @@
 /*
- * run.cpp: queen run, which makes jobs, timers and cron rules due.
+ * run.cpp: queen run, which makes jobs, timers, cron rules and the retries of events due.
  */
 #include "commands/steering.h"
 #include "looking/listing.h"
@@ -17,6 +17,18 @@ make_due(const Arguments &arguments)
 	Steering steering(arguments);
 
 	arguments.at_most_one_of({"timer", "cron", "message", "merge"});
+	if (arguments.has("blocked"))
+	{
+		if (has_ids)
+			throw UsageError("ids cannot be used with --blocked");
+		steering.refuse({"timer", "cron", "message", "merge", "priority", "delay", "state", "type", "key", "error",
+						 "cause", "search", "substring"},
+						"with --blocked");
+		steering.parameters["group"] = "default";
+		steering.take({"group", "partition"});
+		return steering.perform("retry-blocked", true);
+	}
+	steering.refuse({"group", "partition"}, "without --blocked");
 	if (arguments.has("state"))
 	{
 		if (has_ids)
@@ -29,8 +41,9 @@ make_due(const Arguments &arguments)
 	steering.refuse({"type", "key", "error", "cause", "search", "substring"},
 					"without --state scheduled or --state retrying");
 	if (has_ids == (arguments.has("timer") || arguments.has("cron")))
-		throw UsageError(has_ids ? "ids cannot be used with --timer or --cron" : "nothing is selected",
-						 "After the queue, give either ids, \"-\" for ids from a pipe, --state, --timer or --cron.");
+		throw UsageError(
+			has_ids ? "ids cannot be used with --timer or --cron" : "nothing is selected",
+			"After the queue, give either ids, \"-\" for ids from a pipe, --state, --blocked, --timer or --cron.");
 	if (!has_ids)
 	{
 		steering.refuse({"delay", "priority"}, "with --timer or --cron");
@@ -54,6 +67,7 @@ const CommandEntry run_entry({
 	"A pause or a limit still holds them back. The id \"-\" stands for the ids on standard input: one on each line, or the rows of queen ls.\n\n"
 	"For a job that is waiting for other jobs, a signal or the end of a sleep, it ends that wait as timed out, and asks first.\n\n"
 	"With --state, it takes the jobs that match all filters, shows a sample and asks; without a terminal, it needs --yes.\n\n"
+	"With --blocked, a consumer group of a log retries its failing messages now, in order.\n\n"
 	"In a work queue, --cron runs the rule's next job instead of at its time. In a log queue, it sends the rule's message once more.\n\n"
 	"The exit status is 1 if a job is running or has finished.",
 	{
@@ -63,6 +77,9 @@ const CommandEntry run_entry({
 		{"priority", 0, "PRIORITY", "change the priority: high, medium or low"},
 		{"timer", 0, "KEY", "deliver this timer now, in a queue of either kind"},
 		{"cron", 0, "KEY", "run this cron rule now"},
+		{"blocked", 0, nullptr, "in a log queue, end the retry delays of a group's partitions"},
+		{"group", 'g', "GROUP", "that group, if not \"default\""},
+		{"partition", 0, "PARTITION", "only this partition"},
 		{"state", 0, "STATE", "in place of ids, the jobs that are scheduled or retrying"},
 		type_option,
 		{"key", 0, "KEY", "jobs with this key"},
@@ -80,6 +97,7 @@ const CommandEntry run_entry({
 		{"Correct a dead job and retry it",
 		 "queen run mail 01a22986-7a08-7e10-a41c-97b2d05e4711 --merge '{\"to\": \"ann@example.com\"}'"},
 		{"Stop waiting for the retries", "queen run mail --state retrying --type ReceiptJob"},
+		{"The same for a group's events", "queen run orders --blocked --group billing"},
 	},
 	make_due,
 });

@@ -131,7 +131,12 @@ show_queue(Connection &db, RowFormat format, const std::string &queue, const Res
 										  ? skip_command(queue, blocked["consumer_group"].text(), blocked)
 										  : "";
 						   },
-						   true});
+						   true,
+						   db.is_before_1_4()
+							   ? ""
+							   : "To end the retry delays of a group:\n  " +
+									 for_terminal(shell_command("run", {queue}, {"--blocked", "--group", "GROUP"})) +
+									 "\n"});
 	if (!db.is_before_1_2())
 		details.push_back({"limits",
 						   "Limits",

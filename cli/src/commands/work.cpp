@@ -156,6 +156,7 @@ run_work(const Arguments &arguments)
 	Log log;
 	WorkerOptions options = {
 		.group = arguments.text("group"),
+		.starts_at_end = arguments.choice("start", {"earliest", "latest"}) == "latest",
 		.concurrency = static_cast<size_t>(arguments.integer("concurrency", 1, 1, 10000)),
 		.max_messages = arguments.integer("max-messages", INT64_MAX, 1, INT64_MAX),
 		.until_empty = arguments.has("until-empty"),
@@ -166,7 +167,10 @@ run_work(const Arguments &arguments)
 											   : safer || !arguments.has("url"),
 		.results = !arguments.has("results") && safer ? "all" : arguments.choice("results", {"needed", "all", "none"}),
 		.keys_by_content = is_second(arguments, "idempotency-key", "id", "content", safer),
-		.standard_retries = is_second(arguments, "retries", "queue", "standard", safer),
+		.retries = arguments.has("retries")
+					   ? OptionalText(arguments.choice("retries", {"queue", "standard", "unlimited"}))
+				   : safer ? OptionalText("standard")
+						   : std::nullopt,
 		.pauses_keys = is_second(arguments, "on-429", "pause-all", "pause-key"),
 		.make_handler = handlers_of(arguments, log),
 		.describe = is_json ? json_line : text_line,
@@ -181,6 +185,8 @@ run_work(const Arguments &arguments)
 	std::set<std::string> seen;
 
 	connection->require_1_2("queen work");
+	if (options.retries == "unlimited")
+		connection->require_1_4("--retries unlimited");
 	options.connection = arguments.connection_options();
 	for (const std::string &queue : arguments.operands)
 		if (seen.insert(queue).second)
@@ -223,11 +229,13 @@ const CommandEntry work_entry({
 			{"defaults", 0, "VERSION",
 			 "1.4 implies --retries standard, --idempotency-key content, --results all and --needs header (default: QUEEN_DEFAULTS, or 1.3)"},
 			{"group", 'g', "GROUP", "consumer group for the log queues (default: default)"},
+			{"start", 0, "WHERE",
+			 "where a new group begins: earliest, or latest for only the messages to come (default: earliest)"},
 			{"concurrency", 'c', "N", "messages in progress at once (default: 1)"},
 			{"timeout", 0, "DURATION",
 			 "fail a message after so long; 0 means never (default: never for a program, 1min for a URL, unless the queue has a time_limit)"},
 			{"retries", 0, "WHICH",
-			 "standard retries for days, unless the queue's options say otherwise; queue goes by those alone, which by default give up after 15s (default: queue)"},
+			 "standard retries for days, and unlimited retries events for ever, unless the queue's options say otherwise; queue goes by those alone, which by default give up after 15s (default: queue)"},
 			{"idempotency-key", 0, "FROM",
 			 "with content, a corrected job gets a new key; with id, it keeps its key (default: id)"},
 			{"results", 0, "WHICH",

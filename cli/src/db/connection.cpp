@@ -267,10 +267,13 @@ Connection::receive_notice(void *connection, const PGresult *result)
 		if (Clock::now() < self.quiet_until_[text])
 			return;
 		self.quiet_until_[text] = Clock::now() + std::chrono::minutes(1);
-		text += ". " + notice.detail;
 	}
+	if (!notice.detail.empty())
+		text += ". " + notice.detail;
 	if (is_warning)
 		std::fprintf(stderr, "queen: warning: %s\n", for_terminal(text).c_str());
+	if (is_warning && !lacks_node && !notice.hint.empty())
+		std::fprintf(stderr, "queen: hint: %s\n", for_terminal(notice.hint).c_str());
 }
 
 void
@@ -495,6 +498,12 @@ Connection::is_before_1_3() const
 	return is_before_1_2() || version_ == "1.2" || (spans_cluster_ && cluster_version_ == "1.2");
 }
 
+bool
+Connection::is_before_1_4() const
+{
+	return is_before_1_3() || version_ == "1.3" || (spans_cluster_ && cluster_version_ == "1.3");
+}
+
 void
 Connection::require_1_2(const std::string &what) const
 {
@@ -513,7 +522,7 @@ Connection::require_1_3(const std::string &what) const
 void
 Connection::require_1_4(const std::string &what) const
 {
-	if (is_before_1_3() || version_ == "1.3" || (spans_cluster_ && cluster_version_ == "1.3"))
+	if (is_before_1_4())
 		throw Error(what + " needs version 1.4 of the extension",
 					spans_cluster_ ? "Update queen and queen_cluster on all servers." : update_hint);
 }

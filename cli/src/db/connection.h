@@ -96,6 +96,7 @@ class Connection
 
 	/* With spans_cluster, also if queen_cluster is that old. */
 	bool is_before_1_3() const;
+	bool is_before_1_4() const;
 
 	/* Throws "WHAT needs version 1.2 …" with the statement that updates. */
 	void require_1_2(const std::string &what) const;

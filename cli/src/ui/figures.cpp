@@ -46,7 +46,8 @@ constexpr Remedy remedies[] = {
 	{"unused_group", "Groups", "/queue", "#groups"},
 	{"at_limit", "Limits", "/queue", "#limits", "More workers will not help. Raise the limit if it is too low."},
 	{"paused", "Queue", "/queue", "", "Resume it when the reason for the pause is gone."},
-	{"blocked_partitions", "Partitions", "/queue", "#blocked", "Fix the cause of the error, or skip the message."},
+	{"blocked_partitions", "Partitions", "/queue", "#blocked",
+	 "Fix the cause of the error and retry the group, or skip the message."},
 	{"expired_jobs", "Options", "/queue", "#options"},
 	{"new_dead_letters", "Causes", "/dead", "", "Fix the cause, then retry them."},
 	{"many_dead_letters", "Causes", "/dead", "", "Retry or discard them."},
@@ -161,8 +162,9 @@ add_remedy(Data &finding, Request &request, Row problem)
 	const Remedy remedy = known != std::end(remedies) ? *known : Remedy{"", "Queue", "/queue", ""};
 	const Url url(remedy.page, {{remedy.page == std::string_view("/queue") ? "name" : "queue", queue}});
 
-	/* the advice for workers does not suit a handler */
-	if (remedy.advice != nullptr && problem["hint"].view().find(" its handler ") == std::string_view::npos)
+	/* the advice for workers does not suit a handler, nor that for dead jobs a log */
+	if (remedy.advice != nullptr && problem["hint"].view().find(" its handler ") == std::string_view::npos &&
+		problem["hint"].view().find(" with queen.seek") == std::string_view::npos)
 		finding["advice"] = remedy.advice;
 
 	/* A group may be stopped by its own pause, by its queue's, or by both. The queue's page shows which. */

@@ -124,7 +124,7 @@ Loop::end(const Task &task, const char *outcome)
 	Source &source = sources_[task.source];
 
 	source.is_ready |= !task.delivery.is_job();
-	if (std::string_view(outcome) == "dead" && task.verdict.kind == Verdict::failed && !options_.standard_retries &&
+	if (std::string_view(outcome) == "dead" && task.verdict.kind == Verdict::failed && !options_.retries &&
 		!std::exchange(source.has_buried, true))
 		burials_.push_back(task.delivery);
 	count_at_ = {};

@@ -21,6 +21,7 @@ struct WorkerOptions
 	ConnectionOptions connection;
 	std::vector<std::string> queues;
 	OptionalText group;
+	bool starts_at_end;
 	size_t concurrency;
 	std::int64_t max_messages;
 	bool until_empty;
@@ -30,9 +31,9 @@ struct WorkerOptions
 	bool passes_needs;
 	std::string results; /* of which jobs: none, needed or all */
 
-	/* Unset, these are false, and the worker warns when that does harm. */
+	/* Unset, these are as in version 1.3, and the worker warns when that does harm. */
 	std::optional<bool> keys_by_content;
-	std::optional<bool> standard_retries;
+	OptionalText retries; /* queue, standard or unlimited */
 	std::optional<bool> pauses_keys;
 
 	HandlerFactory make_handler;

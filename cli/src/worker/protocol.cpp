@@ -320,8 +320,9 @@ Protocol::Protocol(const WorkerOptions &options, const WorkerIdentity &identity,
 std::string
 Protocol::source(const std::string &queue, bool of_any_kind) const
 {
-	return fmt::format(R"({{"queue":{},"group":{},"any_kind":{}}})", json_string(queue),
-					   json_string(options_.group_name()), of_any_kind);
+	return fmt::format(R"({{"queue":{},"group":{},"any_kind":{}{}}})", json_string(queue),
+					   json_string(options_.group_name()), of_any_kind,
+					   options_.starts_at_end ? R"(,"start":"latest")" : "");
 }
 
 std::string
@@ -346,7 +347,8 @@ Protocol::declare(Connection &connection)
 	const std::string declaration = fmt::format(
 		R"({{"name":{},"host":{},"pid":{},"library":"queen work","version":"{}","slots":{},"sources":[{}]{}}})",
 		json_string(name != nullptr ? name : "queen"), json_string(host), getpid(), QUEEN_VERSION, options_.concurrency,
-		sources, options_.standard_retries.value_or(false) ? R"(,"defaults":"standard")" : "");
+		sources,
+		options_.retries.value_or("queue") != "queue" ? R"(,"defaults":)" + json_string(*options_.retries) : "");
 	const std::string options = fmt::format(R"({{"repeat":{},"uptime":{},"on_node":{}}})", has_declared_,
 											(Clock::now() - identity_.started_at) / 1s, node_.has_value());
 	const Result result = run_in_time(connection, Statement("SELECT queen.worker_declare(")

@@ -147,7 +147,12 @@ carry_out(Request &request, const std::string &name, const ActionParameters &par
 {
 	Connection &connection = request.db();
 	const std::chrono::milliseconds page_limit = connection.time_limit;
-	const std::shared_ptr<void> restore(nullptr, [&](void *) { connection.time_limit = page_limit; });
+	const auto on_notice = connection.on_notice;
+	const std::shared_ptr<void> restore(nullptr, [&](void *) {
+		connection.time_limit = page_limit;
+		connection.on_notice = on_notice;
+	});
+	std::string warnings;
 	const auto log = [&](const std::string &sentence) {
 		note(fmt::format("queen: role \"{}\", {} on queue \"{}\": {}", request.session->pool->names().role, name,
 						 parameters.contains("queue") ? parameters.at("queue") : "", sentence));
@@ -156,11 +161,17 @@ carry_out(Request &request, const std::string &name, const ActionParameters &par
 	if (page_limit.count() > 0)
 		connection.time_limit = std::max<std::chrono::milliseconds>(page_limit, action_time_limit);
 	connection.cancel_descriptor = -1;
+	/* the page that follows is another request, so these go with the outcome */
+	connection.on_notice = [&](bool is_warning, const Error &notice) {
+		if (is_warning && notice.sqlstate == "01000")
+			warnings += fmt::format(" Warning: {}. {} {}", notice.what(), notice.detail, notice.hint);
+	};
 	try
 	{
 		Outcome outcome = run_action(connection, name, parameters);
 
 		log(outcome.sentence);
+		outcome.sentence += warnings;
 		return outcome;
 	}
 	catch (Error &error)

@@ -202,6 +202,9 @@ QueuePage::add_blocked(Data &part)
 				{"attempts", row["attempts"]},
 				{"error", row["error"]},
 				{"until", time_of(row["blocked_until"])},
+				{"retry", can_skip && !db_.is_before_1_4()
+							  ? request_.action("retry-blocked", {{"queue", name_}, {"group", group}})
+							  : Data()},
 				{"skip", can_skip ? request_.action("skip", {{"queue", name_},
 															 {"group", group},
 															 {"partition", partition},
