@@ -45,3 +45,8 @@ CREATE FUNCTION queen.release_all(leases uuid[])
 RETURNS integer LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_release_all';
 COMMENT ON FUNCTION queen.release_all(uuid[]) IS
 'Releases several leases, ignoring lost and completed ones, and returns how many it released.';
+
+CREATE FUNCTION queen.retry_blocked(queue text, consumer_group text, options jsonb DEFAULT NULL)
+RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_retry_blocked';
+COMMENT ON FUNCTION queen.retry_blocked(text, text, jsonb) IS
+'Ends the retry delays of a group, so that its failed and postponed messages are delivered now, in their order. Returns the number of partitions. The option "partition" selects one. The counts of attempts stay, so each retry uses one. It skips a partition that another transaction is changing.';

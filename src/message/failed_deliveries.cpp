@@ -385,6 +385,12 @@ failed_delivery_message_buried(Oid install_id, int64 log_id)
 }
 
 void
+failed_delivery_end_delay(Oid install_id, int64 partition_id, int64 group_id)
+{
+	Failures::find({install_id, partition_id, group_id}, [](Failures::Entry &entry) { entry.value.not_before = 0; });
+}
+
+void
 failed_delivery_forget(Oid install_id, int64 partition_id, int64 group_id)
 {
 	Failures::find({install_id, partition_id, group_id}, [](Failures::Entry &entry) {

@@ -92,6 +92,9 @@ void failed_delivery_excuse();
 /* No consumer sees the deliveries of the current subtransaction before they commit, so no rollback counts against them. */
 void failed_delivery_excuse_subtransaction();
 
+/* End the delay after a cursor's last failure, whether or not this transaction commits. */
+void failed_delivery_end_delay(Oid install_id, int64 partition_id, int64 group_id);
+
 /* Forget a cursor's failures after a seek. */
 void failed_delivery_forget(Oid install_id, int64 partition_id, int64 group_id);
 

@@ -1,0 +1,3 @@
+-- ---- waiting at a failing message ----
+
+-- as installed: retry_blocked
