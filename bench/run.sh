@@ -11,7 +11,7 @@ cd "$(dirname "$0")"
 
 lives="single_jobs backlog celery libraries payloads events retention held_snapshot handlers flows steps"
 all="lives hotlist wake idle databases space history timers workqueue finished dead jobs job_types failing_type keys limits rights browse
-	listing send export memory state pages worker idle_workers release founding cluster cluster_faults"
+	retries capture listing send export memory state pages worker idle_workers release founding cluster cluster_faults"
 if [ -n "${PGMQ:-}" ]; then all+=" speed peers"; else all+=" push"; fi
 
 declare -A aliases=([lives]=$lives [node_peers]="single_jobs backlog" [enqueue]=payloads [activity]=pages)
@@ -58,6 +58,8 @@ for bench in $chosen; do
 		send) printf '## Sending files against \\copy\n\n' ;;
 		export) printf '## Export and import against \\copy\n\n' ;;
 		browse) printf '## Looking at a log\n\n' ;;
+		retries) printf '## Retries after an outage, on stock settings\n\n' ;;
+		capture) printf '## Capturing a table, on stock settings\n\n' ;;
 		listing) printf '## The memory of commands that list large jobs\n\n' ;;
 		worker) printf '## Programs and URLs as workers\n\n' ;;
 		idle_workers) printf '## An idle worker on 100 queues\n\n' ;;

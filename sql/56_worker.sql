@@ -3,7 +3,7 @@
 CREATE FUNCTION queen.worker_declare(worker uuid, declaration jsonb, options jsonb DEFAULT NULL)
 RETURNS json LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_worker_declare';
 COMMENT ON FUNCTION queen.worker_declare(uuid, jsonb, jsonb) IS
-'Registers a worker, and sets up its queues, groups and cron rules as far as its privileges allow. Waits for no other transaction. An invalid value raises an error of class 22, and changes nothing.';
+'Registers a worker, and sets up its queues, groups and cron rules as far as its privileges allow. Waits for no other transaction. An invalid value raises an error of class 22, and changes nothing. With a null "worker", it sets them up without registering one.';
 
 CREATE FUNCTION queen.worker_report(worker uuid, reports json, options jsonb DEFAULT NULL)
 RETURNS json LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_worker_report';

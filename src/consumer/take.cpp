@@ -67,7 +67,7 @@ take_partitions(WorkerTake *take, SetMember *member, int64 share)
 	/* it has buried or skipped a message, which a failing delivery must not undo */
 	take->must_commit |= served && taken == 0;
 	take->alone =
-		(served && taken == 0) || deliveries->has_redelivery || deliveries->log_messages == take->max_messages;
+		(served && taken == 0) || deliveries->has_lone_retry || deliveries->log_messages == take->max_messages;
 	take->lacks_defaults[(int) QueueKind::log] |= taken > 0 && state.group.library_defaults == nullptr;
 	if (served)
 		laps_note_turn(take, member);

@@ -292,7 +292,7 @@ const TransactionParticipant xact_notes_participant = {
 	nullptr, nullptr, ended, nullptr, kept_array_sub_committed<notes>, sub_aborted};
 
 uint32
-xact_notes_take(const ServedRing *served, uint32 most, uint64 want, NoteNumber *numbers)
+xact_notes_take(const ServedRing *served, uint32 most, uint64 want, NoteNumber *numbers, bool retries)
 {
 	hot::Taken taken[hotlist_max_taken];
 	const SubTransactionId sub = GetCurrentSubTransactionId();
@@ -303,7 +303,8 @@ xact_notes_take(const ServedRing *served, uint32 most, uint64 want, NoteNumber *
 	Assert(IsTransactionState());
 	kept_array_reserve(&notes, most);
 	/* nothing may raise until the candidates are noted */
-	got = hot::take(hotlist(), served->ring, most, want, monotonic_now(), hotlist_owner(), taken, hotlist_listener());
+	got = hot::take(hotlist(), served->ring, most, want, monotonic_now(), hotlist_owner(), taken, hotlist_listener(),
+					retries);
 	Assert(got <= most);
 	for (uint32 i = 0; i < got; i++)
 	{

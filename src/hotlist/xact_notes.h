@@ -28,10 +28,10 @@ struct ServedRing
 using NoteNumber = uint32;
 
 /*
- * Check out up to most candidates, for want messages, and store their notes in numbers. Returns how many. They must be
+ * Check out up to most candidates, either retries or others, for want messages, and store their notes in numbers. Returns how many. They must be
  * settled before the SQL call ends; an error gives them back.
  */
-uint32 xact_notes_take(const ServedRing *served, uint32 most, uint64 want, NoteNumber *numbers);
+uint32 xact_notes_take(const ServedRing *served, uint32 most, uint64 want, NoteNumber *numbers, bool retries = false);
 
 /* Begin a call that will take candidates. May renumber the notes. Returns the number of the next note. */
 NoteNumber xact_notes_begin_call();

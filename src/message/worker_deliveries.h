@@ -81,7 +81,7 @@ struct WorkerDeliveries
 	bool normalizes;	 /* JSON is written as jsonb prints it */
 	int64 count;
 	int64 log_messages;
-	bool has_redelivery; /* of a log's message */
+	bool has_lone_retry; /* of a log's message, after which the call takes no more */
 	bool has_last_attempt;
 	FunctionCallInfo rows; /* without out, jobs go there, as from queen.dequeue */
 	Size row_bytes;		   /* the content of those, or of the rows of a log */

@@ -82,9 +82,16 @@ check_lane(const Area &area, const Lane &lane, Tally *tally) noexcept
 	{
 		const Slot &slot = area.slots[index];
 
-		if (slot.state != State::ready || slot.ring_id != lane.ring_id || ++ready > area.slot_count)
+		if (slot.state != State::ready || slot.ring_id != lane.ring_id || slot.retry || ++ready > area.slot_count)
 			return "a list of ready slots has one that is not";
 		last = index;
+	}
+	for (std::uint32_t index = first_ready(area, lane, true); index != 0; index = next_ready(area, lane, index))
+	{
+		const Slot &slot = area.slots[index];
+
+		if (slot.state != State::ready || slot.ring_id != lane.ring_id || !slot.retry || ++ready > area.slot_count)
+			return "a circle of retries has a slot that is none";
 	}
 	if (lane.tail != last || lane.ready.load(memory_order_relaxed) != ready)
 		return "a list of ready slots does not end where it says";

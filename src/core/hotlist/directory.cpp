@@ -169,7 +169,7 @@ open_lanes(const Hotlist &hotlist, std::uint32_t index, std::uint64_t id) noexce
 		lock_shard(hotlist, area);
 		lane.ring_id = id;
 		lane.head = lane.tail = 0;
-		for (Count *count : {&lane.ready, &lane.parked, &lane.checked_out})
+		for (Count *count : {&lane.last_retry, &lane.ready, &lane.parked, &lane.checked_out})
 			count->store(0, memory_order_relaxed);
 		for (Counter *counter : {&lane.marks, &lane.takes, &lane.clears})
 			counter->store(0, memory_order_relaxed);
@@ -245,7 +245,7 @@ ring_forget(const Hotlist &hotlist, const QueueHash &hashed, RingRef ring) noexc
 		lane.head = lane.tail = 0;
 		/* the slots are unreachable now, and are reclaimed lazily */
 		bump(area.shard->garbage, slots_held(lane));
-		for (Count *count : {&lane.ready, &lane.parked, &lane.checked_out})
+		for (Count *count : {&lane.last_retry, &lane.ready, &lane.parked, &lane.checked_out})
 			count->store(0, memory_order_relaxed);
 		unlock_shard(hotlist, area);
 	}

@@ -138,6 +138,7 @@ struct Outcome
 	Micros until = 0;				/* took with lease, leased, deferred */
 	std::uint64_t lease_number = 0; /* took with lease: identifies the lease to promote */
 	std::uint32_t waiting = 0;		/* deferred by a window: how many messages the tables showed */
+	bool retry = false; /* none, deferred: its next message has failed before, so it queues among the retries */
 };
 
 /* ---- the pool ---- */
@@ -228,12 +229,19 @@ void owe_install(const Hotlist &hotlist, std::uint32_t database, std::uint32_t i
 
 /*
  * Drain expired deadlines, then check out up to `most` candidates into `out`: shards in turn, oldest first in each.
- * Stops early, but not before the first candidate, once their marked messages add up to `want`.
+ * Stops early, but not before the first candidate, once their marked messages add up to `want`. Takes either only
+ * retries, or none of them.
  */
 std::uint32_t take(const Hotlist &hotlist, RingRef ring, std::uint32_t most, std::uint64_t want, Micros now,
-				   Owner owner, Taken *out, const Listener &listener) noexcept;
+				   Owner owner, Taken *out, const Listener &listener, bool retries = false) noexcept;
 
-/* List ready candidates as the next takes of per_take each would get them. Checks out and drains nothing. */
+/* Do the retries go first in this call? While any are ready, every second call is theirs. Takes no lock. */
+bool retries_go_first(const Hotlist &hotlist, RingRef ring) noexcept;
+
+/*
+ * List ready candidates as the next takes of per_take each would get them, each shard's retries last.
+ * Checks out and drains nothing.
+ */
 std::uint32_t candidates(const Hotlist &hotlist, RingRef ring, std::uint32_t most, Taken *out,
 						 std::uint32_t per_take = UINT32_MAX) noexcept;
 

@@ -62,7 +62,8 @@ struct alignas(line) Slot
 	bool under_lease;	 /* parked: waiting for a lease to end */
 	bool behind_push;	 /* parked: waiting for a push to end */
 	bool again;			 /* checked out: a lock or lease that the claim may have hit was released */
-	std::uint32_t next;	 /* in the ready list or the free list */
+	bool retry;			 /* whenever it is ready, it is among the lane's retries */
+	std::uint32_t next;	 /* in the ready list, the retries or the free list */
 	Micros ready_since;	 /* ready, checked out: when it became ready */
 	std::uint64_t token; /* checked out: its token; under a lease: the lease number, 0 if unknown */
 	Owner owner;
@@ -116,10 +117,10 @@ struct alignas(line) Lane
 	std::uint64_t last_epoch; /* source of epochs and tokens; not reset for a new ring */
 	std::uint32_t head;		  /* of the ready list */
 	std::uint32_t tail;
-	Count ready;
+	Count last_retry; /* the retries form a circle, because the line has no room for their head */
+	Count ready;	  /* in both lists */
 	Count parked;
 	Count checked_out;
-	std::uint32_t pad_;
 	Counter marks;
 	Counter takes;
 	Counter clears;
@@ -167,6 +168,7 @@ struct Ring
 	Counter reseed_repairs;
 	Counter dropped_before; /* `dropped` when the statistics were reset */
 	Count next_free;		/* place, index + 1 */
+	Count retry_turns;		/* calls that have found retries ready */
 };
 
 struct Pool

@@ -13,7 +13,7 @@ namespace
 {
 
 /* Change this whenever the layout or its meaning changes. */
-constexpr std::uint64_t magic = 0x71686f746c697302;
+constexpr std::uint64_t magic = 0x71686f746c697303;
 
 /* A smaller pool would be useless. */
 constexpr std::uint32_t min_slots = 16;

@@ -14,13 +14,14 @@ namespace
 
 /* Check out up to `most` candidates of a lane, or until *want is used up. The caller holds the shard lock. */
 std::uint32_t
-take_from(const Area &area, Lane &lane, std::uint32_t most, std::uint64_t *want, Owner owner, Taken *out) noexcept
+take_from(const Area &area, Lane &lane, bool retries, std::uint32_t most, std::uint64_t *want, Owner owner,
+		  Taken *out) noexcept
 {
 	std::uint32_t got = 0;
 
-	while (got < most && *want != 0 && lane.head != 0)
+	while (got < most && *want != 0 && first_ready(area, lane, retries) != 0)
 	{
-		const std::uint32_t index = from_ready(area, lane);
+		const std::uint32_t index = from_ready(area, lane, retries);
 		Slot &slot = area.slots[index];
 		const std::uint64_t messages = slot.messages != 0 ? slot.messages : 1;
 
@@ -198,6 +199,8 @@ give_back(const Area &area, const Return &given, const Outcome &outcome) noexcep
 {
 	Slot &slot = area.slots[given.index];
 
+	/* without a verdict, what was known stays */
+	slot.retry = outcome.retry || (outcome.verdict == Verdict::none && slot.retry);
 	switch (outcome.verdict)
 	{
 		case Verdict::none:
@@ -244,7 +247,7 @@ give_back(const Area &area, const Return &given, const Outcome &outcome) noexcep
 
 std::uint32_t
 take(const Hotlist &hotlist, RingRef reference, std::uint32_t most, std::uint64_t want, Micros now, Owner owner,
-	 Taken *out, const Listener &listener) noexcept
+	 Taken *out, const Listener &listener, bool retries) noexcept
 {
 	const std::uint32_t shards = hotlist.pool->shards;
 	Ring *ring = ring_of(hotlist, reference);
@@ -265,19 +268,33 @@ take(const Hotlist &hotlist, RingRef reference, std::uint32_t most, std::uint64_
 	const auto check_out = [&](const Area &area, Lane &lane, std::uint32_t share, Taken *to) {
 		std::uint32_t some = 0;
 
-		if (want == 0 || lane.ready.load(memory_order_acquire) == 0)
+		if (want == 0 || (retries ? lane.last_retry : lane.ready).load(memory_order_acquire) == 0)
 			return some;
 		lock_shard(hotlist, area);
 		if (lane.ring_id == reference.id)
-			some = take_from(area, lane, share, &want, owner, to);
+			some = take_from(area, lane, retries, share, &want, owner, to);
 		unlock_shard(hotlist, area);
 		return some;
 	};
-	const Start start = start_at(hotlist, reference.index, ring->cursor.fetch_add(golden_angle, memory_order_relaxed));
+	/* many takes of retries serve none, so steady steps could fall into a cycle that misses a lane */
+	const std::uint32_t angle = retries ? static_cast<std::uint32_t>(mix(static_cast<std::uint64_t>(now)))
+										: ring->cursor.fetch_add(golden_angle, memory_order_relaxed);
+	const Start start = start_at(hotlist, reference.index, angle);
 	const std::uint32_t got = visit_lanes(hotlist, reference.index, start, most, out, check_out);
 
 	news_tell(hotlist, &news);
 	return got;
+}
+
+bool
+retries_go_first(const Hotlist &hotlist, RingRef reference) noexcept
+{
+	Ring *ring = ring_of(hotlist, reference);
+
+	for (std::uint32_t s = 0; ring != nullptr && s < hotlist.pool->shards; s++)
+		if (lane_at(hotlist, reference.index, s).last_retry.load(memory_order_relaxed) != 0)
+			return ring->retry_turns.fetch_add(1, memory_order_relaxed) % 2 == 0;
+	return false;
 }
 
 std::uint32_t
@@ -295,10 +312,10 @@ candidates(const Hotlist &hotlist, RingRef reference, std::uint32_t most, Taken 
 		lock_shard_shared(hotlist, area);
 		/* after retaking the lock, resume at the last slot unless a pop has taken it */
 		if (lane.ring_id == reference.id && last == nullptr)
-			i = lane.head;
+			i = next_ready(area, lane, 0);
 		else if (lane.ring_id == reference.id && is_ready(area.slots[last->slot], reference, *last))
-			i = area.slots[last->slot].next;
-		for (; i != 0 && some < share; i = area.slots[i].next)
+			i = next_ready(area, lane, last->slot);
+		for (; i != 0 && some < share; i = next_ready(area, lane, i))
 		{
 			to[some] = {area.slots[i].partition_id, area.slots[i].epoch, 0, area.slots[i].ready_since, i};
 			last = &to[some++];

@@ -4,6 +4,7 @@
 #include "core/hotlist/slots.h"
 
 #include <bit>
+#include <utility>
 
 namespace queen::core::hotlist
 {
@@ -77,6 +78,20 @@ hash_remove(const Area &area, const SlotKey &key, std::uint32_t slot) noexcept
 	*link = area.links[slot].chain;
 }
 
+void
+to_retries(const Area &area, Lane &lane, std::uint32_t slot, Micros since, bool in_front) noexcept
+{
+	const std::uint32_t last = lane.last_retry.load(memory_order_relaxed);
+	Slot &added = area.slots[slot];
+
+	added.state = State::ready;
+	added.ready_since = since;
+	added.next = last != 0 ? std::exchange(area.slots[last].next, slot) : slot;
+	if (last == 0 || !in_front)
+		lane.last_retry.store(slot, memory_order_relaxed);
+	bump(lane.ready, 1U);
+}
+
 } // namespace
 
 std::uint32_t
@@ -142,6 +157,7 @@ slot_make(const Hotlist &hotlist, const Area &area, Lane &lane, const SlotKey &k
 	slot.under_lease = false;
 	slot.behind_push = false;
 	slot.again = false;
+	slot.retry = false;
 	hash_add(area, key, index);
 	bump(area.shard->used, 1U);
 	return index;
@@ -184,6 +200,8 @@ to_ready(const Area &area, Lane &lane, std::uint32_t slot, Micros since) noexcep
 {
 	Slot &added = area.slots[slot];
 
+	if (added.retry)
+		return to_retries(area, lane, slot, since, false);
 	added.state = State::ready;
 	added.ready_since = since;
 	added.next = 0;
@@ -202,6 +220,8 @@ to_ready_in_front(const Area &area, Lane &lane, std::uint32_t slot, Micros since
 	std::uint32_t before = 0;
 	std::uint32_t after = lane.head;
 
+	if (added.retry)
+		return to_retries(area, lane, slot, since, true);
 	/* skip the few older candidates that were taken with this one and checked in first */
 	for (int i = 1; i < steps_per_hold && after != 0 && area.slots[after].ready_since < since; i++)
 	{
@@ -221,11 +241,27 @@ to_ready_in_front(const Area &area, Lane &lane, std::uint32_t slot, Micros since
 }
 
 std::uint32_t
-from_ready(const Area &area, Lane &lane) noexcept
+next_ready(const Area &area, const Lane &lane, std::uint32_t slot) noexcept
 {
-	const std::uint32_t slot = lane.head;
+	const std::uint32_t next = slot != 0 ? area.slots[slot].next : lane.head;
 
-	lane.head = area.slots[slot].next;
+	if (slot == lane.last_retry.load(memory_order_relaxed) && slot != 0)
+		return 0;
+	return next != 0 ? next : first_ready(area, lane, true);
+}
+
+std::uint32_t
+from_ready(const Area &area, Lane &lane, bool retries) noexcept
+{
+	const std::uint32_t slot = first_ready(area, lane, retries);
+	const std::uint32_t next = area.slots[slot].next;
+
+	if (!retries)
+		lane.head = next;
+	else if (next != slot)
+		area.slots[lane.last_retry.load(memory_order_relaxed)].next = next;
+	else
+		lane.last_retry.store(0, memory_order_relaxed);
 	if (lane.head == 0)
 		lane.tail = 0;
 	bump(lane.ready, static_cast<std::uint32_t>(-1));

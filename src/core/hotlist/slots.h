@@ -91,8 +91,20 @@ void to_ready(const Area &area, Lane &lane, std::uint32_t slot, Micros since) no
 void to_ready_in_front(const Area &area, Lane &lane, std::uint32_t slot, Micros since) noexcept;
 void to_parked(const Area &area, Lane &lane, std::uint32_t slot, Micros deadline) noexcept;
 
-/* Leave a state. from_ready removes the head of the list, which must not be empty. */
-std::uint32_t from_ready(const Area &area, Lane &lane) noexcept;
+/* The head of the ready list, or of the retries; 0 if that is empty. */
+inline std::uint32_t
+first_ready(const Area &area, const Lane &lane, bool retries) noexcept
+{
+	const std::uint32_t last = lane.last_retry.load(memory_order_relaxed);
+
+	return !retries ? lane.head : last != 0 ? area.slots[last].next : 0;
+}
+
+/* The ready slot after this one, or with 0 the first. The retries come last. */
+std::uint32_t next_ready(const Area &area, const Lane &lane, std::uint32_t slot) noexcept;
+
+/* Leave a state. from_ready removes the head of a list, which must not be empty. */
+std::uint32_t from_ready(const Area &area, Lane &lane, bool retries) noexcept;
 void from_parked(const Area &area, Lane &lane, std::uint32_t slot) noexcept;
 void from_checked_out(Lane &lane) noexcept;
 

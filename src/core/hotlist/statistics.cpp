@@ -2,6 +2,7 @@
  * statistics.cpp: reads and resets the counters of rings and of the pool. Takes shard locks.
  */
 #include "core/hotlist/directory.h"
+#include "core/hotlist/slots.h"
 
 namespace queen::core::hotlist
 {
@@ -23,8 +24,9 @@ oldest_ready(const Hotlist &hotlist, RingRef ring) noexcept
 		if (lane.ready.load(memory_order_relaxed) == 0)
 			continue;
 		lock_shard_shared(hotlist, area);
-		if (lane.ring_id == ring.id && lane.head != 0 && (oldest == 0 || area.slots[lane.head].ready_since < oldest))
-			oldest = area.slots[lane.head].ready_since;
+		for (const std::uint32_t head : {first_ready(area, lane, false), first_ready(area, lane, true)})
+			if (lane.ring_id == ring.id && head != 0 && (oldest == 0 || area.slots[head].ready_since < oldest))
+				oldest = area.slots[head].ready_since;
 		unlock_shard(hotlist, area);
 	}
 	return oldest;

@@ -15,8 +15,6 @@
 #include "queue/consumers.h"
 #include "queue/event_counts.h"
 #include "queue/node.h"
-#include "server/calls/uuids.h"
-#include "server/settings.h"
 
 namespace queen
 {
@@ -37,15 +35,17 @@ struct Claim
 	ClaimTables *tables;
 	const ClaimRequest *request;
 	Candidate *candidate;
-	bool first_of_call;
+	Retries retries;
+	const PopSink *sink; /* null in claim_look */
 	Cursor cursor;
 	bool is_new; /* the cursor has no row yet */
 	Snapshot snapshot;
 	LogReader &reader = tables->reader;
-	int64 passed;	  /* the last message before the head that is erased or for other groups, or -1 */
-	int64 head;		  /* -1: there are only such messages */
-	int32 deliveries; /* of the head, before this one */
-	int32 aborted;	  /* of these, the ones that rolled back and are not in the cursor's row */
+	int64 passed;			   /* the last message before the head that is erased or for other groups, or -1 */
+	int64 head;				   /* -1: there are only such messages */
+	int32 deliveries;		   /* of the head, before this one */
+	int32 aborted;			   /* of these, the ones that rolled back and are not in the cursor's row */
+	TimestampTz backoff_until; /* if not 0, the claim only blocks the cursor until then */
 };
 
 ClaimStep
@@ -93,7 +93,7 @@ look_at_cursor(Claim *claim)
 	TimestampTz now;
 
 	claim->cursor = {};
-	claim->is_new = false;
+	claim->is_new = claim->candidate->retry = false;
 	switch (era_seek(&claim->tables->cursors, {claim->candidate->partition_id, claim->request->group->group_id},
 					 claim->snapshot))
 	{
@@ -121,9 +121,10 @@ look_at_cursor(Claim *claim)
 		cursor_uncount_delivery(&claim->cursor);
 		claim->cursor.leased = false;
 	}
-	if (cursor_awaits_retry(&claim->cursor, claim->candidate->partition_id, now))
-		return not_before(claim, Verdict::deferred, claim->cursor.blocked_until);
-	return ClaimStep::take;
+	if (!cursor_awaits_retry(&claim->cursor, claim->candidate->partition_id, now))
+		return ClaimStep::take;
+	claim->candidate->retry = claim->cursor.attempts > 0;
+	return not_before(claim, Verdict::deferred, claim->cursor.blocked_until);
 }
 
 /* Until when the queue's options defer the reader's current segment. */
@@ -202,6 +203,24 @@ look_at_failures(Claim *claim)
 	return not_before(claim, Verdict::deferred, GetCurrentTimestamp() + failed_delivery_settling);
 }
 
+/*
+ * Must the head, which was delivered before, be the only delivery of its call? It need not if its failure was reported,
+ * and the caller reports on each lease. Except in a worker's take, a last attempt must not risk another's failure.
+ */
+bool
+must_be_alone(const Claim *claim)
+{
+	const PopSink *sink = claim->sink;
+
+	if (claim->aborted > 0 || cursor_crashes(&claim->cursor, claim->head) > 0 || sink == nullptr ||
+		(sink->arrays == nullptr && sink->handler == nullptr))
+		return true;
+
+	const bool is_worker = sink->arrays != nullptr && sink->arrays->worker != nullptr;
+
+	return claim->deliveries + (is_worker ? 0 : 1) >= claim->request->queue->options.max_deliveries;
+}
+
 /* Can the head, which is in the reader's current segment, be taken now? */
 ClaimStep
 look_at_head(Claim *claim)
@@ -216,16 +235,20 @@ look_at_head(Claim *claim)
 	claim->aborted = cursor_add_failures(RelationGetRelid(claim->tables->segments.table), candidate->partition_id,
 										 claim->request->group->group_id, claim->head, candidate->own, &claim->cursor);
 	claim->deliveries = cursor_deliveries(&claim->cursor, claim->head);
+	candidate->retry = claim->deliveries > 0;
 	if (claim->aborted > 0 && claim->cursor.blocked_until > GetCurrentTimestamp())
 		return not_before(claim, Verdict::deferred, claim->cursor.blocked_until);
 	until = head_deferred_until(claim);
 	/* a group's start is stored with it, so a partition that is deferred before it has a cursor loses nothing */
 	if (until > GetCurrentTimestamp())
 		return not_before(claim, Verdict::deferred, until);
-	if (claim->deliveries == 0 || claim->first_of_call)
+	if (!candidate->retry)
 		return ClaimStep::take;
-	candidate->alone = true;
-	return give_up(claim, Verdict::none);
+	if (claim->aborted == 0)
+		claim->backoff_until = cursor_crash_backoff(&claim->cursor, claim->head, &claim->request->queue->options);
+	candidate->passed =
+		claim->backoff_until == 0 && claim->retries < (must_be_alone(claim) ? Retries::any : Retries::shared);
+	return candidate->passed ? give_up(claim, Verdict::none) : ClaimStep::take;
 }
 
 /* Find the head, or at least messages to skip. */
@@ -236,6 +259,7 @@ look_at_log(Claim *claim)
 	ReadResult result;
 
 	claim->head = claim->passed = -1;
+	claim->backoff_until = 0;
 	if (!candidate->likely &&
 		log_surely_empty_after(&claim->tables->segments, candidate->partition_id, claim->cursor.committed))
 		return give_up(claim, Verdict::empty);
@@ -349,6 +373,20 @@ skip_to(Claim *claim, int64 offset)
 	claim->candidate->drained = claim->head < 0;
 }
 
+/* End the expired lease with a retry delay, which views show and queen.retry_blocked can end. */
+void
+back_off(Claim *claim)
+{
+	Cursor *cursor = &claim->cursor;
+
+	cursor->leased = false;
+	cursor->blocked = true;
+	cursor->blocked_until = claim->backoff_until;
+	cursor->last_error = cstring_to_text(psprintf("its last %d leases have expired", cursor->tag.unreported));
+	store_cursor(claim);
+	claim->candidate->verdict = Verdict::took;
+}
+
 /* Register a delivery or burial, so that the counts stay right if it rolls back. */
 void
 note_delivery(const Claim *claim, int64 delivered_to)
@@ -379,7 +417,7 @@ bury_head(Claim *claim)
 		request->queue,	  claim->candidate->partition_id, claim->candidate->name, request->group->name, claim->head,
 		claim->deliveries};
 
-	Assert(claim->deliveries == 0 || claim->first_of_call);
+	Assert(claim->deliveries == 0 || claim->retries == Retries::any);
 	letter.error = claim->cursor.attempt_offset == claim->head ? claim->cursor.last_error : nullptr;
 	if (letter.error == nullptr)
 		letter.error = cstring_to_text(claim->deliveries == 1
@@ -393,23 +431,6 @@ bury_head(Claim *claim)
 	}
 	skip_to(claim, claim->head);
 	note_delivery(claim, claim->head - 1);
-}
-
-core::Uuid
-new_lease(const Claim *claim)
-{
-	core::LeaseToken token = {};
-	core::Uuid lease;
-
-	token.partition_id = (uint64) claim->candidate->partition_id;
-	token.group_id = (uint64) claim->request->group->group_id;
-	random_bytes(&token.nonce, sizeof(token.nonce));
-	if (setting_node >= 0)
-		token.nonce = token.nonce << 8 | (uint64) setting_node;
-	if (!core::lease_token_pack(token, lease))
-		ereport(ERROR,
-				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED), errmsg("partition or consumer group id is too large")));
-	return lease;
 }
 
 /* Deliver up to limit messages from the head on; returns the last offset. */
@@ -483,8 +504,9 @@ deliver(Claim *claim, int64 limit, const MessageOrigin *origin, const PopSink *s
 }
 
 void
-take_claim(Claim *claim, int64 budget, const PopSink *sink)
+take_claim(Claim *claim, int64 budget)
 {
+	const PopSink *sink = claim->sink;
 	const ClaimRequest *request = claim->request;
 	Candidate *candidate = claim->candidate;
 	Cursor *cursor = &claim->cursor;
@@ -494,10 +516,10 @@ take_claim(Claim *claim, int64 budget, const PopSink *sink)
 	core::Uuid lease = {};
 	int64 last;
 
-	/* a redelivery is the only message of its call, and the last one is followed by a burial */
-	Assert(claim->deliveries == 0 || claim->first_of_call);
+	/* the last delivery is followed by a burial */
 	Assert(claim->deliveries < request->queue->options.max_deliveries);
-	candidate->alone = claim->deliveries > 0;
+	candidate->alone = candidate->retry && must_be_alone(claim);
+	Assert(!candidate->alone || claim->retries == Retries::any);
 	origin.queue = request->queue->name;
 	origin.partition = candidate->name;
 	origin.consumer_group = request->group->name;
@@ -506,7 +528,7 @@ take_claim(Claim *claim, int64 budget, const PopSink *sink)
 	{
 		core::LeaseToken token;
 
-		lease = new_lease(claim);
+		lease = lease_create(candidate->partition_id, request->group->group_id);
 		(void) core::lease_token_unpack(lease, token);
 		candidate->lease_number = token.nonce;
 		consumer_note_lease(token.nonce);
@@ -515,7 +537,7 @@ take_claim(Claim *claim, int64 budget, const PopSink *sink)
 	}
 	candidate->until = origin.lease_until;
 	/* redeliver one message at a time, so that a bad one cannot fail the others */
-	last = deliver(claim, candidate->alone ? 1 : budget, &origin, sink);
+	last = deliver(claim, candidate->retry ? 1 : budget, &origin, sink);
 	if (candidate->messages == 0)
 	{
 		candidate->verdict = Verdict::none;
@@ -532,7 +554,7 @@ take_claim(Claim *claim, int64 budget, const PopSink *sink)
 	if (request->auto_ack)
 	{
 		cursor_advance(cursor, last);
-		if (candidate->alone)
+		if (candidate->retry)
 			window_end(request->queue, candidate->partition_id, cursor);
 		/* there was no lease, but this marks the cursor as used */
 		cursor->has_last_lease = true;
@@ -547,7 +569,7 @@ take_claim(Claim *claim, int64 budget, const PopSink *sink)
 		cursor->attempts = origin.attempt;
 		cursor->tag = new_delivery_tag(worker != nullptr ? worker : sink->handler, crashes,
 									   origin.attempt >= request->queue->options.max_deliveries);
-		if (!candidate->alone)
+		if (!candidate->retry)
 			cursor->delivered_to = last;
 	}
 	store_cursor(claim);
@@ -562,15 +584,18 @@ take_claim(Claim *claim, int64 budget, const PopSink *sink)
 	if (request->auto_ack)
 		note_event(claim, Event::completed, candidate->messages);
 	if (worker != nullptr)
+	{
+		worker->has_lone_retry |= candidate->alone;
 		worker_delivery_begin(worker, request->queue, &lease, origin.attempt, request->queue->options.max_deliveries,
 							  crashes);
+	}
 	if (sink->arrays != nullptr)
 		lease_arrays_put(sink->arrays, &origin);
 }
 
 /* Take the head that look_at_log found. */
 ClaimStep
-claim_head(Claim *claim, int64 budget, const PopSink *sink)
+claim_head(Claim *claim, int64 budget)
 {
 	Candidate *candidate = claim->candidate;
 	ClaimStep look = find_name(claim);
@@ -600,10 +625,12 @@ claim_head(Claim *claim, int64 budget, const PopSink *sink)
 		/* skipped messages would otherwise count as lag and never be deleted */
 		if (claim->head < 0)
 			skip_to(claim, claim->passed);
+		else if (claim->backoff_until != 0)
+			back_off(claim);
 		else if (claim->deliveries >= claim->request->queue->options.max_deliveries)
 			bury_head(claim);
 		else
-			take_claim(claim, budget, sink);
+			take_claim(claim, budget);
 	}
 	if (admitted)
 		admission_end(claim->request->admission, candidate->messages, candidate->messages > 0 ? candidate->until : 0);
@@ -636,21 +663,21 @@ with_cursor(Claim *claim, Proceed proceed)
 } // namespace
 
 void
-claim_partition(ClaimTables *tables, const ClaimRequest *request, int64 budget, bool first_of_call,
-				Candidate *candidate, const PopSink *sink)
+claim_partition(ClaimTables *tables, const ClaimRequest *request, int64 budget, Retries retries, Candidate *candidate,
+				const PopSink *sink)
 {
-	Claim claim = {tables, request, candidate, first_of_call};
+	Claim claim = {tables, request, candidate, retries, sink};
 
 	Assert(budget > 0);
 	with_cursor(&claim, [&] {
-		return look_at_log(&claim) == ClaimStep::take ? claim_head(&claim, budget, sink) : ClaimStep::give_up;
+		return look_at_log(&claim) == ClaimStep::take ? claim_head(&claim, budget) : ClaimStep::give_up;
 	});
 }
 
 void
 claim_look(ClaimTables *tables, const ClaimRequest *request, Candidate *candidate)
 {
-	Claim claim = {tables, request, candidate, true};
+	Claim claim = {tables, request, candidate, Retries::any};
 
 	with_cursor(&claim, [&] {
 		if (!claim.is_new && row_is_locked(tables->cursors.scan.slot))

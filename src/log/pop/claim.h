@@ -41,6 +41,14 @@ struct PopSink
 	WorkerDeliveries *handler; /* with rows: if they are for a handler */
 };
 
+/* Which heads that were delivered before a claim may take. */
+enum class Retries
+{
+	none,
+	shared, /* those that can share a call */
+	any,	/* the call has delivered nothing yet */
+};
+
 /* A partition that may have work, and the result of its claim. */
 struct Candidate
 {
@@ -54,7 +62,9 @@ struct Candidate
 	bool own;			 /* this transaction wrote the cursor, which may still be rolled back */
 	int64 messages;		 /* of took: rows returned; 0 if the head was buried, or was for other groups */
 	uint32 waiting;		 /* of deferred by a window: messages that it holds */
-	bool alone;			 /* of took and none: this must be the only delivery of its call */
+	bool retry;			 /* its head was delivered before */
+	bool alone;			 /* of took: this must be the only delivery of its call */
+	bool passed;		 /* of none: it is a retry that this claim may not take */
 	bool refused;		 /* of none: the group has reached a limit */
 };
 
@@ -80,10 +90,9 @@ void claim_tables_close(ClaimTables *tables);
 void claim_tables_note_damage(ClaimTables *tables, const SegmentFrames *frames);
 
 /*
- * Try to claim a candidate: put up to budget messages into sink, and set its verdict. A head is redelivered only if the
- * call has delivered nothing yet (first_of_call). A corrupt head is noted in tables->damage, with the verdict none.
+ * Try to claim a candidate: put up to budget messages into sink, and set its verdict. A corrupt head is noted in tables->damage, with the verdict none.
  */
-void claim_partition(ClaimTables *tables, const ClaimRequest *request, int64 budget, bool first_of_call,
+void claim_partition(ClaimTables *tables, const ClaimRequest *request, int64 budget, Retries retries,
 					 Candidate *candidate, const PopSink *sink);
 
 /* Set the verdict that a claim would give now, without taking messages or a lock. */

@@ -6,6 +6,7 @@
 #include "log/pop/dispatch.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "hotlist/sweep.h"
 #include "log/pop/candidates.h"
@@ -34,52 +35,29 @@ struct Serving
 	const PopSink *sink;
 	ClaimTables tables;
 	Oid own_install_id;
-	int64 budget;	  /* messages left */
-	int64 partitions; /* number of partitions taken so far */
+	int64 budget;		/* messages left */
+	int64 partitions;	/* number of partitions taken so far */
+	int64 retries_left; /* how many it may take at this stage */
+	bool has_passed;	/* it has met a retry that it could not take */
 	bool done;
-	bool passed;   /* a cursor was moved, and nothing delivered */
+	bool moved;	   /* a cursor was moved, and nothing delivered */
 	int looked_at; /* number of candidates tried */
 	hot::Micros until;
 };
 
-/*
- * A redelivery must be its call's only delivery, so a call that already has messages skips such a head. The backend
- * starts its next walk there; otherwise busy partitions would starve it. The message after it usually needs redelivery,
- * too, so from then on every second call starts there. This is a hint, on which only fairness depends. A ring keeps
- * such heads in front by itself.
- */
-struct PassedHead
+/* What a backend remembers of its walks for a group. Only fairness depends on it. */
+struct WalkPlaces
 {
-	int64 queue_id;
-	int64 group_id;
-	int64 partition_id;
-	bool due; /* for the next call, not for the one after it */
+	/*
+	 * After the partition that it served last, so that partitions take turns. A random start would favour those that
+	 * follow a gap in the ids, or many idle partitions.
+	 */
+	int64 next;
+	int64 next_retry;  /* the same for retries; 0: it has met none lately */
+	bool retries_wait; /* they went first in the last call */
 };
 
-constinit PassedHead passed_head = {};
-
-/* Where the walk is to begin, or 0. */
-int64
-remembered_head(const ClaimRequest *request)
-{
-	const PassedHead head = passed_head;
-
-	if (head.queue_id != request->queue->queue_id || head.group_id != request->group->group_id)
-		return 0;
-	if (!head.due)
-	{
-		passed_head.due = true;
-		return 0;
-	}
-	passed_head = {};
-	return head.partition_id;
-}
-
-/*
- * Where this backend's next walk for a group begins: after the partition that it served last, so that partitions take
- * turns. A random start would favour those that follow a gap in the ids, or many idle partitions.
- */
-constinit LocalCache<int64, 64> next_walks = {};
+constinit LocalCache<WalkPlaces, 64> walk_places = {};
 
 constexpr const char *verdict_names[] = {"none", "took", "empty", "leased", "deferred", "locked", "behind a push"};
 static_assert(lengthof(verdict_names) == core::verdict_count);
@@ -101,53 +79,99 @@ report(const Candidate *candidate)
 								 (long long) candidate->messages)));
 }
 
+/* What retries get of a call in which they go first. Afterwards, they get what new messages leave. */
+int64
+retries_share(const Serving *serving)
+{
+	return Max(Min(serving->limits->partitions, serving->limits->messages) / 2, 1);
+}
+
+/* In queen.pop, every retry comes alone. */
+bool
+may_take_retries(const Serving *serving)
+{
+	return !serving->done && serving->retries_left > 0 &&
+		   (serving->partitions == 0 || serving->sink->arrays != nullptr || serving->sink->handler != nullptr);
+}
+
 void
 try_candidate(Serving *serving, Candidate *candidate)
 {
 	const LeaseArrays *arrays = serving->sink->arrays;
+	const Retries retries = serving->retries_left == 0 ? Retries::none
+							: serving->partitions == 0 ? Retries::any
+													   : Retries::shared;
 
 	Assert(!serving->done);
 	claim_partition(&serving->tables, serving->request,
-					arrays != nullptr ? Min(serving->budget, arrays->max_messages) : serving->budget,
-					serving->partitions == 0, candidate, serving->sink);
+					arrays != nullptr ? Min(serving->budget, arrays->max_messages) : serving->budget, retries,
+					candidate, serving->sink);
 	serving->looked_at++;
+	serving->has_passed |= candidate->passed;
 	serving->until = Min(serving->until, candidate_until(candidate));
 	if (candidate->verdict == Verdict::took && (candidate->messages > 0 || candidate->alone))
 	{
 		serving->budget -= candidate->messages;
 		serving->partitions++;
+		serving->retries_left -= candidate->retry;
 		serving->done = candidate->alone || serving->budget == 0 || serving->partitions == serving->limits->partitions;
 	}
 	Assert(serving->budget >= 0 && serving->partitions <= serving->limits->partitions);
 	serving->done |=
 		candidate->refused || worker_deliveries_are_full(arrays != nullptr ? arrays->worker : serving->sink->handler);
-	serving->passed |= candidate->verdict == Verdict::took && candidate->messages == 0;
+	serving->moved |= candidate->verdict == Verdict::took && candidate->messages == 0;
 	report(candidate);
 	CHECK_FOR_INTERRUPTS();
 }
 
 /* ---- by the tables ---- */
 
+/* Walk from a partition id. With until_passed, stop at a retry that may not be taken. */
+void
+walk_from(Serving *serving, WalkPlaces *places, int64 first, bool until_passed)
+{
+	const QueueRow *queue = serving->request->queue;
+	const bool is_in_turn = first == places->next;
+
+	each_candidate(queue->log_id, serving->limits->partition, first, [&](Candidate *candidate) {
+		try_candidate(serving, candidate);
+		if (candidate->verdict == Verdict::took)
+		{
+			if (candidate->retry)
+				places->next_retry = candidate->partition_id + 1;
+			if (is_in_turn)
+				places->next = candidate->partition_id + 1;
+			xact_notes_touched(serving->own_install_id, queue->queue_id, serving->request->group->group_id,
+							   candidate->partition_id);
+		}
+		if (candidate->passed && until_passed)
+			places->next_retry = candidate->partition_id;
+		return !serving->done && !(candidate->passed && until_passed);
+	});
+}
+
+/* The same order as by a ring. A queue without retries is walked once. */
 void
 serve_by_walk(Serving *serving)
 {
-	const ClaimRequest *request = serving->request;
-	const Name *partition = serving->limits->partition;
-	const int64 queue_id = request->queue->queue_id;
-	const int64 group_id = request->group->group_id;
-	const int64 head = partition != nullptr ? 0 : remembered_head(request);
-	int64 &next = next_walks.enter(group_id);
+	WalkPlaces unused = {};
+	WalkPlaces *places =
+		serving->limits->partition == nullptr ? &walk_places.enter(serving->request->group->group_id) : &unused;
+	const int64 next_retry = places->retries_wait ? 0 : std::exchange(places->next_retry, 0);
+	const int64 quota = places->retries_wait ? 0 : retries_share(serving);
 
-	each_candidate(request->queue->log_id, partition, head != 0 ? head : next, [&](Candidate *candidate) {
-		try_candidate(serving, candidate);
-		if (candidate->verdict == Verdict::took && partition == nullptr && head == 0)
-			next = candidate->partition_id + 1;
-		if (candidate->verdict == Verdict::took)
-			xact_notes_touched(serving->own_install_id, queue_id, group_id, candidate->partition_id);
-		if (candidate->alone)
-			passed_head = {queue_id, group_id, candidate->partition_id, candidate->verdict == Verdict::none};
-		return !serving->done;
-	});
+	serving->retries_left = quota;
+	serving->has_passed = false;
+	walk_from(serving, places, next_retry != 0 ? next_retry : places->next, quota > 0);
+	places->retries_wait = serving->retries_left < quota;
+	if (serving->done || !serving->has_passed)
+		return;
+	serving->retries_left = 0;
+	if (quota > 0)
+		walk_from(serving, places, places->next, false);
+	serving->retries_left = max_pop_partitions;
+	if (may_take_retries(serving))
+		walk_from(serving, places, places->next_retry, false);
 }
 
 /* ---- by a ring ---- */
@@ -176,6 +200,7 @@ outcome_of(const Serving *serving, const Candidate *candidate)
 		case Verdict::deferred:
 			outcome.until = monotonic_time(candidate->until);
 			outcome.waiting = candidate->waiting;
+			outcome.retry = candidate->retry;
 			break;
 		default:
 			break;
@@ -241,7 +266,7 @@ serve_acked(Serving *serving)
 	}
 }
 
-/* Try a candidate of the ring. One that gets no verdict is added to left. */
+/* Try a candidate of the ring. A retry joins the ring's retries; any other that gets no verdict is added to left. */
 void
 serve_note(Serving *serving, NoteNumber note, NoteNumber *left, uint32 *left_count)
 {
@@ -253,12 +278,14 @@ serve_note(Serving *serving, NoteNumber note, NoteNumber *left, uint32 *left_cou
 		try_candidate(serving, &candidate);
 	if (candidate.verdict != Verdict::none)
 		settle(serving, note, &candidate);
+	else if (candidate.passed)
+		xact_notes_settle(note, {.reached = true, .retry = true});
 	else if (*left_count < hotlist_max_taken)
 		/* keep it until the call ends, or we would take it again at once */
 		left[(*left_count)++] = note;
 	else
 	{
-		/* too many heads await redelivery; the next pop starts with the ones we kept */
+		/* too many heads are corrupt; the next pop starts with the ones we kept */
 		xact_notes_settle(note, {.reached = true});
 		serving->done = true;
 	}
@@ -306,6 +333,40 @@ serve_ready(Serving *serving, const ServedRing *served, NoteNumber *left, uint32
 		if (!serving->done && serving->partitions >= hotlist_max_taken)
 			serve_sorted(serving, served, left, left_count);
 	}
+}
+
+/* Take up to so many of the ring's retries. Those that it cannot take keep their turns. */
+void
+serve_retries(Serving *serving, const ServedRing *served, int64 quota)
+{
+	NoteNumber notes[hotlist_max_taken];
+	uint32 kept = 0;
+
+	serving->retries_left = quota;
+	while (may_take_retries(serving) && kept < lengthof(notes))
+	{
+		const int64 wanted = Min(serving->retries_left, serving->limits->partitions - serving->partitions);
+		const uint32 first = kept;
+		const uint32 end = first + xact_notes_take(served, (uint32) Min(wanted, (int64) lengthof(notes) - first),
+												   (uint64) serving->budget, notes + first, true);
+
+		if (end == first)
+			break;
+		for (uint32 i = first; i < end; i++)
+		{
+			Candidate candidate = {xact_notes_partition(notes[i]), nullptr, true};
+
+			if (may_take_retries(serving))
+				try_candidate(serving, &candidate);
+			if (candidate.verdict != Verdict::none)
+				settle(serving, notes[i], &candidate);
+			else
+				notes[kept++] = notes[i];
+		}
+	}
+	while (kept > 0)
+		xact_notes_settle(notes[--kept], {});
+	serving->retries_left = 0;
 }
 
 /* Nothing is ready: walk if the ring owes a walk, and serve what it finds. Returns false to fall back on the tables. */
@@ -356,6 +417,8 @@ serve_by_ring(Serving *serving, const ServedRing *served)
 
 	if (hot::overdue(hotlist(), served->ring, monotonic_now(), interval))
 		(void) ring_walk(serving->request->queue, serving->request->group, served);
+	if (hot::retries_go_first(hotlist(), served->ring))
+		serve_retries(serving, served, retries_share(serving));
 	serve_ready(serving, served, left, &left_count);
 	/* only with a floor, which walks in the end even if pops never run out of work */
 	if (serving->partitions == 0 && left_count == 0 && hotlist_floor() > 0 &&
@@ -369,9 +432,19 @@ serve_by_ring(Serving *serving, const ServedRing *served)
 	/* another session's walk may have ended since the ring was found empty */
 	if (served_all && !was_complete)
 		serve_ready(serving, served, left, &left_count);
-	if (!serving->done)
-		serve_own(serving, served, own_end);
+	serving->has_passed = false;
+	serve_own(serving, served, own_end);
 	serve_acked(serving);
+
+	const bool has_own_retries = serving->has_passed;
+
+	serve_retries(serving, served, max_pop_partitions);
+	serving->retries_left = max_pop_partitions;
+	if (has_own_retries && may_take_retries(serving))
+	{
+		serve_own(serving, served, own_end);
+		serve_acked(serving);
+	}
 	/* put them back at the front of the ring, in order */
 	while (left_count > 0)
 		xact_notes_settle(left[--left_count], {});
@@ -478,7 +551,7 @@ serve(const ClaimRequest *request, const ServeLimits *limits, const PopSink *sin
 					serving.looked_at)));
 	*until = serving.until;
 	/* after skipping other groups' messages we hold the cursor's lock, and must not sleep with it */
-	return serving.partitions > 0 || serving.passed;
+	return serving.partitions > 0 || serving.moved;
 }
 
 } // namespace queen

@@ -213,7 +213,6 @@ put_for_worker(WorkerDeliveries *worker, const LeaseRow *row, const MessageOrigi
 	JsonWriter *out = worker->out;
 
 	worker->log_messages += row->count;
-	worker->has_redelivery |= origin->attempt > 1;
 	out->string("group", origin->consumer_group);
 	out->string("partition", origin->partition);
 	out->integer("offset", row->first_offset);

@@ -140,6 +140,23 @@ start_over(HeldLease *held)
 
 } // namespace
 
+core::Uuid
+lease_create(int64 partition_id, int64 group_id)
+{
+	core::LeaseToken token = {};
+	core::Uuid lease;
+
+	token.partition_id = (uint64) partition_id;
+	token.group_id = (uint64) group_id;
+	random_bytes(&token.nonce, sizeof(token.nonce));
+	if (setting_node >= 0)
+		token.nonce = token.nonce << 8 | (uint64) setting_node;
+	if (!core::lease_token_pack(token, lease))
+		ereport(ERROR,
+				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED), errmsg("partition or consumer group id is too large")));
+	return lease;
+}
+
 void
 lease_note_place(uint64 number, const EraHandle *cursors)
 {

@@ -18,6 +18,9 @@ void read_group_leases(LeaseSearch *search);
 /* admission_open for a consumer group. */
 void group_admission_open(Admission *admission, const QueueRow *queue, int64 group_id);
 
+/* Make the token of a new lease. */
+core::Uuid lease_create(int64 partition_id, int64 group_id);
+
 /* A claim has just stored a lease with this handle. If the same session ends it, it need not search for the cursor. */
 void lease_note_place(uint64 number, const EraHandle *cursors);
 

@@ -9,7 +9,6 @@
 #include "log/segments/log_reader.h"
 #include "log/segments/starts.h"
 #include "message/failed_deliveries.h"
-#include "queue/queue_options.h"
 #include "server/calls/clipping.h"
 #include "server/calls/uuids.h"
 
@@ -215,6 +214,20 @@ cursor_crashes(const Cursor *cursor, int64 offset)
 
 	/* a verdict would have uncounted the messages after the head */
 	return cursor->attempt_offset == offset ? Min(cursor->tag.unreported, deliveries) : deliveries;
+}
+
+TimestampTz
+cursor_crash_backoff(const Cursor *cursor, int64 head, const QueueOptions *options)
+{
+	const int32 crashes = cursor_crashes(cursor, head);
+
+	/* a single crash is seldom the message's fault */
+	if (options->max_deliveries != unlimited_deliveries || !cursor->leased || crashes < 2)
+		return 0;
+
+	const TimestampTz until = cursor->lease_until + retry_delay_of(options, crashes);
+
+	return until > GetCurrentTimestamp() ? until : 0;
 }
 
 bool

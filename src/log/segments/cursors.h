@@ -9,6 +9,7 @@
 #include "core/completions.h"
 #include "core/lease_token.h"
 #include "message/delivery_tag.h"
+#include "queue/queue_options.h"
 #include "server/tables/era_table.h"
 
 namespace queen
@@ -86,6 +87,9 @@ int32 cursor_deliveries(const Cursor *cursor, int64 offset);
 
 /* How many of the last of those deliveries have ended without a verdict. */
 int32 cursor_crashes(const Cursor *cursor, int64 offset);
+
+/* With unlimited deliveries, a head whose leases keep expiring waits like one that fails: until then, or 0 if it need not. */
+TimestampTz cursor_crash_backoff(const Cursor *cursor, int64 head, const QueueOptions *options);
 
 /* Is the cursor in a retry delay? That ends when retention deletes the message that failed. Raises. */
 bool cursor_awaits_retry(const Cursor *cursor, int64 partition_id, TimestampTz now);
