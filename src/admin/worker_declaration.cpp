@@ -36,7 +36,7 @@ struct Source
 	bool is_repeat;
 	Datum start;
 	Jsonb *options;
-	Jsonb *const *defaults; /* stored, by QueueKind */
+	Jsonb *defaults[2]; /* stored, by QueueKind */
 };
 
 void
@@ -60,21 +60,26 @@ Source
 read_source(const Declaration *declaration, Jsonb *given, Jsonb *const *defaults)
 {
 	constexpr JsonField source_fields[] = {{"queue", TEXTOID},	  {"group", TEXTOID},	 {"start", TEXTOID},
-										   {"options", JSONBOID}, {"any_kind", BOOLOID}, {"repeat", BOOLOID}};
+										   {"options", JSONBOID}, {"any_kind", BOOLOID}, {"repeat", BOOLOID},
+										   {"defaults", JSONBOID}};
 	NullableDatum fields[lengthof(source_fields)];
-	const auto &[queue, group, start, options, any_kind, repeat] = fields;
+	const auto &[queue, group, start, options, any_kind, repeat, own_defaults] = fields;
 
 	json_object_read(given, "an element of sources", source_fields, fields);
 	if (!options.isnull && !JB_ROOT_IS_OBJECT(json_field_jsonb(options)))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("the options of a source must be a JSON object")));
-	return {json_field_name(queue, "queue"),
-			group.isnull ? Name{} : json_field_name(group, "group"),
-			DatumGetBool(any_kind.value),
-			repeat.isnull ? declaration->is_repeat : DatumGetBool(repeat.value),
-			start.value,
-			json_field_jsonb(options),
-			defaults};
+
+	Source source = {json_field_name(queue, "queue"),
+					 group.isnull ? Name{} : json_field_name(group, "group"),
+					 DatumGetBool(any_kind.value),
+					 repeat.isnull ? declaration->is_repeat : DatumGetBool(repeat.value),
+					 start.value,
+					 json_field_jsonb(options),
+					 {defaults[0], defaults[1]}};
+
+	read_defaults(json_field_jsonb(own_defaults), source.defaults);
+	return source;
 }
 
 void

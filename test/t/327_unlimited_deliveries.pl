@@ -67,6 +67,9 @@ sql_as('modest', declaration('{"queue": "shared", "group": "patient"}, {"queue":
 sql(join('', map { pop_as('shared', 'queen.nack(lease)', $_) x 7 } 'patient', 'hasty'));
 is(sql(q{SELECT consumer_group FROM queen.list_dead('shared')}), 'hasty', 'a consumer can choose it for its own group');
 is(option("'jobs'"), '25|library', 'a work queue gets the standard retries');
+sql(q{SELECT queen.worker_declare(NULL, '{"defaults": "standard",
+	"sources": [{"queue": "shared", "group": "own", "defaults": "unlimited"}, {"queue": "shared", "group": "next"}]}')});
+is(option("'shared', 'own'") . ' ' . option("'shared', 'next'"), '"unlimited"|library 1000|library', "a source's own defaults prevail");
 like(error_as('modest', declaration('{"queue": "old", "group": "patient"}')), qr/WARNING.*gives up on a message after 5 deliveries/, "it is warned if the queue's option prevails");
 
 declare('log', queue => '"max_deliveries": "unlimited", "retry_delay": "1 h"');
