@@ -6,6 +6,9 @@
  */
 #include "log/segments/log_reader.h"
 
+#include <new>
+#include <utility>
+
 #include "message/json_text.h"
 
 namespace queen
@@ -79,6 +82,13 @@ segment_frames_open(SegmentFrames *frames, const LogReader *reader, int64 from, 
 {
 	MemoryContext caller;
 
+	if (reader->kept != nullptr && reader->kept->next_offset == from)
+	{
+		*frames = *std::exchange(reader->kept, nullptr);
+		frames->queue = queue;
+		frames->partition = partition;
+		return;
+	}
 	*frames = {};
 	frames->context = AllocSetContextCreate(CurrentMemoryContext, "queen segment", ALLOCSET_DEFAULT_SIZES);
 	frames->queue = queue;
@@ -93,11 +103,14 @@ segment_frames_open(SegmentFrames *frames, const LogReader *reader, int64 from, 
 bool
 segment_frames_next_any(SegmentFrames *frames, core::Frame *frame, int64 *offset)
 {
-	core::Status status;
+	core::Status status = core::Status::ok;
 
 	if (frames->trouble != nullptr)
 		return false;
-	status = frames->reader.next(*frame);
+	if (frames->unread != nullptr)
+		*frame = *std::exchange(frames->unread, nullptr);
+	else
+		status = frames->reader.next(*frame);
 	if (status == core::Status::end || !note(frames, status))
 		return false;
 	*offset = frames->next_offset++;
@@ -128,6 +141,15 @@ void
 segment_frames_close(SegmentFrames *frames)
 {
 	MemoryContextDelete(frames->context);
+}
+
+void
+segment_frames_keep(const SegmentFrames *frames, const core::Frame *last, LogReader *reader)
+{
+	Assert(reader->kept == nullptr);
+	reader->kept = new (MemoryContextAlloc(frames->context, sizeof(SegmentFrames))) SegmentFrames(*frames);
+	reader->kept->unread = new (MemoryContextAlloc(frames->context, sizeof(core::Frame))) core::Frame(*last);
+	reader->kept->next_offset--;
 }
 
 int64
@@ -163,22 +185,28 @@ segment_count_messages(const LogReader *reader, int64 from, int64 to)
 	return count;
 }
 
-/* Is a group in headers -> "queen_redriven" -> "consumer_groups"? An import may have put anything there. */
+/* Is a group in headers -> header -> "consumer_groups"? An import may have put anything there. */
 static bool
-headers_list_group(Jsonb *headers, const char *consumer_group)
+headers_list_group(Jsonb *headers, const char *header, const char *consumer_group)
 {
-	JsonbValue redriven;
+	JsonbValue address;
 	JsonbValue groups;
 	JsonbValue group;
 
 	group.type = jbvString;
 	group.val.string.val = const_cast<char *>(consumer_group);
 	group.val.string.len = (int) strlen(consumer_group);
-	return getKeyJsonValueFromContainer(&headers->root, "queen_redriven", 14, &redriven) != nullptr &&
-		   redriven.type == jbvBinary && JsonContainerIsObject(redriven.val.binary.data) &&
-		   getKeyJsonValueFromContainer(redriven.val.binary.data, "consumer_groups", 15, &groups) != nullptr &&
+	return getKeyJsonValueFromContainer(&headers->root, header, (int) strlen(header), &address) != nullptr &&
+		   address.type == jbvBinary && JsonContainerIsObject(address.val.binary.data) &&
+		   getKeyJsonValueFromContainer(address.val.binary.data, "consumer_groups", 15, &groups) != nullptr &&
 		   groups.type == jbvBinary &&
 		   findJsonbValueFromContainer(groups.val.binary.data, JB_FARRAY, &group) != nullptr;
+}
+
+bool
+segment_is_addressed(const LogReader *reader)
+{
+	return core::segment_is_addressed(header_of(reader));
 }
 
 bool
@@ -189,15 +217,16 @@ segment_is_for(const LogReader *reader, const char *consumer_group)
 	int64 offset;
 	bool is_for = true;
 
-	/* an addressed message is alone in its segment */
-	if (reader->base != reader->end || !core::segment_is_addressed(header_of(reader)))
+	if (!segment_is_addressed(reader))
 		return true;
 	segment_frames_open(&frames, reader, reader->base, "", "");
 	if (segment_frames_next(&frames, &frame, &offset) && frame.has_headers)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(frames.context);
+		Jsonb *headers = stored_jsonb(frame.headers, frame.text_headers);
 
-		is_for = headers_list_group(stored_jsonb(frame.headers, frame.text_headers), consumer_group);
+		is_for = headers_list_group(headers, "queen_redriven", consumer_group) ||
+				 headers_list_group(headers, "queen_backfill", consumer_group);
 		MemoryContextSwitchTo(caller);
 	}
 	segment_frames_close(&frames);
