@@ -6,6 +6,7 @@
 #include "admin/cursor_moves.h"
 #include "log/catalog/partitions.h"
 #include "log/pop/bury.h"
+#include "log/segments/replay.h"
 #include "queue/event_counts.h"
 #include "server/calls/call_site.h"
 #include "server/calls/errors.h"
@@ -35,22 +36,23 @@ get_partition(const QueueRow *queue, Name name)
 	return partition;
 }
 
-/* The group's last completed offset in a partition in which it has no cursor. */
-int64
+/* Where the group is in a partition in which it has no cursor. */
+Cursor
 start_of_group(CursorMoves *moves, int64 partition_id)
 {
 	Snapshot snapshot = register_latest_snapshot();
 	PartitionEnds ends;
-	int64 start;
+	Cursor start;
 
 	log_ends(&moves->positions, partition_id, snapshot, &ends);
-	start = group_start_in(&moves->positions, partition_id, &moves->group, &ends, snapshot, true);
+	start.committed = group_start_in(&moves->positions, partition_id, &moves->group, &ends, snapshot, true);
+	replay_begin(&start, ends.last);
 	UnregisterSnapshot(snapshot);
 	return start;
 }
 
-/* The group's last completed offset, without waiting for a transaction that is changing it. */
-int64
+/* The group's position, without waiting for a transaction that is changing it. */
+Cursor
 position_of_group(CursorMoves *moves, int64 partition_id)
 {
 	Snapshot snapshot = register_latest_snapshot();
@@ -61,20 +63,20 @@ position_of_group(CursorMoves *moves, int64 partition_id)
 		cursor_read(&moves->cursors, &cursor);
 	era_release_snapshot(&moves->cursors);
 	UnregisterSnapshot(snapshot);
-	return found ? cursor.committed : start_of_group(moves, partition_id);
+	return found ? Cursor{.committed = cursor.committed, .replay = cursor.replay} : start_of_group(moves, partition_id);
 }
 
-/* Open the reader on the group's next message after an offset, and return that message's offset, or no_offset. */
+/* Open the reader on the group's next message, and return that message's offset, or no_offset. */
 int64
-open_at_head(CursorMoves *moves, LogReader *reader, int64 partition_id, int64 committed)
+open_at_head(CursorMoves *moves, LogReader *reader, int64 partition_id, Cursor *cursor)
 {
-	log_reader_open(reader, &moves->segments, partition_id, committed + 1);
+	log_reader_open(reader, &moves->segments, partition_id, cursor->committed + 1);
 	while (log_reader_next(reader) == ReadResult::segment)
 	{
-		const int64 offset = segment_first_message(reader, Max(committed + 1, reader->base));
+		const int64 offset = segment_head_for(reader, moves->group.name, cursor);
 
 		CHECK_FOR_INTERRUPTS();
-		if (offset <= reader->end && segment_is_for(reader, moves->group.name))
+		if (offset <= reader->end)
 			return offset;
 	}
 	return no_offset;
@@ -84,7 +86,8 @@ int64
 head_of_group(CursorMoves *moves, int64 partition_id)
 {
 	LogReader reader;
-	const int64 head = open_at_head(moves, &reader, partition_id, position_of_group(moves, partition_id));
+	Cursor cursor = position_of_group(moves, partition_id);
+	const int64 head = open_at_head(moves, &reader, partition_id, &cursor);
 
 	log_reader_close(&reader);
 	return head;
@@ -101,8 +104,8 @@ bury_head(CursorMoves *moves, const PartitionRow *partition, int64 offset)
 	bool is_head;
 
 	if (is_new)
-		cursor.committed = start_of_group(moves, partition_id);
-	is_head = open_at_head(moves, &reader, partition_id, cursor.committed) == offset;
+		cursor = start_of_group(moves, partition_id);
+	is_head = open_at_head(moves, &reader, partition_id, &cursor) == offset;
 	if (is_head)
 	{
 		LogBurial letter = {&moves->queue, partition_id, partition->name, moves->group.name, offset};
@@ -113,6 +116,7 @@ bury_head(CursorMoves *moves, const PartitionRow *partition, int64 offset)
 		(void) cursor_add_failures(own_install_id(), partition_id, moves->group.group_id, offset, moves->is_own,
 								   &cursor);
 		letter.attempts = cursor_deliveries(&cursor, offset);
+		replay_end_letters(&moves->segments, partition_id, moves->group.name, &cursor, offset);
 		log_bury(&letter, &reader);
 		cursor_advance(&cursor, offset);
 		cursor.leased = false;

@@ -9,6 +9,7 @@
 #include "log/pop/bury.h"
 #include "log/pop/leases.h"
 #include "log/pop/window.h"
+#include "log/segments/replay.h"
 #include "log/segments/segment_times.h"
 #include "log/segments/tail_cache.h"
 #include "message/failed_deliveries.h"
@@ -83,6 +84,7 @@ look_at_start(Claim *claim, Snapshot snapshot)
 		log_surely_empty_after(&tables->segments, partition_id, ends.last))
 		return give_up(claim, Verdict::empty);
 	claim->cursor.committed = group_start_in(&tables->positions, partition_id, group, &ends, snapshot, true);
+	replay_begin(&claim->cursor, ends.last);
 	return ClaimStep::take;
 }
 
@@ -169,7 +171,7 @@ head_deferred_until(const Claim *claim)
 	return Max(ends_at, deferred_until(claim));
 }
 
-/* Find the head, skipping erased messages and those that queen.redrive has addressed to other groups. */
+/* Find the head, skipping erased messages, and copies that are for other groups or that a replay leaves out. */
 ReadResult
 find_head(Claim *claim)
 {
@@ -177,9 +179,9 @@ find_head(Claim *claim)
 
 	while (result == ReadResult::segment)
 	{
-		const int64 first = segment_first_message(&claim->reader, claim->cursor.committed + 1);
+		const int64 first = segment_head_for(&claim->reader, claim->request->group->name, &claim->cursor);
 
-		if (first <= claim->reader.end && segment_is_for(&claim->reader, claim->request->group->name))
+		if (first <= claim->reader.end)
 		{
 			claim->head = first;
 			break;
@@ -455,6 +457,13 @@ deliver(Claim *claim, int64 limit, const MessageOrigin *origin, const PopSink *s
 							origin->partition);
 		while (candidate->messages < limit && segment_frames_next(&frames, &frame, &offset))
 		{
+			/* a lease covers consecutive messages */
+			if (offset > claim->head &&
+				replay_repeats(&claim->reader, origin->consumer_group, &claim->cursor, &frame, offset))
+			{
+				limit = candidate->messages;
+				break;
+			}
 			if (sink->rows != nullptr)
 				message_sink_put(sink->rows, origin, offset, claim->reader.pushed_at, &frame);
 			else if (!lease_arrays_add(sink->arrays, offset, claim->reader.pushed_at, &frame))
@@ -549,6 +558,7 @@ take_claim(Claim *claim, int64 budget)
 	}
 
 	Assert(cursor->committed < claim->head && claim->head <= last);
+	replay_end_letters(&claim->tables->segments, candidate->partition_id, request->group->name, cursor, last);
 	cursor->blocked = false;
 	cursor->leased = !request->auto_ack;
 	if (request->auto_ack)
@@ -616,12 +626,14 @@ claim_head(Claim *claim, int64 budget)
 		/* its creation has begun */
 		if (look != ClaimStep::take && claim->is_new)
 		{
-			claim->cursor = {.committed = claim->cursor.committed};
+			claim->cursor = {.committed = claim->cursor.committed, .replay = claim->cursor.replay};
 			store_cursor(claim);
 		}
 	}
 	if (look == ClaimStep::take)
 	{
+		replay_end_letters(&claim->tables->segments, candidate->partition_id, claim->request->group->name,
+						   &claim->cursor, Max(claim->head, claim->passed));
 		/* skipped messages would otherwise count as lag and never be deleted */
 		if (claim->head < 0)
 			skip_to(claim, claim->passed);

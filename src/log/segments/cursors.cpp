@@ -38,6 +38,9 @@ enum CursorColumn : int
 	col_last_error,
 	col_delivery_tag,
 	col_completions,
+	col_replay_from,
+	col_replay_to,
+	col_replay_letter,
 	cursor_cols,
 };
 static_assert(cursor_cols <= era_max_columns);
@@ -71,6 +74,9 @@ read_columns(const Datum *v, const bool *n, Cursor *cursor)
 	if (!n[col_last_error])
 		cursor->last_error = DatumGetTextPP(v[col_last_error]);
 	cursor->tag = delivery_tag_read(v[col_delivery_tag], n[col_delivery_tag], cursor->leased);
+	if (!n[col_replay_to])
+		cursor->replay = {DatumGetInt64(v[col_replay_from]), DatumGetInt64(v[col_replay_to]),
+						  DatumGetInt64(v[col_replay_letter])};
 	if (!n[col_completions])
 	{
 		const bytea *stored = DatumGetByteaPP(v[col_completions]);
@@ -140,6 +146,10 @@ cursor_store(EraHandle *handle, const Cursor *cursor)
 	if (cursor->last_error != nullptr)
 		v[col_last_error] = PointerGetDatum(cursor->last_error);
 	delivery_tag_store(cursor->tag, cursor->leased, &v[col_delivery_tag], &n[col_delivery_tag]);
+	n[col_replay_from] = n[col_replay_to] = n[col_replay_letter] = cursor->replay.to <= cursor->committed;
+	v[col_replay_from] = Int64GetDatum(cursor->replay.from);
+	v[col_replay_to] = Int64GetDatum(cursor->replay.to);
+	v[col_replay_letter] = Int64GetDatum(cursor->replay.next_letter);
 	n[col_completions] = cursor->completions.size == 0;
 	if (!n[col_completions])
 		v[col_completions] = PointerGetDatum(

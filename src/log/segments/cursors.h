@@ -8,6 +8,7 @@
 
 #include "core/completions.h"
 #include "core/lease_token.h"
+#include "log/segments/replay_range.h"
 #include "message/delivery_tag.h"
 #include "queue/queue_options.h"
 #include "server/tables/era_table.h"
@@ -38,6 +39,7 @@ struct Cursor
 	text *last_error = nullptr;		 /* may point into the handle's row */
 	DeliveryTag tag{};				 /* of the lease, and of the message at attempt_offset */
 	core::Completions completions{}; /* cursor_advance and cursor_move keep them */
+	ReplayRange replay{};
 };
 
 /* The row that the last era_seek found. */
