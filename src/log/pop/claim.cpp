@@ -373,20 +373,6 @@ skip_to(Claim *claim, int64 offset)
 	claim->candidate->drained = claim->head < 0;
 }
 
-/* End the expired lease with a retry delay, which views show and queen.retry_blocked can end. */
-void
-back_off(Claim *claim)
-{
-	Cursor *cursor = &claim->cursor;
-
-	cursor->leased = false;
-	cursor->blocked = true;
-	cursor->blocked_until = claim->backoff_until;
-	cursor->last_error = cstring_to_text(psprintf("its last %d leases have expired", cursor->tag.unreported));
-	store_cursor(claim);
-	claim->candidate->verdict = Verdict::took;
-}
-
 /* Register a delivery or burial, so that the counts stay right if it rolls back. */
 void
 note_delivery(const Claim *claim, int64 delivered_to)
@@ -626,7 +612,11 @@ claim_head(Claim *claim, int64 budget)
 		if (claim->head < 0)
 			skip_to(claim, claim->passed);
 		else if (claim->backoff_until != 0)
-			back_off(claim);
+		{
+			cursor_back_off(&claim->cursor, claim->backoff_until);
+			store_cursor(claim);
+			candidate->verdict = Verdict::took;
+		}
 		else if (claim->deliveries >= claim->request->queue->options.max_deliveries)
 			bury_head(claim);
 		else

@@ -230,6 +230,15 @@ cursor_crash_backoff(const Cursor *cursor, int64 head, const QueueOptions *optio
 	return until > GetCurrentTimestamp() ? until : 0;
 }
 
+void
+cursor_back_off(Cursor *cursor, TimestampTz until)
+{
+	cursor->leased = false;
+	cursor->blocked = true;
+	cursor->blocked_until = until;
+	cursor->last_error = cstring_to_text(psprintf("its last %d leases have expired", cursor->tag.unreported));
+}
+
 bool
 cursor_awaits_retry(const Cursor *cursor, int64 partition_id, TimestampTz now)
 {

@@ -91,6 +91,9 @@ int32 cursor_crashes(const Cursor *cursor, int64 offset);
 /* With unlimited deliveries, a head whose leases keep expiring waits like one that fails: until then, or 0 if it need not. */
 TimestampTz cursor_crash_backoff(const Cursor *cursor, int64 head, const QueueOptions *options);
 
+/* End the expired lease with that delay, which views then show and queen.retry_blocked can end. */
+void cursor_back_off(Cursor *cursor, TimestampTz until);
+
 /* Is the cursor in a retry delay? That ends when retention deletes the message that failed. Raises. */
 bool cursor_awaits_retry(const Cursor *cursor, int64 partition_id, TimestampTz now);
 
