@@ -8,7 +8,9 @@
 
 #include "core/completions.h"
 #include "core/lease_token.h"
+#include "log/segments/replay_range.h"
 #include "message/delivery_tag.h"
+#include "queue/queue_options.h"
 #include "server/tables/era_table.h"
 
 namespace queen
@@ -37,6 +39,7 @@ struct Cursor
 	text *last_error = nullptr;		 /* may point into the handle's row */
 	DeliveryTag tag{};				 /* of the lease, and of the message at attempt_offset */
 	core::Completions completions{}; /* cursor_advance and cursor_move keep them */
+	ReplayRange replay{};
 };
 
 /* The row that the last era_seek found. */
@@ -86,6 +89,12 @@ int32 cursor_deliveries(const Cursor *cursor, int64 offset);
 
 /* How many of the last of those deliveries have ended without a verdict. */
 int32 cursor_crashes(const Cursor *cursor, int64 offset);
+
+/* With unlimited deliveries, a head whose leases keep expiring waits like one that fails: until then, or 0 if it need not. */
+TimestampTz cursor_crash_backoff(const Cursor *cursor, int64 head, const QueueOptions *options);
+
+/* End the expired lease with that delay, which views then show and queen.retry_blocked can end. */
+void cursor_back_off(Cursor *cursor, TimestampTz until);
 
 /* Is the cursor in a retry delay? That ends when retention deletes the message that failed. Raises. */
 bool cursor_awaits_retry(const Cursor *cursor, int64 partition_id, TimestampTz now);
