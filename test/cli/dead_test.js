@@ -134,7 +134,7 @@ test('names, messages and errors stay text, in the page and in downloads', async
 });
 
 test('few rights, a second tenant, and --read-only', async (t) => {
-  t.sql(`CREATE ROLE worker LOGIN; SELECT queen.grant_consumer('worker');
+  t.sql(`CREATE ROLE worker LOGIN; SELECT queen.grant_producer('worker');
     CREATE ROLE tenant LOGIN; ALTER ROLE tenant SET queen.tenant = '${TENANT}'; SELECT queen.grant_admin('tenant')`);
   kill(t, 'mail', "'theirs'");
   kill(t, 'mail', "'mine'", 1, { PGUSER: 'tenant' });

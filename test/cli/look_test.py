@@ -346,10 +346,12 @@ def rights(db):
     done = db.queen("search", "4711", PGUSER=consumer)
     found, = map(json.loads, done.stdout.splitlines())
     contains(done.stderr.decode(), "admin right")
-    equal(db.rows("show", found["message_id"], PGUSER=consumer)[0]["groups"], None)
-    equal(db.rows("show", found["message_id"], PGUSER=admin)[0]["groups"], None)
+    groups = db.rows("show", found["message_id"])[0]["groups"]
+    for user in consumer, admin:
+        equal(column(db.rows("show", found["message_id"], PGUSER=user)[0]["groups"], "state"), column(groups, "state"))
+    equal(len(db.rows("ls", "orders", "--groups", PGUSER=consumer)), len(groups))
     contains(on_terminal(db, "show", "orders", PGUSER=consumer), "retry_delay", "This needs the admin right.")
-    for arguments in ["workers"], ["throughput"], ["ls", "orders", "--groups"], ["ls", "orders", "--state", "dead"]:
+    for arguments in ["workers"], ["throughput"], ["limit", "orders"]:
         contains(db.error(*arguments, PGUSER=consumer), "admin right")
     contains(db.error("ls", "mail", PGUSER=consumer), "permission denied")
     contains(db.error("ls", "mail", PGUSER=producer), "consumer right")

@@ -70,6 +70,24 @@ def as_text(db):
 
 
 @test
+def retried(db):
+    """prints a retried event once"""
+    def die_and_retry():
+        db.sql("SELECT queen.nack(lease, dead => true) FROM queen.pop('log')")
+        db.sql("SELECT queen.retry_dead('log', before => 'infinity')")
+
+    db.sql("SELECT queen.push('log', '1')")
+    with Tail(db, "log") as tail:
+        tail.wait_for(lambda: tail.rows)
+        db.sql("SELECT queen.push('log', '2')")
+        for _ in range(3):
+            die_and_retry()
+        db.sql("SELECT queen.push('log', '3')")
+        tail.wait_for(lambda: 3 in tail.messages())
+    equal(tail.messages(), [1, 2, 3])
+
+
+@test
 def log(db):
     """prints the last messages and then the new ones, also of a commit that comes late, and takes nothing"""
     for number in range(1, 6):

@@ -173,6 +173,12 @@ my $position = sql(q{SELECT resume_after FROM queen.follow('followed', after => 
 sales('followed');
 retry('followed');
 is(sql("SELECT string_agg(message::text, ' ') FROM queen.follow('followed', after => '$position')"), '1 100 2', 'follow shows it once');
+$position = sql(q{SELECT resume_after FROM queen.follow('a', after => 'now')});
+sql(q{SELECT queen.seek('a', 'g', 0)});
+drain('a', failing => 1);
+retry('a');
+is(sql("SELECT string_agg(message::text, ' ') FROM queen.follow('a', after => '$_')"), '1', 'and a copy if it began after the original')
+  for $position, $position =~ s/:\w+$//r;
 
 is(sql('SELECT count(*) FROM queen.verify()'), '0', 'verify finds nothing');
 

@@ -71,6 +71,8 @@ LogFollower::call(const Connection &db, Sql function) const
 		statement.sql("to_char(enqueued_at, 'HH24:MI:SS') AS _time, ").append(brief_content(db));
 	else
 		statement.sql("message, payload, headers, enqueued_at, ").append(full_content(db));
+	statement.sql(", CASE WHEN headers #>> '{queen_redriven,new_message_id}' = message_id::text "
+				  "THEN headers #>> '{queen_redriven,first_message_id}' END AS _original");
 	return statement.sql(", resume_after AS _after FROM ")
 		.sql(function)
 		.value(following_.queue)
@@ -158,7 +160,9 @@ LogFollower::operator()(Connection &db)
 	}
 	has_begun_ = true;
 	printer_.print(page, [&](const Row &row) {
-		return !row["message_id"].is_null() && printed_early_.erase(row["message_id"].text()) == 0;
+		/* the server leaves out only the copies of what has come since the first call */
+		return !row["message_id"].is_null() && printed_early_.erase(row["message_id"].text()) == 0 &&
+			   !printed_early_.contains(row["_original"].text());
 	});
 	position_ = page[page.size() - 1]["_after"].text();
 	return page.size() > asked;

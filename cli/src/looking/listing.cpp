@@ -285,7 +285,7 @@ print_messages(Connection &db, const Arguments &arguments, const OptionalText &q
 				? " Completed jobs are kept only with the option keep_finished."
 				: ""));
 	if (lacks_right)
-		note("The dead letters and timers of log queues were left out, because they need the admin right.");
+		note("Timers or dead letters of log queues were left out, because they need the admin right.");
 }
 
 Column
