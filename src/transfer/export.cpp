@@ -283,7 +283,7 @@ next_position(Export *out, Line *line)
 		line->set(position_line_retry_at, TimestampTzGetDatum(cursor.blocked_until), !cursor.blocked);
 		line->set(position_line_last_error, PointerGetDatum(cursor.last_error), cursor.last_error == nullptr);
 		/* only where it matters, since older versions refuse these fields */
-		if (cursor.replay.from <= cursor.committed && cursor.committed < Min(cursor.replay.to, log->last_copy))
+		if (cursor.replay.from <= log->last_offset && cursor.committed < Min(cursor.replay.to, log->last_copy))
 		{
 			line->set(position_line_replay_from, Int64GetDatum(cursor.replay.from));
 			line->set(position_line_replay_to, Int64GetDatum(cursor.replay.to), cursor.replay.to == replay_end_unknown);

@@ -128,10 +128,9 @@ import_position(Import *in, const Line *line)
 	cursor.blocked_until = line->int8(position_line_retry_at);
 	if (line->has(position_line_last_error))
 		cursor.last_error = DatumGetTextPP(line->values[position_line_last_error]);
-	replay_begin(&cursor);
-	if (line->has(position_line_replay_from))
-		cursor.replay = {line->int8(position_line_replay_from),
-						 line->int8(position_line_replay_to, replay_end_unknown)};
+	/* without these fields, no copy is left out, but dead letters ahead of the cursor still end */
+	cursor.replay = {line->int8(position_line_replay_from, partition->next_offset),
+					 line->int8(position_line_replay_to, replay_end_unknown)};
 	if (line->int8(position_line_replay_to, -1) >= partition->next_offset ||
 		Max(cursor.committed, Max(cursor.attempt_offset, cursor.delivered_to)) >= partition->next_offset)
 		raise_bad_line("the position is after the end of its partition");

@@ -346,10 +346,10 @@ def rights(db):
     done = db.queen("search", "4711", PGUSER=consumer)
     found, = map(json.loads, done.stdout.splitlines())
     contains(done.stderr.decode(), "admin right")
-    groups = db.rows("show", found["message_id"])[0]["groups"]
-    for user in consumer, admin:
-        equal(column(db.rows("show", found["message_id"], PGUSER=user)[0]["groups"], "state"), column(groups, "state"))
-    equal(len(db.rows("ls", "orders", "--groups", PGUSER=consumer)), len(groups))
+    equal(db.rows("show", found["message_id"], PGUSER=consumer)[0]["groups"], None)
+    equal(db.rows("show", found["message_id"], PGUSER=admin)[0]["groups"], None)
+    for arguments in ["--groups"], ["--state", "dead"]:
+        equal(len(db.rows("ls", "orders", *arguments, PGUSER=consumer)), len(db.rows("ls", "orders", *arguments)))
     contains(on_terminal(db, "show", "orders", PGUSER=consumer), "retry_delay", "This needs the admin right.")
     for arguments in ["workers"], ["throughput"], ["limit", "orders"]:
         contains(db.error(*arguments, PGUSER=consumer), "admin right")

@@ -209,7 +209,7 @@ test('few rights, a second tenant and --read-only each show their part', async (
   await shows(reader, '#results', /need the reader or admin right/);
   await follow(reader, 'order-4711');
   await shows(reader, '#content', /order-4711/);
-  await shows(reader, '#groups', /billing/);
+  await shows(reader, '#groups', /admin/);
   await shows(await t.open(`/message?id=${idOf(t, 4711)}`, { environment: { PGUSER: 'other' } }), 'h1', /No such message/);
   const watcher = await t.open('/messages?queue=mail&state=scheduled', { args: ['--read-only'] });
 

@@ -505,8 +505,8 @@ def rights(db):
     db.queen("cancel", "mail", waiting, PGUSER="sender")
     db.queen("cancel", "mail", "--timer", "t", PGUSER="sender")
     db.error("dead", "mail", PGUSER="sender")
-    equal([row["cause"] for row in db.rows("dead", "mail", PGUSER="shop")], ["theirs"])
-    equal([row["cause"] for row in db.rows("dead", PGUSER="shop")], ["mine"])
+    kill_jobs(db, "hidden", queue="other")
+    equal([row["cause"] for row in db.rows("dead", PGUSER="shop")], ["theirs", "mine"])
 
 
 @test

@@ -127,7 +127,7 @@ Result attempts_of(Connection &db, const Row &job);
 
 /*
  * Where each group stands with a message of a log: rows of consumer_group, state, ahead, attempts, error, retry_at and
- * dead_id. The state is done, dead, retrying, blocked, paused, leased or waiting. A consumer gets only its own groups.
+ * dead_id. The state is done, dead, retrying, blocked, paused, leased or waiting. Needs the admin right.
  */
 Result standings_of(Connection &db, const Row &message);
 
