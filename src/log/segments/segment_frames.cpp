@@ -6,7 +6,6 @@
  */
 #include "log/segments/log_reader.h"
 
-#include <new>
 #include <utility>
 
 #include "message/json_text.h"
@@ -146,10 +145,14 @@ segment_frames_close(SegmentFrames *frames)
 void
 segment_frames_keep(const SegmentFrames *frames, const core::Frame *last, LogReader *reader)
 {
+	auto *unread = (core::Frame *) MemoryContextAlloc(frames->context, sizeof(core::Frame));
+
 	Assert(reader->kept == nullptr && reader->scan_open);
 	MemoryContextSetParent(frames->context, reader->scan.context);
-	reader->kept = new (MemoryContextAlloc(frames->context, sizeof(SegmentFrames))) SegmentFrames(*frames);
-	reader->kept->unread = new (MemoryContextAlloc(frames->context, sizeof(core::Frame))) core::Frame(*last);
+	*unread = *last;
+	reader->kept = (SegmentFrames *) MemoryContextAlloc(frames->context, sizeof(SegmentFrames));
+	*reader->kept = *frames;
+	reader->kept->unread = unread;
 	reader->kept->next_offset--;
 }
 
