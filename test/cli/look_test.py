@@ -348,8 +348,10 @@ def rights(db):
     contains(done.stderr.decode(), "admin right")
     equal(db.rows("show", found["message_id"], PGUSER=consumer)[0]["groups"], None)
     equal(db.rows("show", found["message_id"], PGUSER=admin)[0]["groups"], None)
+    for arguments in ["--groups"], ["--state", "dead"]:
+        equal(len(db.rows("ls", "orders", *arguments, PGUSER=consumer)), len(db.rows("ls", "orders", *arguments)))
     contains(on_terminal(db, "show", "orders", PGUSER=consumer), "retry_delay", "This needs the admin right.")
-    for arguments in ["workers"], ["throughput"], ["ls", "orders", "--groups"], ["ls", "orders", "--state", "dead"]:
+    for arguments in ["workers"], ["throughput"], ["limit", "orders"]:
         contains(db.error(*arguments, PGUSER=consumer), "admin right")
     contains(db.error("ls", "mail", PGUSER=consumer), "permission denied")
     contains(db.error("ls", "mail", PGUSER=producer), "consumer right")

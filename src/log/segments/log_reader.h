@@ -54,6 +54,7 @@ struct LogReader
 	Datum blob;
 	/* behind_push: the transaction to wait for */
 	TransactionId running;
+	mutable struct SegmentFrames *kept; /* by segment_frames_keep, or null */
 };
 
 /* Read from an offset on. */
@@ -99,6 +100,7 @@ struct SegmentFrames
 	const char *partition;
 	int64 base;
 	int64 next_offset;
+	const core::Frame *unread; /* the frame at next_offset, if it has been decoded */
 };
 
 /*
@@ -120,6 +122,12 @@ void segment_frames_check(const SegmentFrames *frames);
 void segment_frames_close(SegmentFrames *frames);
 
 /*
+ * Leave the frames to the reader instead. If they are opened next at the frame that was returned last, its block is not
+ * decoded again.
+ */
+void segment_frames_keep(const SegmentFrames *frames, const core::Frame *last, LogReader *reader);
+
+/*
  * The offset of the current segment's first message from an offset on; its end + 1 if these are all erased. What is
  * corrupt counts as a message, here and below.
  */
@@ -128,9 +136,11 @@ int64 segment_first_message(const LogReader *reader, int64 from);
 /* How many of the current segment's messages lie in [from, to]. */
 int64 segment_count_messages(const LogReader *reader, int64 from, int64 to);
 
+bool segment_is_addressed(const LogReader *reader);
+
 /*
- * Is the current segment for this consumer group? An addressed message is only for the groups that queen.redrive wrote
- * into its headers. Any other segment, including a corrupt one, is for all groups.
+ * Is the current segment for this consumer group? An addressed one is only for the groups that a redrive or a backfill
+ * wrote into the headers of its messages. Any other segment, including a corrupt one, is for all groups.
  */
 bool segment_is_for(const LogReader *reader, const char *consumer_group);
 
