@@ -27,6 +27,8 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('declare_capture', 'producer'),
 		('drop_capture', 'producer'),
 		('backfill', 'producer'),
+		('list_captures', 'producer'),
+		('capture', 'producer'),
 		('schedule', 'producer'),
 		('schedule_bytes', 'producer'),
 		('cancel', 'producer'),
