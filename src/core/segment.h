@@ -41,7 +41,7 @@ struct Frame
 	bool has_headers; /* an absent headers value is not an empty one */
 	ByteView headers;
 	ByteView payload;
-	bool addressed = false;	   /* for some readers only, and alone in its segment; not set by SegmentReader */
+	bool addressed = false;	   /* for some readers only; the first decides for all; not set by SegmentReader */
 	bool erased = false;	   /* only the id is left, so that later frames keep their offsets */
 	bool text = false;		   /* the payload is JSON text, which is known to convert to jsonb; never with `raw` */
 	bool text_headers = false; /* the same for the headers, which are jsonb otherwise */

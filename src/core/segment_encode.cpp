@@ -188,8 +188,6 @@ check_frames(std::span<const Frame> frames) noexcept
 		return Status::bad_format;
 	if (frames.size() > segment_max_frames)
 		return Status::too_large;
-	if (frames.size() > 1 && frames.front().addressed)
-		return Status::bad_format;
 	for (const Frame &frame : frames)
 	{
 		const std::size_t headers = frame.has_headers ? frame.headers.size() : 0;

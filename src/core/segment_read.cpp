@@ -133,8 +133,7 @@ SegmentReader::open(ByteView blob, SegmentInfo &info) noexcept
 		return fail(Status::bad_checksum);
 
 	/* the checksum rules out damage, but not a forged segment */
-	if ((base[header_flags] & ~segment_flags_known) != 0 ||
-		(frames != 1 && (base[header_flags] & segment_flag_addressed) != 0))
+	if ((base[header_flags] & ~segment_flags_known) != 0)
 		return fail(Status::bad_format);
 	if ((base[header_flags] & segment_flag_big_endian) != segment_native_flags)
 		return fail(Status::bad_version);

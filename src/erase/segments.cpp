@@ -124,6 +124,8 @@ prepare(ErasePass *pass, TupleTableSlot *slot, Size *bytes)
 	}
 	if (rewrite.erased > 0)
 	{
+		/* what is left must not reach other groups */
+		kept.items[0].addressed = segment_is_addressed(&segment);
 		rewrite.row = SegmentRow(slot);
 		rewrite.row.values[segment_col_blob] = segment_blob({kept.items, (Size) kept.count}, erasure->compression);
 	}

@@ -184,14 +184,6 @@ close_frames(LogExport *log)
 }
 
 bool
-is_addressed(const LogReader *segment)
-{
-	const varlena *head = PG_DETOAST_DATUM_SLICE(segment->blob, 0, core::segment_header_size);
-
-	return core::segment_is_addressed({(const uint8 *) VARDATA_ANY(head), VARSIZE_ANY_EXHDR(head)});
-}
-
-bool
 next_message(Export *out, Line *line)
 {
 	LogExport *log = &out->log;
@@ -221,8 +213,7 @@ next_message(Export *out, Line *line)
 	line->set(message_line_offset, Int64GetDatum(offset));
 	line->set(message_line_id, parts.message_id);
 	line->set(message_line_enqueued_at, TimestampTzGetDatum(log->segment.created_at));
-	line->set(message_line_to_group_only,
-			  BoolGetDatum(frame.has_headers && log->segment.base == log->segment.end && is_addressed(&log->segment)));
+	line->set(message_line_to_group_only, BoolGetDatum(frame.has_headers && segment_is_addressed(&log->segment)));
 	line->set(message_line_headers, parts.headers, parts.headers_null);
 	line->set(message_line_message, parts.message, parts.message_null);
 	line->message_is_text = parts.message_is_text;

@@ -182,7 +182,8 @@ TEST(SegmentHostile, HeaderFieldsWithARightSum)
 
 		blob[core::header_flags] = static_cast<std::uint8_t>(flags);
 		fix_directory_sum(blob);
-		const unsigned order = flags & ~static_cast<unsigned>(core::segment_flag_unordered | core::segment_flag_erased);
+		const unsigned order = flags & ~static_cast<unsigned>(core::segment_flag_unordered |
+															  core::segment_flag_addressed | core::segment_flag_erased);
 		EXPECT_EQ(open_status(blob), order == core::segment_native_flags ? Status::ok
 									 : order < 2						 ? Status::bad_version
 																		 : Status::bad_format);

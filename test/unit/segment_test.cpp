@@ -74,7 +74,7 @@ TEST(Segment, HeadersThatAreNotThereAreNotStored)
 	EXPECT_TRUE(back[0].headers.empty());
 }
 
-TEST(Segment, AddressedFrameIsAlone)
+TEST(Segment, FirstFrameAddressesTheSegment)
 {
 	const std::vector<OwnedFrame> owned(2);
 	std::vector<core::Frame> frames = views(owned);
@@ -85,12 +85,10 @@ TEST(Segment, AddressedFrameIsAlone)
 
 	EXPECT_FALSE(core::segment_is_addressed(encode(owned, 0)));
 	frames[0].addressed = true;
-	EXPECT_EQ(core::segment_encode(frames, 0, {raw.span(), {}}, out.span(), size), Status::bad_format);
-	frames.pop_back();
 	EXPECT_EQ(core::segment_encode(frames, 0, {raw.span(), {}}, out.span(), size), Status::ok);
 	EXPECT_TRUE(core::segment_is_addressed({out.span().data(), core::segment_header_size}));
 	EXPECT_EQ(decode({out.span().data(), size}, back), Status::end);
-	EXPECT_EQ(back.size(), 1u);
+	EXPECT_EQ(back.size(), 2u);
 	EXPECT_FALSE(core::segment_is_addressed({}));
 }
 

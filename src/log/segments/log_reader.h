@@ -128,9 +128,11 @@ int64 segment_first_message(const LogReader *reader, int64 from);
 /* How many of the current segment's messages lie in [from, to]. */
 int64 segment_count_messages(const LogReader *reader, int64 from, int64 to);
 
+bool segment_is_addressed(const LogReader *reader);
+
 /*
- * Is the current segment for this consumer group? An addressed message is only for the groups that queen.redrive wrote
- * into its headers. Any other segment, including a corrupt one, is for all groups.
+ * Is the current segment for this consumer group? An addressed one is only for the groups that a redrive or a backfill
+ * wrote into the headers of its messages. Any other segment, including a corrupt one, is for all groups.
  */
 bool segment_is_for(const LogReader *reader, const char *consumer_group);
 

@@ -163,22 +163,28 @@ segment_count_messages(const LogReader *reader, int64 from, int64 to)
 	return count;
 }
 
-/* Is a group in headers -> "queen_redriven" -> "consumer_groups"? An import may have put anything there. */
+/* Is a group in headers -> header -> "consumer_groups"? An import may have put anything there. */
 static bool
-headers_list_group(Jsonb *headers, const char *consumer_group)
+headers_list_group(Jsonb *headers, const char *header, const char *consumer_group)
 {
-	JsonbValue redriven;
+	JsonbValue address;
 	JsonbValue groups;
 	JsonbValue group;
 
 	group.type = jbvString;
 	group.val.string.val = const_cast<char *>(consumer_group);
 	group.val.string.len = (int) strlen(consumer_group);
-	return getKeyJsonValueFromContainer(&headers->root, "queen_redriven", 14, &redriven) != nullptr &&
-		   redriven.type == jbvBinary && JsonContainerIsObject(redriven.val.binary.data) &&
-		   getKeyJsonValueFromContainer(redriven.val.binary.data, "consumer_groups", 15, &groups) != nullptr &&
+	return getKeyJsonValueFromContainer(&headers->root, header, (int) strlen(header), &address) != nullptr &&
+		   address.type == jbvBinary && JsonContainerIsObject(address.val.binary.data) &&
+		   getKeyJsonValueFromContainer(address.val.binary.data, "consumer_groups", 15, &groups) != nullptr &&
 		   groups.type == jbvBinary &&
 		   findJsonbValueFromContainer(groups.val.binary.data, JB_FARRAY, &group) != nullptr;
+}
+
+bool
+segment_is_addressed(const LogReader *reader)
+{
+	return core::segment_is_addressed(header_of(reader));
 }
 
 bool
@@ -189,15 +195,16 @@ segment_is_for(const LogReader *reader, const char *consumer_group)
 	int64 offset;
 	bool is_for = true;
 
-	/* an addressed message is alone in its segment */
-	if (reader->base != reader->end || !core::segment_is_addressed(header_of(reader)))
+	if (!segment_is_addressed(reader))
 		return true;
 	segment_frames_open(&frames, reader, reader->base, "", "");
 	if (segment_frames_next(&frames, &frame, &offset) && frame.has_headers)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(frames.context);
+		Jsonb *headers = stored_jsonb(frame.headers, frame.text_headers);
 
-		is_for = headers_list_group(stored_jsonb(frame.headers, frame.text_headers), consumer_group);
+		is_for = headers_list_group(headers, "queen_redriven", consumer_group) ||
+				 headers_list_group(headers, "queen_backfill", consumer_group);
 		MemoryContextSwitchTo(caller);
 	}
 	segment_frames_close(&frames);
