@@ -157,6 +157,7 @@ SQL_FILES = sql/00_header.sql \
 	sql/30_admin.sql \
 	sql/35_groups.sql \
 	sql/40_push.sql \
+	sql/44_capture.sql \
 	sql/45_timers.sql \
 	sql/47_workqueue.sql \
 	sql/48_deliveries.sql \

@@ -5,6 +5,7 @@
 #include "bgworker/events.h"
 #include "bgworker/launcher.h"
 #include "bgworker/registry.h"
+#include "capture/table_changes.h"
 #include "consumer/roster.h"
 #include "hotlist/pool.h"
 #include "hotlist/xact_notes.h"
@@ -84,6 +85,7 @@ _PG_init(void)
 	queen::timer_counts_init();
 	queen::timer_outage_init();
 	queen::statements_init();
+	queen::table_changes_init();
 	queen::agenda_init();
 	queen::registry_init();
 	queen::handler_slots_init();

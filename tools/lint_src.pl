@@ -24,7 +24,7 @@ my @order = (
 	qw(wakeup hotlist queue limits message timer_store),
 	qw(log/catalog log/segments log/push log/pop log/browse),
 	qw(workqueue/counts workqueue/rows workqueue/stats workqueue/steps workqueue/end workqueue/put workqueue/flows workqueue/take),
-	qw(consumer handlers timers jobs upkeep erase admin transfer monitor bgworker cluster), '');
+	qw(capture consumer handlers timers jobs upkeep erase admin transfer monitor bgworker cluster), '');
 my %rank = map { $order[$_] => $_ } 0 .. $#order;
 sub folder_of { return $_[0] =~ m{^((?:server|log|workqueue)/[^/]+|[^/]+)/} ? $1 : ''; }
 

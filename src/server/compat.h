@@ -340,6 +340,17 @@ buffile_read_exact(BufFile *file, void *data, Size size)
 #endif
 }
 
+/* Do a table's rows hold this column? 18 added virtual ones. */
+inline bool
+is_stored(const FormData_pg_attribute *column)
+{
+#if PG_VERSION_NUM >= 180000
+	if (column->attgenerated == ATTRIBUTE_GENERATED_VIRTUAL)
+		return false;
+#endif
+	return column->attnum > 0 && !column->attisdropped;
+}
+
 /* What pg_b64_encode reads. */
 #if PG_VERSION_NUM >= 180000
 using Base64Byte = uint8;

@@ -27,6 +27,7 @@ struct BufferedQueue
 	bool record_producer; /* the option, as of the last push_target */
 	uint64 void_below;	  /* frames with a smaller number were pushed before this transaction dropped the queue */
 	uint32 hash;		  /* of the install_id, the tenant and the name */
+	bool is_captured;	  /* a capture has pushed to it; see push_target_of_capture */
 };
 
 struct BufferedFrame;

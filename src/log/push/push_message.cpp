@@ -75,6 +75,30 @@ push_target_beside(const BufferedPartition *target, Name partition)
 	return push_buffer_partition_of(target->queue, partition);
 }
 
+BufferedPartition *
+push_target_of_capture(const pg_uuid_t *tenant, Name queue, Name partition)
+{
+	BufferedPartition *target = push_buffer_partition(lock_for_push(), tenant, queue, partition);
+
+	node_check_bucket(queue, partition);
+	target->queue->is_captured = target->queue->may_create = true;
+	return target;
+}
+
+bool
+push_check_capture(BufferedQueue *queue)
+{
+	KnownName known;
+	QueueRow row;
+
+	if (known_queue_find(queue, &known))
+		return known.record_producer;
+	if (!queue_find(&queue->tenant, queue->name, &row))
+		return false;
+	queue_check_kind(&row, QueueKind::log, "A table can only be captured into a log queue.");
+	return row.options.record_producer;
+}
+
 KeyLookup
 push_key(const BufferedPartition *target, Name key)
 {

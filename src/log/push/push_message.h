@@ -23,6 +23,15 @@ BufferedPartition *push_target_beside(const BufferedPartition *target, Name part
 /* Does the queue exist? Raises 42809 if it is not a log queue. Also tells its option record_producer. */
 bool push_check_kind(Name queue, bool *record_producer, const char *kind_hint = hint_for_push);
 
+/*
+ * push_target for a capture, whose tenant need not be the session's. Writes to its table must not fail for a missing
+ * name, so the flush creates any, even for PREPARE. A queue that it creates never buries a message.
+ */
+BufferedPartition *push_target_of_capture(const pg_uuid_t *tenant, Name queue, Name partition);
+
+/* Raises 42809 if that is a work queue. Returns its option record_producer. */
+bool push_check_capture(BufferedQueue *queue);
+
 /* A dedup_key, ready for dedup_look_up. */
 KeyLookup push_key(const BufferedPartition *target, Name key);
 

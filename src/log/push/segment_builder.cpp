@@ -5,6 +5,8 @@
  */
 #include "log/push/segment_builder.h"
 
+#include <algorithm>
+
 #include "queue/event_counts.h"
 #include "server/settings.h"
 #include "server/transactions/timed_wait.h"
@@ -103,6 +105,13 @@ finish_segment(SegmentBuilder *builder)
 	builder->content = 0;
 }
 
+/* A group gets all of a segment or nothing, so addressed messages share one only if their headers are the same. */
+bool
+has_same_readers(const core::Frame *a, const core::Frame *b)
+{
+	return a->addressed == b->addressed && (!a->addressed || std::ranges::equal(a->headers, b->headers));
+}
+
 } // namespace
 
 Datum
@@ -146,10 +155,10 @@ segment_builder_open(SegmentBuilder *builder, bool preparing)
 void
 segment_builder_room(SegmentBuilder *builder, FlushTarget *target, const core::Frame *frame)
 {
-	const bool alone = frame->addressed || (builder->count > 0 && builder->frames[0].addressed);
+	const bool is_apart = builder->count > 0 && !has_same_readers(&builder->frames[0], frame);
 
 	CHECK_FOR_INTERRUPTS();
-	if (builder->target != target || builder->count == core::segment_max_frames || alone ||
+	if (builder->target != target || builder->count == core::segment_max_frames || is_apart ||
 		builder->raw + core::frame_raw_bound(*frame) > core::segment_target_raw)
 		finish_segment(builder);
 	builder->target = target;
@@ -159,8 +168,7 @@ void
 segment_builder_add(SegmentBuilder *builder, const core::Frame *frame)
 {
 	Assert(builder->count < core::segment_max_frames);
-	/* an addressed message is alone in its segment */
-	Assert(builder->count == 0 || (!frame->addressed && !builder->frames[0].addressed));
+	Assert(builder->count == 0 || has_same_readers(&builder->frames[0], frame));
 	builder->frames[builder->count++] = *frame;
 	builder->raw += core::frame_raw_bound(*frame);
 	builder->content += frame->payload.size() + frame->headers.size();

@@ -11,6 +11,7 @@
 #include "log/segments/tail_cache.h"
 #include "queue/notify.h"
 #include "queue/queues.h"
+#include "server/calls/json.h"
 #include "server/memory/containers.h"
 #include "server/tables/relations.h"
 
@@ -56,6 +57,22 @@ struct Resolver
 	}
 };
 
+/* A lost or overtaken event would leave a consumer's copy wrong for good, so a new queue waits at a failure. */
+void
+ensure_captured_queue(QueueTable *queues, const BufferedQueue *queue, QueueRow *row)
+{
+	constexpr const char *options = R"({"max_deliveries": "unlimited"})";
+
+	if (queue_find(queues, &queue->tenant, queue->name, row))
+		return;
+	queue_ensure(queues, &queue->tenant, queue->name, true, row);
+	if (!row->own || !queue_lock(queues, &queue->tenant, queue->name, row))
+		return;
+	queue_options_merge(row, DatumGetJsonbP(jsonb_parse(options)));
+	queue_set_extra(row, declared_extra, options);
+	queue_write_locked(queues, row);
+}
+
 /* Find or create the run's queue. */
 void
 read_queue(const Resolver *resolver, BufferedQueue *queue, QueueRun *run)
@@ -64,7 +81,9 @@ read_queue(const Resolver *resolver, BufferedQueue *queue, QueueRun *run)
 	QueueRow row;
 
 	queue_table_open(&queues, RowExclusiveLock);
-	if (!resolver->preparing)
+	if (queue->is_captured)
+		ensure_captured_queue(&queues, queue, &row);
+	else if (!resolver->preparing)
 		queue_ensure(&queues, &queue->tenant, queue->name, queue->may_create, &row);
 	else if (!queue_find(&queues, &queue->tenant, queue->name, &row))
 		refuse_creation("queue", queue->name);
@@ -120,6 +139,7 @@ void
 resolve_partitions(Resolver *resolver, const QueueRun *run)
 {
 	const BufferedQueue *queue = resolver->targets[run->first].buffered->queue;
+	const bool may_create = !resolver->preparing || queue->is_captured;
 	LocalArray<int64> created = {};
 
 	for (int i = run->first; i < run->end; i++)
@@ -135,8 +155,8 @@ resolve_partitions(Resolver *resolver, const QueueRun *run)
 		if (run->was_read &&
 			(target->known.partition_id = tail_find_name(queue->install_id, run->known.log_id, name)) != 0)
 			continue;
-		origin = partition_maker_ensure(&resolver->partitions, resolver->preparing ? nullptr : &queue->tenant,
-										run->known.log_id, name, &partition_id);
+		origin = partition_maker_ensure(&resolver->partitions, may_create ? &queue->tenant : nullptr, run->known.log_id,
+										name, &partition_id);
 		if (origin == PartitionOrigin::absent)
 			refuse_creation("partition", name);
 		target->known.partition_id = partition_id;
@@ -198,6 +218,18 @@ targets_resolve(BufferedPartition **sorted, const uint64 *counts, int count, boo
 	if (!all_known)
 		resolve_by_tables(targets, counts, count, preparing, true);
 	return targets;
+}
+
+void
+targets_create(const BufferedQueue *queue)
+{
+	int count;
+	BufferedPartition **sorted = push_buffer_sorted(&count);
+	auto *counts = (uint64 *) palloc(sizeof(uint64) * (Size) count);
+
+	for (int i = 0; i < count; i++)
+		counts[i] = sorted[i]->queue == queue;
+	(void) targets_resolve(sorted, counts, count, false);
 }
 
 void

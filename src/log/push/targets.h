@@ -21,10 +21,13 @@ struct FlushTarget
 
 /*
  * Find or create all queues, then all partitions, in name order. targets[i] is for sorted[i], and stays unresolved if
- * counts[i] is 0. While preparing, nothing is created: other pushes to the name would have to wait until the second
+ * counts[i] is 0. While preparing, only captures create names: other pushes to them have to wait until the second
  * phase. The result is palloc'ed. Raises.
  */
 FlushTarget *targets_resolve(BufferedPartition **sorted, const uint64 *counts, int count, bool preparing);
+
+/* Create a buffered queue and its buffered partitions now, instead of at the flush. Raises. */
+void targets_create(const BufferedQueue *queue);
 
 /* Find or create the names again after the partition or queue was deleted. Raises 40001 if keys were taken there. */
 void target_resolve_again(FlushTarget *target, bool preparing);

@@ -1,0 +1,85 @@
+/*
+ * sender.h: pushing the events of a table that holds rows, and reading those rows.
+ *
+ * All functions raise. Events are buffered until the commit, like any push.
+ */
+#ifndef QUEEN_CAPTURE_SENDER_H
+#define QUEEN_CAPTURE_SENDER_H
+
+#include "capture/row_format.h"
+#include "log/push/push_buffer.h"
+#include "server/memory/row_context.h"
+#include "server/tables/index_scan.h"
+
+namespace queen
+{
+
+/* Valid for one statement, in the memory context in which it was opened. */
+struct Sender
+{
+	Capture capture;
+	RowFormat format;
+	const char *source; /* that field of each event */
+	Jsonb *headers;
+	bool is_addressed;
+	Size bytes; /* sent so far */
+
+	/* Checks the rights of the table's owner. With a group, other groups do not get the events. */
+	void open(const Capture &declared, Relation table, const char *group = nullptr);
+
+	/* One of the rows may be null. */
+	void send(char op, TupleTableSlot *before, TupleTableSlot *after);
+};
+
+/* Create the queue and its partitions, as far as they are missing. */
+void capture_create_queue(const Capture &capture);
+
+/* Does this session send changes? One that applies those of another server does not. */
+bool capture_applies(const Capture &capture);
+
+/* Send 'c' or 'd' for each row of a table and its partitions. Locks them exclusively. */
+void send_all_rows(const Capture &capture, Oid table, char op);
+
+/* Call visit(slot) for each row of a table that no other transaction can write. Frees what it allocates. */
+template <typename Visit>
+void
+each_row(Relation table, Visit visit)
+{
+	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen captured row", ALLOCSET_DEFAULT_SIZES);
+	Snapshot snapshot = register_latest_snapshot();
+	TupleTableSlot *slot = table_slot_create(table, nullptr);
+	TableScanDesc scan = table_beginscan(table, snapshot, 0, nullptr, SO_NONE);
+
+	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
+	{
+		CHECK_FOR_INTERRUPTS();
+		with_row_context(per_row, [&] { visit(slot); });
+	}
+	table_endscan(scan);
+	ExecDropSingleTupleTableSlot(slot);
+	UnregisterSnapshot(snapshot);
+	MemoryContextDelete(per_row);
+}
+
+/* A scan of a table by its primary key. */
+struct KeyScan
+{
+	Relation table;
+	Relation index;
+	IndexScanDesc scan;
+	TupleTableSlot *slot;
+
+	void open(const Capture &capture, Relation leaf);
+
+	/* The rows whose first columns equal these values, but for the last, to which the strategy applies. */
+	void start(Snapshot snapshot, std::span<const Datum> values, StrategyNumber last);
+	bool next();
+	void close();
+
+	/* A row's key, in the order of the index. It points into the row. */
+	std::span<Datum> key_of(TupleTableSlot *row) const;
+};
+
+} // namespace queen
+
+#endif
