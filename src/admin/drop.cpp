@@ -4,6 +4,7 @@
  * Raises. Waits for and locks the rows of the queue, its groups, rules, timers and their dead letters. Locks each
  * partition briefly, and waits for the transactions that have written to the log.
  */
+#include "capture/capture.h"
 #include "handlers/handler_rows.h"
 #include "hotlist/xact_notes.h"
 #include "limits/overrides.h"
@@ -256,6 +257,13 @@ queen_drop_queue(PG_FUNCTION_ARGS)
 	push_buffer_void(setting_tenant(), name);
 	if (found || waiting > 0)
 		audit_queue("dropped", name);
+	for (const Capture &capture : captures_all())
+		if (capture.is_into(name))
+			ereport(WARNING,
+					(errcode(ERRCODE_WARNING),
+					 errmsg("table \"%s\" is still captured into queue \"%s\"", get_rel_name(capture.source),
+							capture.queue),
+					 errdetail("Its next change will create the queue again."), errhint("Call queen.drop_capture().")));
 	return BoolGetDatum(found || waiting > 0);
 }
 

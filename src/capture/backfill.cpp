@@ -11,6 +11,7 @@
 #include "server/clock.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
+#include "server/transactions/timed_wait.h"
 
 namespace queen
 {
@@ -22,6 +23,9 @@ namespace
 constexpr int max_batch_rows = 4000;
 constexpr Size max_batch_bytes = Size{4} << 20;
 constexpr int64 max_batch_time = USECS_PER_SEC / 20;
+
+/* Well below deadlock_timeout. */
+constexpr int max_row_wait_ms = 200;
 
 /* Saving the position changes the queue's row, which makes all sessions look up its names again. */
 constexpr int batches_per_save = 32;
@@ -146,13 +150,13 @@ key_type(const KeyScan &scan, int column)
 
 /* Text outlives the transaction, and any change of the table. */
 Names
-print_key(const KeyScan &scan, TupleTableSlot *row)
+print_key(const KeyScan &scan, std::span<const Datum> key)
 {
 	Names texts = {};
 	Oid output;
 	bool is_varlena;
 
-	for (const Datum value : scan.key_of(row))
+	for (const Datum value : key)
 	{
 		getTypeOutputInfo(key_type(scan, texts.count), &output, &is_varlena);
 		texts.append(OidOutputFunctionCall(output, value));
@@ -182,7 +186,7 @@ parse_key(const KeyScan &scan, const Names &texts)
  * row, and the next one waits until we have, so the events of a key stay in order.
  */
 TM_Result
-lock_newest(const KeyScan &scan, Snapshot snapshot, bool may_wait, TupleTableSlot *locked)
+lock_newest(const KeyScan &scan, LockWaitPolicy wait, TupleTableSlot *locked)
 {
 	TM_FailureData failure = {scan.slot->tts_tid};
 	TM_Result result;
@@ -192,10 +196,29 @@ lock_newest(const KeyScan &scan, Snapshot snapshot, bool may_wait, TupleTableSlo
 	{
 		ItemPointerData version = failure.ctid;
 
-		result = table_tuple_lock(scan.table, &version, snapshot, locked, GetCurrentCommandId(true), LockTupleShare,
-								  may_wait ? LockWaitBlock : LockWaitSkip, 0, &failure);
+		result = table_tuple_lock(scan.table, &version, GetActiveSnapshot(), locked, GetCurrentCommandId(true),
+								  LockTupleShare, wait, 0, &failure);
 	} while (result == TM_Updated && !ItemPointerIndicatesMovedPartitions(&failure.ctid));
 	return result;
+}
+
+/* Like lock_newest. The wait is short, because the row's writer may go on to alter the table, which we have locked. */
+TM_Result
+lock_after_wait(const KeyScan &scan, TupleTableSlot *locked)
+{
+	/* a subtransaction must release its own pins, and no others */
+	ExecClearTuple(locked);
+
+	ErrorData *error = try_without_waiting(
+		[&] {
+			(void) lock_newest(scan, LockWaitBlock, locked);
+			ExecClearTuple(locked);
+		},
+		max_row_wait_ms);
+
+	if (error != nullptr && error->sqlerrcode != ERRCODE_LOCK_NOT_AVAILABLE)
+		ReThrowError(error);
+	return error != nullptr ? TM_WouldBlock : lock_newest(scan, LockWaitSkip, locked);
 }
 
 /* Send the next rows of a table, and move the position. Returns whether there may be more. */
@@ -226,9 +249,11 @@ send_batch(Backfill *backfill, Relation table)
 		for (scan.start(GetActiveSnapshot(), {after.items, (Size) columns}, BTGreaterStrategyNumber);
 			 !is_cut && scan.next();)
 		{
-			/* a wait with rows locked would hold up their writers, or deadlock */
-			const TM_Result result = lock_newest(scan, GetActiveSnapshot(), rows == 0, locked);
+			TM_Result result = lock_newest(scan, LockWaitSkip, locked);
 
+			/* a wait with rows locked would hold up their writers, or deadlock */
+			if (result == TM_WouldBlock && rows == 0)
+				result = lock_after_wait(scan, locked);
 			is_cut = result == TM_WouldBlock;
 			if (is_cut)
 				break;
@@ -241,8 +266,8 @@ send_batch(Backfill *backfill, Relation table)
 		}
 	backfill->rows += rows;
 	backfill->index = RelationGetRelid(scan.index);
-	if (is_cut)
-		backfill->last_key = print_key(scan, last);
+	backfill->last_key =
+		TTS_EMPTY(last) ? print_key(scan, {after.items, (Size) after.count}) : print_key(scan, scan.key_of(last));
 	output_settings_restore(level);
 	scan.close();
 	ExecDropSingleTupleTableSlot(last);

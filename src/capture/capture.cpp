@@ -33,7 +33,7 @@ each_trigger(Oid index, AttrNumber column, Oid value, Visit visit, Snapshot snap
 
 	ScanKeyInit(&key, column, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(value));
 
-	SysScanDesc scan = systable_beginscan(triggers, index, OidIsValid(index), snapshot, 1, &key);
+	SysScanDesc scan = systable_beginscan(triggers, index, true, snapshot, 1, &key);
 
 	while (HeapTuple tuple = systable_getnext(scan))
 		if (const auto row = (Form_pg_trigger) GETSTRUCT(tuple); row->tgfoid == function)
@@ -146,6 +146,12 @@ append_names(StringInfo out, const char *option, const Names &names)
 						 i == names.count - 1 ? "]" : "");
 }
 
+bool
+Capture::is_into(Name name) const
+{
+	return strcmp(queue, name_to_cstring(name)) == 0 && memcmp(&tenant, setting_tenant(), UUID_LEN) == 0;
+}
+
 Oid
 capture_function()
 {
@@ -206,11 +212,23 @@ LocalArray<Capture>
 captures_all()
 {
 	LocalArray<Capture> captures = {};
+	Relation dependencies = table_open(DependRelationId, AccessShareLock);
+	ScanKeyData keys[2];
 
-	each_trigger(InvalidOid, Anum_pg_trigger_tgparentid, InvalidOid, [&](Form_pg_trigger row, auto... rest) {
-		if (TRIGGER_FOR_ROW(row->tgtype))
-			captures.append(read_trigger(row, rest...));
-	});
+	/* pg_trigger has no index on the function, and is large where partitions have foreign keys */
+	ScanKeyInit(&keys[0], Anum_pg_depend_refclassid, BTEqualStrategyNumber, F_OIDEQ,
+				ObjectIdGetDatum(ProcedureRelationId));
+	ScanKeyInit(&keys[1], Anum_pg_depend_refobjid, BTEqualStrategyNumber, F_OIDEQ,
+				ObjectIdGetDatum(capture_function()));
+
+	SysScanDesc scan = systable_beginscan(dependencies, DependReferenceIndexId, true, nullptr, 2, keys);
+
+	while (HeapTuple tuple = systable_getnext(scan))
+		if (const auto row = (Form_pg_depend) GETSTRUCT(tuple); row->classid == TriggerRelationId)
+			if (const Capture capture = capture_of_trigger(row->objid); capture.trigger == row->objid)
+				captures.append(capture);
+	systable_endscan(scan);
+	table_close(dependencies, AccessShareLock);
 	return captures;
 }
 
@@ -231,7 +249,7 @@ bool
 capture_find(Oid table, Name queue, Capture *capture)
 {
 	for (const Capture &found : captures_of(table))
-		if (strcmp(found.queue, name_to_cstring(queue)) == 0 && memcmp(&found.tenant, setting_tenant(), UUID_LEN) == 0)
+		if (found.is_into(queue))
 		{
 			if (found.source != table)
 				ereport(ERROR, (errcode(ERRCODE_WRONG_OBJECT_TYPE),

@@ -45,6 +45,9 @@ struct Capture
 	{
 		return operations.count == 0 || names_have(operations, operation);
 	}
+
+	/* Does it send to this queue of the current tenant? */
+	bool is_into(Name name) const;
 };
 
 /* The function queen.capture(); invalid if this database has none. */

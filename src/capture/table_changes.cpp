@@ -299,18 +299,18 @@ queen_table_changes(PlannedStmt *planned, const char *query, bool read_only_tree
 					ParamListInfo params, QueryEnvironment *environment, DestReceiver *dest,
 					QueryCompletion *completion)
 {
-	if (!is_about_tables(planned->utilityStmt) || XactReadOnly || !OidIsValid(capture_function()))
-		return next_table_hook(planned, query, read_only_tree, context, params, environment, dest, completion);
-
+	const bool matters = is_about_tables(planned->utilityStmt) && !XactReadOnly && OidIsValid(capture_function());
 	/* the server may scribble on the original */
-	Node *statement = (Node *) copyObjectImpl(planned->utilityStmt);
+	Node *statement = matters ? (Node *) copyObjectImpl(planned->utilityStmt) : nullptr;
 	Alteration change = {};
 
-	if (IsA(statement, AlterTableStmt))
+	if (matters && IsA(statement, AlterTableStmt))
 		change = before_alter((AlterTableStmt *) statement);
-	else if (IsA(statement, DropStmt))
+	else if (matters && IsA(statement, DropStmt))
 		before_drop(tables_dropped((const DropStmt *) statement));
 	next_table_hook(planned, query, read_only_tree, context, params, environment, dest, completion);
+	if (!matters || IsA(statement, DropStmt))
+		return;
 	CommandCounterIncrement();
 	/* DETACH PARTITION CONCURRENTLY ends in another transaction, which has no snapshot */
 	PushActiveSnapshot(GetLatestSnapshot());
@@ -318,7 +318,7 @@ queen_table_changes(PlannedStmt *planned, const char *query, bool read_only_tree
 		after_alter(change);
 	else if (IsA(statement, RenameStmt))
 		after_rename((const RenameStmt *) statement);
-	else if (!IsA(statement, DropStmt))
+	else
 		after_create((const CreateStmt *) statement);
 	PopActiveSnapshot();
 }

@@ -74,7 +74,7 @@ is(events('t'), '', 'none of these has sent an event');
 
 # ---- losing the queue ----
 
-sql(q{SELECT queen.drop_queue('t')});
+like(error_of(q{SELECT queen.drop_queue('t')}), qr/WARNING: .*table "t" is still captured/, 'dropping the queue warns');
 sql(as('writer', 'SET queen.auto_create = off; INSERT INTO t VALUES (3)'));
 is(events('t') . sql(q{SELECT options ->> 'max_deliveries' FROM queen.list_queues() WHERE queue = 't'}), 'c:3unlimited', 'a write creates a dropped queue again');
 
@@ -89,6 +89,11 @@ is(sql(as('app', q{SELECT queen.drop_capture('t', 't'); INSERT INTO t VALUES (6)
 
 # ---- servers ----
 
+SKIP:
+{
+	skip 'PL/Proxy is not installed', 1 unless sql(q{SELECT count(*) FROM pg_available_extensions WHERE name = 'plproxy'});
+	fails(q{BEGIN; CREATE EXTENSION queen_cluster CASCADE; SELECT queen.declare_capture('t', 'another')}, '0A000', 'proxy or node', 'a cluster is refused');
+}
 $node->append_conf('postgresql.conf', "shared_preload_libraries = ''");
 $node->restart;
 fails(q{SELECT queen.declare_capture('t', 'another')}, '55000', 'unless queen is preloaded');

@@ -68,6 +68,12 @@ for (
 	is_complete('t', 'and sends no old version');
 }
 
+$writer->query_safe('BEGIN; UPDATE t SET v = 9 WHERE id = 2');
+my $waiting = start_backfill(q{'t', 't'});
+$writer->query_safe('ALTER TABLE t ALTER v TYPE bigint; COMMIT');
+finish($waiting);
+is(events('t', q{event ->> 'op'}), 'r u r r r', 'the transaction that it waits for may rewrite the table');
+
 # ---- resuming ----
 
 sql(q{CREATE TABLE big (id int PRIMARY KEY); INSERT INTO big SELECT generate_series(1, 140000); SELECT queen.declare_capture('big', 'big'), queen.subscribe('big', 'test')});
