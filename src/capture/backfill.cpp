@@ -68,6 +68,10 @@ look_up(Backfill *backfill)
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
 				 errmsg("table \"%s\" is not captured into queue \"%s\"", get_rel_name(source), name_to_cstring(queue)),
 				 errhint("Call queen.declare_capture() first.")));
+	if (is_first && !capture_is_enabled(backfill->capture))
+		CaptureObstacle{ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE, capture_is_disabled,
+						"Call queen.declare_capture() again."}
+			.raise_if_any(backfill->capture);
 	if (is_first)
 		capture_create_queue(backfill->capture);
 	queue_get(&backfill->capture.tenant, queue, &backfill->queue);

@@ -336,7 +336,7 @@ capture_check_table(const Capture &capture)
 }
 
 CaptureObstacle
-capture_check_owner(const Capture &capture)
+capture_check_sender(const Capture &capture)
 {
 	const Oid owner = table_owner(capture.source);
 	const auto name = [&] { return GetUserNameFromId(owner, false); };
@@ -349,6 +349,10 @@ capture_check_owner(const Capture &capture)
 		return {ERRCODE_INSUFFICIENT_PRIVILEGE,
 				psprintf("its owner \"%s\" may not use the queues of tenant %s", name(), uuid_text(&capture.tenant)),
 				"Set queen.tenant for that role with ALTER ROLE."};
+	/* other sessions would alter tables, and create our triggers, without the hooks of table_changes.cpp */
+	if (!setting_preloaded())
+		return {ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE, "queen is not preloaded",
+				"Add it to shared_preload_libraries."};
 	return {};
 }
 

@@ -77,6 +77,7 @@ void capture_settle_truncate_triggers(Oid table);
 
 /* Will all of its triggers fire? */
 bool capture_is_enabled(const Capture &capture);
+inline constexpr const char *capture_is_disabled = "one of its triggers is disabled or missing";
 
 /* Why a capture cannot work; nothing if message is null. */
 struct CaptureObstacle
@@ -88,8 +89,9 @@ struct CaptureObstacle
 	void raise_if_any(const Capture &capture) const;
 };
 
+/* The first is checked when the table is altered, the second by each statement that sends. */
 CaptureObstacle capture_check_table(const Capture &capture);
-CaptureObstacle capture_check_owner(const Capture &capture);
+CaptureObstacle capture_check_sender(const Capture &capture);
 
 /* The table itself, or those of its partitions at any level that hold rows. */
 LocalArray<Oid> leaves_of(Oid table, LOCKMODE mode = NoLock);

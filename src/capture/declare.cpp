@@ -67,7 +67,7 @@ wanted_capture(FunctionCallInfo fcinfo, Name queue, bool *is_changed)
 	capture_read_options(&wanted, json_field_jsonb(fcinfo->args[2]));
 	check_columns(wanted);
 	capture_check_table(wanted).raise_if_any(wanted);
-	capture_check_owner(wanted).raise_if_any(wanted);
+	capture_check_sender(wanted).raise_if_any(wanted);
 	if (exists && (wanted.partitions != stored.partitions ||
 				   !std::ranges::equal(wanted.partition_by, stored.partition_by,
 									   [](const char *a, const char *b) { return strcmp(a, b) == 0; })))
@@ -79,21 +79,6 @@ wanted_capture(FunctionCallInfo fcinfo, Name queue, bool *is_changed)
 	*is_changed = !exists || strcmp(capture_options_text(wanted), capture_options_text(stored)) != 0 ||
 				  !capture_is_enabled(stored);
 	return wanted;
-}
-
-void
-check_server()
-{
-	if (!setting_preloaded())
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-						errmsg("cannot capture a table unless queen is preloaded"),
-						errdetail("A capture must follow ALTER TABLE in every session."),
-						errhint("Add queen to shared_preload_libraries.")));
-	if (OidIsValid(get_extension_oid("queen_cluster", true)))
-		ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-						errmsg("cannot capture a table on a proxy or node of a cluster"),
-						errdetail("Events commit with their rows, so they cannot go to another node."),
-						errhint("Keep the table and its queue in a database without queen_cluster.")));
 }
 
 void
@@ -134,7 +119,11 @@ queen_declare_capture(PG_FUNCTION_ARGS)
 
 	Capture capture = wanted_capture(fcinfo, queue, &is_changed);
 
-	check_server();
+	if (OidIsValid(get_extension_oid("queen_cluster", true)))
+		CaptureObstacle{
+			ERRCODE_FEATURE_NOT_SUPPORTED, "this database is a proxy or node of a cluster",
+			"Events commit with their rows, so keep the table and its queue in a database without queen_cluster."}
+			.raise_if_any(capture);
 	/* a call that changes nothing does not wait for the table's writers */
 	if (is_changed)
 	{
@@ -190,9 +179,9 @@ queen_list_captures(PG_FUNCTION_ARGS)
 
 		const char *problem = capture_check_table(capture).message;
 
-		problem = problem != nullptr ? problem : capture_check_owner(capture).message;
+		problem = problem != nullptr ? problem : capture_check_sender(capture).message;
 		if (problem == nullptr && !capture_is_enabled(capture))
-			problem = "one of its triggers is disabled or missing";
+			problem = capture_is_disabled;
 		put_row(fcinfo, {(int64) capture.source, capture.queue, datum_cell(jsonb_parse(capture_options_text(capture))),
 						 problem});
 	}

@@ -63,7 +63,7 @@ Sender::open(const Capture &declared, Relation table, const char *group)
 {
 	guard_push("queen.capture()");
 	*this = {declared};
-	capture_check_owner(capture).raise_if_any(capture);
+	capture_check_sender(capture).raise_if_any(capture);
 	disk_admit(Table::log_segments);
 	format.open(capture, table);
 	source = psprintf("{\"schema\":%s,\"table\":%s,\"txId\":%llu}",

@@ -225,7 +225,7 @@ after_alter(const Alteration &change)
 		check_captures(captures_of(change.new_parent));
 	if (change.changes_owner)
 		for (const Capture &capture : captures_of(change.table))
-			capture_check_owner(capture).raise_if_any(capture);
+			capture_check_sender(capture).raise_if_any(capture);
 	if (is_partition_of(change.partition, change.table) != change.was_attached)
 		move_partition(change.table, change.partition, change.was_attached ? 'd' : 'c');
 	for (const auto &[capture, sum] : change.keys)

@@ -49,7 +49,7 @@ has_same_key(const RowFormat &format, TupleTableSlot *a, TupleTableSlot *b)
 
 /* An event has just said that this row exists, or is gone. If that is out of date, send the key's present state. */
 void
-send_correction(Sender *sender, Relation table, TupleTableSlot *row, bool was_sent)
+send_correction(Sender *sender, Relation table, TupleTableSlot *row, bool said_exists)
 {
 	KeyScan present;
 
@@ -57,11 +57,11 @@ send_correction(Sender *sender, Relation table, TupleTableSlot *row, bool was_se
 	present.start(SnapshotSelf, present.key_of(row), BTEqualStrategyNumber);
 	if (present.next() && has_same_key(sender->format, row, present.slot))
 	{
-		if (!was_sent ||
+		if (!said_exists ||
 			(sender->capture.has("update") && !rows_are_identical(sender->format.columns, row, present.slot)))
 			sender->send('r', nullptr, present.slot);
 	}
-	else if (was_sent && sender->capture.has("delete"))
+	else if (said_exists && sender->capture.has("delete"))
 		sender->send('d', row, nullptr);
 	present.close();
 }

@@ -110,6 +110,7 @@ is(events('p'), 'd:41', 'a partition that goes with its schema');
 
 sql('ALTER TABLE p0 DISABLE TRIGGER ALL');
 like(problem('p'), qr/disabled/, 'a disabled trigger is a problem');
+fails(q{CALL queen.backfill('p', 'p')}, '55000', 'disabled', 'and a backfill would be out of date');
 is(sql(q{SELECT queen.declare_capture('p', 'p')}) . problem('p'), 't', 'which a declaration repairs');
 like(error_of('SET session_replication_role = replica; INSERT INTO p VALUES (3)'), qr/WARNING: .*changes of table "p" are not sent/, 'session_replication_role warns');
 is(events('p'), '', 'and sends nothing');

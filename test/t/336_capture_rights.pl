@@ -96,7 +96,8 @@ SKIP:
 }
 $node->append_conf('postgresql.conf', "shared_preload_libraries = ''");
 $node->restart;
-fails(q{SELECT queen.declare_capture('t', 'another')}, '55000', 'unless queen is preloaded');
+fails(q{SELECT queen.declare_capture('t', 'another')}, '55000', 'queen is not preloaded');
+fails('INSERT INTO theirs VALUES (6)', '55000', 'queen is not preloaded', 'nor does an existing capture work then');
 
 check_log($node);
 done_testing();
