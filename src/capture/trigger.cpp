@@ -134,7 +134,7 @@ queen_capture(PG_FUNCTION_ARGS)
 					is_insert	? call->tg_trigslot
 					: is_update ? call->tg_newslot
 								: nullptr);
-	return PointerGetDatum(nullptr);
+	return (Datum) 0;
 }
 
 } // namespace queen
