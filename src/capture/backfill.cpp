@@ -37,7 +37,7 @@ struct Backfill
 {
 	FunctionCallInfo call;
 	const char *group; /* null: all */
-	char name[64];	   /* of its position; a purge or a new group makes it another backfill */
+	char name[64];	   /* of its position; a new capture, log or group makes it another backfill */
 
 	/* Partitions are read in the order of their OIDs. */
 	int64 leaf;
@@ -78,12 +78,15 @@ look_up(Backfill *backfill)
 	if (backfill->group != nullptr && !group_find(backfill->queue.queue_id, name_from_cstring(backfill->group), &group))
 		raise_unknown_group(backfill->queue.name, name_from_cstring(backfill->group));
 
-	const char *name = psprintf("%u/%lld/%lld", source, (long long) backfill->queue.log_id, (long long) group.group_id);
+	const char *name = psprintf("%u/%lld/%lld", backfill->capture.trigger, (long long) backfill->queue.log_id,
+								(long long) group.group_id);
 
 	if (!is_first && strcmp(name, backfill->name) != 0)
-		ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-						errmsg("queue \"%s\" or its group was emptied during the backfill", backfill->queue.name),
-						errhint("Call queen.backfill() again.")));
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("backfill into queue \"%s\" is out of date", backfill->queue.name),
+				 errdetail("The queue was purged, or the queue, group or capture was dropped and created again."),
+				 errhint("Call queen.backfill() again.")));
 	strlcpy(backfill->name, name, sizeof(backfill->name));
 }
 

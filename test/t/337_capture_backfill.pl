@@ -23,6 +23,7 @@ sub start_backfill
 }
 
 sub finish { $_[0]->query('SELECT 1'); $_[0]->quit; }
+sub cancel { sql("SELECT pg_cancel_backend($_[0]{pid})"); finish($_[0]); }
 sub count_new { return sql("SELECT count(*), count(DISTINCT event -> 'after') FROM fetch_events('$_[0]') WHERE event ->> 'op' = 'r'"); }
 
 # ---- all rows, once ----
@@ -80,9 +81,7 @@ sql(q{CREATE TABLE big (id int PRIMARY KEY); INSERT INTO big SELECT generate_ser
 sub interrupt
 {
 	$writer->query_safe('BEGIN; SELECT FROM big WHERE id = 140000 FOR UPDATE');
-	my $backfill = start_backfill(q{'big', 'big'});
-	sql("SELECT pg_cancel_backend($backfill->{pid})");
-	finish($backfill);
+	cancel(start_backfill(q{'big', 'big'}));
 	$writer->query_safe('ROLLBACK');
 }
 sub sent_by
@@ -103,15 +102,31 @@ is(sql(q{SELECT more_options ? 'backfills' FROM queen.queues WHERE name = 'big'}
 interrupt();
 is(sent_by('{}'), 140000, 'without the option, it starts again');
 interrupt();
+sql(q{SELECT queen.drop_capture('big', 'big'); SELECT queen.declare_capture('big', 'big')});
+is(sent_by('{"resume": true}'), 140000, 'and after changes may have been missed');
+
+# The first backfill gets far, while a later one stops at the first row.
+my $locker = background($node);
+$locker->query_safe('BEGIN; SELECT FROM big WHERE id = 2 FOR UPDATE');
+my $earlier = start_backfill(q{'big', 'big'});
+$writer->query_safe('BEGIN; SELECT FROM big WHERE id IN (1, 140000) FOR UPDATE');
+cancel(start_backfill(q{'big', 'big'}));
+$locker->quit;
+my $xid = $writer->query_safe('SELECT pg_current_xact_id()::xid');
+wait_for_sql($node, "SELECT true FROM pg_locks WHERE transactionid = '$xid' AND pid = $earlier->{pid}", 'the last row');
+cancel($earlier);
+$writer->query_safe('ROLLBACK');
+is(sent_by('{"resume": true}'), 140000, 'of two backfills, the later one is resumed');
+interrupt();
 sql('ALTER TABLE big ALTER id TYPE text');
-is(sent_by('{"resume": true}'), 140000, 'and so it does after the order of the key has changed');
+is(sent_by('{"resume": true}'), 140000, 'it also starts again after the order of the key has changed');
 
 $writer->query_safe('BEGIN; UPDATE t SET v = 7 WHERE id = 2');
 my $backfill = start_backfill(q{'t', 't'});
 sql(q{SELECT queen.purge_queue('t')});
 $writer->query_safe('ROLLBACK');
 $backfill->query('SELECT 1');
-like($backfill->{stderr}, qr/queue "t" or its group was emptied during the backfill/, 'a purge ends a backfill');
+like($backfill->{stderr}, qr/backfill into queue "t" is out of date/, 'a purge ends a backfill');
 $backfill->quit;
 $writer->quit;
 
