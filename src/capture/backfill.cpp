@@ -3,6 +3,8 @@
  *
  * Raises, and commits. Locks: the rows of one batch FOR SHARE; in other transactions, the queue's row. Runs in backends.
  */
+#include <utility>
+
 #include "capture/sender.h"
 #include "log/catalog/groups.h"
 #include "queue/queues.h"
@@ -44,6 +46,7 @@ struct Backfill
 	int64 index; /* the primary key that the last row was found by; 0 if none was yet */
 	Names last_key;
 	int64 rows;
+	TransactionId blocker; /* holds the next row */
 
 	/* Each transaction looks these up again. */
 	Capture capture;
@@ -209,7 +212,10 @@ lock_newest(const KeyScan &scan, LockWaitPolicy wait, TupleTableSlot *locked)
 	return result;
 }
 
-/* Like lock_newest. The wait is short, because the row's writer may go on to alter the table, which we have locked. */
+/*
+ * Like lock_newest, but join the queue of a row that is never free. The wait is short, because the row's writer may go on
+ * to alter the table, which we have locked.
+ */
 TM_Result
 lock_after_wait(const KeyScan &scan, TupleTableSlot *locked)
 {
@@ -225,7 +231,7 @@ lock_after_wait(const KeyScan &scan, TupleTableSlot *locked)
 
 	if (error != nullptr && error->sqlerrcode != ERRCODE_LOCK_NOT_AVAILABLE)
 		ReThrowError(error);
-	return error != nullptr ? TM_WouldBlock : lock_newest(scan, LockWaitSkip, locked);
+	return lock_newest(scan, LockWaitSkip, locked);
 }
 
 /* Send the next rows of a table, and move the position. Returns whether there may be more. */
@@ -263,7 +269,10 @@ send_batch(Backfill *backfill, Relation table)
 				result = lock_after_wait(scan, locked);
 			is_cut = result == TM_WouldBlock;
 			if (is_cut)
+			{
+				backfill->blocker = row_locker(locked);
 				break;
+			}
 			ExecCopySlot(last, scan.slot);
 			if (result != TM_Ok)
 				continue;
@@ -343,6 +352,8 @@ queen_backfill(PG_FUNCTION_ARGS)
 	for (int64 batch = 1; has_more; batch++)
 	{
 		SPI_commit();
+		if (TransactionIdIsValid(backfill.blocker))
+			XactLockTableWait(std::exchange(backfill.blocker, InvalidTransactionId), nullptr, nullptr, XLTW_None);
 		MemoryContextReset(contexts[batch % 2]);
 		MemoryContextSwitchTo(contexts[batch % 2]);
 		PushActiveSnapshot(GetLatestSnapshot());

@@ -18,7 +18,7 @@ sub start_backfill
 
 	$session->{pid} = $session->query_safe('SELECT pg_backend_pid()');
 	$session->query_until(qr/sent/, "\\echo sent\nCALL queen.backfill($arguments);\n");
-	wait_for_sql($node, "SELECT wait_event = 'transactionid' FROM pg_stat_activity WHERE pid = $session->{pid}", 'the backfill to wait for a row');
+	wait_for_sql($node, "SELECT wait_event = 'transactionid' AND backend_xid IS NULL FROM pg_stat_activity WHERE pid = $session->{pid}", 'the backfill to wait for a row');
 	return $session;
 }
 
@@ -69,11 +69,11 @@ for (
 	is_complete('t', 'and sends no old version');
 }
 
-$writer->query_safe('BEGIN; UPDATE t SET v = 9 WHERE id = 2');
+$writer->query_safe('BEGIN; UPDATE t SET v = 9 WHERE id = 1');
 my $waiting = start_backfill(q{'t', 't'});
 $writer->query_safe('ALTER TABLE t ALTER v TYPE bigint; COMMIT');
 finish($waiting);
-is(events('t', q{event ->> 'op'}), 'r u r r r', 'the transaction that it waits for may rewrite the table');
+is(events('t', q{event ->> 'op'}), 'u r r r r', 'the transaction that it waits for may rewrite the table');
 
 # ---- resuming ----
 
@@ -113,7 +113,7 @@ $writer->query_safe('BEGIN; SELECT FROM big WHERE id IN (1, 140000) FOR UPDATE')
 cancel(start_backfill(q{'big', 'big'}));
 $locker->quit;
 my $xid = $writer->query_safe('SELECT pg_current_xact_id()::xid');
-wait_for_sql($node, "SELECT true FROM pg_locks WHERE transactionid = '$xid' AND pid = $earlier->{pid}", 'the last row');
+wait_for_sql($node, "SELECT true FROM pg_locks JOIN pg_stat_activity USING (pid) WHERE transactionid = '$xid' AND pid = $earlier->{pid} AND backend_xid IS NULL", 'the last row');
 cancel($earlier);
 $writer->query_safe('ROLLBACK');
 is(sent_by('{"resume": true}'), 140000, 'of two backfills, the later one is resumed');
