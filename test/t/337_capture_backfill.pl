@@ -41,11 +41,12 @@ fails(q{BEGIN; CALL queen.backfill('p', 'p')}, '2D000', 'transaction block');
 fails(q{CALL queen.backfill('p', 'p', '{"consumer_group": "typo"}')}, '42704', 'typo');
 fails(q{CALL queen.backfill('p', 'p', '{"group": "test"}')}, '22023', 'unknown option');
 
-sql(q{SELECT queen.subscribe('p', 'late', 'latest'); CALL queen.backfill('p', 'p', '{"consumer_group": "late"}'); INSERT INTO p VALUES (now(), '', 1)});
-is(events('p', q{event ->> 'op'}), 'c', 'other groups skip a backfill for one group');
+sql(q{SELECT queen.subscribe('p', 'late', 'latest'); CALL queen.backfill('p', 'p', '{"consumer_group": "late"}'); INSERT INTO p VALUES (now(), '', 1);
+	CALL queen.erase('p', containing => '{"after": {"a": 0}}')});
+is(events('p', q{event ->> 'op'}), 'c', 'other groups skip a backfill for one group, even after an erasure in it');
 sql('CREATE TABLE late (op text)');
 drain($node, 'p', 'late', q{INSERT INTO late SELECT message ->> 'op' FROM queen.pop('p', 'late', 10000, max_partitions => 64, auto_ack => true)});
-is(sql('SELECT op, count(*) FROM late GROUP BY 1 ORDER BY 1'), "c|1\nr|20000", 'which gets it');
+is(sql('SELECT op, count(*) FROM late GROUP BY 1 ORDER BY 1'), "c|1\nr|13334", 'which gets the rest');
 cmp_ok(sql('SELECT count(*) FROM queen.log_segments'), '<', 20000, 'its events share segments');
 
 # ---- beside an open transaction ----
