@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # retries.sh: the calls that a worker needs for the retries after an outage, and until a healthy customer's event, on stock settings.
 #
-#   RETRIES="2000 100000"    partitions, each with one event that has failed
+#   RETRIES="2000 50000"     partitions, each with one event that has failed; the stock hot-list holds about 68,000
 #   SLOTS=200                of the worker
 #
 # The bars for 2,000 retries and 200 slots are 25 calls, and 2 until the healthy event. Each call commits, and completes what the last one took.
@@ -30,7 +30,7 @@ execute "CREATE PROCEDURE consume(outcome text, INOUT calls int = 0, INOUT healt
 	END \$\$"
 
 head_row retries "first attempts, calls" "retries, calls" "healthy event, call" "retries, ms" "retry_blocked, ms"
-for count in ${RETRIES:-2000 100000}; do
+for count in ${RETRIES:-2000 50000}; do
 	execute "SELECT queen.create_queue('sales', options => '{\"retry_delay\": \"1 h\"}'), queen.subscribe('sales', 'default')" \
 		"SELECT count(queen.push('sales', '1', n::text)) FROM generate_series(1, $count) n"
 	IFS='|' read -r first _ < <(answer "CALL consume('retry')")

@@ -57,7 +57,8 @@ sub failed
 		SELECT queen.subscribe('$queue', 'default')});
 	push_to('failed', $count);
 	run($cause eq 'rollback' ? "BEGIN; SELECT count(*) $pop; ROLLBACK"
-		: "CREATE TEMP TABLE held AS SELECT lease $pop; INSERT INTO held SELECT lease $pop;" . ($cause eq 'nack' ? 'SELECT count(queen.nack(lease)) FROM held' : ''));
+		: "CREATE TEMP TABLE held AS SELECT lease $pop;" . "INSERT INTO held SELECT lease $pop;" x ($count / 1000)
+			. ($cause eq 'nack' ? 'SELECT count(queen.nack(lease)) FROM held' : ''));
 	advance_clock(31) if $cause eq 'expiry';
 }
 
@@ -123,6 +124,7 @@ push_to('healthy', 60);
 is(shares('worker_take', 100, 2, 'ack'), '50/50 90/10', 'afterwards, they get what new messages leave');
 
 failed(500, 'nack');
+$node->append_conf('postgresql.conf', 'queen.hotlist_size = 1MB');
 $node->stop;
 with_clock(sub { $node->start });
 push_to('healthy', 1);
@@ -135,6 +137,12 @@ is(run(qq{CREATE TEMP TABLE held AS SELECT lease FROM queen.pop('$queue', partit
 	SELECT count(*), count(*) FILTER (WHERE d ->> 'partition' = 'healthy') FROM held, json_array_elements(queen.worker_take(NULL, '{$queue}', '{default}', 10,
 		json_build_array(json_build_object('lease', lease, 'outcome', 'complete'))) -> 'deliveries') d}),
 	'10|1', 'a partition that the same call has freed comes before the other half');
+
+# it holds about 8,500, and a walk passes 10,000
+failed(12000, 'nack');
+shares('worker_take', 20, 2, 'nack');
+push_to('healthy', 1);
+like(shares('worker_take', 20, 8, 'nack'), qr{19/1}, 'retries that fill the hot-list starve no partition outside it');
 
 # first attempts divide by zero
 sql(q{

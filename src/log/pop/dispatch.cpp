@@ -126,12 +126,13 @@ try_candidate(Serving *serving, Candidate *candidate)
 
 /* ---- by the tables ---- */
 
-/* Walk from a partition id. With until_passed, stop at a retry that may not be taken. */
-void
-walk_from(Serving *serving, WalkPlaces *places, int64 first, bool until_passed)
+/* Walk from a partition id, until it has passed so many retries. Returns the last of those, or 0 if it ends otherwise. */
+int64
+walk_from(Serving *serving, WalkPlaces *places, int64 first, int may_pass)
 {
 	const QueueRow *queue = serving->request->queue;
 	const bool is_in_turn = first == places->next;
+	int64 stopped_at = 0;
 
 	each_candidate(queue->log_id, serving->limits->partition, first, [&](Candidate *candidate) {
 		try_candidate(serving, candidate);
@@ -144,34 +145,41 @@ walk_from(Serving *serving, WalkPlaces *places, int64 first, bool until_passed)
 			xact_notes_touched(serving->own_install_id, queue->queue_id, serving->request->group->group_id,
 							   candidate->partition_id);
 		}
-		if (candidate->passed && until_passed)
-			places->next_retry = candidate->partition_id;
-		return !serving->done && !(candidate->passed && until_passed);
+		if (candidate->passed && --may_pass == 0)
+			stopped_at = candidate->partition_id;
+		return !serving->done && stopped_at == 0;
 	});
+	return stopped_at;
 }
 
 /* The same order as by a ring. A queue without retries is walked once. */
 void
 serve_by_walk(Serving *serving)
 {
+	/* some tens of milliseconds; the next call goes on from there */
+	constexpr int max_passed = 10000;
 	WalkPlaces unused = {};
 	WalkPlaces *places =
 		serving->limits->partition == nullptr ? &walk_places.enter(serving->request->group->group_id) : &unused;
-	const int64 next_retry = places->retries_wait ? 0 : std::exchange(places->next_retry, 0);
-	const int64 quota = places->retries_wait ? 0 : retries_share(serving);
 
-	serving->retries_left = quota;
 	serving->has_passed = false;
-	walk_from(serving, places, next_retry != 0 ? next_retry : places->next, quota > 0);
-	places->retries_wait = serving->retries_left < quota;
-	if (serving->done || !serving->has_passed)
-		return;
+	if (!std::exchange(places->retries_wait, false))
+	{
+		const int64 first = places->next_retry != 0 ? std::exchange(places->next_retry, 0) : places->next;
+
+		serving->retries_left = retries_share(serving);
+		if (const int64 passed = walk_from(serving, places, first, 1))
+			places->next_retry = passed;
+		places->retries_wait = serving->retries_left < retries_share(serving);
+		if (!serving->has_passed)
+			return;
+	}
 	serving->retries_left = 0;
-	if (quota > 0)
-		walk_from(serving, places, places->next, false);
+	if (const int64 passed = walk_from(serving, places, places->next, max_passed))
+		places->next = passed;
 	serving->retries_left = max_pop_partitions;
-	if (may_take_retries(serving))
-		walk_from(serving, places, places->next_retry, false);
+	if (serving->has_passed && may_take_retries(serving))
+		(void) walk_from(serving, places, places->next_retry, max_passed);
 }
 
 /* ---- by a ring ---- */
@@ -417,7 +425,10 @@ serve_by_ring(Serving *serving, const ServedRing *served)
 
 	if (hot::overdue(hotlist(), served->ring, monotonic_now(), interval))
 		(void) ring_walk(serving->request->queue, serving->request->group, served);
-	if (hot::retries_go_first(hotlist(), served->ring))
+
+	const bool retries_go_first = hot::retries_go_first(hotlist(), served->ring);
+
+	if (retries_go_first)
 		serve_retries(serving, served, retries_share(serving));
 	serve_ready(serving, served, left, &left_count);
 	/* only with a floor, which walks in the end even if pops never run out of work */
@@ -438,7 +449,9 @@ serve_by_ring(Serving *serving, const ServedRing *served)
 
 	const bool has_own_retries = serving->has_passed;
 
-	serve_retries(serving, served, max_pop_partitions);
+	/* if the ring lacks partitions, retries that keep failing must leave every second call to the tables */
+	if (served_all || retries_go_first)
+		serve_retries(serving, served, max_pop_partitions);
 	serving->retries_left = max_pop_partitions;
 	if (has_own_retries && may_take_retries(serving))
 	{
