@@ -137,7 +137,8 @@ class Functions:
                     CASE WHEN is_read THEN 'reader' END,
                     CASE WHEN right_of = 'public' THEN 'any' WHEN right_of <> 'owner' THEN right_of
                          WHEN is_read THEN 'admin' END,
-                    CASE routine WHEN 'drop_handler' THEN 'admin' WHEN 'stat_handlers' THEN 'handlers' END,
+                    CASE routine WHEN 'drop_handler' THEN 'admin' WHEN 'stat_handlers' THEN 'handlers'
+                         WHEN 'list_blocked' THEN 'consumer' END,
                     CASE WHEN right_of <> 'public' AND has_function_privilege('pg_monitor', p.oid, 'EXECUTE')
                          THEN '`pg_monitor`' END), ''),
                   'owner')

@@ -153,7 +153,10 @@ BEGIN
 	FOR sent IN SELECT * FROM queen_node.unpack(parcel, NULL::queen.log_starts) LOOP
 		sent.partition_id := coalesce(queen_node.new_id(partition_ids, sent.partition_id), -queen_node.new_id(log_ids, -sent.partition_id));
 		IF EXISTS (SELECT FROM queen.log_starts WHERE partition_id = sent.partition_id) THEN
-			UPDATE queen.log_starts SET log_start = sent.log_start WHERE partition_id = sent.partition_id AND log_start < sent.log_start;
+			-- a log's own row also says how far retention has reached in partitions that are gone
+			UPDATE queen.log_starts SET log_start = greatest(log_start, sent.log_start),
+				last_created_at = CASE WHEN partition_id < 0 THEN greatest(last_created_at, sent.last_created_at) ELSE last_created_at END
+			WHERE partition_id = sent.partition_id AND (log_start < sent.log_start OR partition_id < 0);
 		ELSIF sent.partition_id IS NOT NULL THEN
 			PERFORM queen_node.insert_row(sent);
 			-- retention has deleted these on the source since they were copied

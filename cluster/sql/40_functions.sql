@@ -52,7 +52,7 @@ DECLARE
 		WHERE CASE result WHEN 'absent' THEN NOT queen_proxy.check_none_left_out() ELSE true END$$;
 	-- Without a node, these could only return a wrong number, or leave the nodes with different queues or positions.
 	need_all CONSTANT text[] := '{create_queue, configure, configure_key, drop_queue, purge_queue, drop_handler, unsubscribe, seek, seek_to_time, seek_to_end,
-		cancel_prefix, cancel_jobs, purge_dead, delete_dead, count_timers, count_jobs, count_messages, next_timer, verify}';
+		retry_blocked, cancel_prefix, cancel_jobs, purge_dead, delete_dead, count_timers, count_jobs, count_messages, next_timer, verify}';
 	spread_queue CONSTANT text := 'SELECT queen_proxy.spread_queue($1); ';
 	f record;
 	arguments text;
@@ -107,7 +107,7 @@ BEGIN
 			('{configure, configure_key}', 'change', spread_queue || 'SELECT result FROM %2$s LIMIT 1'),
 			('{pause}', 'change', spread_queue || any_true),
 			('{resume, unsubscribe, drop_queue, purge_queue, drop_handler, hotlist_reseed}', 'change', any_true),
-			('{cancel_prefix, cancel_jobs, purge_dead, redrive}', 'change', total),
+			('{cancel_prefix, cancel_jobs, purge_dead, redrive, retry_blocked}', 'change', total),
 			('{delete_dead}', 'change', oldest_dead || $$queen_proxy.recall('epoch', s.node))) r$$),
 			('{retry_dead}', 'change', oldest_dead || $$to_group_only, delay, queen_proxy.recall('epoch', s.node))) r$$),
 			('{cancel, unschedule_cron}', 'change', verdict),
@@ -123,6 +123,7 @@ BEGIN
 			('{list_limit_stats}', 'read', all_rows || ' ORDER BY r.key IS NOT NULL, r.at_limit IS NULL, node LIMIT greatest(max_rows, 1)'),
 			('{status, list_problems, list_queue_stats, sum_queue_stats}', 'read', 'SELECT * FROM queen_proxy.merge_%3$s(%4$s)'),
 			('{list_timers, list_crons, list_cron_rules}', 'list', 'timer_key COLLATE "C"'),
+			('{deleted_until}', 'read', 'SELECT max(result) FROM %2$s'),
 			('{next_timer}', 'read', 'SELECT min(result) FROM %2$s'),
 			('{list_dead}', 'list', 'dead_id, node'),
 			('{search_dead}', 'page', 'r.dead_at'),
@@ -201,6 +202,8 @@ BEGIN
 			('{maintain}', 'refuse', 'Call queen.maintain() on each node.'),
 			('{run_handlers}', 'refuse', 'Call queen.run_handlers() on each node.'),
 			('{notify_channel}', 'refuse', 'Use queen_cluster.wait(), or call queen.notify_channel() and LISTEN on each node.'),
+			-- queen.declare_capture refuses where this extension is installed
+			('{declare_capture, drop_capture, backfill, list_captures, capture}', 'none', NULL),
 			-- these are in 35_consume.sql, 36_push.sql, 38_flows.sql, 45_handlers.sql and 75_erase.sql
 			('{wait, wait_any, worker_declare, push_many, enqueue_children, wait_job, declare_handler, erase, list_rights}', 'none', NULL)
 		) r (names, route, how) ON l.routine = ANY (r.names)

@@ -196,7 +196,7 @@ BEGIN
 		PERFORM queen.create_queue(t.mark), queen.create_queue('paused'), queen.pause('paused'), queen.create_queue('pushed'),
 			queen.create_queue('shared', 'log', jsonb_build_object('retry_delay', 0, 'max_deliveries', 100 + t.n, 'lease_time', '1 h')),
 			queen.create_queue('jobs', 'work', '{"retry_delay": 0, "max_delivery_attempts": 100}');
-		PERFORM queen.subscribe('shared', g) FROM unnest(ARRAY['g', 'default', t.mark]) g;
+		PERFORM queen.subscribe('shared', g) FROM unnest(ARRAY['g', 'default', 'blocked', t.mark]) g;
 		PERFORM queen.push('shared', to_jsonb(t.mark)), queen.enqueue('jobs', to_jsonb(t.mark)) FROM generate_series(1, 5 + t.n);
 		PERFORM queen.schedule('shared', 'key' || i, to_jsonb(t.mark), now() - t.n * interval '1 h') FROM generate_series(1, t.n) i;
 		PERFORM queen.schedule_cron('shared', 'key1', '@hourly', to_jsonb(t.mark));
@@ -205,6 +205,7 @@ BEGIN
 		COMMIT;
 		PERFORM queen.fail(d.message_id, d.receipt, t.mark) FROM queen.dequeue('jobs', visibility => '1 h') d
 			WHERE queen.save_step(d.message_id, d.receipt, 's', options => '{"failure": 1}');
+		PERFORM queen.nack(m.lease, delay => '1 h') FROM queen.pop('shared', 'blocked') m;
 		PERFORM queen.nack(m.lease, dead => true) FROM queen.pop('shared', t.mark) m;
 		UPDATE tenants SET (lease, pushed) = (SELECT m.lease, m.message_id FROM queen.pop('shared', 'g') m),
 			(message_id, receipt) = (SELECT d.message_id, d.receipt FROM queen.dequeue('jobs', visibility => '1 h') d)
@@ -224,7 +225,7 @@ CREATE FUNCTION argument(name text, routine text, t tenants) RETURNS text RETURN
 	CASE name
 		WHEN 'queue' THEN CASE WHEN routine ~ '^(enqueue|dequeue|count_messages)|_(jobs?|key|key_limits|causes|steps|failure)$|(search|retry|delete)_dead' THEN 'jobs' WHEN routine ~ '^push' THEN 'pushed'
 			WHEN routine ~ 'resume|_handler$' THEN 'paused' WHEN routine IN ('create_queue', 'declare_queue', 'import_queue') THEN 'new' ELSE 'shared' END
-		WHEN 'consumer_group' THEN CASE routine WHEN 'subscribe' THEN 'new' WHEN 'skip' THEN 'default' ELSE 'g' END
+		WHEN 'consumer_group' THEN CASE routine WHEN 'subscribe' THEN 'new' WHEN 'skip' THEN 'default' WHEN 'retry_blocked' THEN 'blocked' ELSE 'g' END
 		WHEN 'partition' THEN 'Default'
 		WHEN 'message' THEN '1'
 		WHEN 'messages' THEN '[1]'
@@ -270,7 +271,7 @@ SELECT DISTINCT p.proname::text AS routine,
 				WHEN p.proname = 'cancel_jobs' THEN '''ready''' WHEN p.proname IN ('retry_dead', 'delete_dead') THEN 'before => ''infinity'''
 				WHEN p.proname = 'follow' THEN format('after => %L', t.position) END)) AS call
 FROM tenants t, pg_proc p LEFT JOIN LATERAL unnest(p.proargnames) WITH ORDINALITY a (name, i) ON a.i <= p.pronargs - p.pronargdefaults
-WHERE p.pronamespace = 'queen'::regnamespace AND has_function_privilege('ta', p.oid, 'EXECUTE') AND p.proname !~ '^(stat_|throughput|list_problems|list_blocked|(list|sum)_.*_stats)' -- see 102_own_statistics and 166_problems
+WHERE p.pronamespace = 'queen'::regnamespace AND has_function_privilege('ta', p.oid, 'EXECUTE') AND p.proname !~ '^(stat_|throughput|list_problems|list_blocked|(list|sum)_.*_stats|.*capture|backfill|deleted_until)' -- see 102_own_statistics, 166_problems and 336_capture_rights
 GROUP BY t.name, t.position, p.oid;
 
 -- Results that carry no mark are recognized by what each tenant gets itself.
