@@ -21,7 +21,7 @@ sub passes
 {
 	my ($what, $wait) = @_;
 
-	ok(eval { $wait->(); 1 }, $what) or diag($@);
+	ok(eval { $wait->(); 1 }, $what) or diag($@, ask("SELECT now(), * FROM $workers"));
 }
 
 sub becomes_true
