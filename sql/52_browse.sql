@@ -8,7 +8,7 @@ CREATE FUNCTION queen.list_messages(queue text, max_rows integer DEFAULT 100, pa
 	OUT enqueued_at timestamptz, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_messages';
 COMMENT ON FUNCTION queen.list_messages(text, integer, text, timestamptz, timestamptz, uuid[], jsonb, jsonb, jsonpath, jsonb, text, text, integer) IS
-'Returns the retained messages that meet all given criteria, including completed and not yet deliverable ones. The copy of a retried dead letter is left out if its original is retained and not before "since", unless message_ids is given or "headers" has the key queen_redriven.
+'Returns the retained messages that meet all given criteria, including completed and not yet deliverable ones.
 
 Arguments:
   queue: the log queue

@@ -104,13 +104,14 @@ search_open(Search *search, FunctionCallInfo fcinfo)
 bool
 search_next(Search *search)
 {
-	while (dead_next_visible(&search->scan, &search->selection))
+	while (dead_scan_next(&search->scan))
 	{
 		search->stopped = !search->page.may_examine();
 		if (search->stopped)
 			break;
 		search->examined_to = slot_int8(search->scan.slot, dead_col_dead_id);
-		if (dead_is_selected(&search->selection, search->scan.slot))
+		if (dead_is_visible(&search->selection, search->scan.slot) &&
+			dead_is_selected(&search->selection, search->scan.slot))
 			return true;
 	}
 	return false;

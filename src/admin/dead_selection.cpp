@@ -187,11 +187,24 @@ dead_error(TupleTableSlot *slot)
 }
 
 bool
+dead_is_visible(const DeadSelection *selection, TupleTableSlot *slot)
+{
+	if (selection->limited_call == nullptr)
+		return true;
+
+	char *group = slot_cstring(slot, dead_col_consumer_group);
+	const bool is_visible = may_see_group(selection->limited_call, selection->choice.queue, group);
+
+	if (group != nullptr)
+		pfree(group);
+	return is_visible;
+}
+
+bool
 dead_next_visible(DeadScan *scan, const DeadSelection *selection)
 {
 	while (dead_scan_next(scan))
-		if (selection->limited_call == nullptr || may_see_group(selection->limited_call, selection->choice.queue,
-																slot_cstring(scan->slot, dead_col_consumer_group)))
+		if (dead_is_visible(selection, scan->slot))
 			return true;
 	return false;
 }

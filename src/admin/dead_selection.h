@@ -36,7 +36,8 @@ DeadSelection dead_selection_arguments(FunctionCallInfo fcinfo, bool changes);
 /* The max_rows of a function that changes letters. Null means no limit, unless a query left it null. */
 int64 limit_argument(FunctionCallInfo fcinfo, int argno);
 
-/* dead_scan_next for a function that only reads: it passes over the letters of groups that the caller may not see. */
+/* For functions that only read: may the caller see the letter's group? The second passes over the others. */
+bool dead_is_visible(const DeadSelection *selection, TupleTableSlot *slot);
 bool dead_next_visible(DeadScan *scan, const DeadSelection *selection);
 
 /* Does the letter that a scan has found meet the other criteria, too? Needs an active snapshot; keeps no memory. */

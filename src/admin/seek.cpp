@@ -73,12 +73,12 @@ count_skipped(Seek *seek, int64 partition_id, int64 from, int64 to)
 	}
 }
 
-/* Begin a replay at the target, unless one has got under way and is only to skip or retry something. */
+/* Begin a replay at the target, unless one stands there. One that went on after a gap would pass over that gap's copies. */
 void
 move_and_replay(Cursor *cursor, int64 target, const PartitionEnds *ends)
 {
 	const ReplayRange replay = cursor->replay;
-	const bool goes_on = replay.from <= cursor->committed && cursor->committed <= target && target < replay.to;
+	const bool goes_on = replay.from <= cursor->committed && cursor->committed == target && target < replay.to;
 
 	cursor_move(cursor, target);
 	if (goes_on)

@@ -60,17 +60,14 @@ hold(Assignments *all, Assignment *assignment, core::Micros until)
 core::Micros
 end_holds(Assignments *all)
 {
-	const bool is_poked = my_handler_slot->is_poked;
 	const core::Micros now = monotonic_now();
 	core::Micros next = core::never;
 
-	if (is_poked)
-		my_handler_slot->is_poked = false;
 	for (Assignment &assignment : all->items)
 	{
 		SetMember *member = member_of(all, &assignment);
 
-		if (assignment.held_until > now && !(is_poked && assignment.held_until == core::never))
+		if (assignment.held_until > now)
 			next = Min(next, assignment.held_until);
 		else if (assignment.held_until != 0)
 		{
@@ -95,6 +92,7 @@ wait_for_messages(Assignments *all, int64 timeout)
 	ListWait wait = {all->set, "a handler", timeout};
 
 	waiting = all;
+	my_handler_slot->is_poked = false;
 	wait.is_called_off = is_called_off;
 	wait.trusts_news = timeout > 0 && !all->has_waited_in_vain;
 	all->has_waited_in_vain = false;
@@ -156,7 +154,8 @@ take_up(Assignments *all, Assignment *assignment)
 
 	if (result != HandlerTakeUp::done)
 	{
-		hold(all, assignment, result == HandlerTakeUp::is_full ? core::never : monotonic_now() + USECS_PER_SEC);
+		hold(all, assignment,
+			 monotonic_now() + (result == HandlerTakeUp::is_full ? USECS_PER_SEC / 10 : USECS_PER_SEC));
 		return false;
 	}
 	announce_turn(all, assignment, has_switched);

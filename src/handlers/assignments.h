@@ -17,7 +17,7 @@ struct Assignment
 	const char *activity;
 	bool is_due;
 	bool has_run;
-	core::Micros held_until; /* its queue is not followed until then, or if that is never, until a poke; 0: it is */
+	core::Micros held_until; /* its queue is not followed until then; 0: it is */
 	int64 vain_waits;		 /* in a row, after which nothing could be taken */
 	int wary_turns;			 /* the next so many are expected to be long */
 };

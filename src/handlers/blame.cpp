@@ -36,47 +36,69 @@ is_raised_in(const ErrorData *error, std::initializer_list<std::string_view> fil
 		   });
 }
 
-bool
-is_trouble_of_server(const ErrorData *error)
+/* By the error alone. */
+Blame
+blame_by_error(const ErrorData *error)
 {
 	const int code = error->sqlerrcode;
+	const int category = ERRCODE_TO_CATEGORY(code);
 
 	/* a library that does not match the server raises an internal error */
-	if (is_raised_in(error, {"dfmgr.c"}))
-		return code != ERRCODE_INSUFFICIENT_PRIVILEGE;
-	/* a message may name a file that is not there */
-	if (code == ERRCODE_UNDEFINED_FILE || code == ERRCODE_DUPLICATE_FILE)
-		return !is_raised_in(error, {"copy", "genfile.c", "be-fsstubs.c", "file_fdw.c"});
-	/* quotas and temp_file_limit are the role's own */
-	return (ERRCODE_TO_CATEGORY(code) == ERRCODE_INSUFFICIENT_RESOURCES &&
-			code != ERRCODE_CONFIGURATION_LIMIT_EXCEEDED) ||
-		   ERRCODE_TO_CATEGORY(code) == ERRCODE_SYSTEM_ERROR;
+	if (is_raised_in(error, {"dfmgr.c"}) && code != ERRCODE_INSUFFICIENT_PRIVILEGE)
+		return Blame::server;
+	/* quotas and temp_file_limit are the role's own, and a message may name a file that is not there */
+	if ((category != ERRCODE_INSUFFICIENT_RESOURCES && category != ERRCODE_SYSTEM_ERROR) ||
+		code == ERRCODE_CONFIGURATION_LIMIT_EXCEEDED ||
+		(category == ERRCODE_SYSTEM_ERROR && is_raised_in(error, {"copy", "genfile.c", "be-fsstubs.c", "file_fdw.c"})))
+		return Blame::message;
+	return is_raised_in(error, {"md.c", "disk_reserve.cpp"}) ? Blame::server : Blame::doubtful;
+}
+
+uint64
+hash_of_message(const BatchItem &item, int64 handler, Blame blame)
+{
+	return hash_bytes_extended(item.id.data, UUID_LEN, (uint64) handler + (uint64) blame);
+}
+
+/* It is the message's own trouble if that comes again, although another call has succeeded since. */
+bool
+is_own_trouble(const HandlerRun *run, const BatchItem &item)
+{
+	const uint64 hash = hash_of_message(item, run->row.id, Blame::doubtful);
+	const core::Micros first_at = handler_mark_time(hash);
+
+	if (first_at == 0)
+		handler_mark_set(hash);
+	return first_at != 0 && run->succeeded_at > first_at;
 }
 
 } // namespace
 
 void
-blame_note_call(int64 handler, const ErrorData *error)
+blame_note_call(HandlerRun *run, const ErrorData *error)
 {
+	if (error == nullptr)
+		run->succeeded_at = monotonic_now();
 	if (my_handler_slot == nullptr || first_call_at != 0)
 		return;
 	first_call_at = monotonic_now();
 	if (error != nullptr)
-		handler_mark_set(hash_of_error(handler, error));
+		handler_mark_set(hash_of_error(run->row.id, error));
 }
 
 Blame
-blame_for(int64 handler, const ErrorData *error, const Batch *batch, BatchItems items)
+blame_for(const HandlerRun *run, const ErrorData *error, const Batch *batch, BatchItems items)
 {
-	/* fewer messages may fit */
-	if (error->sqlerrcode == ERRCODE_OUT_OF_MEMORY)
-		return items.size() == 1 ? Blame::memory : Blame::message;
-	if (is_trouble_of_server(error))
-		return Blame::server;
+	const int64 handler = run->row.id;
+	const Blame blame = blame_by_error(error);
+
+	/* smaller calls show whether one message is the cause */
+	if (blame == Blame::server || (blame == Blame::doubtful && items.size() == 1 && !is_own_trouble(run, items[0])))
+		return blame;
 	if (my_handler_slot == nullptr || items.size() > 1 || !batch->has_last_attempt)
 		return Blame::message;
 
-	const uint64 suspect = hash_bytes_extended(items[0].id.data, UUID_LEN, (uint64) handler);
+	const uint64 suspect = hash_of_message(items[0], handler, Blame::session);
 	const core::Micros proven_at = handler_mark_time(hash_of_error(handler, error));
 	const core::Micros suspected_at = handler_mark_time(suspect);
 

@@ -5,6 +5,7 @@
 #define QUEEN_HANDLERS_BLAME_H
 
 #include "handlers/batch.h"
+#include "handlers/round.h"
 
 namespace queen
 {
@@ -14,13 +15,13 @@ enum class Blame
 	message, /* one of the call's; only this uses an attempt */
 	session, /* perhaps, and the message would be buried */
 	server,
-	memory, /* the server's, unless this one message needs too much */
+	doubtful, /* the server's, unless this one message needs too much of it */
 };
 
 /* After each call. error is null if it has succeeded. */
-void blame_note_call(int64 handler, const ErrorData *error);
+void blame_note_call(HandlerRun *run, const ErrorData *error);
 
-Blame blame_for(int64 handler, const ErrorData *error, const Batch *batch, BatchItems items);
+Blame blame_for(const HandlerRun *run, const ErrorData *error, const Batch *batch, BatchItems items);
 
 } // namespace queen
 

@@ -28,8 +28,8 @@ namespace queen
 namespace
 {
 
-/* A message for which memory has run out may be the cause, so the others go first. */
-constexpr int64 memory_delay = 30 * USECS_PER_SEC;
+/* A message that may have caused the server's trouble lets the others go first. */
+constexpr int64 doubtful_delay = 10 * USECS_PER_SEC;
 
 /* A lease outlasts each call by at least this much, so that limits hold until the call's end has been recorded. */
 constexpr int64 lease_margin = 30 * USECS_PER_SEC;
@@ -311,8 +311,8 @@ excuse(Round *round, BatchItems items, const ErrorData *error)
 	const HandlerRow *row = &round->run->row;
 
 	round->is_broken_off = true;
-	if (round->blame == Blame::memory)
-		report(round, items, DeliveryEnd::postpone, handler_error_text(error), memory_delay);
+	if (round->blame == Blame::doubtful)
+		report(round, items, DeliveryEnd::postpone, handler_error_text(error), doubtful_delay);
 	report(round, items_from(round, items), DeliveryEnd::requeue);
 	if (round->blame == Blame::session)
 		return;
@@ -359,7 +359,7 @@ handle(Round *round, BatchItems items)
 		watchdog_begin_call(round->timeout);
 		error = attempt(round, items);
 		interruption = watchdog_end_call();
-		blame_note_call(round->run->row.id, error);
+		blame_note_call(round->run, error);
 		if (my_handler_slot != nullptr)
 			with_tables(handler_reset_session);
 		else
@@ -371,7 +371,7 @@ handle(Round *round, BatchItems items)
 	round->is_broken_off = error != nullptr && must_break_off(round, error, interruption);
 	if (error != nullptr && !round->is_broken_off && interruption == Interruption::none &&
 		!step_watch_is_final(&round->watch, error))
-		round->blame = blame_for(round->run->row.id, error, &round->batch, items);
+		round->blame = blame_for(round->run, error, &round->batch, items);
 	if (round->is_broken_off)
 		report(round, items_from(round, items), DeliveryEnd::requeue);
 	else if (round->blame != Blame::message)

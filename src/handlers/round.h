@@ -19,9 +19,10 @@ struct HandlerRun
 	const char *client_objects; /* in a client's session: see handler_session_objects */
 	SharedFlush flush;			/* the caller settles it after the last round */
 	core::Micros tenant_checked_at;
-	int64 role_timeout;	 /* the least of its role's limits on statements and transactions; 0: none */
-	int64 single_rounds; /* the next so many take one message each */
-	int64 handled;		 /* messages for which a call has returned without rejecting them */
+	core::Micros succeeded_at; /* its last call that did */
+	int64 role_timeout;		   /* the least of its role's limits on statements and transactions; 0: none */
+	int64 single_rounds;	   /* the next so many take one message each */
+	int64 handled;			   /* messages for which a call has returned without rejecting them */
 	int64 failed;
 };
 

@@ -25,7 +25,8 @@ def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
             replace(pg_get_function_arguments(oid), 'handler regprocedure', 'handler text') a,
             pg_get_function_result(oid) r FROM pg_proc)
         SELECT n, a, r FROM f JOIN queen.list_rights() ON routine = n WHERE s = 'queen' AND right_of <> 'owner'
-        EXCEPT SELECT n, a, r FROM f WHERE s = 'queen_cluster' ORDER BY 1"""), ["list_rights"])
+        EXCEPT SELECT n, a, r FROM f WHERE s = 'queen_cluster' ORDER BY 1"""),
+          ["backfill", "capture", "declare_capture", "drop_capture", "list_captures", "list_rights"])
     for call in ("push('q', '1',", "push_batch('q', '[1]',", "push_many('q', '{1}',",
                  "push('q', '1', delay => '1h',",
                  "schedule('q', 'k', '1', delay => '1h',", "schedule_cron('q', 'k', '@daily', '1',"):
@@ -55,7 +56,7 @@ def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
     check("extend_all keeps the order", p.value("SELECT extend_all(%s::uuid[])::text[]", leases), leases)
     check("release_all", p.rows("SELECT release_all(%s::uuid[]), ack_all('{}')", leases), [(3, 0)])
     for _ in keys:
-        p.rows("SELECT nack(lease, delay => '1h') FROM pop('q', 'g', 10)")
+        p.rows("SELECT nack(lease, delay => '1h') FROM pop('q', 'g')")
     check("retry_blocked", [p.value("SELECT retry_blocked('q', 'g', jsonb_build_object('partition', %s::text))", keys[2]),
                             p.value("SELECT retry_blocked('q', 'g')"), p.value("SELECT deleted_until('q')")], [1, 2, None])
     check("ack_all", len(p.drain("q")), 7)

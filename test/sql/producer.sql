@@ -65,7 +65,7 @@ RESET ROLE;
 SELECT queen.subscribe('log', 'g');
 SELECT queen.skip('log', 'g', 'w');
 SELECT queen.redrive('log', consumer_group => 'g');
-SELECT msg_offset, headers -> 'queen_producer' FROM queen.peek('log', 'w') ORDER BY 1 DESC;
+SELECT msg_offset, headers -> 'queen_producer' FROM queen.list_messages('log', partition => 'w');
 
 SELECT count(*) FROM queen.list_queues() WHERE queen.drop_queue(queue);
 DROP OWNED BY regress_queen_sender, "regress_queen_""wrapper";

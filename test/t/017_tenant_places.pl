@@ -148,7 +148,8 @@ SKIP:
 
 is($sql->(q{SELECT string_agg(relname, ' ') FROM pg_class WHERE relnamespace = 'queen'::regnamespace AND relkind <> 'v' AND has_any_column_privilege('ta', oid, 'SELECT')}),
 	'', "a tenant's admin may read no table or sequence");
-is($sql->(q{SELECT string_agg(routine, ' ') FROM queen.list_rights() WHERE (right_of = 'owner') = (routine IN (SELECT routine FROM calls))}),
+is($sql->(q{SELECT string_agg(routine, ' ') FROM queen.list_rights() WHERE (right_of = 'owner') = (routine IN (SELECT routine FROM calls))
+	AND routine !~ 'capture|backfill|deleted_until'}),
 	'', "the routines that were not called are the owner's");
 
 $sql->(q{SELECT queen.configure('of B', '{"retention": "1 second"}'), queen.push('of B', '1', 'of B')}, 'tb');

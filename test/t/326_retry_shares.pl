@@ -67,30 +67,28 @@ foreach my $hotlist ('on', 'off')
 	my $mode = "hot-list $hotlist";
 
 	$session = "SET queen.hotlist = $hotlist";
-	foreach my $how ('worker_take', 'pop_many')
+	failed(2000, 'nack');
+	push_to('healthy', 1);
+	is(run(consume('worker_take', 200, 11, 'ack') . q{SELECT count(DISTINCT partition), min(n) FILTER (WHERE attempt = 1) <= 2 FROM calls}),
+		'2001|t', "$mode: 2,000 retries fill their calls, and a healthy partition comes within two");
+
+	failed(20, 'nack');
+	push_to('failed', 20);
+	is(run(consume('worker_take', 100, 1, 'ack') . 'SELECT count(*), max(messages) FROM calls'), '20|1', "$mode: each is a lease of one message");
+
+	foreach my $cause ('expiry', 'rollback')
 	{
-		failed(2000, 'nack');
-		push_to('healthy', 1);
-		is(run(consume($how, 200, 11, 'ack') . q{SELECT count(DISTINCT partition), min(n) FILTER (WHERE attempt = 1) <= 2 FROM calls}),
-			'2001|t', "$mode, $how: 2,000 retries fill their calls, and a healthy partition comes within two");
-
-		failed(20, 'nack');
-		push_to('failed', 20);
-		is(run(consume($how, 100, 1, 'ack') . 'SELECT count(*), max(messages) FROM calls'), '20|1', "$mode, $how: each is a lease of one message");
-
-		foreach my $cause ('expiry', 'rollback')
-		{
-			failed(3, $cause);
-			is(shares($how, 10, 4, 'ack'), '1/0 1/0 1/0', "$mode, $how: after $cause, retries come alone");
-		}
+		failed(3, $cause);
+		is(shares('worker_take', 10, 4, 'ack'), '1/0 1/0 1/0', "$mode: after $cause, retries come alone");
 	}
 
-	failed(3, 'nack');
-	is(shares('pop', 10, 4, 'ack'), '1/0 1/0 1/0', "$mode: in pop, they always do");
+	foreach my $how ('pop', 'pop_many')
+	{
+		failed(3, 'nack');
+		is(shares($how, 10, 4, 'ack'), '1/0 1/0 1/0', "$mode: in $how, they always do");
+	}
 	failed(3, 'nack', '"max_deliveries": 2');
-	is(shares('pop_many', 10, 4, 'ack'), '1/0 1/0 1/0', "$mode: in pop_many, so does a last attempt, which a rollback would bury");
-	failed(3, 'nack', '"max_deliveries": 2');
-	is(shares('worker_take', 10, 4, 'ack'), '3/0', "$mode: but not in a worker's take");
+	is(shares('worker_take', 10, 4, 'ack'), '3/0', "$mode: a worker's last attempts share a call, too");
 
 	# both kinds are always ready
 	foreach (

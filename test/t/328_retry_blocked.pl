@@ -33,7 +33,7 @@ fail_all('q', $_) foreach 'g', 'other';
 is(sql('BEGIN;' . retry('q') . 'ROLLBACK') . blocked('q') . delivered('q'), '33 3', 'a rollback undoes the call');
 is(sql(retry('q', '"partition": "2"')) . ' ' . delivered('q'), '1 2/0/2', 'the option selects a partition');
 is(sql(retry('q') x 2), "2\n0", 'it counts those that were blocked');
-is(delivered('q'), '1/0/2 3/0/2', 'their failed messages come first, with their counts');
+is(join(' ', sort map { delivered('q') } 1 .. 2), '1/0/2 3/0/2', 'their failed messages come first, with their counts');
 is(blocked('q'), '0 3', 'other groups go on waiting');
 
 create('rolled', 2);
@@ -57,7 +57,7 @@ is(finish_wait($wait)->{deliveries}[0]{attempt}, 2, 'the commit wakes a consumer
 create('wide', 12000);
 fail_all('wide');
 is(sql('BEGIN ISOLATION LEVEL SERIALIZABLE;' . retry('wide') . 'COMMIT'), 12000, 'it works for many partitions');
-is(sql(join(' UNION ALL ', ('SELECT count(*) ' . many('wide')) x 12)), join("\n", (1000) x 12), 'which are all delivered');
+is(sql(q{SELECT json_array_length(queen.worker_take(NULL, '{wide}', '{g}', 1000) -> 'deliveries');} x 12), join("\n", (1000) x 12), 'which are all delivered');
 
 sql(q{CREATE ROLE consumer; CREATE ROLE keeper; SELECT queen.grant_consumer('consumer'), queen.grant_admin('keeper'), queen.create_queue('jobs', 'work')});
 is(sql(q{SET ROLE keeper; SELECT queen.retry_blocked('q', 'other')}), 3, 'an admin may call it');

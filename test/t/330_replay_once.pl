@@ -56,6 +56,10 @@ is(drain('a'), '2 3', 'a seek to the present position continues the replay');
 seek_to('a', 0);
 seek_to('a', 3);
 like(drain('a'), qr/^100 3/, 'a replay that was taken back loses no copy');
+seek_to('a', 0);
+drain('a', most => 1);
+seek_to('a', 3);
+like(drain('a'), qr/^100 3/, 'nor does one that had begun');
 
 sales('twice');
 retry('twice');
@@ -164,26 +168,6 @@ is(drain('lettered2') . '|' . letters('lettered2'), '1 100 2|', 'and its replay 
 sql(q{SELECT send('existing', '{7, 8}')});
 copy('twice', 'existing', ', append => true');
 is(drain('existing'), '7 8 1 100 2', 'an import into an existing partition has each event once');
-
-# ---- looking ----
-
-sub listed { return sql("SELECT string_agg(message::text, ' ') FROM queen.list_messages('twice', order_by => 'oldest'$_[0])") }
-
-is(listed(''), '1 100 2', 'list_messages shows an event once');
-is(listed(q{, since => (SELECT enqueued_at FROM queen.peek('twice', 'ann', 2, 1))}), '2 100', 'at its first place since a time');
-is(listed(q{, message_ids => ARRAY(SELECT message_id FROM queen.peek('twice', 'ann', 1, 1))}), '100 100 100', 'its id selects the copies, too');
-is(listed(q{, headers => '{"queen_redriven": {}}'}), '100 100', 'and their header only them');
-sql(q{SELECT queen.create_queue('followed')});
-my $position = sql(q{SELECT resume_after FROM queen.follow('followed', after => 'now')});
-sales('followed');
-retry('followed');
-is(sql("SELECT string_agg(message::text, ' ') FROM queen.follow('followed', after => '$position')"), '1 100 2', 'follow shows it once');
-$position = sql(q{SELECT resume_after FROM queen.follow('a', after => 'now')});
-sql(q{SELECT queen.seek('a', 'g', 0)});
-drain('a', failing => 1);
-retry('a');
-is(sql("SELECT string_agg(message::text, ' ') FROM queen.follow('a', after => '$_')"), '1', 'and a copy if it began after the original')
-  for $position, $position =~ s/:\w+$//r;
 
 is(sql('SELECT count(*) FROM queen.verify()'), '0', 'verify finds nothing');
 

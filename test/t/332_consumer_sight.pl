@@ -56,7 +56,7 @@ for my $database (qw(fresh updated))
 	is(sql($consumers), $grants, 'the update changes no grant') if $database eq 'updated';
 	is(join(', ', map { seen($_, 'a') . ' ' . seen($_, 'b') } @roles), 'gh gh, gh denied, g denied, g gh, denied denied', "$database: each role sees its groups");
 	is(sql(q{SELECT has_function_privilege('also_reader', 'queen.load_steps'::regproc, 'EXECUTE')}), 't', "$database: a consumer that is a reader has the new functions");
-	is(sql(q{SET ROLE of_group; SELECT cause, count FROM queen.list_dead_causes('a', max_examined => 1)}), 'bug of g|1', "$database: causes count only those");
+	is(sql(q{SET ROLE of_group; SELECT cause, count FROM queen.list_dead_causes('a')}), 'bug of g|1', "$database: causes count only those");
 	is(sql(q{SET ROLE of_group; SELECT consumer_group FROM queen.list_blocked('a', 1) UNION ALL SELECT consumer_group FROM queen.list_dead('a', max_rows => 1)}),
 		"g\ng", "$database: so does a limit");
 	like(warnings_of("SET ROLE of_group; SELECT queen.search_dead('a', consumer_group => '$_')"), qr/permission denied for consumer group "$_"/,

@@ -74,6 +74,13 @@ declare('currval', queue => $once);
 send_to('currval', q{1, "see": "nextval('calls')"}, q{2, "see": "currval('calls')"});
 like(dead('currval'), qr/^2\|1\|currval .* not yet defined/, "a call does not see an earlier one's currval");
 
+sql(q{CREATE SEQUENCE deaths; GRANT ALL ON deaths TO app});
+declare('log_fatal', queue => '"max_deliveries": "unlimited"');
+send_to('log_fatal', q{1, "do": "SELECT nextval('deaths'), pg_terminate_backend(pg_backend_pid()), pg_sleep(180)"});
+wait_until(sub { advance_clock(2); sql(q{SELECT count(*) FROM queen.list_blocked('log_fatal') WHERE blocked_until > now() + '11 h'}) }, 'a long delay');
+is(sql('SELECT last_value FROM deaths'), 5, 'an event that keeps ending its process is left to an admin');
+sql(q{SELECT queen.drop_queue('log_fatal')});
+
 sql(q{CREATE FUNCTION forever(job queen.delivery) RETURNS uuid LANGUAGE sql AS $$ SELECT queen.enqueue(job.queue, '1') $$});
 declare('endless', function => 'forever(queen.delivery)');
 send_to('endless', 1);

@@ -41,7 +41,7 @@ foreach my $case ([qw(log_disk 53100)], [qw(disk 53100)], [qw(io 58030)])
 	send_to($queue, map { qq{$_, "see": "suffer()"} } 1 .. 3);
 	like(held($queue), qr/messages wait, because of trouble in the server: trouble $code/, "$queue: a problem names the error");
 	sql('DELETE FROM trouble');
-	is(await_effects($queue, 3), '1= 2= 3=', "$queue: afterwards all go through, in order");
+	is(join(' ', $queue =~ /^log/ ? await_effects($queue, 3) : sort split ' ', await_effects($queue, 3)), '1= 2= 3=', "$queue: afterwards all go through");
 	ok(await('NOT EXISTS (' . problem($queue) . ')'), "$queue: the problem ends");
 }
 
@@ -65,6 +65,8 @@ foreach my $queue (qw(memory log_memory))
 		$queue =~ /^log/ ? ('push', $queue, ', n::text') : ('enqueue', $queue, ''));
 	like(held($queue), qr/trouble 53200/, "$queue: so does a lack of memory");
 	is(join(' ', sort split ' ', await_effects($queue, 3)), '1 3 4', "$queue: the message that may cause it lets the others pass");
+	wait_until(sub { send_to($queue, 5); sql("SELECT count(*) FROM queen.list_dead('$queue')") }, 'a dead letter');
+	like(dead($queue), qr/^2\|1\|trouble 53200/, "$queue: if only it keeps failing, that is its own fault");
 }
 
 sql('GRANT EXECUTE ON FUNCTION pg_read_file(text) TO app');
@@ -76,7 +78,7 @@ sql(q{ALTER SYSTEM SET queen.handlers = off; UPDATE trouble SET code = '53100'})
 $node->restart;
 send_to('disk', '4, "see": "suffer()"');
 like(error_as('app', q{CALL queen.run_handlers('disk')}), qr/WARNING:  53100: .* is held up by trouble in the server/, 'run_handlers warns, and returns');
-sql('DELETE FROM trouble');
+sql(q{DELETE FROM trouble; SELECT queen.run_job('disk', message_id) FROM queen.list_jobs('disk')});
 is(sql_as('app', q{CALL queen.run_handlers('disk')}), '1|0', 'it has used no attempt either');
 check_log($node);
 

@@ -50,6 +50,7 @@ class LogFollower
 	Statement read_on(const Connection &db, const std::string &after) const;
 	Statement read_back(const Connection &db, const PagePlace &place) const;
 	Result find_last(Connection &db, std::vector<PagePlace> &older) const;
+	bool is_new_event(const Row &row);
 	void print_last(const Result &last, const Result &first_page);
 
 	Following following_;
@@ -58,6 +59,7 @@ class LogFollower
 	OptionalText position_;
 	bool has_begun_ = false;
 	std::set<std::string> printed_early_;
+	std::set<std::string> printed_; /* the latest ids, which begin with their time */
 };
 
 /* A statement that still lacks its last arguments. */
@@ -120,6 +122,19 @@ LogFollower::find_last(Connection &db, std::vector<PagePlace> &older) const
 	return newest;
 }
 
+/* The copy of a retried dead letter is not, if its original was printed. */
+bool
+LogFollower::is_new_event(const Row &row)
+{
+	constexpr std::size_t remembered = 100'000;
+	const Cell original = row["_original"];
+	const bool is_new = printed_.insert((original.is_null() ? row["message_id"] : original).text()).second;
+
+	if (printed_.size() > remembered)
+		printed_.erase(printed_.begin());
+	return is_new || original.is_null();
+}
+
 /* The last messages were read after the position was taken, so some of them may be ahead of it. */
 void
 LogFollower::print_last(const Result &last, const Result &first_page)
@@ -130,8 +145,8 @@ LogFollower::print_last(const Result &last, const Result &first_page)
 	for (const Row row : first_page)
 		coming.insert(row["message_id"].view());
 	for (int i = last.size(); i-- > 0;)
-		if (const Cell id = last[i]["message_id"];
-			!id.is_null() && !coming.contains(id.view()) && printed_early_.insert(id.text()).second)
+		if (const Cell id = last[i]["message_id"]; !id.is_null() && !coming.contains(id.view()) &&
+												   printed_early_.insert(id.text()).second && is_new_event(last[i]))
 			rows.push_back(last[i]);
 	printer_.print(last, rows);
 }
@@ -160,9 +175,7 @@ LogFollower::operator()(Connection &db)
 	}
 	has_begun_ = true;
 	printer_.print(page, [&](const Row &row) {
-		/* the server leaves out only the copies of what has come since the first call */
-		return !row["message_id"].is_null() && printed_early_.erase(row["message_id"].text()) == 0 &&
-			   !printed_early_.contains(row["_original"].text());
+		return !row["message_id"].is_null() && printed_early_.erase(row["message_id"].text()) == 0 && is_new_event(row);
 	});
 	position_ = page[page.size() - 1]["_after"].text();
 	return page.size() > asked;

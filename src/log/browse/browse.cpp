@@ -5,9 +5,6 @@
  */
 #include "log/browse/browse.h"
 
-#include "log/segments/replay.h"
-#include "message/redriven.h"
-#include "server/calls/json.h"
 #include "server/settings.h"
 #include "server/tables/rewrites.h"
 
@@ -39,19 +36,6 @@ warn_corrupt(Browse *browse, const SegmentFrames *frames, int64 last)
 								 frames->partition, (long long) frames->base),
 						  errdetail("Skipped the offsets %lld to %lld: %s.", (long long) frames->next_offset,
 									(long long) last, frames->trouble)));
-}
-
-/* Is it the copy of an event that has its place earlier? A filter by ids, or by the header, asks for copies. */
-bool
-is_repetition(Browse *browse, const PartitionRow *partition, const core::Frame *frame, int64 offset)
-{
-	const LogPlace place = place_of_original(frame, offset);
-	PlacedMessage original;
-
-	return place.offset >= 0 && browse->filter.ids.table == nullptr &&
-		   jsonb_member(browse->filter.headers, redriven_header) == nullptr &&
-		   log_read_place(&browse->segments, partition->partition_id, place, nullptr, &original) &&
-		   original.pushed_at >= browse->since;
 }
 
 } // namespace
@@ -126,8 +110,7 @@ browse_segment(Browse *browse, const LogReader *segment, const PartitionRow *par
 	segment_frames_open(&frames, segment, first, browse->queue.name, partition->name);
 	caller = MemoryContextSwitchTo(frames.context);
 	while (frames.next_offset <= last && segment_frames_next_any(&frames, &frame, &offset))
-		if (!frame.erased && filter_match_frame(&browse->filter, partition->name, &frame) &&
-			!is_repetition(browse, partition, &frame, offset))
+		if (!frame.erased && filter_match_frame(&browse->filter, partition->name, &frame))
 		{
 			frame_datums(&frame,
 						 &selected.append({partition, offset, segment->created_at, segment->pushed_at, {}})->parts,

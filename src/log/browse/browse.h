@@ -32,8 +32,7 @@ struct Browse
 	FunctionCallInfo fcinfo;
 	Filter filter;
 	ListPage page;
-	TimestampTz since = DT_NOBEGIN; /* older messages are not listed */
-	bool keeps_text;				/* put takes JSON text as well as jsonb */
+	bool keeps_text; /* put takes JSON text as well as jsonb */
 	void (*put)(Browse *browse, const SelectedMessage *message);
 
 	QueueRow queue;

@@ -52,7 +52,6 @@ struct Position
 	int64 next_partition; /* if it is not 0, the partitions before it have been returned up to the goal */
 	Moment goal;
 	LocalArray<Held> held; /* by partition_id */
-	TimestampTz began;	   /* the first call; the last number, which version 1.3 did not write */
 };
 
 struct Following : Browse
@@ -122,7 +121,6 @@ position_to_text(Position *position)
 	appendStringInfoChar(&out, position_kind);
 	each_number(position, number, [&](const auto *array) { appendStringInfo(&out, ":%x", array->count); });
 	each_origin_number(position, number);
-	number(&position->began);
 	return out.data;
 }
 
@@ -162,9 +160,6 @@ position_from_text(const char *text, Position *position)
 	position->goal.newest_push = position->goal.at;
 	if (*rest != '\0')
 		each_origin_number(position, number);
-	position->began = position->done.at;
-	if (*rest != '\0')
-		number(&position->began);
 	return ok && *rest == '\0' && is_sound(&position->done) && is_sound(&position->goal) &&
 		   (position->next_partition == 0 || position->goal.xmax >= position->done.xmax) &&
 		   std::adjacent_find(position->held.begin(), position->held.end(), [](const Held &a, const Held &b) {
@@ -392,7 +387,6 @@ present_position(const Following *following)
 	position.storage = hash_bytes((const unsigned char *) storage, sizeof(storage));
 	position.log_id = following->queue.log_id;
 	position.done = following->now;
-	position.began = following->now.at;
 	return position;
 }
 
@@ -534,7 +528,6 @@ queen_follow(PG_FUNCTION_ARGS)
 	else if (strcmp(after, "now") != 0)
 	{
 		resume(&following, after);
-		following.since = following.position.began;
 		if (!catch_up(&following) && kept != nullptr)
 			ereport(NOTICE, (errmsg("the follower of queue \"%s\" is behind", following.queue.name),
 							 errhint("The next call goes on. To keep up, raise max_rows or select fewer messages.")));

@@ -360,7 +360,6 @@ queen_list_messages(PG_FUNCTION_ARGS)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("since must not be later than until")));
 	listing.fcinfo = fcinfo;
 	listing.put = put_message;
-	listing.since = since.at;
 	listing.page = page_arguments(fcinfo, arg_max_rows, arg_max_examined);
 	listing.filter = filter_arguments(
 		fcinfo, {arg_message_ids, arg_partition, no_argument, arg_containing, arg_headers, arg_matching, arg_vars});

@@ -207,19 +207,17 @@ look_at_failures(Claim *claim)
 
 /*
  * Must the head, which was delivered before, be the only delivery of its call? It need not if its failure was reported,
- * and the caller reports on each lease. Except in a worker's take, a last attempt must not risk another's failure.
+ * and the caller is a worker or a handler, which report on each lease. A handler's last attempt must not risk another's failure.
  */
 bool
 must_be_alone(const Claim *claim)
 {
 	const PopSink *sink = claim->sink;
+	const bool is_worker = sink != nullptr && sink->arrays != nullptr && sink->arrays->worker != nullptr;
 
-	if (claim->aborted > 0 || cursor_crashes(&claim->cursor, claim->head) > 0 || sink == nullptr ||
-		(sink->arrays == nullptr && sink->handler == nullptr))
+	if (claim->aborted > 0 || cursor_crashes(&claim->cursor, claim->head) > 0 ||
+		(!is_worker && (sink == nullptr || sink->handler == nullptr)))
 		return true;
-
-	const bool is_worker = sink->arrays != nullptr && sink->arrays->worker != nullptr;
-
 	return claim->deliveries + (is_worker ? 0 : 1) >= claim->request->queue->options.max_deliveries;
 }
 

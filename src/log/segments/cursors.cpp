@@ -11,6 +11,7 @@
 #include "message/failed_deliveries.h"
 #include "server/calls/clipping.h"
 #include "server/calls/uuids.h"
+#include "server/processes/handler_slots.h"
 
 namespace queen
 {
@@ -235,7 +236,9 @@ cursor_crash_backoff(const Cursor *cursor, int64 head, const QueueOptions *optio
 	if (options->max_deliveries != unlimited_deliveries || !cursor->leased || crashes < 2)
 		return 0;
 
-	const TimestampTz until = cursor->lease_until + retry_delay_of(options, crashes);
+	/* a handler's crash may be that of the whole server, so the rest is left to queen.retry_blocked or queen.skip */
+	const bool gives_up = crashes >= 5 && is_handler_key(cursor->tag.worker);
+	const TimestampTz until = cursor->lease_until + (gives_up ? 12 * USECS_PER_HOUR : retry_delay_of(options, crashes));
 
 	return until > GetCurrentTimestamp() ? until : 0;
 }

@@ -35,7 +35,7 @@ struct HandlerSlot
 	volatile HandlerOrder order;
 	volatile bool is_resting;
 	volatile bool is_engaged; /* it may not be back soon for the other handlers of its role */
-	volatile bool is_poked;	  /* it is to try again the handlers that had all their processes */
+	volatile bool is_poked;	  /* it is to look for messages, whose wake another process has used up */
 	volatile bool has_cancelled_job;
 	volatile bool is_stuck;				/* it has been cancelled, and goes on */
 	volatile uint32 batches;			/* that it has taken */
