@@ -57,8 +57,8 @@ def log_queues(p: Session, nodes: list[Session], keys: list[str]) -> None:
     check("release_all", p.rows("SELECT release_all(%s::uuid[]), ack_all('{}')", leases), [(3, 0)])
     for _ in keys:
         p.rows("SELECT nack(lease, delay => '1h') FROM pop('q', 'g')")
-    check("retry_blocked", [p.value("SELECT retry_blocked('q', 'g', jsonb_build_object('partition', %s::text))", keys[2]),
-                            p.value("SELECT retry_blocked('q', 'g')"), p.value("SELECT deleted_until('q')")], [1, 2, None])
+    check("retry_blocked", p.rows("""SELECT retry_blocked('q', 'g', jsonb_build_object('partition', %s::text)),
+        retry_blocked('q', 'g'), deleted_until('q')""", keys[2]), [(1, 2, None)])
     check("ack_all", len(p.drain("q")), 7)
     check("seek", p.rows("SELECT seek('q', 'g', 0, %s), seek_to_time('q', 'g', now()), seek_to_end('q', 'g')", keys[2]),
           [(1, 3, 3)])
