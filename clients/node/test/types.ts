@@ -64,7 +64,7 @@ export async function work(pool: Pool) {
   const worker = new Worker<Queues>({ logger: console })
     .work('mail', (job) => job.message.to.length)
     .workBatch('images', (jobs, signal) => jobs.map((job) => signal.aborted || job.message.byteLength))
-    .consume('orders', (message) => message.message.total + message.offset);
+    .consume('orders', (message) => message.message.total + message.offset, { retries: 'unlimited' });
   await withRollback(pool, (transaction) => runJobs(transaction, worker));
 
   // @ts-expect-error a field of another queue
@@ -73,6 +73,8 @@ export async function work(pool: Pool) {
   worker.work('mail', (job: Job<Queues['orders']>) => job.id);
   // @ts-expect-error a rule with the message of another queue
   worker.cron('orders', 'nightly', '@daily', { to: 'ada' });
+  // @ts-expect-error retries are not a number
+  worker.consume('orders', () => {}, { retries: 5 });
   // @ts-expect-error a parser for another type
   worker.work('mail', () => {}, { parse: () => 7 });
   // @ts-expect-error a field of another queue

@@ -2,7 +2,7 @@ import { hostname } from 'node:os';
 import { seal } from '../codec';
 import { SECOND } from '../duration';
 import { encode, toJson } from '../encoding';
-import { messageOf, QueenError, translate } from '../errors';
+import { codeOf, messageOf, QueenError, translate } from '../errors';
 import { typedHeaders } from '../job-type';
 import { cronJobOptions, headersJson, keyField } from '../sql/producer';
 import type { Codec, CronOptions } from '../types';
@@ -45,8 +45,9 @@ export function declarationOf(sources: Source[], rest: object = {}): string {
   return toJson({
     ...rest,
     defaults: 'standard',
-    sources: sources.map(({ queue, group, start, queueOptions }) => ({
+    sources: sources.map(({ queue, group, start, retries, queueOptions }) => ({
       queue, group, start: group === undefined ? undefined : start,
+      defaults: retries === 'standard' ? undefined : retries, // Version 1.3 refuses the field.
       options: Object.keys(queueOptions).length ? queueOptions : undefined,
     })),
   }, 'the options');
@@ -130,7 +131,8 @@ export class Declaration {
       return await calls.declare(declaration, { on_node: this.isOnNode, ...this.isRepeat && { repeat: true, uptime } });
     } catch (error) {
       this.request();
-      throw error;
+      if (!messageOf(error).includes('unknown field "defaults"')) throw error;
+      throw new QueenError("retries: 'unlimited' needs queen 1.4 on the server", codeOf(error), error);
     } finally {
       this.earliestAt = performance.now() + SECOND;
     }

@@ -82,6 +82,8 @@ export interface ConsumeOptions<T> extends Omit<WorkOptions<T>, keyof StepRules>
   group?: string;
   /** Where a new group starts. The default is `earliest`. */
   start?: 'earliest' | 'latest' | Date;
+  /** With `unlimited`, a partition waits at a failing message until that succeeds or is skipped. */
+  retries?: 'standard' | 'unlimited';
 }
 
 export interface InTransaction<Source> {

@@ -1,4 +1,5 @@
 import { hostname } from 'node:os';
+import { inspect } from 'node:util';
 import type { ClientConfig } from 'pg';
 import { checkFunction, checkOptions, kindOf, textOf, warnOnce } from '../checks';
 import { checkCodec } from '../codec';
@@ -28,7 +29,7 @@ import { DEFAULT_TIMING } from './time';
 const SHARED_OPTIONS = ['connection', 'cluster', 'concurrency', 'prefetch', 'stopTimeout'];
 const HANDLER_OPTIONS = ['concurrency', 'timeout', 'parse', 'queueOptions'];
 const WORK_OPTIONS = [...HANDLER_OPTIONS, ...STEP_RULES];
-const CONSUME_OPTIONS = [...HANDLER_OPTIONS, 'group', 'start'];
+const CONSUME_OPTIONS = [...HANDLER_OPTIONS, 'group', 'start', 'retries'];
 const DEFAULT_BATCH_SIZE = 100;
 const MAX_PARTITIONS = 1000;
 const MAX_PREFETCH = 10_000;
@@ -297,13 +298,16 @@ export class Worker<Queues = AnyQueues> {
     options: ConsumeOptions<unknown> & BatchOptions & PartitionOptions & StepRules & Partial<InTransaction<unknown>>,
   ): this {
     const { sources, codec, defaults } = this.settings;
-    const { batchSize, concurrency, timeout, transaction, start = 'earliest' } = options;
+    const { batchSize, concurrency, timeout, transaction, start = 'earliest', retries = 'standard' } = options;
     const queue = asText(name);
     const group = options.group === undefined ? undefined : asText(options.group);
     if (this.loop) throw new Error('add handlers before the worker starts');
     checkFunction(handler, `the handler of queue "${queue}"`);
     if (options.parse) checkFunction(options.parse, `parse of queue "${queue}"`);
     if ('transaction' in Object(options) && transaction !== 'node') openerOf(transaction, 'transaction');
+    if (!['standard', 'unlimited'].includes(retries)) {
+      throw new TypeError(`retries must be 'standard' or 'unlimited', not ${inspect(retries)}`);
+    }
     if (options.queueOptions) checkOptions(options.queueOptions, Object.keys(options.queueOptions));
     if (sources.some((source) => source.queue === queue && source.group === group)) {
       throw new Error(`queue "${queue}" has a handler already${group === undefined ? '' : ` in group "${group}"`}`);
@@ -313,6 +317,7 @@ export class Worker<Queues = AnyQueues> {
       group,
       codec,
       start: start instanceof Date ? start.toISOString() : start,
+      retries,
       batchSize: batchSize === undefined ? undefined : count(batchSize, 'batchSize', 10_000),
       maxPartitions: options.maxPartitions,
       concurrency: concurrency === undefined ? Infinity : count(concurrency, 'concurrency'),

@@ -31,6 +31,7 @@ Middleware: TypeAlias = Callable[[Sequence[Delivery[Any]]], AbstractContextManag
 Decode: TypeAlias = Callable[[Any], object]
 Options: TypeAlias = Mapping[str, object]
 Start: TypeAlias = Literal["earliest", "latest"] | datetime
+Retries: TypeAlias = Literal["standard", "unlimited"]
 
 P = ParamSpec("P")
 F = TypeVar("F", bound=Callable[..., object])
@@ -64,6 +65,7 @@ class Handler:
     middleware: Sequence[Middleware] = field(default_factory=list)
     own_codec: CodecOption = field(default=DEFAULT, repr=False)
     step_options: Options = field(default_factory=dict)
+    retries: Retries = "standard"
 
     @property
     def codec(self) -> Codec | None:
@@ -164,15 +166,19 @@ class App:
         *,
         group: str = "default",
         start: Start = "earliest",
+        retries: Retries = "standard",
         options: Options | None = None,
         decode: Decode | None = None,
         timeout: Duration | None = None,
         concurrency: int | None = None,
         transaction: Using = None,
     ) -> Callable[[OfMessage], OfMessage]:
-        """Makes a function a group's handler of a log. It gets each Message of a partition after the one before."""
+        """Makes a function a group's handler of a log. It gets each Message of a partition after the one before.
+
+        With retries="unlimited", a partition waits at a failing message until that succeeds or is skipped.
+        """
         settings = (options, decode, timeout, concurrency, start)
-        return self._decorator(queue, to_name(group), None, *settings, using=transaction)
+        return self._decorator(queue, to_name(group), None, *settings, using=transaction, retries=retries)
 
     def consume_batch(
         self,
@@ -182,6 +188,7 @@ class App:
         batch_size: int = 100,
         max_partitions: int = 1,
         start: Start = "earliest",
+        retries: Retries = "standard",
         options: Options | None = None,
         decode: Decode | None = None,
         timeout: Duration | None = None,
@@ -195,7 +202,7 @@ class App:
         if not isinstance(max_partitions, int) or not 1 <= max_partitions <= _MOST_PARTITIONS:
             raise ValueError(f"max_partitions must be an integer between 1 and {_MOST_PARTITIONS}")
         settings = (options, decode, timeout, concurrency, start, max_partitions)
-        return self._decorator(queue, to_name(group), batch_size, *settings, using=transaction)
+        return self._decorator(queue, to_name(group), batch_size, *settings, using=transaction, retries=retries)
 
     def middleware(self, function: M) -> M:
         """Wraps every call of a handler in the context manager that the function returns for its deliveries."""
@@ -218,6 +225,7 @@ class App:
         *,
         using: Using = None,
         steps: Options | None = None,
+        retries: Retries = "standard",
     ) -> Callable[[F], F]:
         if not isinstance(queue, str):
             raise TypeError('a handler needs the name of its queue, as in @app.work("mail")')
@@ -228,6 +236,8 @@ class App:
             raise ValueError("timeout must be positive, or None for no limit")
         if concurrency is not None and concurrency < 1:
             raise ValueError("concurrency must be at least 1")
+        if retries not in ("standard", "unlimited"):
+            raise ValueError(f"retries must be 'standard' or 'unlimited', not {retries!r}")
         queue, options = to_name(queue), options or {}
         since = str(timestamp(start)) if isinstance(start, datetime) else start
         chosen = step_options(self._step_options, steps or {})
@@ -242,7 +252,7 @@ class App:
                 warn(f"the worker that is already running will not serve queue {queue!r}: add handlers first")
             call = function if using is None else in_transaction(function, using)
             settings = (options, decode, limit, concurrency, since, max_partitions, self._middleware, self._codec)
-            self._handlers.append(Handler(call, queue, group, batch_size, *settings, chosen))
+            self._handlers.append(Handler(call, queue, group, batch_size, *settings, chosen, retries))
             return function
 
         return register

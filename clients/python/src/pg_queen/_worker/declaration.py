@@ -13,6 +13,7 @@ from .._app import OWN_RULE, App, Handler
 from .._encoding import to_options
 from ..errors import Error, NotAllowed, sqlstate
 from .connection import Connection
+from .logbook import log
 from .protocol import Result, Session, Sources, describe_problem, identity
 
 # Unlike bucket_map, this needs neither the extension nor a right, and waits for no node.
@@ -36,6 +37,8 @@ def _source(handler: Handler) -> dict[str, Any]:
     source: dict[str, Any] = {"queue": handler.queue}
     if handler.group is not None:
         source.update(group=handler.group, start=handler.start)
+    if handler.retries != "standard":  # version 1.3 refuses the field
+        source["defaults"] = handler.retries
     if handler.options:
         source["options"] = json.loads(to_options(handler.options))
     return source
@@ -63,10 +66,22 @@ def introduce(
             if problem["sqlstate"] == "42809":
                 _refuse_kind(conn, problem)
     is_proxy = not on_node and bool(conn.run(_IS_PROXY))
+    opened = conn.open()
+    opened.add_notice_handler(_log_warning)
     try:
         return session.declare(conn, declaration, on_node=on_node), is_proxy
     except psycopg.DataError as invalid:
+        if 'unknown field "defaults"' in str(invalid):
+            raise Refused('retries="unlimited" needs queen 1.4 on the server') from invalid
         raise Refused(f"invalid declaration: {invalid}") from invalid
+    finally:
+        opened.remove_notice_handler(_log_warning)
+
+
+def _log_warning(notice: psycopg.errors.Diagnostic) -> None:
+    """The server warns if a queue's option overrules a consumer's unlimited retries."""
+    if notice.sqlstate == "01000":
+        log.warning("%s", ". ".join(filter(None, (notice.message_primary, notice.message_detail))))
 
 
 def _refuse_kind(conn: Connection, problem: Mapping[str, str]) -> None:

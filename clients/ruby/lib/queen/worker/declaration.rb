@@ -75,13 +75,15 @@ module Queen
         options = @sources.inventory.options_for(queue, group).to_h.transform_values do |value|
           value.is_a?(ActiveSupport::Duration) ? Codec.interval(value) : value
         end
-        { queue:, group:, options: options.presence, repeat: @complete.include?(source) }.compact
+        defaults = :unlimited if @sources.retries[source] == :unlimited # Version 1.3 refuses the field.
+        { queue:, group:, defaults:, options: options.presence, repeat: @complete.include?(source) }.compact
       end
 
       def name_setting(error)
         error.result.error_field(PG::PG_DIAG_MESSAGE_PRIMARY)
              .sub(/\Acron rule "#{Recurring::PREFIX}(.*?)" of queue ".*?":/o, 'config.queen.recurring, \1:')
              .sub(/\Aqueue (?=")/, "config.queen.queue_options of ")
+             .sub(/.*unknown field "defaults"\z/, "retries: :unlimited needs queen 1.4 on the server")
       end
 
       # At the start, a queue that the worker was told to serve and cannot is a mistake in the deployment.

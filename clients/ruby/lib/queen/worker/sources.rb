@@ -26,6 +26,8 @@ module Queen
       attr_reader :asked, :recurring, :inventory
       # The limits of each source whose consumer takes batches.
       attr_reader :batches
+      # Each consumer's choice of retries.
+      attr_reader :retries
 
       def self.pattern(name)
         /\A#{Regexp.escape(name).gsub('\*', '.*')}\z/
@@ -46,6 +48,7 @@ module Queen
           by_source = consumers.index_by { |consumer| [consumer.queue, consumer.group] }
           @logs = by_source.transform_values(&:name)
           @batches = by_source.transform_values(&:batch_limits).compact
+          @retries = by_source.transform_values(&:retries)
           @names = inventory.queues if @everything
         end
         @list = @logs.keys.freeze
