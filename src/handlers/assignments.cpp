@@ -119,7 +119,11 @@ rest(Assignments *all, core::Micros until)
 	my_handler_slot->is_engaged = false;
 	if (all->busy_since != 0)
 		pgstat_report_activity(STATE_IDLE, nullptr);
-	wait_for_messages(all, all->busy_since != 0 ? Min(timeout, flush_delay) : timeout);
+	/* if the last message came too late to share a flush, waking up for one is probably a waste */
+	if (all->last_pause > flush_delay)
+		all->flush.settle();
+	wait_for_messages(all,
+					  all->busy_since != 0 && all->last_pause <= flush_delay ? Min(timeout, flush_delay) : timeout);
 	all->busy_since = 0;
 	all->flush.settle();
 }
@@ -130,7 +134,10 @@ announce_turn(Assignments *all, const Assignment *assignment, bool has_switched)
 {
 	all->turn_began_at = monotonic_now();
 	if (all->busy_since == 0)
+	{
 		all->busy_since = all->turn_began_at;
+		all->last_pause = all->turn_began_at - all->worked_at;
+	}
 
 	const bool takes_long = !assignment->has_run || assignment->wary_turns > 0 ||
 							all->turn_began_at - all->busy_since >= handler_short_time;

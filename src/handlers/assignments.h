@@ -33,6 +33,7 @@ struct Assignments
 	core::Micros worked_at;
 	core::Micros busy_since; /* 0: it rests */
 	core::Micros turn_began_at;
+	int64 last_pause;
 	SharedFlush flush; /* the caller settles it at the end */
 };
 
