@@ -6,9 +6,11 @@
  */
 #include "capture/row_format.h"
 
+#include "core/json_scan.h"
 #include "core/key_hash.h"
 #include "server/calls/json.h"
 #include "server/calls/json_escapes.h"
+#include "server/transactions/subtransaction.h"
 
 namespace queen
 {
@@ -124,19 +126,32 @@ value_text(CapturedColumn *column, Datum value)
 	return OutputFunctionCall(&column->output, value);
 }
 
+/* The type json accepts escapes and numbers that a message must not have. Returns false for such a number. */
+bool
+make_storable(std::string_view *json)
+{
+	const core::JsonScan scan = core::json_scan({(const uint8 *) json->data(), json->size()});
+
+	if (scan.is_plain && !scan.has_wide_escape)
+		return true;
+
+	ErrorData *error = try_in_subtransaction([&] {
+		JsonbValue accepted = json_value_leniently(*json);
+
+		*json = json_of(&accepted);
+	});
+
+	if (error != nullptr && error->sqlerrcode != ERRCODE_NUMERIC_VALUE_OUT_OF_RANGE)
+		ReThrowError(error);
+	return error == nullptr;
+}
+
 void
 write_value(JsonWriter *out, CapturedColumn *column, Datum value)
 {
 	std::string_view text = value_text(column, value);
-	const bool is_json = column->is_nested || column->type == JSONOID;
+	const bool is_json = (column->is_nested || column->type == JSONOID) && make_storable(&text);
 
-	/* the type json accepts escapes that a message must not have */
-	if (is_json && text.find("\\u") != std::string_view::npos)
-	{
-		JsonbValue accepted = json_value_leniently(text);
-
-		text = json_of(&accepted);
-	}
 	/* NaN and Infinity become strings */
 	if (is_json || column->type == JSONBOID || column->type == BOOLOID ||
 		(is_number(column->type) && isdigit((unsigned char) text.back())))
