@@ -34,6 +34,7 @@ constexpr int batches_per_save = 32;
 
 /* The member of the queue's row that holds the positions of unfinished backfills. */
 constexpr const char *backfills_extra = "backfills";
+constexpr const char *position_name = "%u/%lld/%lld";
 
 struct Backfill
 {
@@ -81,7 +82,7 @@ look_up(Backfill *backfill)
 	if (backfill->group != nullptr && !group_find(backfill->queue.queue_id, name_from_cstring(backfill->group), &group))
 		raise_unknown_group(backfill->queue.name, name_from_cstring(backfill->group));
 
-	const char *name = psprintf("%u/%lld/%lld", backfill->capture.trigger, (long long) backfill->queue.log_id,
+	const char *name = psprintf(position_name, backfill->capture.trigger, (long long) backfill->queue.log_id,
 								(long long) group.group_id);
 
 	if (!is_first && strcmp(name, backfill->name) != 0)
@@ -114,6 +115,27 @@ load_position(Backfill *backfill)
 	ereport(NOTICE, (errmsg("resuming the backfill after %lld rows", (long long) backfill->rows)));
 }
 
+/* Remove the positions that nothing can resume, since their capture, log or group is gone. */
+Jsonb *
+without_stale_positions(const QueueRow *queue)
+{
+	Jsonb *all = queue_extra(queue, backfills_extra);
+
+	if (all != nullptr)
+		jsonb_each_member(all, [&](const char *name, JsonbValue *) {
+			Oid trigger;
+			long long log_id;
+			long long group_id;
+			GroupRow group;
+
+			if (sscanf(name, position_name, &trigger, &log_id, &group_id) != 3 || log_id != queue->log_id ||
+				!OidIsValid(capture_of_trigger(trigger).trigger) ||
+				(group_id != 0 && !group_find_by_id(group_id, &group)))
+				all = jsonb_without(all, name);
+		});
+	return all;
+}
+
 enum class Save
 {
 	first,
@@ -133,7 +155,7 @@ save_position(Backfill *backfill, int64 run, Save save)
 	if (!queue_lock(&queues, &backfill->capture.tenant, name_from_cstring(backfill->capture.queue), queue))
 		raise_unknown_queue(name_from_cstring(backfill->capture.queue));
 
-	Jsonb *all = queue_extra(queue, backfills_extra);
+	Jsonb *all = without_stale_positions(queue);
 	JsonbValue *stored = jsonb_member(all, backfill->name);
 	JsonbValue *stored_run = stored != nullptr ? jsonb_member(JsonbValueToJsonb(stored), "run") : nullptr;
 

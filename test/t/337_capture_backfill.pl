@@ -105,6 +105,7 @@ is(sent_by('{}'), 140000, 'without the option, it starts again');
 interrupt();
 sql(q{SELECT queen.drop_capture('big', 'big'); SELECT queen.declare_capture('big', 'big')});
 is(sent_by('{"resume": true}'), 140000, 'and after changes may have been missed');
+is(sql(q{SELECT more_options ? 'backfills' FROM queen.queues WHERE name = 'big'}), 'f', 'the position of the dropped capture is gone');
 
 # The first backfill gets far, while a later one stops at the first row.
 my $locker = background($node);
@@ -121,6 +122,16 @@ is(sent_by('{"resume": true}'), 140000, 'of two backfills, the later one is resu
 interrupt();
 sql('ALTER TABLE big ALTER id TYPE text');
 is(sent_by('{"resume": true}'), 140000, 'it also starts again after the order of the key has changed');
+
+sql(q{SELECT queen.subscribe('t', 'gone')});
+for my $statement (q{SELECT queen.unsubscribe('t', 'gone')}, q{SELECT queen.purge_queue('t')})
+{
+	$writer->query_safe('BEGIN; SELECT FROM t FOR UPDATE');
+	cancel(start_backfill($statement =~ /gone/ ? q{'t', 't', '{"consumer_group": "gone"}'} : q{'t', 't'}));
+	$writer->query_safe('ROLLBACK');
+	sql("$statement; CALL queen.backfill('t', 't')");
+	is(sql(q{SELECT more_options ? 'backfills' FROM queen.queues WHERE name = 't'}), 'f', "no position remains after $statement");
+}
 
 $writer->query_safe('BEGIN; UPDATE t SET v = 7 WHERE id = 2');
 my $backfill = start_backfill(q{'t', 't'});
