@@ -8,6 +8,7 @@ COMMENT ON FUNCTION queen.declare_capture(regclass, text, jsonb) IS
 - "operations": some of "insert", "update", "delete" and "truncate"; by default all.
 - "columns": the columns to send besides the key; by default all, including those added later.
 - "old": if true, "before" holds all these columns, and not only the key.
+- truncate_event: if true, TRUNCATE sends one event "t" to each partition instead of a "d" for each row.
 - partition_by: the columns whose values choose an event''s partition; by default the primary key.
 - "partitions": how many there are; by default 64, at most 10,000.
 
@@ -29,7 +30,7 @@ COMMENT ON PROCEDURE queen.backfill(regclass, text, jsonb) IS
 CREATE FUNCTION queen.list_captures(options jsonb DEFAULT NULL, OUT source regclass, OUT queue text, OUT options jsonb, OUT problem text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 20 AS 'MODULE_PATHNAME', 'queen_list_captures';
 COMMENT ON FUNCTION queen.list_captures(jsonb) IS
-'Returns the captures into queues that you may use. "problem" says why one does not work, and is otherwise null.';
+'Returns the captures into queues that you may use. "problem" says why one does not work, and is otherwise null. Like a query, it waits for a table that is being altered.';
 
 -- Users' dumps name this function, so it is as public as the others.
 CREATE FUNCTION queen.capture()

@@ -58,6 +58,7 @@ read_trigger(Form_pg_trigger row, HeapTuple tuple, TupleDesc descriptor)
 		ereport(ERROR, (errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
 						errmsg("trigger \"%s\" is not a valid capture", capture.trigger_name),
 						errhint("Use queen.declare_capture() instead of CREATE TRIGGER.")));
+	capture.table = row->tgrelid;
 	capture.queue = name_to_cstring(name_from_text(cstring_to_text(queue), "queue"));
 	if (OidIsValid(row->tgparentid))
 	{
@@ -109,6 +110,19 @@ triggers_on(Oid table)
 			found.enabled.append(is_of_rows ? pstrdup(NameStr(row->tgname)) : truncate_trigger_name);
 	});
 	return found;
+}
+
+/* Such as citext, which stands for all the string types of extensions, or a collation that ignores case. */
+bool
+has_several_spellings(Oid table, const char *column)
+{
+	Oid type;
+	int32 modifier;
+	Oid collation;
+
+	get_atttypetypmodcoll(table, get_attnum(table, column), &type, &modifier, &collation);
+	return OidIsValid(collation) &&
+		   (getBaseType(type) >= FirstNormalObjectId || !get_collation_isdeterministic(collation));
 }
 
 } // namespace
@@ -163,13 +177,11 @@ capture_function()
 void
 capture_read_options(Capture *capture, Jsonb *options)
 {
-	static constexpr JsonField fields[] = {{"operations", JSONBOID},
-										   {"columns", JSONBOID},
-										   {"partition_by", JSONBOID},
-										   {"partitions", INT4OID},
-										   {"old", BOOLOID}};
+	static constexpr JsonField fields[] = {{"operations", JSONBOID},   {"columns", JSONBOID},
+										   {"partition_by", JSONBOID}, {"partitions", INT4OID},
+										   {"old", BOOLOID},		   {"truncate_event", BOOLOID}};
 	NullableDatum values[lengthof(fields)];
-	const auto &[operations, columns, partition_by, partitions, old] = values;
+	const auto &[operations, columns, partition_by, partitions, old, truncate_event] = values;
 
 	json_object_read(options, "options", fields, values, "option");
 	capture->operations = names_option(operations, "operations");
@@ -181,6 +193,7 @@ capture_read_options(Capture *capture, Jsonb *options)
 		capture->partition_by = names_option(partition_by, "partition_by");
 	capture->partitions = json_option_count(partitions, "partitions", max_capture_partitions, capture->partitions);
 	capture->old = json_option_flag(old);
+	capture->truncate_event = json_option_flag(truncate_event);
 }
 
 const char *
@@ -192,6 +205,7 @@ capture_options_text(const Capture &capture)
 	append_names(out, "partition_by", capture.partition_by);
 	append_names(out, "operations", capture.operations);
 	append_names(out, "columns", capture.columns);
+	appendStringInfoString(out, capture.truncate_event ? ", \"truncate_event\": true" : "");
 	appendStringInfoString(out, capture.old ? ", \"old\": true}" : "}");
 	return out->data;
 }
@@ -209,7 +223,21 @@ captures_of(Oid table)
 }
 
 LocalArray<Capture>
-captures_all()
+captures_affected(Oid table)
+{
+	LocalArray<Capture> captures = {};
+	const ListCell *cell;
+
+	if (OidIsValid(table))
+		foreach (cell, find_all_inheritors(table, NoLock, nullptr))
+			for (const Capture &capture : captures_of(lfirst_oid(cell)))
+				if (lfirst_oid(cell) == table || lfirst_oid(cell) == capture.source)
+					captures.append(capture);
+	return captures;
+}
+
+LocalArray<Capture>
+captures_all(bool with_clones)
 {
 	LocalArray<Capture> captures = {};
 	Relation dependencies = table_open(DependRelationId, AccessShareLock);
@@ -225,7 +253,8 @@ captures_all()
 
 	while (HeapTuple tuple = systable_getnext(scan))
 		if (const auto row = (Form_pg_depend) GETSTRUCT(tuple); row->classid == TriggerRelationId)
-			if (const Capture capture = capture_of_trigger(row->objid); capture.trigger == row->objid)
+			if (const Capture capture = capture_of_trigger(row->objid);
+				with_clones ? OidIsValid(capture.trigger) : capture.trigger == row->objid)
 				captures.append(capture);
 	systable_endscan(scan);
 	table_close(dependencies, AccessShareLock);
@@ -318,10 +347,18 @@ capture_check_table(const Capture &capture)
 				"Capture the tables that hold its rows."};
 	if (get_rel_namespace(capture.source) == get_namespace_oid("queen", false) || IsCatalogRelationOid(capture.source))
 		return {ERRCODE_WRONG_OBJECT_TYPE, "it is written without triggers", "Capture a table of your own."};
+	if (OidIsValid(get_extension_oid("queen_cluster", true)))
+		return {ERRCODE_FEATURE_NOT_SUPPORTED, "a proxy or node of a cluster cannot have captures",
+				"Events commit with their rows, so keep the table and its queue in a database without queen_cluster."};
+	/* ALTER TYPE would change its columns past our checks */
+	if (OidIsValid(GetSysCacheOid1(RELOID, Anum_pg_class_reloftype, ObjectIdGetDatum(capture.source))))
+		return {ERRCODE_FEATURE_NOT_SUPPORTED, "it is a typed table", "Use ALTER TABLE ... NOT OF."};
 	if (kind == RELKIND_RELATION && find_inheritance_children(capture.source, NoLock) != NIL)
 		return {ERRCODE_FEATURE_NOT_SUPPORTED, "other tables inherit from it", "Use declarative partitioning."};
+	/* no lock keeps a partition of a partition from being dropped */
 	for (const Oid leaf : leaves_of(capture.source))
-		if (get_rel_persistence(leaf) != RELPERSISTENCE_PERMANENT)
+		if (SearchSysCacheExists1(RELOID, ObjectIdGetDatum(leaf)) &&
+			get_rel_persistence(leaf) != RELPERSISTENCE_PERMANENT)
 			return {ERRCODE_FEATURE_NOT_SUPPORTED, psprintf("\"%s\" is temporary or unlogged", get_rel_name(leaf)),
 					"Use a logged table, whose rows cannot vanish without an event."};
 	/* under a deferrable key, two rows may have the same key for a while */
@@ -332,6 +369,11 @@ capture_check_table(const Capture &capture)
 		if (get_attnum(capture.source, column) <= 0)
 			return {ERRCODE_UNDEFINED_COLUMN, psprintf("column \"%s\" does not exist", column),
 					"It chooses the partition of each event (option \"partition_by\")."};
+		else if (capture.partitions > 1 && has_several_spellings(capture.source, column))
+			return {
+				ERRCODE_FEATURE_NOT_SUPPORTED,
+				psprintf("equal values of column \"%s\" may be spelled differently", column),
+				"Their events could overtake each other. Leave it out of \"partition_by\", or set \"partitions\" to 1."};
 	return {};
 }
 
@@ -356,18 +398,45 @@ capture_check_sender(const Capture &capture)
 	return {};
 }
 
+void
+capture_check_partitions(const Capture &capture, Oid table)
+{
+	for (const Capture &other : captures_affected(table))
+		if (other.source != capture.source && strcmp(other.queue, capture.queue) == 0 &&
+			memcmp(&other.tenant, &capture.tenant, UUID_LEN) == 0)
+			CaptureObstacle{
+				ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,
+				psprintf("partition \"%s\" has a capture of its own into that queue", get_rel_name(other.source)),
+				"Let the consumers catch up, then drop that capture in the same transaction."}
+				.raise_if_any(capture);
+}
+
+void
+capture_note_key(const Capture &capture)
+{
+	for (const char *name : capture.partition_by)
+		if (!names_have(primary_key_of(capture.source), name))
+			ereport(
+				NOTICE,
+				(errmsg("column \"%s\" counts as a part of the key of events", name),
+				 errdetail("A change of it is sent as a deletion and an insertion, which may arrive in either order."),
+				 errhint("Include it in the primary key of a consumer's copy.")));
+}
+
 LocalArray<Oid>
 leaves_of(Oid table, LOCKMODE mode)
 {
+	const char kind = get_rel_relkind(table);
 	LocalArray<Oid> leaves = {};
 	const ListCell *cell;
 
-	if (get_rel_relkind(table) != RELKIND_PARTITIONED_TABLE)
+	/* find_all_inheritors would raise if another session dropped one of them */
+	if (kind == RELKIND_RELATION)
 		leaves.append(table);
-	else
-		foreach (cell, find_all_inheritors(table, mode, nullptr))
-			if (get_rel_relkind(lfirst_oid(cell)) == RELKIND_RELATION)
-				leaves.append(lfirst_oid(cell));
+	else if (kind == RELKIND_PARTITIONED_TABLE)
+		foreach (cell, find_inheritance_children(table, mode))
+			for (const Oid leaf : leaves_of(lfirst_oid(cell), mode))
+				leaves.append(leaf);
 	return leaves;
 }
 

@@ -39,6 +39,8 @@ struct Capture
 	Names partition_by;
 	int32 partitions;
 	bool old;
+	bool truncate_event;
+	Oid table; /* on which it was found: the source, or a partition of it */
 
 	bool
 	has(const char *operation) const
@@ -60,8 +62,11 @@ const char *capture_options_text(const Capture &capture);
 /* The captures that apply to a table, including those of the tables of which it is a partition. */
 LocalArray<Capture> captures_of(Oid table);
 
-/* Those that were declared on any table. */
-LocalArray<Capture> captures_all();
+/* Those, and the ones that were declared on tables below it, to which a change of columns descends. */
+LocalArray<Capture> captures_affected(Oid table);
+
+/* Those that were declared on any table, which may be dropped meanwhile; with_clones adds each partition. */
+LocalArray<Capture> captures_all(bool with_clones = false);
 
 /* The capture of a trigger, or of its clone on a partition. Empty for any other trigger. */
 Capture capture_of_trigger(Oid trigger, Snapshot snapshot = nullptr);
@@ -92,6 +97,12 @@ struct CaptureObstacle
 /* The first is checked when the table is altered, the second by each statement that sends. */
 CaptureObstacle capture_check_table(const Capture &capture);
 CaptureObstacle capture_check_sender(const Capture &capture);
+
+/* Raise if a table that is to come under a capture, or one below it, sends to the same queue by itself. */
+void capture_check_partitions(const Capture &capture, Oid table);
+
+/* Give notice of the columns of partition_by that are not in the primary key. */
+void capture_note_key(const Capture &capture);
 
 /* The table itself, or those of its partitions at any level that hold rows. */
 LocalArray<Oid> leaves_of(Oid table, LOCKMODE mode = NoLock);

@@ -2,7 +2,7 @@
  * declare.cpp: queen.declare_capture, drop_capture and list_captures.
  *
  * Raises. Locks: the table, as CREATE TRIGGER and DROP TRIGGER do, if something changes; then the names of a new queue.
- * Runs in backends.
+ * The list briefly locks each table for reading. Runs in backends.
  */
 #include "capture/sender.h"
 #include "core/key_hash.h"
@@ -68,6 +68,8 @@ wanted_capture(FunctionCallInfo fcinfo, Name queue, bool *is_changed)
 	check_columns(wanted);
 	capture_check_table(wanted).raise_if_any(wanted);
 	capture_check_sender(wanted).raise_if_any(wanted);
+	if (!exists)
+		capture_check_partitions(wanted, source);
 	if (exists && (wanted.partitions != stored.partitions ||
 				   !std::ranges::equal(wanted.partition_by, stored.partition_by,
 									   [](const char *a, const char *b) { return strcmp(a, b) == 0; })))
@@ -77,7 +79,7 @@ wanted_capture(FunctionCallInfo fcinfo, Name queue, bool *is_changed)
 				 errdetail("New events of a row could overtake its earlier ones."),
 				 errhint("Let the consumers catch up, then drop the capture and declare it in one transaction.")));
 	*is_changed = !exists || strcmp(capture_options_text(wanted), capture_options_text(stored)) != 0 ||
-				  !capture_is_enabled(stored);
+				  stored.firing != wanted.firing || !capture_is_enabled(stored);
 	return wanted;
 }
 
@@ -91,13 +93,39 @@ note_hazards(const Capture &capture)
 		ereport(NOTICE,
 				(errmsg("queue \"%s\" may give up on an event that keeps failing", capture.queue),
 				 errhint("To keep a copy right, set max_deliveries to \"unlimited\" for the queue or its group.")));
-	for (const char *name : capture.partition_by)
-		if (!names_have(primary_key_of(capture.source), name))
-			ereport(
-				NOTICE,
-				(errmsg("column \"%s\" counts as a part of the key of events", name),
-				 errdetail("A change of it is sent as a deletion and an insertion, which may arrive in either order."),
-				 errhint("Include it in the primary key of a consumer's copy.")));
+	capture_note_key(capture);
+}
+
+const char *
+problem_of(const Capture &capture)
+{
+	QueueRow queue;
+
+	for (const auto check : {capture_check_table, capture_check_sender})
+		if (const char *message = check(capture).message)
+			return message;
+	if (queue_find(&capture.tenant, name_from_cstring(capture.queue), &queue) && queue.kind != QueueKind::log)
+		return "its queue is a work queue";
+	return capture_is_enabled(capture) ? nullptr : capture_is_disabled;
+}
+
+/* Without the locks, a table that is being altered or dropped would look broken. */
+void
+list_capture(FunctionCallInfo fcinfo, const Capture &found)
+{
+	const ListCell *cell;
+
+	LockRelationOid(found.source, AccessShareLock);
+
+	const Capture capture = capture_of_trigger(found.trigger);
+	const List *tables = OidIsValid(capture.trigger) ? find_all_inheritors(found.source, AccessShareLock, nullptr)
+													 : list_make1_oid(found.source);
+
+	if (OidIsValid(capture.trigger))
+		put_row(fcinfo, {(int64) capture.source, capture.queue, datum_cell(jsonb_parse(capture_options_text(capture))),
+						 problem_of(capture)});
+	foreach (cell, tables)
+		UnlockRelationOid(lfirst_oid(cell), AccessShareLock);
 }
 
 } // namespace
@@ -119,11 +147,6 @@ queen_declare_capture(PG_FUNCTION_ARGS)
 
 	Capture capture = wanted_capture(fcinfo, queue, &is_changed);
 
-	if (OidIsValid(get_extension_oid("queen_cluster", true)))
-		CaptureObstacle{
-			ERRCODE_FEATURE_NOT_SUPPORTED, "this database is a proxy or node of a cluster",
-			"Events commit with their rows, so keep the table and its queue in a database without queen_cluster."}
-			.raise_if_any(capture);
 	/* a call that changes nothing does not wait for the table's writers */
 	if (is_changed)
 	{
@@ -172,19 +195,9 @@ queen_list_captures(PG_FUNCTION_ARGS)
 	check_no_options(fcinfo);
 	InitMaterializedSRF(fcinfo, 0);
 	for (const Capture &capture : captures_all())
-	{
-		if (memcmp(&capture.tenant, setting_tenant(), UUID_LEN) != 0 ||
-			!may_use_queue(fcinfo, Right::producer, name_from_cstring(capture.queue)))
-			continue;
-
-		const char *problem = capture_check_table(capture).message;
-
-		problem = problem != nullptr ? problem : capture_check_sender(capture).message;
-		if (problem == nullptr && !capture_is_enabled(capture))
-			problem = capture_is_disabled;
-		put_row(fcinfo, {(int64) capture.source, capture.queue, datum_cell(jsonb_parse(capture_options_text(capture))),
-						 problem});
-	}
+		if (memcmp(&capture.tenant, setting_tenant(), UUID_LEN) == 0 &&
+			may_use_queue(fcinfo, Right::producer, name_from_cstring(capture.queue)))
+			list_capture(fcinfo, capture);
 	return (Datum) 0;
 }
 

@@ -45,6 +45,15 @@ push_event(BufferedPartition *target, core::ByteView json, const Jsonb *headers,
 	push_write_through();
 }
 
+void
+send_truncation(const Sender &sender)
+{
+	const char *json = psprintf(R"({"op":"t","before":null,"after":null,"source":%s})", sender.source);
+
+	for (int32 partition = 0; partition < sender.capture.partitions; partition++)
+		push_event(target_of(sender.capture, partition), {(const uint8 *) json, strlen(json)}, sender.headers, false);
+}
+
 } // namespace
 
 extern "C"
@@ -66,9 +75,15 @@ Sender::open(const Capture &declared, Relation table, const char *group)
 	capture_check_sender(capture).raise_if_any(capture);
 	disk_admit(Table::log_segments);
 	format.open(capture, table);
-	source = psprintf("{\"schema\":%s,\"table\":%s,\"txId\":%llu}",
+
+	/* a 't' is about one table partition, so consumers must know which rows came from it */
+	const char *leaf = capture.truncate_event && RelationGetRelid(table) != capture.source
+						   ? psprintf("\"table_partition\":%s,", json_string(RelationGetRelationName(table)))
+						   : "";
+
+	source = psprintf("{\"schema\":%s,\"table\":%s,%s\"txId\":%llu}",
 					  json_string(get_namespace_name(get_rel_namespace(capture.source))),
-					  json_string(get_rel_name(capture.source)),
+					  json_string(get_rel_name(capture.source)), leaf,
 					  (unsigned long long) U64FromFullTransactionId(GetTopFullTransactionId()));
 	headers = headers_traced(nullptr);
 	if (push_check_capture(target_of(capture, 0)->queue))
@@ -143,8 +158,12 @@ send_all_rows(const Capture &capture, Oid table, char op)
 		Sender sender;
 
 		sender.open(capture, rows);
-		each_row(rows,
-				 [&](TupleTableSlot *row) { sender.send(op, op == 'd' ? row : nullptr, op == 'c' ? row : nullptr); });
+		if (op == 'd' && capture.truncate_event)
+			send_truncation(sender);
+		else
+			each_row(rows, [&](TupleTableSlot *row) {
+				sender.send(op, op == 'd' ? row : nullptr, op == 'c' ? row : nullptr);
+			});
 		table_close(rows, NoLock);
 	}
 }

@@ -37,7 +37,7 @@ void capture_create_queue(const Capture &capture);
 /* Does this session send changes? One that applies those of another server does not. */
 bool capture_applies(const Capture &capture);
 
-/* Send 'c' or 'd' for each row of a table and its partitions. Locks them exclusively. */
+/* Send 'c' or 'd' for each row of a table and its partitions, or 't' in place of the 'd's. Locks them. */
 void send_all_rows(const Capture &capture, Oid table, char op);
 
 /* Call visit(slot) for each row of a table that no other transaction can write. Frees what it allocates. */

@@ -24,21 +24,6 @@ table_named(const RangeVar *name)
 	return RangeVarGetRelid(name, NoLock, true);
 }
 
-/* Those of the table, and those that were declared on tables below it, to which a change of columns descends. */
-LocalArray<Capture>
-captures_affected(Oid table)
-{
-	LocalArray<Capture> captures = {};
-	const ListCell *cell;
-
-	if (OidIsValid(table))
-		foreach (cell, find_all_inheritors(table, NoLock, nullptr))
-			for (const Capture &capture : captures_of(lfirst_oid(cell)))
-				if (lfirst_oid(cell) == table || lfirst_oid(cell) == capture.source)
-					captures.append(capture);
-	return captures;
-}
-
 void
 check_captures(const LocalArray<Capture> &captures)
 {
@@ -47,6 +32,10 @@ check_captures(const LocalArray<Capture> &captures)
 }
 
 /* ---- a new type for a key ---- */
+
+constexpr CaptureObstacle key_changes = {
+	ERRCODE_FEATURE_NOT_SUPPORTED, "the statement changes the values of its key",
+	"Consumers know the rows by their old keys, and would have to rebuild their copies."};
 
 uint64
 sum_of_keys(const Capture &capture)
@@ -106,23 +95,31 @@ move_partition(Oid parent, Oid partition, char op)
 		send_all_rows(capture, partition, op);
 }
 
-/* The tables that a DROP names, or the captured ones in the schemas that it names. */
+/* The captured tables and their partitions that have one of these values in a column of pg_class. */
+List *
+captured_tables_with(AttrNumber column, const List *values)
+{
+	List *tables = NIL;
+
+	for (const Capture &capture : captures_all(true))
+		if (list_member_oid(values, GetSysCacheOid1(RELOID, column, ObjectIdGetDatum(capture.table))))
+			tables = list_append_unique_oid(tables, capture.table);
+	return tables;
+}
+
 List *
 tables_dropped(const DropStmt *statement)
 {
 	List *tables = NIL;
+	List *schemas = NIL;
 	const ListCell *name;
-	const ListCell *table;
 
 	foreach (name, statement->objects)
 		if (statement->removeType == OBJECT_TABLE)
 			tables = list_append_unique_oid(tables, table_named(makeRangeVarFromNameList((List *) lfirst(name))));
 		else if (statement->removeType == OBJECT_SCHEMA && statement->behavior == DROP_CASCADE)
-			for (const Capture &capture : captures_all())
-				foreach (table, find_all_inheritors(capture.source, NoLock, nullptr))
-					if (get_rel_namespace(lfirst_oid(table)) == get_namespace_oid(strVal(lfirst(name)), true))
-						tables = list_append_unique_oid(tables, lfirst_oid(table));
-	return tables;
+			schemas = lappend_oid(schemas, get_namespace_oid(strVal(lfirst(name)), true));
+	return schemas != NIL ? captured_tables_with(Anum_pg_class_relnamespace, schemas) : tables;
 }
 
 void
@@ -138,7 +135,10 @@ before_drop(const List *tables)
 		if (!get_rel_relispartition(table) || captures_of(table).count == 0 ||
 			list_length(list_difference_oid(tables, get_partition_ancestors(table))) < list_length(tables))
 			continue;
-		check_table_owner(table);
+		/* the owner of a schema may drop what is in it */
+		if (!has_privs_of_role(GetUserId(), GetSysCacheOid1(NAMESPACEOID, Anum_pg_namespace_nspowner,
+															ObjectIdGetDatum(get_rel_namespace(table)))))
+			check_table_owner(table);
 		LockRelationOid(get_partition_parent(table, true), AccessExclusiveLock);
 		LockRelationOid(table, AccessExclusiveLock);
 		for (const Capture &capture : captures_of(table))
@@ -163,6 +163,7 @@ struct Alteration
 	bool was_attached;
 	Oid new_parent;
 	bool may_break;
+	bool has_new_key;
 	bool changes_owner;
 	LocalArray<KeySum> keys;
 };
@@ -185,8 +186,12 @@ before_alter(AlterTableStmt *statement)
 			case AT_DropColumn:
 			case AT_DropConstraint:
 			case AT_SetUnLogged:
+			case AT_AddOf:
 				lock();
 				change.may_break = true;
+				break;
+			case AT_AddConstraint:
+				change.has_new_key |= ((const Constraint *) command->def)->contype == CONSTR_PRIMARY;
 				break;
 			case AT_ChangeOwner:
 				lock();
@@ -197,6 +202,7 @@ before_alter(AlterTableStmt *statement)
 				break;
 			case AT_AlterColumnType:
 				lock();
+				change.may_break = true;
 				/* no rule about types could tell what USING does, so compare the keys before and after */
 				for (const Capture &capture : captures_affected(change.table))
 					if (may_change_keys(capture, command))
@@ -208,6 +214,9 @@ before_alter(AlterTableStmt *statement)
 				lock();
 				change.partition = table_named(((const PartitionCmd *) command->def)->name);
 				change.was_attached = is_partition_of(change.partition, change.table);
+				if (command->subtype == AT_AttachPartition && !change.was_attached)
+					for (const Capture &capture : captures_of(change.table))
+						capture_check_partitions(capture, change.partition);
 				break;
 			default:
 				break;
@@ -221,6 +230,9 @@ after_alter(const Alteration &change)
 {
 	if (change.may_break)
 		check_captures(captures_affected(change.table));
+	if (change.has_new_key)
+		for (const Capture &capture : captures_of(change.table))
+			capture_note_key(capture);
 	if (OidIsValid(change.new_parent))
 		check_captures(captures_of(change.new_parent));
 	if (change.changes_owner)
@@ -230,9 +242,7 @@ after_alter(const Alteration &change)
 		move_partition(change.table, change.partition, change.was_attached ? 'd' : 'c');
 	for (const auto &[capture, sum] : change.keys)
 		if (sum_of_keys(capture) != sum)
-			CaptureObstacle{ERRCODE_FEATURE_NOT_SUPPORTED, "the new type changes the values of its key",
-							"Consumers know the rows by their old keys, and would have to rebuild their copies."}
-				.raise_if_any(capture);
+			key_changes.raise_if_any(capture);
 }
 
 /* ---- other statements ---- */
@@ -256,20 +266,52 @@ after_create(const CreateStmt *statement)
 void
 after_rename(const RenameStmt *statement)
 {
-	for (const Capture &capture : captures_affected(table_named(statement->relation)))
+	for (Capture &capture : captures_affected(table_named(statement->relation)))
 	{
-		bool is_named = false;
+		const char *stored = capture_options_text(capture);
 
-		for (const Names &names : {capture.columns, capture.partition_by})
-			for (const char *&name : names)
-				if (strcmp(name, statement->subname) == 0)
-				{
-					name = statement->newname;
-					is_named = true;
-				}
-		if (is_named)
+		/* the old name stays, since a migration may give it to the column that replaces this one */
+		if (names_have(capture.columns, statement->subname) && !names_have(capture.columns, statement->newname))
+			capture.columns.append(statement->newname);
+		for (const char *&name : capture.partition_by)
+			if (strcmp(name, statement->subname) == 0)
+				name = statement->newname;
+		if (strcmp(capture_options_text(capture), stored) != 0)
 			capture_store(capture);
 	}
+}
+
+/* A new label is a new key for each row that has it. */
+void
+after_relabel(const AlterEnumStmt *statement)
+{
+	const Oid type = typenameTypeId(nullptr, makeTypeNameFromNameList(statement->typeName));
+
+	for (const Capture &capture : captures_all())
+	{
+		/* ALTER TYPE locks no table, so this one may be gone */
+		Relation table = try_table_open(capture.source, AccessShareLock);
+
+		if (table == nullptr)
+			continue;
+		for (const Names &names : {capture.partition_by, primary_key_of(capture.source)})
+			for (const char *name : names)
+				if (const Oid own = get_atttype(capture.source, get_attnum(capture.source, name));
+					OidIsValid(own) && getBaseType(own) == type)
+					key_changes.raise_if_any(capture);
+		table_close(table, AccessShareLock);
+	}
+}
+
+void
+after_reassign(const ReassignOwnedStmt *statement)
+{
+	const List *tables =
+		captured_tables_with(Anum_pg_class_relowner, list_make1_oid(get_rolespec_oid(statement->newrole, false)));
+
+	for (const Capture &capture : captures_all())
+		if (list_member_oid(tables, capture.source))
+			capture_check_sender(capture).raise_if_any(capture);
 }
 
 /* A restore creates these triggers by SQL. They push with the owner's rights, so the privilege TRIGGER is not enough. */
@@ -286,7 +328,10 @@ bool
 is_about_tables(const Node *statement)
 {
 	return IsA(statement, AlterTableStmt) || IsA(statement, CreateStmt) || IsA(statement, CreateForeignTableStmt) ||
-		   IsA(statement, DropStmt) ||
+		   IsA(statement, DropStmt) || IsA(statement, DropOwnedStmt) || IsA(statement, ReassignOwnedStmt) ||
+		   (IsA(statement, AlterEnumStmt) && ((const AlterEnumStmt *) statement)->oldVal != nullptr) ||
+		   (IsA(statement, CreateExtensionStmt) &&
+			strcmp(((const CreateExtensionStmt *) statement)->extname, "queen_cluster") == 0) ||
 		   (IsA(statement, RenameStmt) && ((const RenameStmt *) statement)->renameType == OBJECT_COLUMN);
 }
 
@@ -308,8 +353,10 @@ queen_table_changes(PlannedStmt *planned, const char *query, bool read_only_tree
 		change = before_alter((AlterTableStmt *) statement);
 	else if (matters && IsA(statement, DropStmt))
 		before_drop(tables_dropped((const DropStmt *) statement));
+	else if (matters && IsA(statement, DropOwnedStmt))
+		before_drop(captured_tables_with(Anum_pg_class_relowner, roleSpecsToIds(((DropOwnedStmt *) statement)->roles)));
 	next_table_hook(planned, query, read_only_tree, context, params, environment, dest, completion);
-	if (!matters || IsA(statement, DropStmt))
+	if (!matters || IsA(statement, DropStmt) || IsA(statement, DropOwnedStmt))
 		return;
 	CommandCounterIncrement();
 	/* DETACH PARTITION CONCURRENTLY ends in another transaction, which has no snapshot */
@@ -318,6 +365,12 @@ queen_table_changes(PlannedStmt *planned, const char *query, bool read_only_tree
 		after_alter(change);
 	else if (IsA(statement, RenameStmt))
 		after_rename((const RenameStmt *) statement);
+	else if (IsA(statement, AlterEnumStmt))
+		after_relabel((const AlterEnumStmt *) statement);
+	else if (IsA(statement, ReassignOwnedStmt))
+		after_reassign((const ReassignOwnedStmt *) statement);
+	else if (IsA(statement, CreateExtensionStmt))
+		check_captures(captures_all());
 	else
 		after_create((const CreateStmt *) statement);
 	PopActiveSnapshot();

@@ -126,6 +126,10 @@ is(sql(q{SELECT count(*), count(DISTINCT event -> 'after'), count(DISTINCT parti
 	'2|1|1', 'and change neither an event nor its partition');
 sql(q{UPDATE typed SET j = '["\u0000", "\ud800", "\u0041"]'});
 is(events('typed', q{event #> '{after, j}'}), '["\\\\u0000", "\\\\ud800", "A"]', 'escapes that jsonb refuses stay text');
+sql(q{UPDATE typed SET j = '[1e999999]'});
+is(events('typed', q{event #> '{after, j}'}), '"[1e999999]"', 'json with a number that jsonb refuses becomes a string');
+sql(q{CALL queen.backfill('typed', 'typed')});
+is(events('typed', q{event #> '{after, j}'}), '"[1e999999]"', 'also in a backfill');
 
 captured('scaled', 'id numeric PRIMARY KEY');
 sql('INSERT INTO scaled VALUES (1.0); UPDATE scaled SET id = 1.00');
@@ -165,6 +169,13 @@ is(events('t') . ' ' . events('second', q{event #>> '{source, table}'}), 'c:1 t 
 is(sql(q{SELECT queen.drop_capture('t', 'second'), queen.drop_capture('t', 'second'); TRUNCATE t}), 't|f', 'drop_capture');
 is(events('t') . events('second'), 'd:1', 'leaves the other capture');
 is(sql(q{SELECT queen.drop_capture('t', 't'); SELECT count(*) FROM pg_trigger WHERE tgrelid = 't'::regclass}), "t\n0", 'the last one leaves no trigger');
+
+captured('huge', 'id int PRIMARY KEY', '"partitions": 3, "truncate_event": true');
+sql('INSERT INTO huge SELECT generate_series(1, 20); TRUNCATE huge; INSERT INTO huge VALUES (1)');
+is(sql(q{SELECT string_agg(ops, ' ' ORDER BY ops) FROM (SELECT regexp_replace(string_agg(event ->> 'op', '' ORDER BY n), '^c+', '') AS ops
+	FROM fetch_events('huge') GROUP BY partition) p}), 't t tc', 'truncate_event: one event in each partition, in order with the others');
+is(sql(q{SELECT DISTINCT event #- '{source, txId}' FROM seen WHERE event ->> 'op' = 't'}),
+	'{"op": "t", "after": null, "before": null, "source": {"table": "huge", "schema": "public"}}', 'which has no row');
 
 # ---- refusals ----
 

@@ -53,6 +53,8 @@ fails(as('other', $_), '42501', 'must be owner of table t', $_)
 fails(q{SELECT queen.declare_capture('t', 'own')}, '42501', q{owner "app" is not a producer.*grant_producer\('app', 'own'\)}, 'so must the owner');
 fails(qq{SET queen.tenant = '$one'; SELECT queen.declare_capture('t', 't')}, '42501', 'owner "app" may not use the queues of tenant', 'in that tenant');
 fails('ALTER TABLE t OWNER TO other', '42501', 'owner "other" is not a producer', 'and a new owner');
+fails('REASSIGN OWNED BY app TO other', '42501', 'owner "other" is not a producer', 'also by REASSIGN OWNED');
+is(error_of(q{BEGIN; SELECT queen.grant_producer('other', 't'); REASSIGN OWNED BY app TO other; INSERT INTO t VALUES (9); ROLLBACK}), '', 'which works after a grant');
 
 sub by_hand
 {
@@ -91,8 +93,9 @@ is(sql(as('app', q{SELECT queen.drop_capture('t', 't'); INSERT INTO t VALUES (6)
 
 SKIP:
 {
-	skip 'PL/Proxy is not installed', 1 unless sql(q{SELECT count(*) FROM pg_available_extensions WHERE name = 'plproxy'});
-	fails(q{BEGIN; CREATE EXTENSION queen_cluster CASCADE; SELECT queen.declare_capture('t', 'another')}, '0A000', 'proxy or node', 'a cluster is refused');
+	skip 'PL/Proxy is not installed', 2 unless sql(q{SELECT count(*) FROM pg_available_extensions WHERE name = 'plproxy'});
+	fails('CREATE EXTENSION queen_cluster CASCADE', '0A000', 'table "theirs".*proxy or node.*drop_capture', 'a database with a capture joins no cluster');
+	fails(q{BEGIN; DROP TABLE theirs; CREATE EXTENSION queen_cluster CASCADE; SELECT queen.declare_capture('t', 'another')}, '0A000', 'proxy or node', 'a cluster is refused');
 }
 $node->append_conf('postgresql.conf', "shared_preload_libraries = ''");
 $node->restart;
