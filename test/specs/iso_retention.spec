@@ -30,6 +30,8 @@ step commit1	{ COMMIT; }
 teardown		{ RESET queen.flush_timeout; }
 
 session s2
+# the warning of an incomplete replay has a time in it
+setup			{ SET client_min_messages = error; }
 step push2		{ SELECT queen.push('q', '"s2"', partition => 'a') IS NOT NULL AS pushed; }
 step begin2		{ BEGIN; }
 step seek2		{ SELECT queen.seek('q', 'g', 0); }
