@@ -5,12 +5,13 @@ use warnings;
 
 use FindBin;
 use lib $FindBin::RealBin;
+use Clock;
 use Handlers;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
 
-my $node = handlers_node('handler_steps');
+my $node = with_clock(sub { handlers_node('handler_steps') });
 my $safer = '"defaults": "1.4"';
 
 sql_as('app', q{
@@ -171,6 +172,26 @@ like(error_as('app', q{SELECT queen.declare_handler('saga', 'saga(queen.delivery
 	qr/22023: invalid value for option "write_after_wait": "no".*"warn", "refuse" and "allow"/s, 'a bad option is refused');
 is(sql_as('app', join(';', (q{SELECT queen.declare_handler('unsaved', 'unsaved(queen.delivery)', options => '{"save_failures": true}')}) x 2)), "t\nf",
 	'a new one is a change, once');
+
+# ---- a lease that ends during the call ----
+
+close_gate();
+run('outlasting', $safer, q{
+	PERFORM pg_advisory_xact_lock_shared(1);
+	IF nextval('calls') = 1 THEN PERFORM queen.postpone(job.message_id, job.receipt, '0'); RETURN; END IF;
+	PERFORM pg_advisory_xact_lock_shared(2);
+	IF step(job, 'charge') THEN CALL note(job, 'charged'); END IF;
+	IF (queen.await_step(job.message_id, job.receipt, 'approval', '1 year')).outcome = 'signalled' THEN CALL note(job, 'shipped'); END IF;});
+my $second_gate = background($node);
+$second_gate->query_safe('SELECT pg_advisory_lock(2)');
+at_gate();
+set_clock(7200);
+open_gate();
+await(q{count(*) = 1 FROM pg_locks WHERE locktype = 'advisory' AND objid = 2 AND NOT granted});
+set_clock(14400);
+$second_gate->quit;
+signal('outlasting', 'approval');
+is(finished('outlasting'), 'charged shipped', "a verdict, a step and a wait count although the clock has ended the call's lease");
 
 check_log($node);
 done_testing();

@@ -38,6 +38,8 @@ tag_of(const pg_uuid_t *receipt)
 
 } // namespace
 
+constinit bool own_receipts_outlast_leases = false;
+
 static void
 put_pid(pg_uuid_t *receipt, int pid)
 {
@@ -103,7 +105,8 @@ is_valid(const ReceiptReader *reader, const pg_uuid_t *receipt)
 	if (row->nulls[message_col_receipt] ||
 		memcmp(DatumGetUUIDP(row->values[message_col_receipt]), receipt, UUID_LEN) != 0)
 		return false;
-	return receipt_is_alive(row, reader->scan.slot, GetCurrentTimestamp(), reader->for_worker);
+	return receipt_is_alive(row, reader->scan.slot, GetCurrentTimestamp(),
+							reader->for_worker || (own_receipts_outlast_leases && receipt_is_of(receipt, MyProcPid)));
 }
 
 /* Find the message's queue. Returns false if it is gone or belongs to another tenant. */

@@ -23,6 +23,12 @@ bool receipt_is_of(const pg_uuid_t *receipt, int pid);
 /* Remember where a row that was just delivered is, which spares this session's verdict the index. Never raises. */
 void receipt_note_place(TupleTableSlot *delivered);
 
+/*
+ * Set during the call of a handler, which has locked its jobs and will complete them even if their leases end. Until
+ * then, the function's own steps and verdicts must count too.
+ */
+extern bool own_receipts_outlast_leases;
+
 /* Looks up messages by receipt, one after another. */
 struct ReceiptReader
 {
