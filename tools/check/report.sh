@@ -54,7 +54,7 @@ broken() {
 		gtest) sed -nE 's/^\[  FAILED  \] ([A-Za-z0-9_]+\.[A-Za-z0-9_\/]+)( \(.*)?$/\1/p' "$log" | sort -u ;;
 		*)
 			sed -n 's/^not ok //p' "$log"
-			grep -E '^[A-Za-z.]*Error: ' "$log" || true
+			grep -E '^[A-Za-z0-9_.]*(Error|Expired|errors\.[A-Za-z]*): ' "$log" || true
 			;;
 	esac
 }
