@@ -183,7 +183,7 @@ def time_start(machine: Machine, absent: str) -> tuple[float, float]:
     began = commit("unhandled")
     bare = time.time() - began
     if absent:
-        machine.execute(f"SELECT pg_terminate_backend(pid) FROM {HANDLERS}")  # it would stay for five seconds
+        machine.execute(f"SELECT pg_terminate_backend(pid) FROM {HANDLERS}")  # it would stay for 15 seconds
         wait_until(lambda: not machine.has(f"pg_stat_activity WHERE backend_type ~ '^queen ({absent})'"),
                    "the processes to leave")
     began = commit("q")

@@ -17,8 +17,8 @@ namespace queen
 namespace
 {
 
-/* An idle process stays for so long, unless its slot is needed. */
-constexpr int64 linger_time = 5 * USECS_PER_SEC;
+/* An idle process stays for so long, unless its slot is needed. A start costs as much as some twenty short jobs. */
+constexpr int64 linger_time = 15 * USECS_PER_SEC;
 
 /* A message that comes within this time has flushed the last call's commit with its own. */
 constexpr int64 flush_delay = USECS_PER_SEC / 50;
