@@ -123,6 +123,7 @@ handler_store(const HandlerRow *row)
 		update_row(table, row->tid, columns, values, nulls);
 	else
 		insert_row(table, columns, values, nulls);
+	CacheInvalidateRelcache(table);
 	table_close(table, NoLock);
 	handlers_note_change();
 }
@@ -134,6 +135,7 @@ handler_delete(const HandlerRow *row)
 	ItemPointerData tid = row->tid;
 
 	delete_row(table, &tid);
+	CacheInvalidateRelcache(table);
 	table_close(table, NoLock);
 	handlers_note_change();
 }

@@ -22,6 +22,7 @@
 #include "server/settings.h"
 #include "server/transactions/timed_wait.h"
 #include "workqueue/rows/receipts.h"
+#include "workqueue/take/take.h"
 
 namespace queen
 {
@@ -123,6 +124,18 @@ is_current(const HandlerRow *row)
 		   current.declared_at == row->declared_at;
 }
 
+/* Each change of a handler invalidates their table. Call it before anything accepts invalidations newer than the snapshot. */
+bool
+is_still_current(HandlerRun *run)
+{
+	const uint64 generation = relations_generation() + 1;
+
+	if (run->current_in != generation && !is_current(&run->row))
+		return false;
+	run->current_in = generation;
+	return true;
+}
+
 /* Returns false if the handler may not run. */
 bool
 take(Round *round)
@@ -131,7 +144,7 @@ take(Round *round)
 	const HandlerRow *row = &run->row;
 	const bool checks_tenant = monotonic_now() - run->tenant_checked_at >= USECS_PER_SEC / 10;
 
-	if (!is_current(row) || handler_resolve(row, &round->target, checks_tenant).message != nullptr ||
+	if (!is_still_current(run) || handler_resolve(row, &round->target, checks_tenant).message != nullptr ||
 		round->target.role != GetUserId() || (my_handler_slot != nullptr && !loading_hold_off()))
 		return false;
 	round->leased_at = monotonic_now();
@@ -157,14 +170,21 @@ take(Round *round)
  * which the next round's own take then meets, and a commit that fails uses none of their attempts.
  */
 void
-take_ahead(Round *next)
+take_ahead(const Round *round)
 {
+	Round *next = round->next;
 	MemoryContext caller = MemoryContextSwitchTo(next->memory);
+	/* a first round mostly leaves nothing, and a look needs none of the checks */
+	const auto look_and_take = [&] {
+		TimestampTz until;
+
+		next->is_taken = (!round->is_taken && !take_has_work(&round->target.queue, &until)) || take(next);
+	};
 
 	AcceptInvalidationMessages();
 	if (try_in_subtransaction([&] {
 			failed_delivery_excuse_subtransaction();
-			if (!run_with_timeout(1, false, [&] { with_tables([&] { next->is_taken = take(next); }); }))
+			if (!run_with_timeout(1, false, [&] { with_tables(look_and_take); }))
 				ereport(ERROR, (errcode(ERRCODE_LOCK_NOT_AVAILABLE), errmsg("the next jobs cannot be taken yet")));
 		}) != nullptr)
 		next->is_taken = false;
@@ -231,7 +251,7 @@ attempt(Round *round, BatchItems items)
 	/* a delivery that is rolled back would still count towards a rate, and a later job could get its permit */
 	if (error == nullptr && round->next != nullptr && monotonic_now() - began_at < short_call &&
 		order() == HandlerOrder::none && !ConfigReloadPending && !round->has_limits)
-		take_ahead(round->next);
+		take_ahead(round);
 	if (error == nullptr && run->commits)
 		error = try_to_commit(round);
 	watchdog_defer_cancels(true);

@@ -18,6 +18,7 @@ struct HandlerRun
 	bool commits;				/* otherwise all happens in the caller's transaction */
 	const char *client_objects; /* in a client's session: see handler_session_objects */
 	SharedFlush flush;			/* the caller settles it after the last round */
+	uint64 current_in;			/* one more than the relations_generation in which its row was last found unchanged */
 	core::Micros tenant_checked_at;
 	core::Micros succeeded_at; /* its last call that did */
 	int64 role_timeout;		   /* the least of its role's limits on statements and transactions; 0: none */
