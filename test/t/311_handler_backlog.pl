@@ -107,6 +107,11 @@ send_with('paused', "SELECT queen.pause('paused')", 10);
 handler_is('paused', q{state = 'paused' AND pids = '{}'});
 is(effects('paused'), join(' ', 1 .. 10), 'a pause holds from the next job on');
 
+sql(q{CREATE FUNCTION act_anew(m jsonb) RETURNS text LANGUAGE sql AS $$ SELECT act(m || '{"see": "0"}') $$});
+declare('replaced', queue => $once);
+send_with('replaced', "SELECT queen.declare_handler('replaced', 'act_anew(jsonb)')", 10);
+is(await_effects('replaced', 20), join(' ', 1 .. 10, map { "$_=0" } 11 .. 20), 'and so does a new declaration');
+
 sql(q{CREATE FUNCTION forever(job queen.delivery) RETURNS uuid LANGUAGE sql AS $$
 	INSERT INTO effects (queue) VALUES (job.queue); SELECT queen.enqueue(job.queue, '1') $$});
 declare('endless', function => 'forever(queen.delivery)', queue => $once);
