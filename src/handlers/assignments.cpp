@@ -189,7 +189,17 @@ take_up_next(Assignments *all)
 bool
 handler_must_leave()
 {
+	handler_slots_notice_prepared();
 	return my_handler_slot->order != HandlerOrder::none || !setting_handlers;
+}
+
+void
+handler_reload_settings()
+{
+	if (!ConfigReloadPending)
+		return;
+	ConfigReloadPending = false;
+	ProcessConfigFile(PGC_SIGHUP);
 }
 
 void
@@ -247,6 +257,7 @@ assignments_next(Assignments *all)
 		if (all->items.count == 0 || handler_must_leave() || monotonic_now() >= leaves_at)
 			return nullptr;
 		rest(all, Min(leaves_at, hold_ends_at));
+		handler_reload_settings();
 		if (handler_must_leave())
 			return nullptr;
 	}

@@ -39,6 +39,9 @@ struct Assignments
 
 bool handler_must_leave();
 
+/* If the server has asked for that. Call it outside a transaction. */
+void handler_reload_settings();
+
 /* Those of this process's role and tenant. The one for which it was started comes first. */
 void assignments_read(Assignments *all);
 

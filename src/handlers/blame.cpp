@@ -1,7 +1,7 @@
 /*
  * blame.cpp: see blame.h and README.md.
  *
- * Never raises. Locks: that of the handlers' slots. Runs in handlers' processes and backends.
+ * Raises only for a lack of memory. Locks: that of the handlers' slots. Runs in handlers' processes and backends.
  */
 #include "handlers/blame.h"
 
@@ -23,9 +23,33 @@ constexpr core::Micros proof_time = USECS_PER_MINUTE;
 constinit core::Micros first_call_at = 0;
 
 uint64
-hash_of_error(int64 handler, const ErrorData *error)
+hash_of_code(int64 handler, const ErrorData *error)
 {
 	return hash_bytes_uint32_extended((uint32) error->sqlerrcode, (uint64) handler);
+}
+
+uint64
+hash_of_error(int64 handler, const ErrorData *error)
+{
+	const std::string_view text = error->message != nullptr ? error->message : "";
+
+	return hash_bytes_extended((const unsigned char *) text.data(), (int) text.size(), hash_of_code(handler, error));
+}
+
+void
+believe(int64 handler, const ErrorData *error)
+{
+	handler_mark_set(hash_of_code(handler, error));
+	handler_mark_set(hash_of_error(handler, error));
+}
+
+/* Once a call has set a custom setting, the session shows it as empty instead of null, and nothing can remove it. */
+bool
+has_leftover_settings()
+{
+	return std::ranges::any_of(all_settings(), [](const config_generic *setting) {
+		return (setting->flags & GUC_CUSTOM_PLACEHOLDER) != 0 && setting->source == PGC_S_DEFAULT;
+	});
 }
 
 bool
@@ -44,7 +68,10 @@ blame_by_error(const ErrorData *error)
 	const int category = ERRCODE_TO_CATEGORY(code);
 
 	/* a library that does not match the server raises an internal error */
-	if (is_raised_in(error, {"dfmgr.c"}) && code != ERRCODE_INSUFFICIENT_PRIVILEGE)
+	if (is_raised_in(error, {"dfmgr.c"}) && std::string_view(error->funcname) != "check_restricted_library_name")
+		return Blame::server;
+	/* this is also the code for a file's permissions, and for a file system that has become read-only */
+	if (code == ERRCODE_INSUFFICIENT_PRIVILEGE && is_raised_in(error, {"md.c"}))
 		return Blame::server;
 	/* quotas and temp_file_limit are the role's own, and a message may name a file that is not there */
 	if ((category != ERRCODE_INSUFFICIENT_RESOURCES && category != ERRCODE_SYSTEM_ERROR) ||
@@ -83,7 +110,7 @@ blame_note_call(HandlerRun *run, const ErrorData *error)
 		return;
 	first_call_at = monotonic_now();
 	if (error != nullptr)
-		handler_mark_set(hash_of_error(run->row.id, error));
+		believe(run->row.id, error);
 }
 
 Blame
@@ -95,11 +122,13 @@ blame_for(const HandlerRun *run, const ErrorData *error, const Batch *batch, Bat
 	/* smaller calls show whether one message is the cause */
 	if (blame == Blame::server || (blame == Blame::doubtful && items.size() == 1 && !is_own_trouble(run, items[0])))
 		return blame;
-	if (my_handler_slot == nullptr || items.size() > 1 || !batch->has_last_attempt)
+	if (my_handler_slot == nullptr || items.size() > 1 || !(batch->has_last_attempt || has_leftover_settings()))
 		return Blame::message;
 
-	const uint64 suspect = hash_of_message(items[0], handler, Blame::session);
-	const core::Micros proven_at = handler_mark_time(hash_of_error(handler, error));
+	const uint64 suspect = hash_of_message(items[0], handler, Blame::session) + (uint64) items[0].attempt;
+	/* an outage may give each message an error of its own, and a retry is not worth a process for each */
+	const core::Micros proven_at =
+		handler_mark_time(batch->has_last_attempt ? hash_of_error(handler, error) : hash_of_code(handler, error));
 	const core::Micros suspected_at = handler_mark_time(suspect);
 
 	if (proven_at != 0 && monotonic_now() - proven_at < proof_time)
@@ -107,7 +136,7 @@ blame_for(const HandlerRun *run, const ErrorData *error, const Batch *batch, Bat
 	/* other messages may get ahead of it in each new process */
 	if (suspected_at != 0 && suspected_at < first_call_at)
 	{
-		handler_mark_set(hash_of_error(handler, error));
+		believe(handler, error);
 		return Blame::message;
 	}
 	handler_mark_set(suspect);

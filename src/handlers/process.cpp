@@ -128,11 +128,7 @@ attend_to_server()
 	MemoryContextReset(PortalContext);
 	/* with endless work, it would otherwise outlive the postmaster, and keep the next one from starting */
 	(void) WaitLatch(nullptr, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, 0, PG_WAIT_EXTENSION);
-	if (ConfigReloadPending)
-	{
-		ConfigReloadPending = false;
-		ProcessConfigFile(PGC_SIGHUP);
-	}
+	handler_reload_settings();
 }
 
 pg_noinline void

@@ -478,8 +478,9 @@ handler_rounds(HandlerRun *run)
 	const bool chains = my_handler_slot != nullptr && !run->row.is_of_log();
 	Round next = new_round();
 	RoundEnd end = RoundEnd::idle;
+	bool goes_on = true;
 
-	for (int i = 0; i == 0 || next.is_taken; i++)
+	for (int i = 0; goes_on; i++)
 	{
 		Round round = std::exchange(next, new_round());
 
@@ -491,9 +492,16 @@ handler_rounds(HandlerRun *run)
 			end = round.blame == Blame::session ? RoundEnd::stale : RoundEnd::troubled;
 		/* after a burial, a transaction takes no more */
 		else if (round.batch.items.count > 0 || (round.batch.has_more && run->commits))
+		{
+			if (end == RoundEnd::troubled)
+				handler_note_trouble(nullptr);
 			end = RoundEnd::more;
+		}
 		else if (round.is_taken)
 			end = RoundEnd::drained;
+		/* the next messages show whether it is the server's trouble; otherwise a few such would take all turns */
+		goes_on = next.is_taken || (round.blame == Blame::doubtful && i < max_chained_rounds &&
+									my_handler_slot != nullptr && order() == HandlerOrder::none);
 		MemoryContextSwitchTo(caller);
 		MemoryContextDelete(round.memory);
 	}

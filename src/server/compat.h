@@ -351,6 +351,20 @@ is_stored(const FormData_pg_attribute *column)
 	return column->attnum > 0 && !column->attisdropped;
 }
 
+/* Including custom ones. Since 16 it is a copy, in the current memory context. */
+inline std::span<config_generic *>
+all_settings()
+{
+#if PG_VERSION_NUM >= 160000
+	int count;
+	config_generic **settings = get_guc_variables(&count);
+
+	return {settings, (Size) count};
+#else
+	return {get_guc_variables(), (Size) GetNumConfigOptions()};
+#endif
+}
+
 /* What pg_b64_encode reads. */
 #if PG_VERSION_NUM >= 180000
 using Base64Byte = uint8;

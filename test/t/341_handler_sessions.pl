@@ -11,7 +11,7 @@ use Handlers;
 use Queen;
 use Test::More;
 
-my $node = with_clock(sub { handlers_node('handler_sessions', settings => clock_settings()) });
+my $node = with_clock(sub { handlers_node('handler_sessions', settings => clock_settings() . "\nmax_prepared_transactions = 1") });
 my $once = '"max_delivery_attempts": 1';
 
 sql_as('app', q{
@@ -43,6 +43,27 @@ is(after('ALTER TABLE prices ALTER cents TYPE bigint', 'book'), '2.23', 'no call
 is(after('ALTER TABLE prices ALTER amount TYPE numeric(12, 4)', 'book'), '2.2345', 'and none rounds to it');
 declare('jobs');
 is(after(q{ALTER ROLE app SET work_mem = '5MB'}, 'jobs', q{, "see": "current_setting('work_mem')"}), '5MB', "a role's new setting applies at once");
+is(after(q{BEGIN; ALTER ROLE app SET work_mem = '6MB'; PREPARE TRANSACTION 'm'; COMMIT PREPARED 'm'}, 'jobs', q{, "see": "current_setting('work_mem')"}),
+	'6MB', 'also after a commit in two phases');
+is(after(q{ALTER SYSTEM SET lock_timeout = '77s'; SELECT pg_reload_conf(), pg_sleep(1)}, 'jobs', q{, "see": "current_setting('lock_timeout')"}),
+	'77s', 'and so does one of the server');
+
+# Each: what there is, the variable, its value, the migration, and the value afterwards.
+foreach my $case (
+	[ 'a swap of schemas', 'CREATE SCHEMA live; CREATE SCHEMA next; CREATE TABLE live.t (v int); CREATE TABLE next.t (v numeric)', 'live.t.v%TYPE', '1.5',
+		'ALTER SCHEMA live RENAME TO old; ALTER SCHEMA next RENAME TO live', '1.5' ],
+	[ 'a domain that is created again', 'CREATE DOMAIN cents int', 'cents', '1.5', 'DROP DOMAIN cents; CREATE DOMAIN cents numeric', '1.5' ],
+	[ 'a function that fits better', q{CREATE FUNCTION fit(numeric) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN 1; END'}, 'int', 'fit(1)',
+		'CREATE FUNCTION fit(int) RETURNS int RETURN 2', 2 ],
+	[ 'a table that hides another', 'CREATE SCHEMA app; CREATE TABLE public.rates AS SELECT 1', 'int', '(TABLE rates)', 'CREATE TABLE app.rates AS SELECT 2', 2 ])
+{
+	my ($title, $objects, $type, $value, $migration, $expected) = @$case;
+
+	sql("GRANT CREATE ON DATABASE postgres TO app; SET ROLE app; $objects");
+	sql(qq{SET ROLE app; CREATE OR REPLACE FUNCTION public.book(m jsonb) RETURNS void LANGUAGE plpgsql AS \$\$ DECLARE v $type = $value;
+		BEGIN INSERT INTO effects (queue, n, seen) VALUES (m ->> 'queue', m ->> 'n', v); END \$\$});
+	is(after("SET ROLE app; $migration", 'book'), $expected, "the next call sees $title");
+}
 
 send_to('jobs', map { qq{0, "see": "pg_backend_pid()", "do": "CREATE TEMP TABLE scratch (a int); ALTER TABLE scratch ADD b int; DROP TABLE scratch"} } 1 .. 20);
 await(q{count(*) = 20 FROM effects WHERE n = '0'});
@@ -69,6 +90,23 @@ send_to('doomed', map { $_ % 2 ? $_ : qq{$_, "see": "nextval('calls')", "do": "S
 await(q{count(*) = 50 FROM queen.list_dead('doomed')});
 cmp_ok(sql('SELECT last_value FROM calls'), '<=', 55, 'an error that a new session has had too is believed');
 is(sql(q{SELECT max(attempts) FROM queen.list_dead('doomed')}), 1, 'and the further call has used no attempt');
+
+# Each message that is read comes after one whose setting stays behind, as an empty string.
+foreach my $case ([ last => $once ], [ first => '"retry_delay": 3600' ])
+{
+	my ($queue, $options) = @$case;
+
+	declare($queue, queue => $options);
+	if ($queue eq 'last')
+	{
+		send_to($queue, q{0, "see": "'none'::int"});
+		dead($queue);
+	}
+	send_to($queue, q{1, "do": "SET LOCAL app.user_id = 5"}, q{2, "see": "current_setting('app.user_id', true)::int"});
+	await("count(*) = 2 OR EXISTS (SELECT FROM queen.list_jobs('$queue') WHERE last_error <> '')
+		OR (SELECT count(*) FROM queen.list_dead('$queue')) = 2 FROM effects WHERE queue = '$queue'");
+	is(effects($queue), '1 2', "a custom setting of an earlier call costs no $queue attempt");
+}
 
 declare('currval', queue => $once);
 send_to('currval', q{1, "see": "nextval('calls')"}, q{2, "see": "currval('calls')"});

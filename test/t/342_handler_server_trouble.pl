@@ -57,6 +57,22 @@ is(await_effects('healthy', 1), 1, 'the other handlers of the role go on');
 rename("$library.away", $library) or die $!;
 is(await_effects('library', 1), 1, 'and it has used no attempt');
 
+copy($library, "$library.secret") or die $!;
+sql("CREATE FUNCTION secret(regclass) RETURNS bigint LANGUAGE C AS '$library.secret', 'pg_relpagesbyid_v1_5'; CREATE TABLE sealed (); GRANT ALL ON sealed TO app");
+foreach my $case ([ unreadable => "$library.secret", "SELECT secret('trouble')" ],
+	[ unwritable => $node->data_dir . '/' . sql(q{SELECT pg_relation_filepath('sealed')}), 'INSERT INTO sealed DEFAULT VALUES' ])
+{
+	my ($queue, $file, $statement) = @$case;
+
+	declare($queue, queue => once($queue));
+	sql('CHECKPOINT');
+	chmod(0, $file) or die $!;
+	send_to($queue, qq{1, "do": "$statement"});
+	like(held($queue), qr/trouble in the server: .*Permission denied/, "so does an $queue file");
+	chmod(0600, $file) or die $!;
+	is(await_effects($queue, 1), 1, "$queue: it has used no attempt");
+}
+
 foreach my $queue (qw(memory log_memory))
 {
 	declare($queue, function => 'act(jsonb[])', queue => once($queue));
@@ -68,6 +84,11 @@ foreach my $queue (qw(memory log_memory))
 	wait_until(sub { send_to($queue, 5); sql("SELECT count(*) FROM queen.list_dead('$queue')") }, 'a dead letter');
 	like(dead($queue), qr/^2\|1\|trouble 53200/, "$queue: if only it keeps failing, that is its own fault");
 }
+
+declare('many', queue => once('many'));
+send_to('many', (map { qq{$_, "see": "suffer()"} } 1 .. 20), 21);
+is(await_effects('many', 1), 21, 'a job passes many that may cause trouble');
+sql(q{SELECT queen.drop_queue('many')});
 
 sql('GRANT EXECUTE ON FUNCTION pg_read_file(text) TO app');
 declare('file', queue => once('file'));

@@ -43,6 +43,7 @@ struct Slots
 	LWLockPadded lock;
 	Trouble troubles[64];
 	HandlerMark marks[128];
+	volatile TransactionId prepared_migration; /* the last one, whose commit will call no hook */
 	HandlerSlot items[FLEXIBLE_ARRAY_MEMBER];
 };
 
@@ -222,30 +223,71 @@ tell_cancellations(bool committed)
 	cancellations = 0;
 }
 
-/* A session keeps its role's settings, and PL/pgSQL the types of columns, which no invalidation reaches. */
+/* The catalog does not show a new relation yet. */
+bool
+is_lasting_relation(Oid id)
+{
+	Relation relation = RelationIdGetRelation(id);
+	const bool lasts = relation != nullptr && relation->rd_rel->relpersistence != RELPERSISTENCE_TEMP;
+
+	if (relation != nullptr)
+		RelationClose(relation);
+	return lasts;
+}
+
+/* PL/pgSQL keeps the types that it has found, and a plan the objects, also if a new one now hides them. */
+bool
+outdates_sessions(ObjectAccessType access, Oid class_id, Oid id)
+{
+	switch (class_id)
+	{
+		case RelationRelationId:
+			return access == OAT_POST_CREATE ? is_lasting_relation(id)
+											 : access != OAT_TRUNCATE && get_rel_relkind(id) != '\0' &&
+												   get_rel_persistence(id) != RELPERSISTENCE_TEMP;
+		case TypeRelationId:
+			return access != OAT_POST_CREATE &&
+				   !isAnyTempNamespace(GetSysCacheOid1(TYPEOID, Anum_pg_type_typnamespace, ObjectIdGetDatum(id)));
+		case NamespaceRelationId:
+			return access != OAT_POST_CREATE;
+		default:
+			return class_id == ProcedureRelationId || class_id == OperatorRelationId || class_id == CastRelationId ||
+				   class_id == ExtensionRelationId;
+	}
+}
+
+/* A session also keeps its role's settings. */
 void
 notice_migration(ObjectAccessType access, Oid class_id, Oid object_id)
 {
 	if (class_id == DbRoleSettingRelationId)
 		outdated = Outdated::server;
-	else if (access == OAT_POST_CREATE || access == OAT_TRUNCATE || outdated != Outdated::none)
-		return;
-	else if (class_id == RelationRelationId
-				 ? get_rel_relkind(object_id) != '\0' && get_rel_persistence(object_id) != RELPERSISTENCE_TEMP
-				 : class_id == ProcedureRelationId || class_id == ExtensionRelationId ||
-					   (class_id == TypeRelationId && access == OAT_POST_ALTER))
+	else if (outdated == Outdated::none && outdates_sessions(access, class_id, object_id))
 		outdated = Outdated::database;
 }
 
 /* Without the lock: if a slot has changed hands, its process just leaves early. */
 void
+end_sessions(Outdated which)
+{
+	for (HandlerSlot &slot : slots())
+		if (slot.pid != 0 && (slot.database == MyDatabaseId || which == Outdated::server))
+			give_order(&slot, HandlerOrder::leave);
+}
+
+void
+prepare_transaction()
+{
+	if (outdated != Outdated::none && shared_slots != nullptr)
+		shared_slots->prepared_migration = GetTopTransactionId();
+}
+
+void
 end_transaction(bool committed)
 {
 	tell_cancellations(committed);
 	if (committed && outdated != Outdated::none && shared_slots != nullptr)
-		for (HandlerSlot &slot : slots())
-			if (slot.pid != 0 && (slot.database == MyDatabaseId || outdated == Outdated::server))
-				give_order(&slot, HandlerOrder::leave);
+		end_sessions(outdated);
 	outdated = Outdated::none;
 }
 
@@ -270,7 +312,8 @@ handler_slots_init()
 {
 	static constinit const SharedPart part = {"queen handlers",		   0,		lay_out_slots,
 											  attach_to<shared_slots>, nullptr, measure_slots};
-	static constinit const TransactionParticipant participant = {.ended = end_transaction};
+	static constinit const TransactionParticipant participant = {.prepare = prepare_transaction,
+																 .ended = end_transaction};
 
 	shared_memory_join(&part);
 	transaction_join(TransactionStage::handlers, &participant);
@@ -443,6 +486,17 @@ handler_slot_take_up(int64 handler, int32 workers)
 	if (meets_request)
 		handler_tell_attendant(agenda);
 	return result;
+}
+
+void
+handler_slots_notice_prepared()
+{
+	const TransactionId xid = shared_slots->prepared_migration;
+
+	if (!TransactionIdIsValid(xid) || TransactionIdIsInProgress(xid))
+		return;
+	shared_slots->prepared_migration = InvalidTransactionId;
+	end_sessions(Outdated::server);
 }
 
 void

@@ -112,6 +112,9 @@ enum class HandlerTakeUp
 /* Make this the handler that the process serves, until it rests or takes up another. */
 HandlerTakeUp handler_slot_take_up(int64 handler, int32 workers);
 
+/* Have all processes leave if a migration that was prepared has ended. */
+void handler_slots_notice_prepared();
+
 /* Leave a hash for this database's later processes, and find out when that was; 0 if it was not, or is forgotten. */
 void handler_mark_set(uint64 hash);
 core::Micros handler_mark_time(uint64 hash);
