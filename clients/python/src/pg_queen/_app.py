@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property
@@ -18,7 +18,7 @@ from ._codec import DEFAULT, Codec, CodecOption, check_option, default_codec
 from ._defaults import StepOptions, defaults_of, step_options
 from ._deliveries import Delivery, Job, Message
 from ._encoding import Duration, seconds, timestamp, to_name
-from ._exactly_once import in_transaction
+from ._exactly_once import in_django_transaction, in_transaction
 from ._threads import is_async_function
 from ._using import Using
 from .errors import warn
@@ -66,6 +66,7 @@ class Handler:
     own_codec: CodecOption = field(default=DEFAULT, repr=False)
     step_options: Options = field(default_factory=dict)
     retries: Retries = "standard"
+    parse_float: Decode | None = None
 
     @property
     def codec(self) -> Codec | None:
@@ -108,7 +109,7 @@ class App:
     conninfo is for its workers: a connection string or URL, which the PG* variables complete, or a function that opens
     a psycopg connection. codec is for its messages, results and cron rules, and for what its handlers send.
     defaults="1.4" chooses the safer defaults of that version; without it, QUEEN_DEFAULTS decides. The options of
-    steps, such as strict_steps, override those.
+    steps, such as strict_steps, override those. parse_float=Decimal keeps all digits of the numbers in messages.
     """
 
     def __init__(
@@ -117,11 +118,13 @@ class App:
         *,
         codec: CodecOption = DEFAULT,
         defaults: str | None = None,
+        parse_float: Decode | None = None,
         **steps: Unpack[StepOptions],
     ) -> None:
         self.conninfo = conninfo
         self._step_options = step_options(defaults_of(defaults), steps)
         self._codec = check_option(codec)
+        self._parse_float = parse_float
         self._handlers: list[Handler] = []
         self._middleware: list[Middleware] = []
         self._cron_rules: dict[tuple[str, str], tuple[dict[str, Any], CodecOption]] = {}
@@ -251,8 +254,15 @@ class App:
             if self._running_workers:
                 warn(f"the worker that is already running will not serve queue {queue!r}: add handlers first")
             call = function if using is None else in_transaction(function, using)
+            if using is None and getattr(function, "_queen_exactly_once", False):
+                if group is None and batch_size:
+                    raise TypeError("@exactly_once cannot complete a batch of jobs: use @app.work")
+                call = in_django_transaction(function)
+            with suppress(TypeError):
+                vars(function)["_queen_is_handler"] = True
             settings = (options, decode, limit, concurrency, since, max_partitions, self._middleware, self._codec)
-            self._handlers.append(Handler(call, queue, group, batch_size, *settings, chosen, retries))
+            handler = Handler(call, queue, group, batch_size, *settings, chosen, retries, self._parse_float)
+            self._handlers.append(handler)
             return function
 
         return register

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import inspect
 import json
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from enum import Enum
@@ -113,7 +113,7 @@ def is_envelope(stored: object) -> bool:
     )
 
 
-def unseal(codec: Codec | None, stored: Any) -> Any:
+def unseal(codec: Codec | None, stored: Any, parse_float: Callable[[str], object] | None = None) -> Any:
     """Returns the JSON value or bytes in an envelope, and any other value as it is.
 
     Raises DecodeError, whose text is fit for a dead letter, or the codec's Retry or Postpone.
@@ -143,7 +143,7 @@ def unseal(codec: Codec | None, stored: Any) -> Any:
     if not isinstance(data, _BYTES):
         raise failure(f"decode must return bytes, not {type(data).__name__}")
     try:
-        return json.loads(str(data, "utf-8")) if "json" in stored else bytes(data)
+        return json.loads(str(data, "utf-8"), parse_float=parse_float) if "json" in stored else bytes(data)
     except (ValueError, RecursionError):
         raise failure("the decoded bytes are not JSON") from None  # the parser's error holds the plaintext
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sys
+from contextlib import suppress
 from typing import Any
 
 from psycopg.pq import TransactionStatus
@@ -61,6 +63,17 @@ def connection_named(alias: str) -> Any:
     from django.db import connections
 
     return connections[alias]
+
+
+def is_loaded() -> bool:
+    return "django.db" in sys.modules
+
+
+def close_connections() -> None:
+    """Those of this thread, which would otherwise outlast it until a garbage collection."""
+    if is_loaded():
+        with suppress(Exception):  # such as for settings that are not configured
+            sys.modules["django.db"].connections.close_all()
 
 
 def is_proxy(conn: Any) -> bool:

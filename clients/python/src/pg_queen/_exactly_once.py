@@ -7,8 +7,9 @@ from collections.abc import Callable
 from functools import partial, wraps
 from typing import Any
 
+from . import _django
 from ._deliveries import Job
-from ._drivers import Connection
+from ._drivers import Connection, is_django
 from ._encoding import to_json
 from ._threads import is_async_function, run_now
 from ._using import Transaction, Using, called
@@ -18,14 +19,27 @@ from .errors import EncodeError, Lost
 
 def in_transaction(function: Callable[..., Any], using: Using) -> Callable[[Any], object]:
     """Makes a handler of a function that also takes a connection or session."""
+    if isinstance(using, str | bool) or getattr(using, "__module__", None) == "django.db.transaction":
+        raise TypeError(
+            f"transaction must be a sessionmaker, an Engine, a pool, a function or django.db.connection, not {using!r}"
+        )
+    alias = using.alias if is_django(using) and not _django.is_proxy(using) else None
 
     async def handle_async(given: Any) -> Any:
         return await settle_with(partial(function, given), given, using, True)
 
     def handle(given: Any) -> Any:
-        return run_now(settle_with(partial(function, given), given, using, False))
+        of_thread = _django.connection_named(alias) if alias else using
+        return run_now(settle_with(partial(function, given), given, of_thread, False))
 
     return wraps(function)(handle_async if is_async_function(function) else handle)
+
+
+def in_django_transaction(function: Callable[[Any], Any]) -> Callable[[Any], object]:
+    """For a function with @exactly_once, which takes no connection."""
+    from django.db import connection
+
+    return in_transaction(wraps(function)(lambda given, _: function(given)), connection)
 
 
 async def settle_with(work: Callable[[Connection], Any], given: Any, using: Using, is_async: bool) -> Any:

@@ -84,9 +84,12 @@ class _Undeliverable(Exception):
 
 
 def _message(handler: Handler, content: Content) -> Any:
-    stored = json.loads(content.message or "null") if content.payload is None else base64.b64decode(content.payload)
+    if content.payload is None:
+        stored = json.loads(content.message or "null", parse_float=handler.parse_float)
+    else:
+        stored = base64.b64decode(content.payload)
     try:
-        message = unseal(handler.codec, stored)
+        message = unseal(handler.codec, stored, handler.parse_float)
     except (Retry, Postpone) as verdict:
         raise _Undeliverable(_failure(verdict)) from None
     except DecodeError as error:

@@ -15,6 +15,7 @@ from queue import SimpleQueue
 from time import monotonic
 from typing import Any, TypeVar
 
+from .. import _django
 from .._app import Handler
 from .._threads import run_now, start_thread
 from .handling import awaited, handle
@@ -82,7 +83,7 @@ class Runner:
         self._is_stopping = is_stopping
         self._context = _inherited_context()
         self._for_threads: SimpleQueue[Task | None] = SimpleQueue()
-        self._threads = 0
+        self._threads: list[threading.Thread] = []
         self._coroutines: set[asyncio.Task[None]] = set()  # the loop itself keeps only weak references
         self._unstarted: dict[Task, bool] = {}  # the thread that pops a task decides whether it runs
 
@@ -90,9 +91,8 @@ class Runner:
         """Starts the tasks at once. busy counts those in progress, with these."""
         for task in tasks:
             if not task.handler.is_async:
-                if self._threads < busy:
-                    self._threads += 1
-                    start_thread(str(self._threads), self._serve)
+                if len(self._threads) < busy:
+                    self._threads.append(start_thread(str(len(self._threads) + 1), self._serve))
                 self._for_threads.put(task)
             else:
                 self._unstarted[task] = True
@@ -113,8 +113,11 @@ class Runner:
         return [task for task in self._unstarted.copy() if self._unstarted.pop(task, False)]
 
     def close(self) -> None:
-        for _ in range(self._threads):
+        for _ in self._threads:
             self._for_threads.put(None)
+        deadline = monotonic() + 1
+        for thread in self._threads if _django.is_loaded() else ():  # Django's tests drop their database next
+            thread.join(max(0, deadline - monotonic()))
         if self._end_loop and self._loop_thread:
             self._end_loop()
             self._loop_thread.join(1)
@@ -137,6 +140,7 @@ class Runner:
                 log.exception("could not handle %s", task.leases[0])
             self._on_finish(task)
             del task, context  # an idle thread must not keep large messages alive
+        _django.close_connections()
 
     async def _resolve_on_loop(self, awaitable: Awaitable[Any]) -> Any:
         """For an async handler that a decorator has disguised as a plain function."""

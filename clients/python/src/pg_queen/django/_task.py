@@ -89,10 +89,12 @@ def options(**job_options: Unpack[TaskOptions]) -> Callable[[Task], QueenTask]:
 
 
 def exactly_once(function: F) -> F:
-    """A decorator, below @task, that has a task's writes commit together with its completion."""
+    """A decorator, below @task or an App's, that has a handler's writes commit together with its completion."""
     marked: Any = function.func if isinstance(function, Task) else function
     if is_async_function(marked):
         raise TypeError("@exactly_once needs a plain function, since Django has no transactions in async code.")
+    if marked is function and getattr(function, "_queen_is_handler", False):
+        raise TypeError("@exactly_once must stand below the decorator of the App.")
     marked._queen_exactly_once = True
     return function
 
