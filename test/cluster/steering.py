@@ -259,7 +259,7 @@ def producers(p: Session, own: Session, keys: list[str]) -> None:
           own.rows("SELECT cancel_job('own signed jobs', %s), missed FROM follow('own signed', after => 'now')", job),
           [("cancelled", False)])
     for call in (f"SELECT get_job('steer', '{job}')", f"SELECT run_job('own a', '{job}')", "SELECT list_jobs('steer')",
-                 "SELECT search_dead('own a')", "SELECT throughput('own a')", "SELECT dequeue_any('{own a, steer}')",
+                 "SELECT search_dead('steer')", "SELECT throughput('own a')", "SELECT dequeue_any('{own a, steer}')",
                  "CALL wait_any('{own a, steer}', timeout => '0')"):
         check(f"but not {call.split('(')[0]} beyond its rights", own.sqlstate(call), "42501")
 
