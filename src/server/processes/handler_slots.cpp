@@ -495,8 +495,8 @@ handler_slots_notice_prepared()
 
 	if (!TransactionIdIsValid(xid) || TransactionIdIsInProgress(xid))
 		return;
-	shared_slots->prepared_migration = InvalidTransactionId;
 	end_sessions(Outdated::server);
+	shared_slots->prepared_migration = InvalidTransactionId;
 }
 
 void
