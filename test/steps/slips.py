@@ -10,6 +10,11 @@ PAGES = 2 * ATTEMPTS
 STEPS, WAITS = 300, 30
 
 
+def has_used_attempts(t: Shop, order: str, service: str) -> bool:
+    """Before the server buries a message, it may call the function once more, in a new session."""
+    return ATTEMPTS <= len(t.calls(order, service)) <= ATTEMPTS + bool(t.lacks("a worker"))
+
+
 # ---- a step owns its transaction ----
 
 @needs("own transactions")
@@ -53,7 +58,7 @@ def event_transaction(t: Shop) -> None:
     t.outages(failing, "receipt")
     t.sql("SELECT queen.push(%s, %s)", EVENTS, json.dumps(failing))
     t.drain()
-    t.check(len(t.calls(failing, "receipt")) == ATTEMPTS and not t.bookings(failing),
+    t.check(has_used_attempts(t, failing, "receipt") and not t.bookings(failing),
             "an error undoes the writes of an event with a transaction, even after a commit", t.bookings(failing))
     t.sql("SELECT queen.push(%s, %s)", EVENTS, json.dumps(order))
     t.drain()
@@ -193,7 +198,7 @@ def no_progress(t: Shop) -> None:
         t.reaches(job, "retrying")
         t.run_now(job)
     t.reaches(job, "dead")
-    t.check(len(t.calls(job.order, "page 1")) == ATTEMPTS, "a step that keeps failing uses up the attempts",
+    t.check(has_used_attempts(t, job.order, "page 1"), "a step that keeps failing uses up the attempts",
             t.calls(job.order, "page 1"))
 
 
