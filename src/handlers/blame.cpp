@@ -140,6 +140,8 @@ blame_for(const HandlerRun *run, const ErrorData *error, const Batch *batch, Bat
 		return Blame::message;
 	}
 	handler_mark_set(suspect);
+	/* or each of the other old sessions might try it first */
+	handler_slots_end_like_mine();
 	return Blame::session;
 }
 

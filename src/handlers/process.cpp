@@ -116,7 +116,6 @@ run_rounds(Assignment *assignment)
 void
 hand_over(const HandlerRow *row)
 {
-	handler_slot_end_turn(my_handler_slot->key);
 	my_handler_slot->handler = 0;
 	handler_request_post({row->id, my_handler_slot->role, row->tenant, handler_takes_long(row)});
 }

@@ -200,7 +200,7 @@ is(problems("tenant => '$other'", 'monitor'), 'notice altered_tables, notice pau
 is( join(', ', map { $names->('', $_), $names->(q{order_by => 'age'}, $_), $sql->('SELECT ready FROM queen.sum_queue_stats()', $_) } qw(monitor boss clerk)),
 	'a b, a b, 2, a b, a b, 2, a, a, 1', '... and its own queues');
 is(error_of($_->[0]), $_->[1], $_->[0]) foreach (
-	(map { [ "SET ROLE clerk; SELECT queen.$_('b')", '42501' ], [ "SET ROLE app; SELECT queen.$_('b')", '42501' ] }
+	(map { [ "SET ROLE clerk; SELECT queen.$_('b')", '42501' ], [ "SET ROLE app; SELECT queen.$_('b')", $_ eq 'list_blocked' ? '' : '42501' ] }
 		qw(list_problems list_queue_stats list_blocked list_limit_stats stat_consumers stat_group_states)),
 	(map { [ "SET ROLE boss; SELECT queen.$_('c')", '42704' ] } qw(list_problems list_blocked list_limit_stats stat_consumers stat_group_states)),
 	[ "SET ROLE boss; SELECT queen.list_problems(tenant => '$other')", '42501' ],

@@ -35,7 +35,7 @@ fails('ALTER TABLE narrowed OF shape', '0A000', 'typed table');
 # A change of spelling is a deletion and an insertion of what a copy takes for one key.
 for (
 	['citext', 'citext', q{SELECT count(*) FROM pg_available_extensions WHERE name = 'citext'}, 'CREATE EXTENSION citext'],
-	[   'folded', 'text COLLATE folded', q{SELECT count(*) FROM pg_collation WHERE collprovider = 'i' AND getdatabaseencoding() = 'UTF8'},
+	[   'folded', 'text COLLATE folded', q{SELECT count(*) FROM pg_collation WHERE collname = 'und-x-icu' AND getdatabaseencoding() = 'UTF8'},
 		q{CREATE COLLATION folded (provider = icu, locale = 'und@colStrength=secondary', deterministic = false)}])
 {
 	my ($name, $type, $is_available, $setup) = @$_;
@@ -43,7 +43,7 @@ for (
 
   SKIP:
 	{
-		skip "$type is not available", 3 unless sql($is_available);
+		skip "not available: $type", 3 unless sql($is_available);
 		sql("$setup; CREATE TABLE $table (id $type PRIMARY KEY)");
 		fails("SELECT queen.declare_capture('$table', '$table')", '0A000', 'column "id" may be spelled differently.*"partitions" to 1');
 		sql(qq{SELECT queen.declare_capture('$table', '$table', '{"partitions": 1}'); INSERT INTO $table VALUES ('Ann'); UPDATE $table SET id = 'ann'});

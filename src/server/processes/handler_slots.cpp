@@ -489,6 +489,17 @@ handler_slot_take_up(int64 handler, int32 workers)
 }
 
 void
+handler_slots_end_like_mine()
+{
+	under_lock([] {
+		for (HandlerSlot &slot : slots())
+			if (slot.pid != 0 && slot.database == MyDatabaseId &&
+				slot.is_for(my_handler_slot->role, my_handler_slot->tenant))
+				give_order(&slot, HandlerOrder::leave);
+	});
+}
+
+void
 handler_slots_notice_prepared()
 {
 	const TransactionId xid = shared_slots->prepared_migration;

@@ -112,6 +112,9 @@ enum class HandlerTakeUp
 /* Make this the handler that the process serves, until it rests or takes up another. */
 HandlerTakeUp handler_slot_take_up(int64 handler, int32 workers);
 
+/* Have the processes of this role and tenant leave, including this one. */
+void handler_slots_end_like_mine();
+
 /* Have all processes leave if a migration that was prepared has ended. */
 void handler_slots_notice_prepared();
 
