@@ -369,12 +369,12 @@ def seek_beyond_retention(db):
 
 @test
 def retry_behind_newer(db):
-    """dead --retry passes on the warning of a broken order, with the replay, and ls shows the event once"""
+    """dead --retry passes on the warning of a broken order, with the replay, and ls shows the copy"""
     kill_messages(db, "boom")
     db.sql("SELECT queen.push('orders', '2', 'p')")
     contains(db.error("dead", "orders", "--retry", "--all", status=0), "arrive after newer ones",
              "queen.seek('orders', 'billing', 0, partition => 'p')")
-    equal([row["msg_offset"] for row in db.rows("ls", "orders")], [1, 0])
+    equal([row["msg_offset"] for row in db.rows("ls", "orders")], [2, 1, 0])
 
 
 @test

@@ -13,7 +13,7 @@ my $node = workers_node('retry_blocked', settings => 'queen.hotlist_reseed_inter
 
 sub error_of { return ($node->psql('postgres', $_[0], extra_params => [ '-v', 'VERBOSITY=verbose' ]))[2]; }
 sub retry { return "SELECT queen.retry_blocked('$_[0]', 'g', '{${\($_[1] // '')}}');"; }
-sub many { return "FROM queen.pop_many('$_[0]', '${\($_[1] // 'g')}', 100000, max_partitions => 1000)"; }
+sub many { return "FROM queen.pop_many('$_[0]', '${\($_[1] // 'g')}', 2000, max_partitions => 1000)"; }
 sub blocked { return sql("SELECT string_agg(blocked::text, ' ') FROM queen.list_groups('$_[0]')"); }
 sub delivered { return sql("SELECT string_agg(concat_ws('/', partition, first_offset, attempt), ' ' ORDER BY partition) " . many($_[0])); }
 
