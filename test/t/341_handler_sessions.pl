@@ -103,8 +103,7 @@ foreach my $case ([ last => $once ], [ first => '"retry_delay": 3600' ])
 		dead($queue);
 	}
 	send_to($queue, q{1, "do": "SET LOCAL app.user_id = 5"}, q{2, "see": "current_setting('app.user_id', true)::int"});
-	await("count(*) = 2 OR EXISTS (SELECT FROM queen.list_jobs('$queue') WHERE last_error <> '')
-		OR (SELECT count(*) FROM queen.list_dead('$queue')) = 2 FROM effects WHERE queue = '$queue'");
+	await("count(*) = 2 OR EXISTS (SELECT FROM queen.list_jobs('$queue') WHERE last_error <> '' AND message ->> 'n' = '2') FROM effects WHERE queue = '$queue'");
 	is(effects($queue), '1 2', "a custom setting of an earlier call costs no $queue attempt");
 }
 
