@@ -20,7 +20,8 @@ def retries(db):
 def unlimited(db):
     """--retries unlimited holds for the worker's group, and --start latest leaves out the backlog"""
     db.sql("SELECT queen.push('events', '1')")
-    equal(db.rows("work", "events", "-g", "g", "--until-empty", "--retries=unlimited", "--start=latest", "--", "false"), [])
+    equal(db.rows("work", "events", "-g", "g", "--until-empty", "--retries=unlimited", "--start=latest",
+                  "--", "false"), [])
     equal(db.value("SELECT value FROM queen.list_options('events', 'g') WHERE name = 'max_deliveries'"), "unlimited")
     contains(db.error("work", "events", "--start=now", "--", "true", status=2), "earliest", "latest")
 

@@ -386,7 +386,8 @@ def run_blocked(db):
     words = ["run", "orders", "--blocked", "-g", "billing"]
     equal([count(db, *words, *more) for more in (["--partition", "p"], [], [])], [1, 2, 0])
     equal(db.value("SELECT blocked FROM queen.list_groups('orders')"), 0)
-    for wrong in [*words, ABSENT], [*words, "--delay", "1h"], ["run", "orders", "-g", "billing"], [*words, "--partition", ""]:
+    for wrong in ([*words, ABSENT], [*words, "--delay", "1h"], ["run", "orders", "-g", "billing"],
+                  [*words, "--partition", ""]):
         db.error(*wrong, status=2)
 
 
