@@ -180,7 +180,8 @@ handler_launch_plan(std::span<const core::TurnDatabase> databases, int room, int
 	const core::HandlerMove move = core::handler_turns_next({processes.begin(), processes.end()}, need, databases, room,
 															setting_max_handler_workers, now);
 
-	if (move.stops >= 0)
+	Assert(move.stops < keys.count);
+	if (move.stops >= 0 && keys.count > 0)
 		handler_slot_end_turn(keys.items[move.stops]);
 
 	const bool wants_spare =

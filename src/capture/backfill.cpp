@@ -357,7 +357,8 @@ queen_backfill(PG_FUNCTION_ARGS)
 	const int64 run = GetCurrentTimestamp();
 	bool has_more = true;
 
-	guard_procedure(fcinfo, "queen.backfill()", "It commits after each batch of rows. Send the CALL by itself, in autocommit mode.");
+	guard_procedure(fcinfo, "queen.backfill()",
+					"It commits after each batch of rows. Send the CALL by itself, in autocommit mode.");
 	json_object_read(json_field_jsonb(fcinfo->args[2]), "options", fields, options, "option");
 	if (!options[0].isnull)
 		backfill.group = name_to_cstring(json_field_name(options[0], "consumer_group"));
