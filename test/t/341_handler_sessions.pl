@@ -33,7 +33,7 @@ sub after
 
 	send_to($queue, ++$sent . ($fields // ''));
 	await("EXISTS (SELECT FROM effects WHERE n = '$sent')");
-	sql($change);
+	ref $change ? $change->() : sql($change);
 	send_to($queue, ++$sent . ($fields // ''));
 	await("EXISTS (SELECT FROM effects WHERE n = '$sent') OR EXISTS (SELECT FROM queen.list_jobs('$queue') WHERE last_error <> '')");
 	return sql("SELECT seen FROM effects WHERE n = '$sent'");
@@ -45,7 +45,13 @@ declare('jobs');
 is(after(q{ALTER ROLE app SET work_mem = '5MB'}, 'jobs', q{, "see": "current_setting('work_mem')"}), '5MB', "a role's new setting applies at once");
 is(after(q{BEGIN; ALTER ROLE app SET work_mem = '6MB'; PREPARE TRANSACTION 'm'; COMMIT PREPARED 'm'}, 'jobs', q{, "see": "current_setting('work_mem')"}),
 	'6MB', 'also after a commit in two phases');
-is(after(q{ALTER SYSTEM SET lock_timeout = '77s'; SELECT pg_reload_conf(), pg_sleep(1)}, 'jobs', q{, "see": "current_setting('lock_timeout')"}),
+
+# The postmaster signals all its children before it starts a session with the new value.
+my $reload = sub {
+	sql(q{ALTER SYSTEM SET lock_timeout = '77s'; SELECT pg_reload_conf()});
+	wait_until(sub { (PostgreSQL::Test::Utils::run_command([ 'psql', '-XAtc', 'SHOW lock_timeout', $node->connstr('postgres') ]))[0] eq '77s' }, 'the reload');
+};
+is(after($reload, 'jobs', q{, "see": "current_setting('lock_timeout')"}),
 	'77s', 'and so does one of the server');
 
 # Each: what there is, the variable, its value, the migration, and the value afterwards.

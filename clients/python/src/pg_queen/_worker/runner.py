@@ -24,6 +24,8 @@ from .task import Task
 
 T = TypeVar("T")
 
+_THREADS_END_WITHIN = 1.0
+
 _task_of_thread: contextvars.ContextVar[Task | None] = contextvars.ContextVar("pg_queen_task", default=None)
 
 
@@ -115,7 +117,7 @@ class Runner:
     def close(self) -> None:
         for _ in self._threads:
             self._for_threads.put(None)
-        deadline = monotonic() + 1
+        deadline = monotonic() + _THREADS_END_WITHIN
         for thread in self._threads if _django.is_loaded() else ():  # Django's tests drop their database next
             thread.join(max(0, deadline - monotonic()))
         if self._end_loop and self._loop_thread:

@@ -1,5 +1,6 @@
 from contextlib import nullcontext
 from decimal import Decimal
+from unittest import mock
 
 from django.db import connection, connections, transaction
 from django.test import TransactionTestCase
@@ -8,7 +9,7 @@ from shop.models import Note
 import pg_queen
 from pg_queen.django import exactly_once
 
-from .support import sql
+from .support import PATIENCE, sql
 
 
 def note(event, conn=None):
@@ -28,7 +29,8 @@ class ConsumerTests(TransactionTestCase):
         sql("""SELECT queen.push('sales', '{"price": 1234567890123456.78}')""")
         kept = []  # as until the next garbage collection
         app.middleware(lambda _: kept.append(connections["default"]) or nullcontext())
-        pg_queen.Worker(app, burst=True).run()
+        with mock.patch("pg_queen._worker.runner._THREADS_END_WITHIN", PATIENCE):
+            pg_queen.Worker(app, burst=True).run()
         expected = [f"{group} 1234567890123456.78 2" for group in ("alias", "marked", "proxy")]
         self.assertEqual(sorted(Note.objects.values_list("text", flat=True)), expected)
         self.assertEqual({conn.connection for conn in kept}, {None})
