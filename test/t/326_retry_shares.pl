@@ -53,13 +53,13 @@ sub failed
 	my $pop = "FROM queen.pop('q${\ ++$queues}', max_messages => 1000, max_partitions => 1000)";
 
 	$queue = "q$queues";
-	run(qq{SELECT queen.create_queue('$queue', options => '{"retry_delay": 0, "max_deliveries": 1000}'::jsonb || '{${\($options // '')}}');
+	run(qq{SELECT queen.create_queue('$queue', options => '{"retry_delay": 0, "max_deliveries": 1000, "lease_time": "1 h"}'::jsonb || '{${\($options // '')}}');
 		SELECT queen.subscribe('$queue', 'default')});
 	push_to('failed', $count);
 	run($cause eq 'rollback' ? "BEGIN; SELECT count(*) $pop; ROLLBACK"
 		: "CREATE TEMP TABLE held AS SELECT lease $pop;" . "INSERT INTO held SELECT lease $pop;" x ($count / 1000)
 			. ($cause eq 'nack' ? 'SELECT count(queen.nack(lease)) FROM held' : ''));
-	advance_clock(31) if $cause eq 'expiry';
+	advance_clock(3601) if $cause eq 'expiry';
 }
 
 foreach my $hotlist ('on', 'off')

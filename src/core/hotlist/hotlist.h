@@ -357,6 +357,9 @@ struct PoolStatistics
 
 std::uint32_t ring_places(const Hotlist &hotlist) noexcept;
 
+/* How many candidates the pool can hold. */
+std::uint64_t slot_places(const Hotlist &hotlist) noexcept;
+
 /* Identify the ring at an index; false if there is none. Takes a shard lock, shared. */
 bool ring_key(const Hotlist &hotlist, std::uint32_t index, RingKey *key, RingRef *ring) noexcept;
 

@@ -29,6 +29,14 @@ unpack(std::uint64_t walker) noexcept
 bool
 has_room(const Hotlist &hotlist, std::uint32_t ring_index) noexcept
 {
+	/* the next walk would stop where the last one did, however much room the other shards have */
+	if (const std::int64_t stopped_at = ring_at(hotlist, ring_index).resume_at.load(memory_order_relaxed))
+	{
+		const std::uint32_t shard = shard_of(hotlist, partition_hash(stopped_at));
+
+		if (slots_left(area_of(hotlist, shard), lane_at(hotlist, ring_index, shard)) == 0)
+			return false;
+	}
 	for (std::uint32_t s = 0; s < hotlist.pool->shards; s++)
 	{
 		const Area area = area_of(hotlist, s);

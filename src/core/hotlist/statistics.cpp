@@ -40,6 +40,12 @@ ring_places(const Hotlist &hotlist) noexcept
 	return hotlist.pool->rings_high.load(memory_order_acquire);
 }
 
+std::uint64_t
+slot_places(const Hotlist &hotlist) noexcept
+{
+	return std::uint64_t{hotlist.pool->slots - 1} * hotlist.pool->shards;
+}
+
 bool
 ring_statistics(const Hotlist &hotlist, std::uint32_t index, RingStatistics *statistics) noexcept
 {
@@ -81,7 +87,7 @@ pool_statistics(const Hotlist &hotlist, PoolStatistics *statistics) noexcept
 	*statistics = {};
 	statistics->bytes = pool->size;
 	statistics->shards = pool->shards;
-	statistics->slots = std::uint64_t{pool->slots - 1} * pool->shards;
+	statistics->slots = slot_places(hotlist);
 	for (std::uint32_t s = 0; s < pool->shards; s++)
 		statistics->slots_used += area_of(hotlist, s).shard->used.load(memory_order_relaxed);
 	statistics->rings = pool->rings;

@@ -330,10 +330,13 @@ void
 serve_ready(Serving *serving, const ServedRing *served, NoteNumber *left, uint32 *left_count)
 {
 	const uint32 most = (uint32) Min(Max(2 * serving->limits->partitions, 2), (int64) hotlist_max_taken);
+	/* if a pass takes longer than candidates are parked, they come round again */
+	const int64 enough = serving->looked_at + (int64) hot::slot_places(hotlist());
 	NoteNumber notes[hotlist_max_taken];
 	uint32 count;
 
-	while (!serving->done && (count = xact_notes_take(served, most, (uint64) serving->budget, notes)) > 0)
+	while (!serving->done && serving->looked_at < enough &&
+		   (count = xact_notes_take(served, most, (uint64) serving->budget, notes)) > 0)
 	{
 		Assert(count <= most);
 		for (uint32 i = 0; i < count; i++)
@@ -385,7 +388,7 @@ serve_what_is_owed(Serving *serving, const ServedRing *served, NoteNumber *left,
 
 	while (!serving->done)
 	{
-		const int looked_at = serving->looked_at;
+		const int64 taken = serving->partitions;
 		const hot::Owes owes = hot::owes(hotlist(), served->ring, monotonic_now(), interval);
 
 		if (owes == hot::Owes::nothing)
@@ -401,10 +404,10 @@ serve_what_is_owed(Serving *serving, const ServedRing *served, NoteNumber *left,
 			return false;
 		}
 		serve_ready(serving, served, left, left_count);
-		if (serving->looked_at == looked_at &&
+		if (serving->partitions == taken &&
 			hot::owes(hotlist(), served->ring, monotonic_now(), 0) != hot::Owes::nothing)
 		{
-			/* what the walk found did not fit into the ring */
+			/* what fitted into the ring has nothing for us, and another walk would name it again */
 			count_fallback(Fallback::full);
 			return false;
 		}
