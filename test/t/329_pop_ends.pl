@@ -1,5 +1,5 @@
 # A pop ends even if its ring names the same candidates again and again, and none of them has a message for it.
-# tier: more
+# tier: quick
 use strict;
 use warnings;
 
