@@ -111,6 +111,35 @@ SELECT bool_and(queen.acknowledge(message_id, receipt)) FROM held;
 CALL queen.maintain();
 SELECT DISTINCT name FROM queen.job_keys LEFT JOIN queen.queues USING (log_id) ORDER BY name;
 
+-- a duplicate starts a postponed job by its own start, but does not shorten a retry's delay
+SELECT count(queen.enqueue('k_postponed', to_jsonb(k), dedup_key => k)) FROM unnest('{now, soon, retry}'::text[]) k;
+SELECT next('k_postponed');
+SELECT count(CASE message WHEN '"retry"' THEN queen.retry(message_id, receipt, '2 days')::text
+	ELSE queen.postpone(message_id, receipt, '2 days')::text END) FROM held;
+SELECT count(queen.enqueue('k_postponed', '0', dedup_key => k, delay => d))
+FROM (VALUES ('now', NULL), ('retry', NULL), ('soon', interval '1 h'), ('soon', '3 days')) v (k, d);
+SELECT next('k_postponed');
+SELECT message, visible_at < now() + '2 h' FROM queen.messages JOIN queen.queues USING (log_id) WHERE name = 'k_postponed' AND message <> '"now"' ORDER BY 1;
+
+-- a key's retries come before its new jobs, however many retries of others were due before them
+SELECT count(queen.enqueue(q, '"other"', key => CASE q WHEN 'k_crowd' THEN 'other' END))
+FROM unnest('{k_keyless, k_crowd}'::text[]) q, generate_series(1, 3000);
+CREATE FUNCTION behind_retries(queue text) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE seen text := '';
+BEGIN
+	PERFORM queen.enqueue(queue, to_jsonb(n), key => 'a') FROM generate_series(1, 2) n;
+	DELETE FROM held;
+	INSERT INTO held SELECT * FROM queen.dequeue(queue, 4000, '1 h');
+	PERFORM queen.retry(message_id, receipt, '0') FROM held WHERE message = '"other"';
+	PERFORM queen.retry(message_id, receipt, '0') FROM (SELECT * FROM held WHERE message <> '"other"' ORDER BY message) h;
+	PERFORM queen.enqueue(queue, '3', key => 'a');
+	FOR i IN 1..3 LOOP
+		seen := seen || (SELECT coalesce(string_agg(message::text, ''), '') FROM queen.dequeue(queue, 2, '1 h') WHERE message <> '"other"');
+	END LOOP;
+	RETURN seen;
+END $$;
+SELECT behind_retries('k_keyless'), behind_retries('k_crowd');
+
 -- one call completes a lease and takes what follows; it does not sleep on uncommitted acknowledgements
 SELECT count(*) FROM queen.push_batch('k_log', '[1, 2, 3]');
 SELECT lease FROM queen.pop('k_log', ack => '{}') \gset

@@ -90,19 +90,22 @@ survivor_merge_waiting(PutTarget *target, const MessageRow *survivor, const Work
 		message_set_expiry(&row, {Max(row.expires_at, row.visible_at + ttl_default), false});
 	if (before.chosen != wanted.chosen && known_column_count(Table::messages) <= message_col_ttl_chosen)
 		job_note_add(row.log_id, uuid_from_datum(row.values[message_col_id]), JobNote::wanted);
-	if (duplicate->priority > row.priority)
-	{
-		const TimestampTz start = Max(target->now, duplicate->deliver_at);
+	row.priority = Max(row.priority, duplicate->priority);
 
-		row.priority = duplicate->priority;
+	const TimestampTz start = Max(target->now, duplicate->deliver_at);
+
+	if (row.in_flight && row.visible_at > start && !message_is_waiting(&row, start))
+	{
+		const bool is_more_urgent = row.priority > survivor->priority;
+
+		if (message_is_postponed(&row) && (is_more_urgent || (duplicate->flow & flow_needs_unmet) == 0))
+			row.visible_at = start;
 		/* only a more urgent duplicate cuts a retry delay short, or frequent ones would use up the attempts */
-		if (row.in_flight && row.visible_at > start && !message_is_waiting(&row, start))
-			row.visible_at =
-				Max(start, message_is_postponed(&row) ? DT_NOBEGIN
-													  : DatumGetTimestampTz(row.values[message_col_delivered_at]));
+		else if (is_more_urgent)
+			row.visible_at = Max(start, DatumGetTimestampTz(row.values[message_col_delivered_at]));
 	}
-	if (row.priority != survivor->priority || row.expires_at != survivor->expires_at ||
-		expiry_of_row(&target->queue, &row).chosen != before.chosen)
+	if (row.priority != survivor->priority || row.visible_at != survivor->visible_at ||
+		row.expires_at != survivor->expires_at || expiry_of_row(&target->queue, &row).chosen != before.chosen)
 		message_revise(&target->messages, survivor, &row, target->queue.queue_id);
 	else
 		message_leave(&target->messages, survivor, target->queue.queue_id);

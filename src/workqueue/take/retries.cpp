@@ -36,6 +36,22 @@ take_new_of_turn(Take *take, const KeyRotation *rotation, int64 *from, const Tak
 	}
 }
 
+/* Call take_one(tid) for the key's retries that are due, while it returns true. Without a mark, this is the slower way. */
+template <typename TakeOne>
+void
+each_retry_of_key(Take *take, const DueRetries *retries, int64 key, TakeOne take_one)
+{
+	IndexScan rows;
+	bool goes_on = true;
+
+	message_key_scan_open(&rows, take->messages.table, retries->snapshot);
+	index_scan_start(&rows, {take->queue->log_id, key, {key_up_to, take->now}});
+	for (int64 seen = 0; goes_on && seen < max_retries + take->max_messages && index_scan_next(&rows); seen++)
+		if (DatumGetInt16(slot_datum(rows.slot, message_col_priority)) == retries->marked.key.priority)
+			goes_on = take_one(rows.slot->tts_tid);
+	index_scan_close(&rows);
+}
+
 } // namespace
 
 void
@@ -45,6 +61,7 @@ retries_begin(Take *take, DueRetries *retries, KeyRotation *rotation)
 						 MarkedIndex::in_flight};
 
 	retries->snapshot = nullptr;
+	retries->are_partly_read = false;
 	marked_scan_begin(&retries->marked, &key);
 	if (mark_is_idle(take->now, key.index, retries->marked.from))
 		return look_again_at(take, retries->marked.from);
@@ -52,6 +69,7 @@ retries_begin(Take *take, DueRetries *retries, KeyRotation *rotation)
 	rotation->retries.reserve(max_retries);
 	take->rotation = rotation;
 	retries->left = take_scan(take, &retries->marked, {.snapshot = retries->snapshot});
+	retries->are_partly_read = has_enough_retries(take);
 	take->rotation = nullptr;
 	rotation->retries.sort_by(&Retry::key);
 	/* those that were lined up have turns in this call */
@@ -63,40 +81,44 @@ int64
 retries_take_turn(Take *take, const DueRetries *retries, KeyRotation *rotation, int64 most, bool refused)
 {
 	const int64 key = rotation->turn.key;
-	Retry *retry = key_rotation_retries(rotation, key);
 	TupleTableSlot *slot = nullptr;
 	int64 left = rotation->turn.from;
-	const auto take_it = [&] {
-		RowOutcome outcome = RowOutcome::gone;
-
-		with_row_context(take->per_row, [&] {
-			if (table_tuple_fetch_row_version(take->messages.table, &retry->tid, retries->snapshot, slot))
-				outcome = refused ? line_up(take, slot) : take_row(take, slot, retries->snapshot);
-		});
-		return outcome;
-	};
+	bool goes_on = !is_done(take);
 	const auto take_new = [&](int64 up_to, TimestampTz enqueued_by) {
 		take_new_of_turn(take, rotation, &left, {.most = up_to, .enqueued_by = enqueued_by});
+	};
+	/* returns whether the retry has had its turn */
+	const auto take_one = [&](ItemPointerData tid) {
+		const auto take_it = [&] {
+			RowOutcome outcome = RowOutcome::gone;
+
+			with_row_context(take->per_row, [&] {
+				if (table_tuple_fetch_row_version(take->messages.table, &tid, retries->snapshot, slot))
+					outcome = refused ? line_up(take, slot) : take_row(take, slot, retries->snapshot);
+			});
+			return outcome;
+		};
+
+		if (slot == nullptr)
+			slot = table_slot_create(take->messages.table, nullptr);
+
+		const RowOutcome outcome = take_or_yield(take, most, take_it, take_new);
+		const bool had_turn = outcome != RowOutcome::refused && outcome != RowOutcome::yields;
+
+		goes_on = had_turn && take->taken.count < most && !is_done(take);
+		return had_turn;
 	};
 
 	if (refused &&
 		(take->look_only || (rotation->retries.count < max_retries && !admission_waits_long(&take->admission))))
 		return left;
-	for (; retry != rotation->retries.end() && retry->key == key && !is_done(take); retry++)
-	{
-		if (!ItemPointerIsValid(&retry->tid))
-			continue;
-		if (slot == nullptr)
-			slot = table_slot_create(take->messages.table, nullptr);
-
-		const RowOutcome outcome = take_or_yield(take, most, take_it, take_new);
-
-		if (outcome == RowOutcome::refused || outcome == RowOutcome::yields)
-			break;
-		ItemPointerSetInvalid(&retry->tid);
-		if (take->taken.count == most)
-			break;
-	}
+	for (Retry *retry = key_rotation_retries(rotation, key);
+		 goes_on && retry != rotation->retries.end() && retry->key == key; retry++)
+		if (ItemPointerIsValid(&retry->tid) && take_one(retry->tid))
+			ItemPointerSetInvalid(&retry->tid);
+	/* the scan has given up among the retries of others, and the key's new messages must not overtake its own */
+	if (goes_on && !refused && !take->look_only && key != ledger::no_key && retries->are_partly_read)
+		each_retry_of_key(take, retries, key, [&](ItemPointerData tid) { return take_one(tid) && goes_on; });
 	if (slot != nullptr)
 		ExecDropSingleTupleTableSlot(slot);
 	return left;

@@ -12,8 +12,9 @@ namespace queen
 struct DueRetries
 {
 	MarkedScan marked;
-	Snapshot snapshot; /* that found them; null if the mark showed that none is due */
-	int64 left;		   /* the first visible_at that the scan has left */
+	Snapshot snapshot;	  /* that found them; null if the mark showed that none is due */
+	int64 left;			  /* the first visible_at that the scan has left */
+	bool are_partly_read; /* more may be due than the rotation has been given */
 };
 
 /* Take them or, if keys take turns, hand them to the rotation. retries_end must follow. */
