@@ -351,8 +351,13 @@ queen_worker_declare(PG_FUNCTION_ARGS)
 	json_object_read(PG_ARGISNULL(2) ? nullptr : PG_GETARG_JSONB_P(2), "options", option_fields, options, "option");
 	declaration.is_repeat = DatumGetBool(repeat.value);
 	declaration.on_node = DatumGetBool(on_node.value);
-	if (const WorkerNews news = {PG_ARGISNULL(0) ? nullptr : PG_GETARG_UUID_P(0)}; news.id != nullptr)
+	if (!PG_ARGISNULL(0))
+	{
+		const WorkerNews news = {PG_GETARG_UUID_P(0),
+								 declaration.is_repeat ? WorkerCallKind::other : WorkerCallKind::start};
+
 		*worker = roster_enter(&news, &is_new);
+	}
 	if (worker->profile.started_at == 0)
 		worker->profile.started_at =
 			now - (uptime.isnull ? 0 : interval_in_range(DatumGetIntervalP(uptime.value), "uptime", 0, max_retention));

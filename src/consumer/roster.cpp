@@ -9,6 +9,7 @@
 #include <algorithm>
 #include <atomic>
 #include <tuple>
+#include <utility>
 
 #include "server/memory/shared_memory.h"
 #include "server/processes/agenda.h"
@@ -24,12 +25,19 @@ namespace
 /* An entry is in one of so many places, from that of its key on. */
 constexpr int probes = 32;
 
+/* A pooled worker whose next wait begins within this time has not had to wait for the pool. */
+constexpr int64 prompt = 2 * USECS_PER_SEC;
+
+/* Workers give a statement up after 30 seconds, of which it may have spent some in a pooler's queue. */
+constexpr int64 longest_commit = 25 * USECS_PER_SEC;
+
 struct Roster
 {
 	LWLockPadded lock;
-	std::atomic<uint32> sweeps_asked;
+	std::atomic<uint32> news;
 	int count;
-	RosterEntry *entries; /* all processes map the memory at the same address */
+	RosterEntry *entries;	 /* all processes map the memory at the same address */
+	RosterSession *sessions; /* by process */
 };
 
 constinit Roster *roster = nullptr;
@@ -60,7 +68,7 @@ entry_count()
 Size
 measure()
 {
-	return sizeof(Roster) + sizeof(RosterEntry) * (Size) entry_count();
+	return sizeof(Roster) + sizeof(RosterEntry) * (Size) entry_count() + sizeof(RosterSession) * (Size) MaxBackends;
 }
 
 void
@@ -71,6 +79,7 @@ lay_out(void *at)
 	LWLockInitialize(&shared->lock.lock, LWLockNewTrancheId("queen_roster"));
 	shared->count = entry_count();
 	shared->entries = (RosterEntry *) (shared + 1);
+	shared->sessions = (RosterSession *) (shared->entries + shared->count);
 }
 
 void
@@ -118,7 +127,20 @@ ask_for_sweep(RosterEntry *entry, TimestampTz now)
 {
 	entry->sweep_at = now;
 	entry->sweeps = 0;
-	roster->sweeps_asked++;
+}
+
+void
+wake_keeper()
+{
+	roster->news++;
+	agenda_request(WorkerKind::keeper);
+}
+
+RosterSession *
+my_session()
+{
+	Assert(my_proc_number() < MaxBackends);
+	return &roster->sessions[my_proc_number()];
 }
 
 /* A goodbye, a shutdown and pg_terminate_backend say nothing about the worker. */
@@ -126,20 +148,72 @@ void
 at_session_end(int, Datum)
 {
 	const TimestampTz now = GetCurrentTimestamp();
-	const bool has_broken = ClientConnectionLost || pgStatSessionEndCause == DISCONNECT_CLIENT_EOF;
+	const bool has_broken = (ClientConnectionLost || pgStatSessionEndCause == DISCONNECT_CLIENT_EOF) &&
+							pgStatSessionEndCause != DISCONNECT_KILLED &&
+							(roster_caller.is_direct || roster_caller.statement == GetCurrentStatementStartTimestamp());
+	bool is_news = false;
 
-	roster_wait_end();
-	if (!has_broken || (!roster_caller.is_direct && roster_caller.statement != GetCurrentStatementStartTimestamp()))
+	if (roster == nullptr)
 		return;
-	roster_change(roster_caller.key, [&](RosterEntry *entry) {
+	roster_wait_end();
+	LWLockAcquire(&roster->lock.lock, LW_EXCLUSIVE);
+	if (RosterEntry *entry = find(roster_caller.key))
+	{
 		/* a session that waits for it will know better */
-		if (entry->waiter != 0)
-			return;
-		if (entry->gone_at == 0)
-			entry->gone_at = now;
-		ask_for_sweep(entry, now);
-	});
-	agenda_request(WorkerKind::keeper);
+		if (has_broken && entry->waiter == 0)
+		{
+			if (!std::exchange(entry->is_broken, true))
+				entry->broke_at = now;
+			if (entry->gone_at != 0)
+				ask_for_sweep(entry, now);
+		}
+		is_news = entry->is_broken;
+	}
+	*my_session() = {};
+	LWLockRelease(&roster->lock.lock);
+	if (is_news)
+		wake_keeper();
+}
+
+/* A pooler has a pool for each database and user, and one pool may be exhausted or paused while others work. */
+uint64
+route_of_session(bool is_pooled)
+{
+	const sockaddr_storage *client = &MyBEEntry->st_clientaddr.addr;
+	const uint64 pool = (uint64) MyDatabaseId << 32 | (is_pooled ? GetSessionUserId() : InvalidOid);
+	const auto route_of = [&](const auto &address) {
+		return hash_bytes_extended((const unsigned char *) &address, sizeof(address), pool) | 1;
+	};
+
+	if (client->ss_family == AF_INET)
+		return route_of(((const sockaddr_in *) client)->sin_addr);
+	if (client->ss_family == AF_INET6)
+		return route_of(((const sockaddr_in6 *) client)->sin6_addr);
+	return is_pooled ? pool : 0;
+}
+
+/*
+ * A commit that waits for a standby does not notice that its client has left, so each deadline of the worker would leave
+ * a session behind. A cancel would not do: a client that is still there would be told of a success.
+ */
+void
+end_stalled_commits(RosterEntry *entry, TimestampTz now)
+{
+	if (now < entry->checked_at + USECS_PER_SEC)
+		return;
+	entry->checked_at = now;
+	for (int number = 0; number < MaxBackends; number++)
+	{
+		const RosterSession *session = &roster->sessions[number];
+		const volatile PGPROC *process = &ProcGlobal->allProcs[number];
+
+		if (session->key == entry->key && session->called_at < now - longest_commit &&
+			process->waitLSN != InvalidXLogRecPtr && proc_lxid(number) == session->transaction)
+		{
+			(void) kill(process->pid, SIGTERM);
+			entry->stalled_at = now;
+		}
+	}
 }
 
 /* The view shows ids, so it must not be possible to find an id that has the key of another role's. */
@@ -161,18 +235,47 @@ identify(const pg_uuid_t *id)
 	roster_caller.key = Max(roster_caller.key, 1);
 }
 
-/* Returns whether the keeper has something to do. */
+/* These two return whether the keeper has something to do. */
+bool
+note_witness(RosterEntry *entry, bool is_gone, TimestampTz now)
+{
+	const bool is_news = !entry->has_witness() || entry->last_sign() < now - prompt;
+
+	entry->witnessed_at = now;
+	entry->is_broken = false;
+	if (entry->stage != WorkerStage::stopped)
+		entry->gone_at = is_gone ? now : 0;
+	if (is_gone)
+		ask_for_sweep(entry, now);
+	return is_news || is_gone;
+}
+
 bool
 note_news(RosterEntry *entry, const WorkerNews *news, TimestampTz now)
 {
+	const bool has_returned = std::exchange(entry->is_broken, false) || entry->reachable_since == 0;
 	bool sweeps = news->stage == WorkerStage::stopped;
 
 	entry->last_call = now;
 	entry->woken |= news->wake || news->stage > entry->stage;
 	entry->stage = Max(entry->stage, news->stage);
 	entry->gone_at = entry->stage == WorkerStage::stopped ? now : 0;
+	if (has_returned)
+		entry->reachable_since = now;
 	if (news->backend_pid != 0)
+	{
 		entry->pooled = !roster_caller.is_direct;
+		entry->route = my_session()->route;
+	}
+	/* a wait proves nothing about the connection for heartbeats */
+	if (news->kind != WorkerCallKind::wait && !std::exchange(entry->has_spoken, true) &&
+		news->kind != WorkerCallKind::start)
+	{
+		/* the heartbeats of this call come first */
+		entry->back_at = now;
+		entry->sweep_at = now + USECS_PER_SEC;
+		entry->sweeps = 1;
+	}
 	for (const uint32 take : news->unanswered)
 		if (std::ranges::find(entry->unanswered, take) == std::end(entry->unanswered))
 		{
@@ -182,7 +285,7 @@ note_news(RosterEntry *entry, const WorkerNews *news, TimestampTz now)
 		}
 	if (sweeps)
 		ask_for_sweep(entry, now);
-	return sweeps;
+	return sweeps || has_returned || entry->back_at == now;
 }
 
 template <typename Visit>
@@ -242,18 +345,28 @@ roster_enter(const WorkerNews *news, bool *is_new)
 		entry = entry != nullptr ? entry : least_needed(roster_caller.key);
 		*entry = {roster_caller.key,	 MyDatabaseId,		  install_id,
 				  roster_caller.of.role, roster_caller.of.id, roster_caller.of.tenant};
-		entry->first_call = entry->declare_at = now;
+		entry->first_call = entry->last_call = entry->declare_at = now;
 		*is_new = true;
 	}
 
-	const bool sweeps = note_news(entry, news, now);
+	const bool is_witness = news->kind >= WorkerCallKind::witness_alive;
+	RosterSession *session = my_session();
+
+	if (is_witness || news->backend_pid != 0)
+		session->route = route_of_session(!roster_caller.is_direct);
+	*session = {entry->key, session->route, roster_caller.is_direct, proc_lxid(my_proc_number()), MyStartTimestamp,
+				now};
+	end_stalled_commits(entry, now);
+
+	const bool is_news =
+		is_witness ? note_witness(entry, news->kind == WorkerCallKind::witness_gone, now) : note_news(entry, news, now);
 	const RosterEntry copy = *entry;
 
 	LWLockRelease(&roster->lock.lock);
 	if (copy.woken && copy.waiter != 0)
 		ProcSendSignal(copy.waiter - 1);
-	if (sweeps)
-		agenda_request(WorkerKind::keeper);
+	if (is_news)
+		wake_keeper();
 	return copy;
 }
 
@@ -271,11 +384,17 @@ roster_change(uint64 key, void (*change)(RosterEntry *entry, void *arg), void *a
 void
 roster_wait_begin()
 {
-	roster_change(roster_caller.key, [](RosterEntry *entry) {
+	bool has_returned = false;
+
+	roster_change(roster_caller.key, [&](RosterEntry *entry) {
 		if (entry->waiter != 0)
 			ProcSendSignal(entry->waiter - 1);
 		entry->waiter = my_proc_number() + 1;
+		has_returned = entry->pooled && entry->last_call > entry->wait_ended_at + prompt;
+		(has_returned ? entry->reachable_since : entry->served_at) = entry->last_call;
 	});
+	if (has_returned)
+		wake_keeper();
 }
 
 bool
@@ -297,7 +416,16 @@ roster_wait_end()
 			return;
 		entry->waiter = 0;
 		entry->woken = false;
-		entry->last_call = GetCurrentTimestamp();
+		entry->last_call = entry->wait_ended_at = GetCurrentTimestamp();
+	});
+}
+
+void
+roster_note_transaction()
+{
+	roster_change(roster_caller.key, [](RosterEntry *) {
+		my_session()->transaction = proc_lxid(my_proc_number());
+		my_session()->called_at = GetCurrentTimestamp();
 	});
 }
 
@@ -319,13 +447,26 @@ roster_read()
 	return entries;
 }
 
+LocalArray<RosterSession>
+roster_read_sessions()
+{
+	LocalArray<RosterSession> sessions = {};
+
+	LWLockAcquire(&roster->lock.lock, LW_SHARED);
+	for (const RosterSession &session : std::span(roster->sessions, (Size) MaxBackends))
+		if (session.key != 0)
+			sessions.append(session);
+	LWLockRelease(&roster->lock.lock);
+	return sessions;
+}
+
 bool
 roster_take_news()
 {
 	static constinit uint32 seen = 0;
 	const uint32 before = seen;
 
-	seen = roster->sweeps_asked;
+	seen = roster->news;
 	return seen != before;
 }
 

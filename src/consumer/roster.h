@@ -21,6 +21,15 @@ enum class WorkerStage : uint8
 	stopped,
 };
 
+enum class WorkerCallKind : uint8
+{
+	other,
+	start, /* its first declaration */
+	wait,
+	witness_alive, /* these two come from its witness, and not from itself */
+	witness_gone,
+};
+
 /* A Bloom filter of the names of queues. */
 struct QueueFilter
 {
@@ -61,10 +70,21 @@ struct RosterEntry
 	WorkerStage stage;
 	bool pooled;
 	bool uses_logs;
-	bool woken;	  /* its wait is to end, or its next one */
+	bool woken;		/* its wait is to end, or its next one */
+	bool is_broken; /* there has been no call since broke_at */
+	bool has_spoken;
 	int32 waiter; /* the number of the process that waits for it, plus one */
+	uint64 route; /* the same for workers that may share a pooler or proxy; 0: there is none */
 	TimestampTz first_call;
 	TimestampTz last_call;
+	TimestampTz witnessed_at;
+	TimestampTz broke_at;
+	TimestampTz reachable_since; /* its first call, or its return */
+	TimestampTz wait_ended_at;
+	TimestampTz served_at;	/* when a wait has last followed another promptly */
+	TimestampTz back_at;	/* it has come from before a restart or failover, and may have forgotten leases */
+	TimestampTz checked_at; /* for stalled commits */
+	TimestampTz stalled_at;
 	TimestampTz declared_at;
 	TimestampTz declare_at; /* when it is asked to declare again */
 	TimestampTz gone_at;
@@ -77,14 +97,39 @@ struct RosterEntry
 	bool
 	is_alive(TimestampTz now) const
 	{
-		return gone_at == 0 && (waiter != 0 || last_call > now - USECS_PER_MINUTE);
+		return gone_at == 0 && !is_broken && (waiter != 0 || last_call > now - USECS_PER_MINUTE);
 	}
+
+	/* A witness calls each second. One that lags behind the worker has failed, so its silence would mean nothing. */
+	bool
+	has_witness() const
+	{
+		return witnessed_at > last_call - 5 * USECS_PER_SEC;
+	}
+
+	TimestampTz
+	last_sign() const
+	{
+		return Max(last_call, witnessed_at);
+	}
+};
+
+/* An open session, as of its last call for a worker. */
+struct RosterSession
+{
+	uint64 key; /* 0: there is none */
+	uint64 route;
+	bool is_direct;
+	LocalTransactionId transaction;
+	TimestampTz started_at;
+	TimestampTz called_at;
 };
 
 /* What a worker says about itself in any call. */
 struct WorkerNews
 {
 	const pg_uuid_t *id;
+	WorkerCallKind kind;
 	int32 backend_pid; /* as its driver knows it; 0: not given */
 	WorkerStage stage;
 	bool wake;
@@ -96,7 +141,8 @@ void roster_init();
 
 /*
  * Note a call, and return a copy of the worker's entry; without a roster, only key and stage are set. If this session's socket
- * now breaks, the worker is gone. *is_new says whether the entry had to be made.
+ * now breaks, the worker may be gone. *is_new says whether the entry had to be made. Ends those of its other sessions whose
+ * commit it has given up.
  */
 RosterEntry roster_enter(const WorkerNews *news, bool *is_new);
 
@@ -116,10 +162,14 @@ void roster_wait_begin();
 bool roster_wait_is_called_off();
 void roster_wait_end();
 
-/* Copies of the entries of this database's installation. */
-LocalArray<RosterEntry> roster_read();
+/* The call goes on in a new transaction. */
+void roster_note_transaction();
 
-/* Has a sweep been asked for, in any database, since the last call in this process? Never raises. */
+/* Copies of the entries of this database's installation, and of the sessions of all databases. */
+LocalArray<RosterEntry> roster_read();
+LocalArray<RosterSession> roster_read_sessions();
+
+/* Has the keeper of any database been given something to do since the last call in this process? Never raises. */
 bool roster_take_news();
 
 } // namespace queen

@@ -40,6 +40,7 @@ enum Option : int
 	option_state,
 	option_wake,
 	option_unanswered,
+	option_witness,
 	option_take, /* this and the following ones are not for worker_report */
 	option_batch_size,
 	option_max_messages,
@@ -52,9 +53,10 @@ enum Option : int
 };
 
 constexpr JsonField option_fields[option_count] = {
-	{"backend_pid", INT8OID}, {"state", TEXTOID},	   {"wake", BOOLOID},		  {"unanswered", JSONBOID},
-	{"take", INT4OID},		  {"batch_size", INT4OID}, {"max_messages", INT4OID}, {"in_order", BOOLOID},
-	{"any_kind", BOOLOID},	  {"inline", BOOLOID},	   {"bare_type", BOOLOID},	  {"normalized", BOOLOID}};
+	{"backend_pid", INT8OID}, {"state", TEXTOID},	 {"wake", BOOLOID},		  {"unanswered", JSONBOID},
+	{"witness", TEXTOID},	  {"take", INT4OID},	 {"batch_size", INT4OID}, {"max_messages", INT4OID},
+	{"in_order", BOOLOID},	  {"any_kind", BOOLOID}, {"inline", BOOLOID},	  {"bare_type", BOOLOID},
+	{"normalized", BOOLOID}};
 
 /* A wait that keeps something from going on lasts only this long: a pooler's other clients, or a declaration. */
 constexpr int64 short_wait = USECS_PER_SEC;
@@ -62,6 +64,7 @@ constexpr int64 short_wait = USECS_PER_SEC;
 /* The state of a call. */
 struct WorkerCall
 {
+	WorkerCallKind kind;
 	NullableDatum options[option_count];
 	RosterEntry worker;
 	bool is_new;
@@ -81,21 +84,18 @@ count_option(const WorkerCall *call, Option option, int32 most, int32 otherwise)
 	return json_option_count(call->options[option], option_fields[option].name, most, otherwise);
 }
 
-WorkerStage
-stage_option(NullableDatum option)
+/* The position of the option's value among the words. */
+int
+word_option(const WorkerCall *call, Option option, std::initializer_list<std::string_view> words, const char *hint)
 {
-	const char *word = option.isnull ? "working" : TextDatumGetCString(option.value);
-	int stage = 0;
+	const auto *word = std::ranges::find(words, varlena_bytes(call->options[option].value));
 
-	for (const char *valid : {"working", "stopping", "stopped"})
-	{
-		if (strcmp(word, valid) == 0)
-			return (WorkerStage) stage;
-		stage++;
-	}
-	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("invalid value \"%s\" for option \"state\"", word),
-					errhint("Valid values are \"working\", \"stopping\", and \"stopped\".")));
-	pg_unreachable();
+	if (word == words.end())
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+						errmsg("invalid value \"%s\" for option \"%s\"",
+							   TextDatumGetCString(call->options[option].value), option_fields[option].name),
+						errhint("Valid values are %s.", hint)));
+	return (int) (word - words.begin());
 }
 
 /* Read the first so many options, and note the call in the roster. */
@@ -106,10 +106,17 @@ begin(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno, int options)
 					 std::span(option_fields, (Size) options), call->options, "option");
 
 	const NullableDatum pid = call->options[option_backend_pid];
-	WorkerNews news = {PG_ARGISNULL(0) ? nullptr : PG_GETARG_UUID_P(0),
-					   pid.isnull ? 0 : (int32) DatumGetInt64(pid.value), stage_option(call->options[option_state]),
+	WorkerNews news = {PG_ARGISNULL(0) ? nullptr : PG_GETARG_UUID_P(0), call->kind,
+					   pid.isnull ? 0 : (int32) DatumGetInt64(pid.value), WorkerStage::working,
 					   DatumGetBool(call->options[option_wake].value)};
 
+	if (!call->options[option_state].isnull)
+		news.stage = (WorkerStage) word_option(call, option_state, {"working", "stopping", "stopped"},
+											   R"("working", "stopping", and "stopped")");
+	if (!call->options[option_witness].isnull)
+		news.kind = word_option(call, option_witness, {"alive", "gone"}, R"("alive" and "gone")") == 0
+						? WorkerCallKind::witness_alive
+						: WorkerCallKind::witness_gone;
 	for (Jsonb *take : json_array_read(json_field_jsonb(call->options[option_unanswered]), "unanswered"))
 		/* of many in a row, only the first can have reached the server */
 		if (news.unanswered.count < (int) lengthof(call->worker.unanswered))
@@ -125,6 +132,20 @@ begin(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno, int options)
 	call->pooled = news.backend_pid != 0 && news.backend_pid != MyProcPid;
 	call->lessee = {call->worker.key, 0, news.id != nullptr && agenda_is_served()};
 	call->out.begin();
+}
+
+/*
+ * After a stalled commit, the worker repeats its reports. It takes their answer "lost" for final, which that is only once
+ * the standby has the commit.
+ */
+Reported
+apply_reports(WorkerCall *call, FunctionCallInfo fcinfo, int argno)
+{
+	const Reported reported = reports_apply(fcinfo, argno, &call->lessee, &call->out);
+
+	if (reported.has_news && call->worker.stalled_at > GetCurrentTimestamp() - 5 * USECS_PER_MINUTE)
+		commit_as_if_written();
+	return reported;
 }
 
 /* Check the arguments of a take, and apply the reports. */
@@ -151,7 +172,7 @@ begin_take(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno)
 		fcinfo, DatumGetBool(call->options[option_any_kind].value) ? ListUse::worker_of_any_kind : ListUse::worker,
 		arg_queues);
 	take->set = call->list->set;
-	take->reported = reports_apply(fcinfo, arg_reports, &call->lessee, &call->out);
+	take->reported = apply_reports(call, fcinfo, arg_reports);
 	call->out.open("deliveries", '[');
 }
 
@@ -210,10 +231,12 @@ write_problem(JsonWriter *out, const SetMember *member)
 Datum
 finish(WorkerCall *call)
 {
-	if (const WorkerNews goodbye = {&call->worker.id, 0, WorkerStage::stopped}; call->is_last)
+	if (const WorkerNews goodbye = {&call->worker.id, call->kind, 0, WorkerStage::stopped}; call->is_last)
 		(void) roster_enter(&goodbye, &call->is_new);
 	call->out.flag("declare", is_due_to_declare(call));
 	call->out.flag("pooled", call->pooled);
+	call->out.flag("needs_witness", call->pooled && call->worker.is_alive(call->worker.last_call) &&
+										call->lessee.is_watched && !call->worker.has_witness());
 	call->out.close('}');
 	if (call->list != nullptr)
 		queue_list_close(call->list);
@@ -280,6 +303,7 @@ wait_and_take(WorkerCall *call, FunctionCallInfo fcinfo, int64 timeout)
 			return {};
 		pfree(ready.items);
 		guard_take(wait.routine);
+		roster_note_transaction();
 		/* the worker has yet to declare itself to an extension that was created again */
 		if (own_install_id() != install_id)
 			return {};
@@ -305,7 +329,7 @@ queen_worker_report(PG_FUNCTION_ARGS)
 
 	guard_write("queen.worker_report()");
 	begin(&call, fcinfo, 2, option_take);
-	(void) reports_apply(fcinfo, 1, &call.lessee, &call.out);
+	(void) apply_reports(&call, fcinfo, 1);
 	return finish(&call);
 }
 
@@ -329,7 +353,7 @@ queen_worker_take(PG_FUNCTION_ARGS)
 Datum
 queen_worker_wait(PG_FUNCTION_ARGS)
 {
-	WorkerCall call = {};
+	WorkerCall call = {WorkerCallKind::wait};
 
 	guard_procedure(fcinfo, "queen.worker_wait()", "It commits before it sleeps: CALL it on its own.");
 	guard_take("queen.worker_wait()", "queen.worker_report() and queen.complete()");

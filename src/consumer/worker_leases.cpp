@@ -8,6 +8,7 @@
 #include <algorithm>
 
 #include "consumer/roster.h"
+#include "consumer/worker_deaths.h"
 #include "log/pop/ack.h"
 #include "server/clock.h"
 #include "server/processes/agenda.h"
@@ -87,27 +88,33 @@ can_take_back(const RosterEntry *worker, const DeliveryTag &tag)
 
 /* However late the sweep is, a worker that is alive after all has time for a heartbeat. */
 TimestampTz
-cut_end(const RosterEntry *worker, const QueueRow *queue)
+cut_end(const RosterEntry *worker, const QueueRow *queue, TimestampTz end)
 {
-	TimestampTz gone_at = 0;
+	const TimestampTz now = GetCurrentTimestamp();
+	const int64 short_time = short_lease_time(queue);
+	TimestampTz from = 0;
 
 	/* it may have called since the sweep began; a later heartbeat finds the row locked, and is repeated */
-	roster_change(worker->key, [&](const RosterEntry *entry) { gone_at = entry->gone_at; });
-	return gone_at == 0 ? DT_NOEND
-						: Max(gone_at + short_lease_time(queue), GetCurrentTimestamp() + short_lease_time(queue) / 2);
+	roster_change(worker->key, [&](const RosterEntry *entry) { from = entry->gone_at; });
+	/* no heartbeat has named this lease since the worker came back */
+	if (from == 0 && end > now + short_time && end < worker->back_at + queue->options.worker_timeout)
+		from = worker->back_at;
+	return from == 0 ? DT_NOEND : Max(from + short_time, now + short_time / 2);
 }
 
 /* These two return false if the row is locked. Sleeping consumers must be told, since they know the old end. */
 bool
 sweep_job(const RosterEntry *worker, const WorkerLease *lease, TimestampTz latest = DT_NOEND)
 {
-	const JobVerdict requeue = {&lease->job_id, &lease->lease, DeliveryEnd::requeue};
+	const JobVerdict requeue = {
+		.message_id = &lease->job_id, .receipt = &lease->lease, .end = DeliveryEnd::requeue, .keeps_place = true};
 	ReceiptReader reader;
 
 	receipt_reader_open(&reader, true, &worker->tenant);
 	if (receipt_lock(&reader, &lease->job_id, &lease->lease))
 	{
-		const TimestampTz until = std::max(std::min(cut_end(worker, &reader.queue), latest), lease->since);
+		const TimestampTz until =
+			std::max(std::min(cut_end(worker, &reader.queue, reader.row.visible_at), latest), lease->since);
 
 		if (can_take_back(worker, reader.row.tag))
 			(void) delivery_give_back(&reader, &requeue);
@@ -128,7 +135,7 @@ sweep_partition(const RosterEntry *worker, const WorkerLease *lease, TimestampTz
 
 	if (state == LeaseState::held && queue_find_by_id(held.group.queue_id, &queue))
 	{
-		const TimestampTz until = std::min(cut_end(worker, &queue), latest);
+		const TimestampTz until = std::min(cut_end(worker, &queue, held.cursor.lease_until), latest);
 
 		if (can_take_back(worker, held.cursor.tag))
 			lease_release(&held);
@@ -148,7 +155,8 @@ sweep(const RosterEntry *worker, const LocalArray<WorkerLease> &leases)
 	/* a user's trigger may refuse a row, and that must not keep other workers' leases from being cut */
 	const ErrorData *error = try_without_waiting([&] {
 		for (const WorkerLease &lease : leases)
-			if (lease.tag.worker == worker->key && (worker->gone_at != 0 || can_take_back(worker, lease.tag)))
+			if (lease.tag.worker == worker->key &&
+				(worker->gone_at != 0 || worker->back_at != 0 || can_take_back(worker, lease.tag)))
 				again |= !(lease.log_id != 0 ? sweep_job(worker, &lease) : sweep_partition(worker, &lease));
 	});
 
@@ -197,18 +205,22 @@ worker_leases_sweep(core::Micros began)
 
 	if (began < rests_until)
 	{
-		if (std::ranges::any_of(roster_read(), &RosterEntry::sweep_at))
+		const auto is_pending = [](const RosterEntry &worker) {
+			return worker.sweep_at != 0 || (worker.gone_at == 0 && (worker.is_broken || worker.has_witness()));
+		};
+
+		if (std::ranges::any_of(roster_read(), is_pending))
 			agenda_foresee(Chore::punctual);
 		return rests_until;
 	}
 
+	TimestampTz next = worker_deaths_judge();
 	const LocalArray<RosterEntry> workers = roster_read();
 	const TimestampTz now = GetCurrentTimestamp();
 	const auto is_due = [&](const RosterEntry &worker) {
 		return worker.sweep_at != 0 && (worker.sweeps == 0 || worker.sweep_at <= now);
 	};
 	LocalArray<WorkerLease> leases = {};
-	TimestampTz next = DT_NOEND;
 
 	/* one that has not declared itself since a restart may hold anything */
 	if (std::ranges::any_of(workers, is_due))
@@ -228,8 +240,10 @@ worker_leases_sweep(core::Micros began)
 					return;
 				entry->sweep_at = again;
 				entry->sweeps++;
-				if (again == 0)
-					memset(entry->unanswered, 0, sizeof(entry->unanswered));
+				if (again != 0)
+					return;
+				memset(entry->unanswered, 0, sizeof(entry->unanswered));
+				entry->back_at = 0;
 			});
 	}
 	/* workers that keep dying get a quarter of the keeper's time */

@@ -112,7 +112,7 @@ end_jobs(const Batch *batch, BatchItems items, DeliveryEnd end, Datum detail, in
 	LocalArray<JobVerdict> verdicts = {};
 
 	for (const BatchItem &item : items)
-		verdicts.append({&item.id, &item.lease, end, detail, delay});
+		verdicts.append({&item.id, &item.lease, end, detail, delay})->keeps_place = true;
 	deliveries_end({verdicts.items, items.size()}, &batch->lessee);
 }
 

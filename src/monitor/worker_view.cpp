@@ -61,7 +61,7 @@ const char *
 state_of(const RosterEntry *worker, int32 held, TimestampTz now)
 {
 	if (!worker->is_alive(now))
-		return worker->gone_at != 0 ? "gone" : "silent";
+		return worker->gone_at != 0 || worker->is_broken ? "gone" : "silent";
 	if (worker->stage != WorkerStage::working)
 		return "stopping";
 	return held > 0 ? "working" : "idle";

@@ -83,6 +83,8 @@ sql(slurp_file("$FindBin::RealBin/../soak/handlers.sql"));
 sql(q{
 	CREATE FUNCTION gate() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN NULL; END';
 	CREATE TRIGGER gate AFTER INSERT ON handled.effects EXECUTE FUNCTION gate()});
+# here there are processes for all, so no turn ends
+sql(q{SELECT queen.declare_handler('handled batches', 'handled.jobs(queen.delivery[])', options => '{"workers": 3, "max_messages": 7}')});
 srand($ENV{SEED} || 1);
 foreach my $fault (shuffle((sort keys %faults) x ($ENV{ROUNDS} || 1)))
 {

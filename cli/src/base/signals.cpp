@@ -21,6 +21,8 @@ namespace
 
 std::atomic<bool> requested = false;
 int stop_pipe[2] = {-1, -1};
+std::atomic<bool> is_quiet = false;
+int quiet_pipe[2] = {-1, -1};
 
 void
 on_stop_signal(int number)
@@ -34,6 +36,16 @@ on_stop_signal(int number)
 		std::raise(number);
 	}
 	[[maybe_unused]] const ssize_t written = write(stop_pipe[1], "", 1);
+	errno = saved_errno;
+}
+
+void
+on_quiet_signal(int)
+{
+	const int saved_errno = errno;
+
+	is_quiet = true;
+	[[maybe_unused]] const ssize_t written = write(quiet_pipe[1], "", 1);
 	errno = saved_errno;
 }
 
@@ -61,6 +73,25 @@ catch_hangup()
 	if (action.sa_handler != SIG_IGN)
 		action.sa_handler = on_stop_signal;
 	sigaction(SIGHUP, &action, nullptr);
+}
+
+void
+catch_quiet_signal()
+{
+	if (isatty(STDIN_FILENO) == 0 && pipe2(quiet_pipe, O_CLOEXEC | O_NONBLOCK) == 0)
+		std::signal(SIGTSTP, on_quiet_signal);
+}
+
+bool
+quiet_requested()
+{
+	return is_quiet;
+}
+
+int
+quiet_descriptor()
+{
+	return quiet_pipe[0];
 }
 
 bool

@@ -15,13 +15,18 @@ void catch_stop_signals();
 /* Makes SIGHUP such a request too, unless it is ignored, as under nohup. */
 void catch_hangup();
 
+/* Makes SIGTSTP a request to take no more work, except at a terminal, where it is Ctrl-Z. */
+void catch_quiet_signal();
+
 bool stop_requested();
+bool quiet_requested();
 
 /* Throws Interrupted after a request. */
 void check_for_stop();
 
-/* For poll: it becomes readable with the request, and stays so. */
+/* For poll: they become readable with the request, and stay so. */
 int stop_descriptor();
+int quiet_descriptor();
 
 /* Returns false if a request has cut the sleep short. */
 bool sleep_unless_stopped(std::chrono::milliseconds time);

@@ -195,6 +195,7 @@ run_work(const Arguments &arguments)
 		note(fmt::format("queen: taking messages from {}database \"{}\"", connection->is_proxy() ? "the nodes of " : "",
 						 PQdb(connection->get())));
 	catch_hangup();
+	catch_quiet_signal();
 	run_worker(std::move(connection), options, log, health);
 	return ExitStatus::ok;
 }
@@ -223,7 +224,8 @@ const CommandEntry work_entry({
 		"response. A job that needs others gets their results by name, in the file QUEEN_NEEDS_FILE or as --needs says.\n"
 		"On a proxy, the worker connects to every node, and shares its concurrency among them.\n"
 		"With QUEEN_HEALTH=[HOST:]PORT, it answers GET /live and GET /ready.\n"
-		"After SIGTERM, SIGINT or SIGHUP, the worker takes no more messages, and lets those in progress finish.",
+		"After SIGTERM, SIGINT or SIGHUP, the worker takes no more messages, and lets those in progress finish. "
+		"SIGTSTP does the same without a deadline, and the worker stays until it is stopped.",
 	.options =
 		{
 			{"defaults", 0, "VERSION",

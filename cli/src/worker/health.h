@@ -20,15 +20,18 @@ class Health
 
 	/* The main thread calls it at least once in each interval. */
 	void
-	note_turn(const char *trouble)
+	note_turn(const char *trouble, bool needs_restart)
 	{
 		stuck_at_ = Clock::now() + 6 * interval;
 		trouble_ = trouble;
+		needs_restart_ = needs_restart;
 	}
 
 	const char *
 	why_not_live() const
 	{
+		if (needs_restart_)
+			return "the database refuses the worker's login";
 		return Clock::now() >= stuck_at_.load() ? "the worker's loop is stuck" : nullptr;
 	}
 
@@ -43,6 +46,7 @@ class Health
   private:
 	std::atomic<Clock::time_point> stuck_at_ = never;
 	std::atomic<const char *> trouble_ = starting;
+	std::atomic<bool> needs_restart_ = false;
 };
 
 } // namespace queen::cli

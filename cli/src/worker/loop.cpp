@@ -9,6 +9,8 @@
 
 #include <fmt/format.h>
 
+#include <cstring>
+
 #include "worker/queues.h"
 
 namespace queen::cli
@@ -52,6 +54,22 @@ refuses_start(const Error &error)
 	return error.sqlstate.starts_with("22") || error.sqlstate == "42622" || error.sqlstate == "25006";
 }
 
+/* libpq gives no SQLSTATE for a login, and the server may speak another language. */
+bool
+refuses_login(const Error &error)
+{
+	const auto signs = {"authentication failed",
+						"no password supplied",
+						"uthentifi",
+						"utentifi",
+						"utentica",
+						"подлинност",
+						"認証",
+						"认证"};
+
+	return std::ranges::any_of(signs, [&](const char *sign) { return std::strstr(error.what(), sign) != nullptr; });
+}
+
 /* libpq appends its guesses on further lines. */
 std::string
 trying_again(const std::string &text)
@@ -65,7 +83,7 @@ Loop::Loop(const Server &server, const WorkerIdentity &identity, Slots &slots, s
 	: server_(server), options_(server.options), slots_(slots), protocol_(options_, identity, server.node),
 	  leases_(server_, slots, [this](const Task &task, const char *outcome) { end(task, outcome); }),
 	  connection_(std::move(connection)), sources_(server_, protocol_), was_connected_(connection_ != nullptr),
-	  waiter_(server_, protocol_, account.bell)
+	  witness_(identity.id), waiter_(server_, protocol_, account.bell)
 {
 	slots_.join(account);
 }
@@ -82,12 +100,12 @@ Loop::step()
 	alarm_ = {};
 	collect();
 	hear_waiter();
-	if (slots_.is_stopping() && protocol_.stage == Protocol::working)
+	if (slots_.takes_no_more() && protocol_.stage == Protocol::working)
 	{
 		protocol_.stage = Protocol::stopping;
 		must_report_ = true;
 	}
-	if (protocol_.stage == Protocol::stopping && leases_.empty() && !protocol_.has_unanswered())
+	if (slots_.is_stopping() && protocol_.stage == Protocol::stopping && leases_.empty() && !protocol_.has_unanswered())
 		say_goodbye();
 	else if (alarm_.is_due(retry_at_))
 		try
@@ -138,7 +156,7 @@ Loop::hear_waiter()
 	{
 		const std::string trouble = news.error ? news.error->what() : "";
 
-		must_declare_ |= news.reply.must_declare;
+		note_requests(news.reply);
 		if (news.is_of_queues)
 		{
 			note_queues(news.reply);
@@ -156,6 +174,14 @@ Loop::hear_waiter()
 			!is_fatal(*news.error) && !slots_.is_stopping())
 			server_.warn(trying_again(trouble));
 	}
+}
+
+void
+Loop::note_requests(const Reply &reply)
+{
+	must_declare_ |= reply.must_declare;
+	if (reply.needs_witness && connection_)
+		witness_.start(*connection_);
 }
 
 void
@@ -188,6 +214,7 @@ Loop::use_database()
 		server_.log.note(server_.node ? fmt::format("node {} answers again", *server_.node)
 									  : "the database answers again");
 	failures_ = 0;
+	refused_at_ = account.needs_restart_at = never;
 	trouble_.clear();
 	slots_.note_trouble(account, nullptr);
 }
@@ -230,6 +257,9 @@ Loop::recover_from(const Error &error)
 	if (needs_new_connection(error))
 		connection_.reset();
 	must_report_ = must_look_ = true;
+	refused_at_ = refuses_login(error) ? std::min(refused_at_, Clock::now()) : never;
+	/* only a restart brings a new password; that would lose outcomes, so leases get as long as they last by default */
+	account.needs_restart_at = refused_at_ == never ? never : refused_at_ + (leases_.empty() ? 1min : 5min);
 	report_trouble(error);
 	/* workers that have lost the server together do not all return at the same moment */
 	retry_at_ = Clock::now() + pause - Clock::now().time_since_epoch() % (pause / 2);
@@ -292,7 +322,7 @@ Loop::exchange(const std::vector<Report> &reports, const std::function<Reply()> 
 		throw;
 	}
 	leases_.note_answers(reports, reply.answers, sent);
-	must_declare_ |= reply.must_declare;
+	note_requests(reply);
 	alarm_.time = Clock::now();
 	return reply;
 }
@@ -342,7 +372,7 @@ void
 Loop::note_queues(const Reply &reply)
 {
 	sources_.note_all(reply);
-	must_declare_ |= reply.must_declare;
+	note_requests(reply);
 	look_at_ = std::max(look_at_, Clock::now() + look_interval);
 }
 

@@ -7,6 +7,7 @@
 #include "worker/leases.h"
 #include "worker/sources.h"
 #include "worker/waiter.h"
+#include "worker/witness.h"
 
 namespace queen::cli
 {
@@ -30,6 +31,7 @@ class Loop
 	void collect();
 	void end(const Task &task, const char *outcome);
 	void hear_waiter();
+	void note_requests(const Reply &reply);
 	void use_database();
 	void reconnect();
 	bool needs_new_connection(const Error &error) const;
@@ -73,6 +75,7 @@ class Loop
 	std::string waiter_trouble_;
 	Alarm alarm_;
 	Clock::time_point retry_at_;
+	Clock::time_point refused_at_ = never;
 	Clock::time_point declare_at_;
 	Clock::time_point look_at_;
 	Clock::time_point wait_at_;
@@ -80,6 +83,7 @@ class Loop
 	Clock::time_point last_start_; /* of deliveries */
 	Clock::time_point previous_start_;
 	Clock::time_point wary_until_; /* since a take has failed */
+	Witness witness_;
 	Waiter waiter_;
 };
 

@@ -277,7 +277,9 @@ Reply
 reply_of(const Result &result)
 {
 	const JsonParts fields(result.value().view());
-	Reply reply = {.has_more = fields["more"].is_true(), .must_declare = fields["declare"].is_true()};
+	Reply reply = {.has_more = fields["more"].is_true(),
+				   .must_declare = fields["declare"].is_true(),
+				   .needs_witness = fields["needs_witness"].is_true()};
 
 	for (const JsonPart &part : fields.list("answers"))
 	{

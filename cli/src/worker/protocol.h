@@ -45,6 +45,7 @@ struct Reply
 	std::map<std::string, Error> problems; /* by queue */
 	bool has_more = false;
 	bool must_declare = false;
+	bool needs_witness = false;
 };
 
 /* The same on all servers. */

@@ -65,6 +65,12 @@ Slots::tend()
 	settle_missing();
 	if (stop_requested() || (messages_left_ == 0 && crew_.busy() == 0))
 		stop();
+	if (quiet_requested() && !std::exchange(is_quiet_, true))
+	{
+		log_.note("taking no more messages until the worker is stopped");
+		for (const Account *account : accounts_)
+			account->bell.ring();
+	}
 	/* a server that hangs gets all of --stop-timeout only if the worker may owe it something */
 	if (is_stopping() && unfinished_ == 0 && !(accounts_.size() == 1 && accounts_[0]->is_taking))
 		stop_at_ = std::min(stop_at_, Clock::now());
@@ -102,6 +108,15 @@ Slots::has_ended()
 	return true;
 }
 
+bool
+Slots::needs_restart()
+{
+	const std::lock_guard lock(mutex_);
+	const auto is_refused = [](const Account *one) { return Clock::now() >= one->needs_restart_at.load(); };
+
+	return !accounts_.empty() && std::ranges::all_of(accounts_, is_refused);
+}
+
 const char *
 Slots::why_not_ready()
 {
@@ -110,7 +125,7 @@ Slots::why_not_ready()
 
 	for (const Account *account : accounts_)
 		trouble = trouble != nullptr ? account->trouble_ : nullptr;
-	return is_stopping() ? "the worker is stopping" : trouble;
+	return takes_no_more() ? "the worker is stopping" : trouble;
 }
 
 void
@@ -186,8 +201,8 @@ Slots::room() const
 	const size_t busy = crew_.busy() + arrived_.size();
 	const bool is_reserved = alone_ != nullptr && (!arrived_.empty() || Clock::now() < alone_until_);
 
-	if (stop_at_ != never || stop_requested() || busy >= most || is_reserved || Clock::now() < throttle_.resume_at ||
-		log_.is_congested())
+	if (stop_at_ != never || stop_requested() || quiet_requested() || busy >= most || is_reserved ||
+		Clock::now() < throttle_.resume_at || log_.is_congested())
 		return 0;
 	return std::min(most - busy, static_cast<size_t>(messages_left_));
 }
@@ -421,6 +436,12 @@ Slots::is_stopping()
 	const std::lock_guard lock(mutex_);
 
 	return stop_at_ != never;
+}
+
+bool
+Slots::takes_no_more()
+{
+	return quiet_requested() || is_stopping();
 }
 
 void

@@ -27,6 +27,7 @@ class Account
 	const Bell bell; /* rings when the loop has verdicts or slots, or is to stop */
 	std::atomic<bool> is_connected = false;
 	std::atomic<bool> is_taking = false; /* it may hold messages of which it does not know yet */
+	std::atomic<Clock::time_point> needs_restart_at = never;
 
   private:
 	friend class Slots;
@@ -58,6 +59,9 @@ class Slots
 	/* Has the worker stopped? Throws instead if that was for an error, or if verdicts could not be recorded. */
 	bool has_ended();
 
+	/* Have all servers refused the login for long? */
+	bool needs_restart();
+
 	/* Null if a server answers. */
 	const char *why_not_ready();
 	void note_trouble(Account &account, const char *trouble);
@@ -84,6 +88,9 @@ class Slots
 
 	void stop();
 	bool is_stopping();
+
+	/* Also if the worker is only quiet. */
+	bool takes_no_more();
 
 	/* Stop as on request, and then throw the first such error. */
 	void fail(const Error &error);
@@ -114,6 +121,7 @@ class Slots
 	std::map<std::string, Task *> running_;	   /* by subject */
 	std::vector<Task *> missing_;			   /* have this verdict, and wait to learn whether the program works */
 	bool handler_works_ = false;
+	bool is_quiet_ = false;
 	Task *alone_ = nullptr;
 	Clock::time_point alone_until_; /* the end of its wait, and then of its time alone */
 	Crew crew_;

@@ -201,6 +201,7 @@ Worker::run(std::unique_ptr<Connection> connection, Health &health)
 	open(std::move(connection));
 	for (;;)
 	{
+		const bool was_quiet = quiet_requested();
 		const Clock::time_point tend_at = slots_.tend();
 		const bool was_empty = slots_.is_empty();
 
@@ -208,13 +209,14 @@ Worker::run(std::unique_ptr<Connection> connection, Health &health)
 		tend_loops();
 		if (was_empty && slots_.is_empty())
 			slots_.stop();
-		health.note_turn(slots_.why_not_ready());
+		health.note_turn(slots_.why_not_ready(), slots_.needs_restart());
 		if (slots_.has_ended())
 			return;
 
 		pollfd ready[] = {{slots_.bell.get(), POLLIN, 0},
 						  {log_.bell.get(), POLLIN, 0},
-						  {slots_.is_stopping() ? -1 : stop_descriptor(), POLLIN, 0}};
+						  {slots_.is_stopping() ? -1 : stop_descriptor(), POLLIN, 0},
+						  {was_quiet ? -1 : quiet_descriptor(), POLLIN, 0}};
 
 		poll(ready, std::size(ready), milliseconds_until(std::min(tend_at, Clock::now() + Health::interval)));
 	}

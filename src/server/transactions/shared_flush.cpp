@@ -45,4 +45,15 @@ flush_commits_of_others()
 	XLogFlush(next % XLOG_BLCKSZ == header ? next - header : next);
 }
 
+void
+commit_as_if_written()
+{
+	char filler = 0;
+
+	(void) GetTopTransactionId();
+	XLogBeginInsert();
+	XLogRegisterData(&filler, sizeof(filler));
+	(void) XLogInsert(RM_XLOG_ID, XLOG_NOOP);
+}
+
 } // namespace queen

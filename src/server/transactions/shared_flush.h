@@ -26,6 +26,9 @@ struct SharedFlush
 /* Before a client learns of what others have committed: their flush may be put off, too. */
 void flush_commits_of_others();
 
+/* Make this transaction's commit wait for the synchronous standbys, which then have all earlier commits too. */
+void commit_as_if_written();
+
 } // namespace queen
 
 #endif

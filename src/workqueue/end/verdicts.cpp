@@ -175,7 +175,7 @@ put_back(ReceiptReader *reader, MessageRow *row, const JobVerdict *verdict, int6
 	else if (row->attempts == 0)
 	{
 		/* it regains its position among the new messages only once, or it could keep them waiting forever */
-		row->in_flight = row->returns.regained;
+		row->in_flight = row->returns.regained && !verdict->keeps_place;
 		row->returns.requeued = row->returns.regained = true;
 		row->nulls[message_col_delivered_at] = row->nulls[message_col_last_error] = true;
 	}

@@ -41,6 +41,7 @@ struct JobVerdict
 	const char *lost_result = nullptr;			  /* why the result of a completion was left out */
 	const char *awaited_step = nullptr;			  /* of a postponement, whose delay is the timeout */
 	bool wakes_on_any = false;					  /* step that is written, not only that one */
+	bool keeps_place = false;					  /* the requeue is the server's, so the job cannot abuse it */
 	ReportAnswer answer = {};					  /* set by deliveries_end */
 
 	/* Was the receipt valid? */

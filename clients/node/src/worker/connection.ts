@@ -30,9 +30,18 @@ export type Session = Client & {
 /** A statement has passed its deadline. */
 export class Silence extends Error {}
 
+const causeOf = (error: unknown): unknown => (error instanceof QueenError ? error.cause : error);
+
+/** A pooler has one SQLSTATE for everything. */
+export function refusesLogin(error: unknown): boolean {
+  const cause = causeOf(error);
+  return (cause instanceof DatabaseError && /^28/.test(cause.code ?? ''))
+    || /authentication failed|password must be a/.test(String(cause));
+}
+
 /** Is the connection gone? After a failover, a new one may also find the primary. */
 export function breaksConnection(error: unknown): boolean {
-  const cause = error instanceof QueenError ? error.cause : error;
+  const cause = causeOf(error);
   return !(cause instanceof DatabaseError) || cause.severity === 'FATAL' || /^(08|57P|25006)/.test(cause.code ?? '');
 }
 
@@ -60,17 +69,25 @@ export class Connection {
     return this.isBusy && this.silence >= (this.watchdog?.patience.late ?? Infinity);
   }
 
+  /** With which another process can open the same connection. The password and the key are not enumerable. */
+  get resolvedConfig(): ServerConfig | undefined {
+    if (!this.isConnected || !this.session || this.config.stream) return undefined;
+    const { password, ssl, ...others } = this.session.connectionParameters;
+    const { identity, enableChannelBinding } = this.config as ServerConfig & { enableChannelBinding?: boolean };
+    return {
+      ...others, ...{ enableChannelBinding }, identity,
+      password: typeof password === 'string' ? password : undefined,
+      ssl: typeof ssl === 'object' ? { ...ssl, key: ssl.key } : ssl,
+    };
+  }
+
   /** As the server, or a pooler, has announced it. */
   async processId(): Promise<number> {
     return (await this.current()).processID;
   }
 
   private current(): Session | Promise<Session> {
-    if (this.stale && this.stale === this.session) {
-      // Without a goodbye, the server would take the worker for dead.
-      this.stale.end().catch(ignore);
-      this.drop();
-    }
+    if (this.stale && this.stale === this.session) this.drop(true);
     if (this.session) return this.session;
     const hosts = hostsOf(this.config);
     return firstOf(hosts, (host) => this.guarded(OPENING, () => this.open(host, hosts.length > 1)));
@@ -89,7 +106,7 @@ export class Connection {
     try {
       return await work();
     } catch (error) {
-      if (breaksConnection(error)) this.drop();
+      if (breaksConnection(error)) this.drop(causeOf(error) instanceof DatabaseError);
       throw error;
     } finally {
       this.isBusy = false;
@@ -165,8 +182,12 @@ export class Connection {
     this.config = config;
   }
 
-  /** Makes the statement that runs fail. The next one connects again. */
-  private drop(): void {
+  /**
+   * Makes the statement that runs fail. The next one connects again. Without a goodbye, the server may take the worker
+   * for dead.
+   */
+  private drop(saysGoodbye = false): void {
+    if (saysGoodbye && this.isConnected) this.session?.connection.end();
     this.session?.connection.stream.destroy();
     this.session = undefined;
     this.isConnected = false;

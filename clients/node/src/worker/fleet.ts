@@ -16,10 +16,11 @@ import type { Settings } from './settings';
 /** A worker in a cluster: declares its queues through the proxy, and keeps a loop for each node of the map. */
 export class Fleet {
   readonly loops = new Map<Member, Loop>();
-  isStopping = false;
+  readonly runner: Runner;
+  private isQuiet = false;
+  private isStopping = false;
   private readonly worker = randomUUID();
   private readonly scope = new AsyncResource('QueenWorker');
-  private readonly runner: Runner;
   private readonly map: BucketMap;
   private readonly proxy: WorkerCalls;
   private readonly declaration: Declaration;
@@ -43,6 +44,10 @@ export class Fleet {
   get obstacle(): string | undefined {
     const obstacles = [...this.loops.values()].map((loop) => loop.obstacle);
     return obstacles.includes(undefined) ? undefined : obstacles[0] ?? 'the worker is starting';
+  }
+
+  get needsRestart(): boolean {
+    return this.loops.size > 0 && [...this.loops.values()].every((loop) => loop.needsRestart);
   }
 
   /** Fails, and closes the connections, if the worker could not work on any node. */
@@ -77,6 +82,11 @@ export class Fleet {
     clearInterval(alive);
     this.map.close();
     return unrecorded;
+  }
+
+  quiet(): void {
+    this.isQuiet = true;
+    for (const loop of this.loops.values()) loop.quiet();
   }
 
   stop(): void {
@@ -161,6 +171,7 @@ export class Fleet {
       },
       onBurstEnd: () => { this.stop(); },
     });
+    if (this.isQuiet) loop.quiet();
     this.loops.set(member, loop);
     this.introduce();
     // It begins when it knows the others of this map.

@@ -2,8 +2,8 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { ignore, messageOf, QueenError } from '../errors';
 
-/** Returns why a worker is not ready. */
-type Check = () => string | undefined;
+/** Returns why a worker is not live, or not ready. */
+type Check = (path: '/live' | '/ready') => string | undefined;
 
 interface Endpoint {
   server: Server;
@@ -26,7 +26,7 @@ function statusOf({ method, url = '' }: IncomingMessage, checks: Set<Check>): [n
   const [path] = url.split('?');
   if (path !== '/live' && path !== '/ready') return [404, 'try /live or /ready'];
   if (method !== 'GET' && method !== 'HEAD') return [405, 'use GET'];
-  const obstacle = path === '/live' ? undefined : [...checks].map((check) => check()).find(Boolean);
+  const obstacle = [...checks].map((check) => check(path)).find(Boolean);
   return obstacle === undefined ? [200, 'ok'] : [503, obstacle];
 }
 

@@ -4,7 +4,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Member } from '../cluster/member';
 import { SECOND } from '../duration';
 import { awaitsUpdate, codeOf, messageOf } from '../errors';
-import { breaksConnection } from './connection';
+import { breaksConnection, refusesLogin } from './connection';
 import { Declaration, errorOf } from './declaration';
 import type { Hold } from './hold';
 import type { Leases } from './leases';
@@ -55,12 +55,13 @@ export class Loop implements Owner {
   readonly middleware: Middleware[];
   readonly scope: AsyncResource;
   readonly leases: Leases;
+  readonly runner: Runner;
+  /** It takes no more. */
   isStopping = false;
   hasEndedNeed = false;
   /** The loops of the other nodes. */
   peers: Loop[] = [];
 
-  private readonly runner: Runner;
   private readonly server: Server;
   private readonly alarm = new Alarm(() => { this.wake(); });
   private readonly interruption = new Alarm(() => {
@@ -73,6 +74,8 @@ export class Loop implements Owner {
   /** The node's epoch when it was last seen; null if it was away. */
   private epoch: string | null = null;
   private isPrepared: boolean;
+  /** It ends when its handlers have. */
+  private isLeaving = false;
   private hasNews = false;
   private hasGivenUp = false;
   /** There is more to take at once. Sending that statement before the handlers start lets server and worker overlap. */
@@ -85,6 +88,7 @@ export class Loop implements Owner {
   private failures = 0;
   private retryAt = 0;
   private trouble?: string;
+  private refusedAt = Infinity;
 
   constructor(private readonly settings: Settings, private readonly node?: NodeContext) {
     this.log = settings.log;
@@ -115,6 +119,11 @@ export class Loop implements Owner {
     return this.isPrepared && !this.server.isOutdated ? undefined : 'the worker is starting';
   }
 
+  /** Only a restart brings a new password. That would lose outcomes, so leases get as long as they last by default. */
+  get needsRestart(): boolean {
+    return performance.now() > this.refusedAt + (this.leases.size ? 300 : 60) * SECOND;
+  }
+
   get isResponsive(): boolean {
     return !this.isAway && !this.isStopping && !this.server.isStalled && performance.now() >= this.retryAt;
   }
@@ -126,7 +135,7 @@ export class Loop implements Owner {
       this.isPrepared = true;
     } catch (error) {
       await this.close();
-      if (!this.isStopping) throw error;
+      if (!this.isLeaving) throw error;
     }
   }
 
@@ -140,19 +149,24 @@ export class Loop implements Owner {
     return this.leases.size;
   }
 
-  stop(): void {
-    if (this.isStopping) return;
+  quiet(): void {
     this.isStopping = true;
     this.retryAt = 0;
     this.server.noteStop();
     this.runner.advance();
+    this.wake();
+  }
+
+  stop(): void {
+    if (this.isLeaving) return;
+    this.isLeaving = true;
+    this.quiet();
     const { stopTimeout, timing } = this.settings;
     const { length } = this.runner.runsOf(this);
     if (length) this.log.info(`waiting up to ${stopTimeout / SECOND} s for ${length} handler(s)`);
     this.interruption.ringBy(performance.now() + stopTimeout);
     this.deadline.ringBy(performance.now() + stopTimeout + GRACE + timing.stopAllowance);
     if (!this.isPrepared) this.giveUp();
-    this.wake();
   }
 
   /** For when the node may have gone away, come back, failed over, or got other buckets. */
@@ -173,7 +187,7 @@ export class Loop implements Owner {
     this.hasNews = true;
     this.resume?.();
     this.assistSoon();
-    if (!this.isStopping || this.hasGivenUp || this.runner.isBusyFor(this)) return;
+    if (!this.isLeaving || this.hasGivenUp || this.runner.isBusyFor(this)) return;
     // A statement that hangs is not worth the whole stop timeout if nothing depends on it, or its node is given up.
     if (this.isAway && this.leases.size === 0) {
       this.deadline.ringBy(0);
@@ -192,7 +206,7 @@ export class Loop implements Owner {
   }
 
   private get hasStopped(): boolean {
-    return this.isStopping && this.isDone;
+    return this.isLeaving && this.isDone;
   }
 
   private giveUp(): void {
@@ -230,6 +244,7 @@ export class Loop implements Owner {
       const line = codeOf(error) === '42883' ? message : `${message}; trying again`;
       if (!this.hasGivenUp && message !== this.trouble) this.log.warn(line);
       this.trouble = message;
+      this.refusedAt = refusesLogin(error) ? Math.min(this.refusedAt, performance.now()) : Infinity;
       this.server.noteFailure(error);
       this.retryAt = retryTime(++this.failures, this.leases.size ? LONGEST_RETRY_WITH_LEASES : undefined);
       if (!this.isAway) void this.node?.member.probe();
@@ -290,6 +305,7 @@ export class Loop implements Owner {
       this.server.waiter.resume();
     }
     this.trouble = undefined;
+    this.refusedAt = Infinity;
     this.failures = 0;
     this.runner.advance();
   }

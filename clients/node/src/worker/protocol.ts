@@ -104,12 +104,14 @@ export interface Result {
   more?: boolean;
   declare?: boolean;
   pooled?: boolean;
+  needs_witness?: boolean;
 }
 
 export interface CallOptions {
   wake?: true;
   state?: 'stopping' | 'stopped';
   unanswered?: number[];
+  witness?: 'alive' | 'gone';
 }
 
 /** What a call may take. */

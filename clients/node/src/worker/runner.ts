@@ -70,6 +70,10 @@ export class Runner {
     return this.waiting.size + this.prefetch.size > 0;
   }
 
+  get hasStragglers(): boolean {
+    return this.stragglers.size > 0;
+  }
+
   runsOf(owner: Owner): Run[] {
     return [...this.runs.keys()].filter((run) => this.runs.get(run) === owner);
   }

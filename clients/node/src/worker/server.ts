@@ -13,6 +13,7 @@ import type { Source } from './source';
 import { StepPool } from './step-pool';
 import { within } from './time';
 import { Waiter } from './waiter';
+import { Witness } from './witness';
 
 const LONGEST_WAIT = 30 * SECOND;
 
@@ -51,6 +52,7 @@ export class Server {
   private readonly main: Connection;
   private readonly waiting: Connection;
   private readonly steps: StepPool;
+  private readonly witness: Witness;
   private readonly calls: Record<'main' | 'assisting' | 'waiting' | 'waitingBriefly', WorkerCalls>;
   private readonly plainCalls: ConsumerCalls;
   private readonly byKey: Map<string, Source>;
@@ -70,6 +72,7 @@ export class Server {
     this.main = new Connection((member ?? settings).config, log);
     this.waiting = new Connection((member ?? settings).config, log);
     this.steps = new StepPool(() => new Connection((member ?? settings).config, log));
+    this.witness = new Witness(worker);
     const brief: Patience = {
       interval: timing.silence, late: timing.late,
       isOver: (silence) => silence >= timing.deadline || this.leases.isInDanger,
@@ -215,6 +218,7 @@ export class Server {
   /** Makes all calls fail, now and later. */
   async close(): Promise<void> {
     this.waiter.close();
+    this.witness.close();
     await Promise.all(this.connections.map((connection) => connection.close()));
   }
 
@@ -254,6 +258,7 @@ export class Server {
 
   private note(result: Result): Result {
     this.waiter.isPooled = result.pooled ?? false;
+    if (result.needs_witness) this.witness.start(this.waiting.resolvedConfig ?? this.main.resolvedConfig);
     if (result.declare) this.declaration.request();
     return result;
   }

@@ -1,4 +1,5 @@
 import { hostname } from 'node:os';
+import { isatty } from 'node:tty';
 import { inspect } from 'node:util';
 import type { ClientConfig } from 'pg';
 import { checkFunction, checkOptions, kindOf, textOf, warnOnce } from '../checks';
@@ -22,6 +23,7 @@ import type {
   BatchOptions, ConsumeOptions, InTransaction, Logger, Middleware, PartitionOptions, RunOptions, WorkerOptions,
   WorkOptions,
 } from './options';
+import type { Runner } from './runner';
 import type { Settings } from './settings';
 import { STEP_RULES, stepRules } from './step-rules';
 import { DEFAULT_TIMING } from './time';
@@ -33,6 +35,9 @@ const CONSUME_OPTIONS = [...HANDLER_OPTIONS, 'group', 'start', 'retries'];
 const DEFAULT_BATCH_SIZE = 100;
 const MAX_PARTITIONS = 1000;
 const MAX_PREFETCH = 10_000;
+
+/** For the application's own clean-up, if handlers run on after a stop. */
+const TIME_TO_EXIT = SECOND;
 
 /** It gets one delivery and perhaps a transaction, or a batch and a signal. */
 type Handler = (given: never, second: never) => unknown;
@@ -95,6 +100,8 @@ export class Worker<Queues = AnyQueues> {
   private loop?: Loop | Fleet;
   /** @internal Ends the wait for a codec at the start. */
   private abortStart?: () => void;
+  /** @internal */
+  private state: 'working' | 'quiet' | 'stopping' = 'working';
   private unrecorded = Promise.resolve(0);
 
   constructor(options: WorkerOptions = {}) {
@@ -201,11 +208,16 @@ export class Worker<Queues = AnyQueues> {
     if (sources.length === 0) throw new Error('the worker has no handlers; call work() or consume() first');
     for (const source of sources) source.isReady = true;
     const loop = this.loop = settings.cluster ? new Fleet(settings) : new Loop(settings);
-    const health = serveHealth(
-      process.env.QUEEN_HEALTH, () => (loop.isStopping ? 'the worker is stopping' : loop.obstacle));
+    this.state = 'working';
+    const goesOn = () => this.state !== 'stopping';
+    const health = serveHealth(process.env.QUEEN_HEALTH, (path) => {
+      if (loop.needsRestart) return "the database refuses the worker's login";
+      if (path === '/live') return undefined;
+      return this.state === 'working' ? loop.obstacle : 'the worker is stopping';
+    });
     const prepared = health.then(async () => {
-      if (!loop.isStopping) await this.sealRules(settings);
-      if (!loop.isStopping) await loop.prepare();
+      if (goesOn()) await this.sealRules(settings);
+      if (goesOn()) await loop.prepare();
     });
     this.unrecorded = prepared.then(() => loop.work(), () => 0).finally(async () => {
       await health.then((end) => { end(); }, ignore);
@@ -216,7 +228,15 @@ export class Worker<Queues = AnyQueues> {
       await this.unrecorded;
       throw error;
     });
-    if (!loop.isStopping) log.info(`worker started on ${listOf(sources)}`);
+    if (goesOn()) log.info(`worker started on ${listOf(sources)}`);
+  }
+
+  /** Takes no more messages. The handlers go on without a deadline, and the worker stays until it is stopped. */
+  quiet(): void {
+    if (!this.loop || this.state !== 'working') return;
+    this.state = 'quiet';
+    this.settings.log.info('taking no more messages until the worker is stopped');
+    this.loop.quiet();
   }
 
   /**
@@ -232,7 +252,10 @@ export class Worker<Queues = AnyQueues> {
     await this.stopped();
   }
 
-  /** Starts the worker, stops it on SIGTERM or SIGINT, and resolves when it has stopped. */
+  /**
+   * Starts the worker, stops it on SIGTERM or SIGINT, and resolves when it has stopped. If handlers run on after such a
+   * stop, although their messages were given back, it ends the process a second later. SIGTSTP makes the worker quiet.
+   */
   async run(options: RunOptions = {}): Promise<void> {
     let firstAt: number | undefined;
     const onSignal = (signal: NodeJS.Signals) => {
@@ -241,12 +264,18 @@ export class Worker<Queues = AnyQueues> {
       if (signal === 'SIGINT' && performance.now() > firstAt + SECOND) process.exit(130);
       this.requestStop();
     };
+    const quiet = () => { this.quiet(); };
     process.on('SIGTERM', onSignal).on('SIGINT', onSignal);
+    // At a terminal, it is Ctrl-Z.
+    if (!isatty(0)) process.on('SIGTSTP', quiet);
+    const started = this.start(options);
+    const runner = this.loop?.runner;
     try {
-      await this.start(options);
+      await started;
       await this.stopped();
     } finally {
-      process.off('SIGTERM', onSignal).off('SIGINT', onSignal);
+      process.off('SIGTERM', onSignal).off('SIGINT', onSignal).off('SIGTSTP', quiet);
+      if (firstAt !== undefined && runner) this.endStragglers(runner);
     }
   }
 
@@ -281,8 +310,19 @@ export class Worker<Queues = AnyQueues> {
     ]);
   }
 
+  /** @internal They would run beside the next delivery of their messages, and finish them twice. */
+  private endStragglers(runner: Runner): void {
+    if (!runner.hasStragglers) return;
+    setTimeout(() => {
+      if (!runner.hasStragglers) return;
+      this.settings.log.warn('ending the process, since handlers still run whose messages were given back');
+      process.exit();
+    }, TIME_TO_EXIT).unref();
+  }
+
   /** @internal */
   private requestStop(): void {
+    this.state = 'stopping';
     this.loop?.stop();
     this.abortStart?.();
   }

@@ -8,10 +8,10 @@ import logging
 import os
 import re
 import sys
-import threading
 from collections.abc import Sequence
 
 from . import App, CannotConnect, Error, Worker, __version__
+from ._threads import exit_soon
 
 _CONTROL_CHARACTERS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
@@ -103,9 +103,6 @@ def run(argv: Sequence[str]) -> int:
 
 def main() -> int:
     status = run(sys.argv[1:])
-    # At its exit Python would wait for threads that handlers have left behind, such as those of asyncio.to_thread.
-    timer = threading.Timer(5, os._exit, [status])
-    timer.daemon = True
-    timer.start()
+    exit_soon(status)
     sys.stdout.flush()
     return status

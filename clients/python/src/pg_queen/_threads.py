@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import inspect
+import os
+import signal
 import threading
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
@@ -15,6 +17,19 @@ def start_thread(name: str, target: Callable[[], object]) -> threading.Thread:
     thread = threading.Thread(target=target, name=f"pg-queen-{name}", daemon=True)
     thread.start()
     return thread
+
+
+def exit_soon(status: int) -> None:
+    """At its exit, Python would wait for threads that handlers have left behind, such as those of asyncio.to_thread."""
+    timer = threading.Timer(5, os._exit, [status])
+    timer.daemon = True
+    timer.start()
+
+
+def quiet_signals() -> list[signal.Signals]:
+    """SIGTSTP, unless the application handles it, or it is Ctrl-Z at a terminal."""
+    number = getattr(signal, "SIGTSTP", None)
+    return [number] if number and signal.getsignal(number) == signal.SIG_DFL and not os.isatty(0) else []
 
 
 def run_now(coroutine: Coroutine[Any, Any, T]) -> T:

@@ -41,6 +41,7 @@ require "queen/worker/statements"
 require "queen/worker/taker"
 require "queen/worker/turns"
 require "queen/worker/waiter"
+require "queen/worker/witness"
 
 module Queen
   # Runs jobs and consumers until it is stopped.
@@ -58,6 +59,7 @@ module Queen
     # Seconds for what is merely nice to have at the end: the last call, and the last lines of the log.
     TIME_TO_LEAVE = 3
     CTRL_C = "\x03"
+    CTRL_Z = "\x1a"
 
     def initialize(queues: [], concurrency: nil, batch_size: nil, stop_timeout: 25, in_order: false, burst: false,
                    time_limit: nil)
@@ -76,7 +78,7 @@ module Queen
       traps = trap_signals
       at_fork = ActiveSupport::ForkTracker.after_fork { discard_sockets }
       start
-      @requests.read(1)
+      become_quiet while @requests.read(1) == CTRL_Z
       shut_down
     ensure
       @loop&.kill
@@ -86,30 +88,44 @@ module Queen
       traps&.each { |signal, handler| trap(signal, handler) }
     end
 
-    # Can be called from any thread, and from a signal handler.
+    # This and #quiet can be called from any thread, and from a signal handler.
     def stop
-      request_stop(nil)
+      request("TERM")
+    end
+
+    # Takes no more messages. Jobs go on without a deadline, and the worker stays until it is stopped.
+    def quiet
+      request("TSTP")
     end
 
     private
 
-    def request_stop(signal)
-      @requester.write_nonblock(signal == "INT" ? CTRL_C : ".", exception: false)
+    def request(signal)
+      @requester.write_nonblock({ "INT" => CTRL_C, "TSTP" => CTRL_Z }.fetch(signal, "."), exception: false)
     end
 
-    # A process that a job has forked inherits the traps, and must not stop the worker in its own place.
+    def become_quiet
+      @loop.quiet
+      Log.info "taking no more messages until the worker is stopped"
+    end
+
+    # A process that a job has forked inherits the traps, and must not stop the worker in its own place. At a
+    # terminal, TSTP is Ctrl-Z.
     def trap_signals
       return unless Thread.current == Thread.main
 
       pid = Process.pid
-      %w[TERM INT].index_with do |signal|
-        trap(signal) { Process.pid == pid ? request_stop(signal) : raise(SignalException, signal) }
+      traps = %w[TERM INT].index_with do |signal|
+        trap(signal) { Process.pid == pid ? request(signal) : raise(SignalException, signal) }
       end
+      traps["TSTP"] = trap("TSTP") { quiet if Process.pid == pid } if Signal.list.key?("TSTP") && !$stdin.tty?
+      traps
     end
 
     # Otherwise the exit of such a process would end the worker's sessions, and its life would hide the worker's death.
     def discard_sockets
       [@loop, @loop&.waiter].compact.each { |part| part.session.discard }
+      @loop&.witness&.discard
       @health&.close
     end
 

@@ -9,4 +9,5 @@ prefetched                     what was taken ahead of free slots, and which of 
 step_pool                      the connections for the steps of jobs
 declaration, cluster           what is set up at the start; following the map of a cluster
 protocol, connection, health   shared with the Celery transport; `channel` is the loop's use of a connection
+witness                        the process that vouches for a pooled worker, also in Celery
 """

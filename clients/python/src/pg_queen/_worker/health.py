@@ -22,6 +22,25 @@ Check: TypeAlias = Callable[[], str | None]
 _REQUEST_TIMEOUT = 5.0
 _LONGEST_REQUEST = 16384
 
+# libpq gives no SQLSTATE for a login, and the server may speak another language.
+_REFUSAL = re.compile("authentication failed|no password supplied|auth?entifi|autentica|подлинност|認証|认证", re.I)
+
+
+class Logins:
+    """A worker whose password is outdated needs a restart, since it has read its settings only once."""
+
+    def __init__(self) -> None:
+        self._refused_at: float | None = None
+
+    def note(self, error: Exception | None) -> None:
+        self._refused_at = (self._refused_at or time.monotonic()) if _REFUSAL.search(str(error)) else None
+
+    def why_not_live(self, holds_messages: bool) -> str | None:
+        """A restart would lose the outcomes of those, so they get as long as their leases last by default."""
+        since = self._refused_at
+        is_lasting = since is not None and time.monotonic() > since + (300 if holds_messages else 60)
+        return "the database refuses the worker's login" if is_lasting else None
+
 
 class _Server:
     """Answers for all workers of the process."""

@@ -50,7 +50,7 @@ _STUCK = "the event loop of the async handlers is blocked"
 
 
 class Loop:
-    """run belongs to one thread. Any thread, and a signal's handler, may call stop."""
+    """run belongs to one thread. Any thread, and a signal's handler, may call quiet and stop."""
 
     def __init__(
         self,
@@ -67,17 +67,18 @@ class Loop:
         on_started: Callable[[], None],
     ) -> None:
         self.error: Exception | None = None
+        self.has_interrupted = False
         self.slots = Slots(declaration["slots"], prefetch, log)
         self._inbox = Inbox()
         self._shared = Shared(handlers, declaration, burst, self._inbox, self.slots, log, self._fail)
         self._nodes = Nodes(self._shared, conninfo) if cluster else None
         self.servers = [] if cluster else [Server(self._shared, conninfo)]
-        self._runner = Runner(event_loop, self._on_finish, lambda: self._interrupt_at != math.inf)
+        self._runner = Runner(event_loop, self._on_finish, lambda: self._takes_no_more)
         self._stop_timeout = stop_timeout
         self._log = log
         self._on_started = on_started
         self._paused: frozenset[Handler] = frozenset()
-        self._is_announced = self._is_winding_down = False
+        self._is_announced = self._is_quiet = self._is_winding_down = False
         self._interrupt_at = self._part_at = self._turn_began = math.inf
         self._now = self._wake_at = self._linger_until = 0.0
 
@@ -88,6 +89,14 @@ class Loop:
     @property
     def is_stopping(self) -> bool:
         return self._interrupt_at != math.inf
+
+    @property
+    def _takes_no_more(self) -> bool:
+        return self._is_quiet or self.is_stopping
+
+    def quiet(self) -> None:
+        self._is_quiet = True
+        self._inbox.post(partial(self._log.info, "taking no more messages until the worker is stopped"))
 
     def stop(self, at_once: bool = False) -> None:
         self._interrupt_at = min(self._interrupt_at, monotonic() + (0 if at_once else self._stop_timeout))
@@ -159,14 +168,19 @@ class Loop:
         self._watch_event_loop()
         tasks = []
         if self.slots.waiting or self.slots.prefetched:
-            tasks = self.slots.admit(self.is_stopping, any(server.leases.has_outcomes for server in self.servers))
+            tasks = self.slots.admit(self._takes_no_more, any(it.leases.has_outcomes for it in self.servers))
+        if self._is_due(self._interrupt_at):
+            self.has_interrupted |= bool(self.slots.running)
+            self.slots.give_up()
+        for server in self.servers if self._takes_no_more else ():
+            server.wind_down(stays=not self.is_stopping)
         if self.is_stopping and self._wind_down():
             return False
         for server in self.servers:
             self._use(server)
         if tasks:  # after the waits have begun, by which a server notices if one of them kills the process
             self._start(tasks)
-        elif self._shared.burst and not (self.is_stopping or self._paused):
+        elif self._shared.burst and not (self._takes_no_more or self._paused):
             self._end_burst_if_drained()
         return True
 
@@ -207,7 +221,7 @@ class Loop:
 
     def _use(self, server: Server) -> None:
         now = self._now
-        has_room = (self.slots.room > 0 or self.slots.room_ahead > 0) and not self.is_stopping
+        has_room = (self.slots.room > 0 or self.slots.room_ahead > 0) and not self._takes_no_more
         server.pause(self._paused)
         if server.get_ready(now) and not server.rest(now):
             if has_room and server.sources.ready and server.may_take and (choice := self._choose(server)):
@@ -273,10 +287,6 @@ class Loop:
         if not self._is_winding_down and (busy := len(self.slots.running)):
             self._log.info("stopping; waiting up to %g s for the handlers in progress (%d)", self._stop_timeout, busy)
         self._is_winding_down = True
-        if self._is_due(self._interrupt_at):
-            self.slots.give_up()
-        for server in self.servers:
-            server.wind_down()
         has_leases = any(server.leases for server in self.servers)
         if self._is_due(self._interrupt_at + _RECORDING_TIME):
             if has_leases:
@@ -302,10 +312,13 @@ class Loop:
     def _why_not_live(self) -> str | None:
         if self._is_event_loop_stuck():
             return _STUCK
-        return "the worker's loop is stuck" if monotonic() > self._turn_began + _LONGEST_TURN else None
+        if monotonic() > self._turn_began + _LONGEST_TURN:
+            return "the worker's loop is stuck"
+        reasons = [server.trouble.logins.why_not_live(bool(server.leases)) for server in self.servers]
+        return reasons[0] if reasons and all(reasons) else None
 
     def _why_not_ready(self) -> str | None:
-        if self.is_stopping:
+        if self._takes_no_more:
             return "the worker is stopping"
         if any(it.is_usable for it in self.servers):
             return None

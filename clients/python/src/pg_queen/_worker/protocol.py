@@ -17,6 +17,7 @@ from uuid import uuid4
 from .._version import __version__
 from ..errors import Outdated, sqlstate, translate
 from .connection import Connection
+from .witness import Witness
 
 MOST_SLOTS = 10_000
 LONGEST_WAIT = 30.0
@@ -81,6 +82,7 @@ class Result(TypedDict, total=False):
     more: bool
     declare: bool
     pooled: bool
+    needs_witness: bool
     done: bool
 
 
@@ -135,6 +137,7 @@ class Session:
 
     def __init__(self, worker: str | None = None) -> None:
         self.worker = worker or str(uuid4())
+        self.witness = Witness(self.worker)
         self.state: Literal["stopping", "stopped"] | None = None
         self.is_declared = False
         # When to call declare: a moment of time.monotonic, or infinite.
@@ -230,6 +233,8 @@ class Session:
         self._end_declaration(conn, result.get("done", False))
         if result.get("declare"):
             self.declare_soon()
+        if result.get("needs_witness"):
+            self.witness.start(conn.open())
         return result
 
     def abandon(self, conn: Connection) -> None:

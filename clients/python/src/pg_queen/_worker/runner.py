@@ -9,7 +9,7 @@ import sys
 import threading
 import traceback
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
 from queue import SimpleQueue
 from time import monotonic
@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 from .. import _django
 from .._app import Handler
 from .._threads import run_now, start_thread
-from .handling import awaited, handle
+from .handling import Resolve, awaited, handle
 from .logbook import log
 from .task import Task
 
@@ -64,6 +64,12 @@ def _inherited_context() -> contextvars.Context:
         if variable.name != "asgiref.local":
             context.run(variable.set, value)
     return context
+
+
+def _own_flask_context() -> AbstractContextManager[object]:
+    """Flask's extensions keep a session in the application context, so handlers must not share that of the worker."""
+    flask = sys.modules.get("flask")
+    return flask.current_app.app_context() if flask and flask.has_app_context() else nullcontext()
 
 
 class Runner:
@@ -131,13 +137,17 @@ class Runner:
         if handler not in self.loop_users:
             self.loop_users |= {handler}
 
+    async def _handle(self, task: Task, resolve: Resolve) -> None:
+        with _own_flask_context():
+            await handle(task, resolve, self._is_stopping)
+
     def _serve(self) -> None:
         while task := self._for_threads.get():
             task.thread = threading.get_ident()
             context = self._context.copy()
             context.run(_task_of_thread.set, task)
             try:
-                context.run(run_now, handle(task, self._resolve_on_loop, self._is_stopping))
+                context.run(run_now, self._handle(task, self._resolve_on_loop))
             except BaseException:
                 log.exception("could not handle %s", task.leases[0])
             self._on_finish(task)
@@ -160,7 +170,7 @@ class Runner:
 
     async def _handle_unless_recalled(self, task: Task) -> None:
         if self._unstarted.pop(task, False):
-            await handle(task, awaited, self._is_stopping)
+            await self._handle(task, awaited)
 
     def _finish_coroutine(self, task: Task, coroutine: asyncio.Task[None]) -> None:
         self._coroutines.discard(coroutine)

@@ -18,6 +18,7 @@ from ..errors import Error, NotAllowed, NotInstalled, Outdated, sqlstate
 from .channel import Channel
 from .connection import Connection, NoAnswer
 from .declaration import Problems, Refused, introduce, missing_right
+from .health import Logins
 from .inbox import Inbox
 from .leases import Leases
 from .protocol import OUTCOME_PATIENCE, Result, Session
@@ -49,6 +50,7 @@ class Trouble:
     def __init__(self, shared: Shared, where: str, is_essential: bool) -> None:
         self.error: Exception | None = None
         self.retry_at = 0.0
+        self.logins = Logins()
         self._shared = shared
         self._where = where
         self._is_essential = is_essential
@@ -58,6 +60,7 @@ class Trouble:
         if str(error) != str(self.error) or not self._failures:
             self.tell(error)
         self.error = error
+        self.logins.note(error)
         self._failures += 1
         self.retry_at = monotonic() + backoff(self._failures, 2 if isinstance(error, Outdated) else longest_pause)
 
@@ -77,6 +80,7 @@ class Trouble:
         if self.error:
             self._shared.log.info("%sthe database answers again", self._where)
             self.error, self._failures = None, 0
+            self.logins.note(None)
 
     def _is_fatal(self, error: Exception) -> bool:
         if isinstance(error, NotAllowed):  # a burst could never tell that nothing is ready
@@ -238,9 +242,9 @@ class Server:
 
         self.channel.call(partial(self.session.start_wait, sources=self.sources.names, timeout=0), conclude)
 
-    def wind_down(self) -> None:
+    def wind_down(self, stays: bool) -> None:
         before = self.session.state
-        self.session.state = "stopping" if self.leases or self.taking or self._taking_wait_at else "stopped"
+        self.session.state = "stopping" if stays or self.leases or self.taking or self._taking_wait_at else "stopped"
         if self.session.state != before:
             self._must_report, self.trouble.retry_at = True, 0
             self._must_wake |= self.waiter.channel.is_calling
@@ -251,6 +255,7 @@ class Server:
         self.channel.close()
         self.waiter.channel.close()
         self._step_pool.disconnect()
+        self.session.witness.close()
         self.taking, self._taking_wait_at, self.trouble.retry_at = None, None, 0
         self.leases.repeat_wait()
         self._catch_up()

@@ -15,7 +15,7 @@ from functools import partial
 from .._app import App, Conninfo
 from .._codec import DEFAULT, CodecOption, check_codec
 from .._encoding import Duration, seconds, to_name
-from .._threads import start_thread
+from .._threads import quiet_signals, start_thread
 from ..errors import storable
 from .declaration import declaration_of
 from .logbook import Logbook, log
@@ -76,8 +76,14 @@ class Worker:
         )
         self._log = Logbook()
         self._loop: Loop | None = None
-        self._is_stopping = False
+        self._is_quiet = self._is_stopping = False
         self._running: asyncio.Future[None] | None = None
+
+    def quiet(self) -> None:
+        """Asks the worker to take no more. Its handlers go on without a deadline, and it stays until it is stopped."""
+        self._is_quiet = True
+        if self._loop:
+            self._loop.quiet()
 
     def stop(self) -> None:
         """Asks the worker to take no more and to finish, and returns at once. Any thread or handler may call it."""
@@ -86,7 +92,7 @@ class Worker:
             self._loop.stop()
 
     def run(self) -> None:
-        """Works until it is stopped; in the main thread, also by SIGTERM or Ctrl-C."""
+        """Works until it is stopped; in the main thread, also by SIGTERM or Ctrl-C. SIGTSTP makes it quiet."""
         with self._handling_signals():
             self._supervise(self._prepare(None, lambda: None))
 
@@ -123,6 +129,8 @@ class Worker:
         self._warn_of_slips()
         declaration = self._make_declaration()
         self._loop = self._make_loop(declaration, event_loop=event_loop, log=self._log, on_started=on_started)
+        if self._is_quiet:
+            self._loop.quiet()
         if self._is_stopping:
             self._loop.stop()
         return self._loop
@@ -168,12 +176,15 @@ class Worker:
             if os.getpid() != pid:  # a handler has forked, and its child must still end on terminate()
                 signal.signal(number, previous[signal.Signals(number)] or signal.SIG_DFL)
                 signal.raise_signal(number)
-                return
-            if number == signal.SIGINT and self._loop and self._loop.is_stopping:
-                self._loop.stop(at_once=True)
-            self.stop()
+            elif number not in (signal.SIGTERM, signal.SIGINT):
+                self.quiet()
+            else:
+                if number == signal.SIGINT and self._loop and self._loop.is_stopping:
+                    self._loop.stop(at_once=True)
+                self.stop()
 
-        numbers = (signal.SIGTERM, signal.SIGINT) if threading.current_thread() is threading.main_thread() else ()
+        is_main = threading.current_thread() is threading.main_thread()
+        numbers = (signal.SIGTERM, signal.SIGINT, *quiet_signals()) if is_main else ()
         previous = {number: signal.signal(number, on_signal) for number in numbers}
         try:
             yield

@@ -22,6 +22,7 @@ from celery import signals
 
 from .._retries import backoff
 from .._threads import start_thread
+from .._worker.health import Logins
 from .._worker.protocol import LONGEST_WAIT, OUTCOME_PATIENCE, Report, Result, Taken
 from ..errors import Error, NotAllowed, translate
 from . import _log, _node
@@ -80,6 +81,7 @@ class Loop:
         self._is_closed = False
         self._turned_at = monotonic()
         self._pinged_at = inf
+        self._logins = Logins()
         self._trouble: str | None = "the worker is starting"
 
     # ---- for other threads ----
@@ -120,6 +122,8 @@ class Loop:
         now = monotonic()
         if self._bell and now > self._turned_at + _STUCK_AFTER:
             return "the worker's loop is stuck"
+        if reason := self._logins.why_not_live(not self.leases.is_empty):
+            return reason
         # During an outage, Celery's main thread may be waiting to send.
         if not self.node or self.node.may_block or self._is_closed or self.leases.is_cut_off:
             self._pinged_at = inf
@@ -191,6 +195,7 @@ class Loop:
                     protocol.report()
                     waiter.finish(bell)
             waiter.close()
+            protocol.session.witness.close()
         bell.close()
         with self._lifecycle:
             if self._bell is None:
@@ -216,6 +221,7 @@ class Loop:
                         source.is_ready |= not ready.isdisjoint(source.targets)
                 if failures:
                     _log.warn_later("Connected to the broker again")
+                    self._logins.note(None)
                 failures = 0
             except Exception as error:
                 failures += 1
@@ -233,6 +239,7 @@ class Loop:
 
     def _recover(self, error: Exception, failures: int) -> None:
         self.leases.unanswered()
+        self._logins.note(error)
         self._trouble = "the database cannot be used"  # anybody may ask, and the error names hosts and roles
         for source in self._sources():
             source.is_ready = True

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import os
+import signal
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, Protocol
 from weakref import WeakSet
 
 from celery import signals
 from celery.concurrency import get_implementation
 
+from .._threads import quiet_signals
 from .._worker import health
 from ._internals import refuse_unknown
 
@@ -136,6 +139,9 @@ def _on_worker_init(sender: Any, **_: Any) -> None:
             Node(sender)
         except Exception as error:
             sys.exit(str(error))  # Celery would only log an exception, and go on
+        for number in quiet_signals():
+            with suppress(ValueError):  # a test runs the worker in a thread
+                signal.signal(number, lambda *_: _on_signal() if in_main_process() else None)
 
 
 @signals.worker_shutting_down.connect

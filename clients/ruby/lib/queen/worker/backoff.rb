@@ -9,6 +9,8 @@ module Queen
 
       FIRST = 0.1
       LONGEST = 5.0
+      # libpq gives no SQLSTATE for a login, and the server may speak another language.
+      REFUSAL = /authentication failed|no password supplied|auth?entifi|autentica|подлинност|認証|认证/i
 
       attr_reader :resume_at, :reason
 
@@ -19,14 +21,21 @@ module Queen
       def reset
         @pause = FIRST
         @resume_at = 0.0
-        @reason = nil
+        @reason = @refused_at = nil
       end
 
-      def failed(reason, longest = LONGEST)
+      # Rails blames the password for any error that has the user's name in it, so the cause counts.
+      def failed(reason, longest = LONGEST, error: nil)
         Log.warn(reason) unless reason == @reason
         @reason = reason
+        words = [error, error&.cause].grep(PG::Error).map { _1.message.b }.join.force_encoding(Encoding::UTF_8)
+        @refused_at = words.scrub.match?(REFUSAL) ? @refused_at || now : nil
         @resume_at = now + ([@pause, longest].min * rand(0.5..1.0))
         @pause = [@pause * 2, LONGEST].min
+      end
+
+      def refused_for?(seconds)
+        now > (@refused_at || Float::INFINITY) + seconds
       end
 
       def over?

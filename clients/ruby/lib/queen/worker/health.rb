@@ -73,6 +73,7 @@ module Queen
       def answer(path)
         return [404, "ask for /live or /ready"] unless %w[/live /ready].include?(path)
         return [503, "the worker's loop is stuck"] unless @loop.live?
+        return [503, "the database refuses the worker's login"] if @loop.refused?
 
         trouble = @loop.trouble if path == "/ready"
         trouble ? [503, trouble] : [200, "ok"]

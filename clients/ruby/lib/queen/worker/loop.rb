@@ -11,7 +11,7 @@ module Queen
       # Seconds without a turn after which the loop counts as stuck. That is more than the deadlines of a turn allow.
       STUCK_AFTER = 300
 
-      attr_reader :session, :waiter, :slots
+      attr_reader :session, :waiter, :witness, :slots
 
       def initialize(settings, sources)
         worker_id = SecureRandom.uuid
@@ -22,6 +22,7 @@ module Queen
         @protocol = Protocol.new(@session, worker_id)
         @declaration = Declaration.new(@protocol, sources, settings.concurrency)
         @waiter = Waiter.new(worker_id, sources, @mailbox)
+        @witness = Witness.new(worker_id)
         @taker = Taker.new(@protocol, settings, sources, waiter)
         @slots = Slots.new(settings, sources, @mailbox)
         @leases = Leases.new
@@ -51,7 +52,7 @@ module Queen
         [slots, waiter].each { |part| part.start(&ended) }
         @thread = Thread.new do
           Thread.current.name = "queen-loop"
-          turn until @stopping && settled?
+          turn until @leaving && settled?
           sign_off
         rescue StandardError, NoMemoryError => e
           ended.call(e)
@@ -59,6 +60,11 @@ module Queen
       end
 
       def stop
+        @leaving = true
+        quiet
+      end
+
+      def quiet
         @stopping = true
         slots.close
         waiter.stop
@@ -66,7 +72,9 @@ module Queen
       end
 
       def join(timeout) = !@thread.join(timeout).nil?
-      def live? = @thread.nil? || (@thread.alive? ? now < @turned_at + STUCK_AFTER : @stopping || false)
+      def live? = @thread.nil? || (@thread.alive? ? now < @turned_at + STUCK_AFTER : @leaving || false)
+      # Only a restart brings a new password. That would lose outcomes, so leases get as long as they last by default.
+      def refused? = @backoff.refused_for?(holding? ? 300 : 60) || (!holding? && waiter.refused_for?(60))
       def holding? = !@leases.empty?
       def settled? = @taker.unanswered.nil? && !holding?
 
@@ -82,7 +90,7 @@ module Queen
       def kill
         @thread&.kill&.join(1)
         [slots, waiter].each(&:kill)
-        @session.close
+        [@session, witness].each(&:close)
       end
 
       private
@@ -145,6 +153,7 @@ module Queen
 
       def note(result)
         @taker.expect_work(result["ready"]) if result["ready"]&.any?
+        witness.start(@session) if result["needs_witness"]
         @declaration.note(result)
       end
 
@@ -182,7 +191,8 @@ module Queen
         setup_error = error.is_a?(SetupError) ? error : Database.explain(error)
         @ended.call(setup_error) if setup_error
         reason = setup_error&.message || "a call to the database failed, and will be repeated: #{error.message}"
-        @backoff.failed(reason, @leases.all.map { |lease| lease.heartbeat_interval / 5 }.min || Backoff::LONGEST)
+        longest = @leases.all.map { |lease| lease.heartbeat_interval / 5 }.min
+        @backoff.failed(reason, longest || Backoff::LONGEST, error:)
       end
 
       def room = @stopping ? 0 : @capacity.room

@@ -42,6 +42,12 @@ module Queen
         connection.backend_pid
       end
 
+      # With which another process can open the same connection. pg has resolved the host, but a pooler may move.
+      def keywords
+        all = connection.conninfo_hash.compact_blank
+        all.key?(:host) ? all.except(:hostaddr) : all
+      end
+
       def connected?
         !@connection.nil?
       end

@@ -60,6 +60,8 @@ module Queen
         @monitor.synchronize { @changed.wait(TIME_TO_TAKE) unless @sent || failing? }
       end
 
+      def refused_for?(seconds) = @backoff.refused_for?(seconds)
+
       def failing?
         !@backoff.reason.nil?
       end
@@ -126,7 +128,7 @@ module Queen
         setup_error = Database.explain(error) unless error.is_a?(PG::UndefinedFunction)
         raise setup_error if setup_error
 
-        @backoff.failed("cannot wait for messages, and will try again: #{error.message}")
+        @backoff.failed("cannot wait for messages, and will try again: #{error.message}", error:)
         sleep until_time(@backoff.resume_at)
       end
 

@@ -15,6 +15,7 @@ from django.tasks.exceptions import InvalidTaskBackend
 import pg_queen
 from pg_queen._cli import EscapingFormatter
 from pg_queen._drivers import open_connection, process_name
+from pg_queen._threads import exit_soon
 from pg_queen._worker.prefetched import MOST_PREFETCHED
 
 from ..._backend import QueenBackend, job_priority, queen_backend
@@ -30,6 +31,7 @@ class _Worker(pg_queen.Worker):
 
 class Command(BaseCommand):
     help = "Runs the tasks of a queen backend, until SIGTERM or SIGINT."
+    _has_left_tasks = False
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("--backend", default=DEFAULT_TASK_BACKEND_ALIAS, help="The backend's alias in TASKS.")
@@ -53,6 +55,16 @@ class Command(BaseCommand):
             help="How many seconds running tasks have to finish after SIGTERM. Default: 25.",
         )
         parser.add_argument("--burst", action="store_true", help="Stop when no task is ready.")
+
+    def run_from_argv(self, argv: list[str]) -> None:
+        try:
+            super().run_from_argv(argv)
+        except SystemExit as end:
+            if self._has_left_tasks:
+                exit_soon(end.code if isinstance(end.code, int) else 1)
+            raise
+        if self._has_left_tasks:
+            exit_soon(0)
 
     def handle(self, *args: Any, **options: Any) -> None:
         try:
@@ -85,6 +97,8 @@ class Command(BaseCommand):
             raise CommandError(f'{error}, or "manage.py migrate", which does that') from error
         except pg_queen.Error as error:
             raise CommandError(str(error), returncode=3 if isinstance(error, pg_queen.CannotConnect) else 1) from error
+        finally:
+            self._has_left_tasks = bool(worker._loop and worker._loop.has_interrupted)
 
 
 def _queues(backend: QueenBackend, chosen: list[str] | None) -> list[str]:

@@ -1,0 +1,49 @@
+import { fork, type ChildProcess } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import type { ServerConfig } from '../cluster/address';
+import { SECOND } from '../duration';
+import { ignore } from '../errors';
+
+const RESTART_INTERVAL = 60 * SECOND;
+
+export interface WitnessOrders {
+  worker: string;
+  config: ServerConfig;
+}
+
+/**
+ * A process that tells the server each second that a pooled worker lives, even while a handler blocks the event loop,
+ * and at last that it has died. Without one, as in a bundle, a death may only show later.
+ */
+export class Witness {
+  private child?: ChildProcess;
+  private startAt = 0;
+
+  constructor(private readonly worker: string) {}
+
+  /** Replaces the earlier one. */
+  start(config: ServerConfig | undefined): void {
+    if (!config || performance.now() < this.startAt) return;
+    this.startAt = performance.now() + RESTART_INTERVAL;
+    this.child?.kill('SIGKILL');
+    try {
+      const program = join(__dirname, 'witness-process.js');
+      if (!existsSync(program)) return;
+      const child = this.child = fork(program, {
+        detached: true, execArgv: [], serialization: 'advanced', stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
+      }).on('error', ignore);
+      child.send({ worker: this.worker, config } satisfies WitnessOrders);
+      child.unref();
+      child.channel?.unref();
+    } catch {
+      // The configuration has a function, such as for checking certificates, without which nobody may connect.
+      this.child?.kill('SIGKILL');
+    }
+  }
+
+  close(): void {
+    this.startAt = Infinity;
+    this.child?.kill('SIGKILL');
+  }
+}

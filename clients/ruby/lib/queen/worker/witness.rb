@@ -1,0 +1,45 @@
+# frozen_string_literal: true
+
+module Queen
+  class Worker
+    # A process that tells the server each second that a pooled worker lives, and at last that it has died. A thread
+    # would not do, since a job may keep the interpreter lock. Without one, a death may only show later.
+    class Witness
+      include Clock
+
+      PROGRAM = File.expand_path("witness_process.rb", __dir__)
+      RESTART_INTERVAL = 60
+
+      def initialize(worker_id)
+        @worker_id = worker_id
+        @start_at = 0
+      end
+
+      # Replaces the earlier one.
+      def start(session)
+        return if now < @start_at || !session.connected?
+
+        close
+        @start_at = now + RESTART_INTERVAL
+        reader, @orders = IO.pipe
+        @orders.puts(JSON.generate([@worker_id, session.keywords]))
+        Process.detach(Process.spawn({ "RUBYOPT" => nil, "RUBYLIB" => $LOAD_PATH.join(File::PATH_SEPARATOR) },
+                                     RbConfig.ruby, "--disable-gems", PROGRAM, in: reader, %i[out err] => IO::NULL))
+      rescue SystemCallError, JSON::GeneratorError
+        discard
+      ensure
+        reader&.close
+      end
+
+      def close
+        suppress(IOError, SystemCallError) { @orders&.puts("leave") }
+        discard
+      end
+
+      # In a child process, whose life would otherwise hide the worker's death.
+      def discard
+        @orders&.close
+      end
+    end
+  end
+end
