@@ -29,7 +29,7 @@ constexpr int probes = 32;
 constexpr int64 prompt = 2 * USECS_PER_SEC;
 
 /* Workers give a statement up after 30 seconds, of which it may have spent some in a pooler's queue. */
-constexpr int64 longest_commit = 25 * USECS_PER_SEC;
+constexpr int64 longest_call = 25 * USECS_PER_SEC;
 
 struct Roster
 {
@@ -193,11 +193,11 @@ route_of_session(bool is_pooled)
 }
 
 /*
- * A commit that waits for a standby does not notice that its client has left, so each deadline of the worker would leave
- * a session behind. A cancel would not do: a client that is still there would be told of a success.
+ * A call that waits for a standby or a lock does not notice that its client has left, so each deadline of the worker would
+ * leave a session behind. A cancel would not do: a client that is still there would be told that its commit has succeeded.
  */
 void
-end_stalled_commits(RosterEntry *entry, TimestampTz now)
+end_stalled_calls(RosterEntry *entry, TimestampTz now)
 {
 	if (now < entry->checked_at + USECS_PER_SEC)
 		return;
@@ -207,12 +207,18 @@ end_stalled_commits(RosterEntry *entry, TimestampTz now)
 		const RosterSession *session = &roster->sessions[number];
 		const volatile PGPROC *process = &ProcGlobal->allProcs[number];
 
-		if (session->key == entry->key && session->called_at < now - longest_commit &&
-			process->waitLSN != InvalidXLogRecPtr && proc_lxid(number) == session->transaction)
-		{
+		if (session->key != entry->key || session->called_at >= now - longest_call)
+			continue;
+
+		const bool is_committing = process->waitLSN != InvalidXLogRecPtr;
+		const bool is_in_call =
+			session->transaction != InvalidLocalTransactionId &&
+			((session->is_waiting && entry->waiter != number + 1) || proc_lxid(number) == session->transaction);
+
+		if (is_in_call && (is_committing || process->waitLock != nullptr))
 			(void) kill(process->pid, SIGTERM);
+		if (is_in_call && is_committing)
 			entry->stalled_at = now;
-		}
 	}
 }
 
@@ -350,13 +356,15 @@ roster_enter(const WorkerNews *news, bool *is_new)
 	}
 
 	const bool is_witness = news->kind >= WorkerCallKind::witness_alive;
+	/* the application's own transaction may take as long as it likes */
+	const LocalTransactionId transaction =
+		IsTransactionBlock() ? InvalidLocalTransactionId : proc_lxid(my_proc_number());
 	RosterSession *session = my_session();
 
 	if (is_witness || news->backend_pid != 0)
 		session->route = route_of_session(!roster_caller.is_direct);
-	*session = {entry->key, session->route, roster_caller.is_direct, proc_lxid(my_proc_number()), MyStartTimestamp,
-				now};
-	end_stalled_commits(entry, now);
+	*session = {entry->key, session->route, roster_caller.is_direct, false, transaction, MyStartTimestamp, now};
+	end_stalled_calls(entry, now);
 
 	const bool is_news =
 		is_witness ? note_witness(entry, news->kind == WorkerCallKind::witness_gone, now) : note_news(entry, news, now);
@@ -390,6 +398,7 @@ roster_wait_begin()
 		if (entry->waiter != 0)
 			ProcSendSignal(entry->waiter - 1);
 		entry->waiter = my_proc_number() + 1;
+		my_session()->is_waiting = true;
 		has_returned = entry->pooled && entry->last_call > entry->wait_ended_at + prompt;
 		(has_returned ? entry->reachable_since : entry->served_at) = entry->last_call;
 	});
@@ -411,6 +420,8 @@ roster_wait_is_called_off()
 void
 roster_wait_end()
 {
+	if (roster != nullptr && roster_caller.key != 0)
+		my_session()->is_waiting = false;
 	roster_change(roster_caller.key, [](RosterEntry *entry) {
 		if (entry->waiter != my_proc_number() + 1)
 			return;

@@ -83,7 +83,7 @@ struct RosterEntry
 	TimestampTz wait_ended_at;
 	TimestampTz served_at;	/* when a wait has last followed another promptly */
 	TimestampTz back_at;	/* it has come from before a restart or failover, and may have forgotten leases */
-	TimestampTz checked_at; /* for stalled commits */
+	TimestampTz checked_at; /* for stalled calls */
 	TimestampTz stalled_at;
 	TimestampTz declared_at;
 	TimestampTz declare_at; /* when it is asked to declare again */
@@ -120,6 +120,7 @@ struct RosterSession
 	uint64 key; /* 0: there is none */
 	uint64 route;
 	bool is_direct;
+	bool is_waiting; /* a wait has many transactions */
 	LocalTransactionId transaction;
 	TimestampTz started_at;
 	TimestampTz called_at;
@@ -142,7 +143,7 @@ void roster_init();
 /*
  * Note a call, and return a copy of the worker's entry; without a roster, only key and stage are set. If this session's socket
  * now breaks, the worker may be gone. *is_new says whether the entry had to be made. Ends those of its other sessions whose
- * commit it has given up.
+ * call it has given up.
  */
 RosterEntry roster_enter(const WorkerNews *news, bool *is_new);
 

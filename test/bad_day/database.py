@@ -9,7 +9,7 @@ from servers import AS_USER, Pooler, Postgres, free_port, until
 from subjects import Subject
 from trial import ROLES
 
-OUTAGE, FAILOVER, PAUSE = 90, 40, 45    # seconds, each longer than the default visibility_timeout
+OUTAGE, FAILOVER, PAUSE, STALL = 90, 40, 45, 75    # seconds, each longer than the default visibility_timeout
 
 
 class Standby(Postgres):
@@ -74,3 +74,14 @@ class Database:
     def pause_pooler(self) -> None:
         with self.pooler.paused():
             time.sleep(PAUSE)
+
+    def lose_pooler(self) -> None:
+        self.pooler.stop()
+        time.sleep(OUTAGE)
+        self.pooler.start()
+
+    def stall_commits(self) -> None:
+        self.standby.stop()
+        time.sleep(STALL)
+        self.standby.start()
+        self.await_standby()

@@ -97,7 +97,14 @@ class Fleet:
             else:
                 process.kill()
 
-    def deploy(self) -> None:
+    def kill_some(self) -> None:
+        """The containers of a direct and a pooled worker run out of memory."""
+        with self.orchestrating:
+            for name in (self.current[0], self.current[1]):
+                self.journal.deaths.append(Death(name, None))
+                self.processes[name].kill()
+
+    def deploy(self, quietly: bool = False) -> None:
         """As Kubernetes does it: an old worker gets SIGTERM when its successor is up, and the next does not wait."""
         def status(name: str) -> int | None:
             with self.orchestrating:
@@ -107,6 +114,8 @@ class Fleet:
         for replica in self.replicas:
             with self.orchestrating:
                 old.append(self.current[replica])
+                if quietly and self.t.subject.has("being quiet") and self.has_worked(old[-1]):
+                    self.processes[old[-1]].send_signal(signal.SIGTSTP)
                 self.start(replica)
             until(lambda: self.has_worked(self.current[replica]), 15 / len(self.replicas), pause=1)
             with self.orchestrating:

@@ -27,7 +27,7 @@ from verdict import judge  # noqa: E402
 from versions import BEFORE_PROTOCOL, CURRENT, RELEASED  # noqa: E402
 
 USUAL = [*SHIPPED, "go", "java", "php"]
-LENGTH, UPGRADE_LENGTH, SHORT_LENGTH = 450, 240, 120   # seconds in which jobs arrive
+LENGTH, UPGRADE_LENGTH, SHORT_LENGTH = 700, 240, 120   # seconds in which jobs arrive
 CALM = 25       # between two events of a whole day
 STANDSTILL = 360    # the jobs of a worker that dies unnoticed come back after five minutes
 
@@ -58,13 +58,16 @@ class Day:
     def faults(self) -> list[Event]:
         return [("a rolling deployment", lambda: self.each(Fleet.deploy)),
                 ("the server is away", lambda: self.without_producers(self.database.go_away)),
+                ("the pooler is away", lambda: self.without_producers(self.database.lose_pooler)),
+                ("commits stall", lambda: self.without_producers(self.database.stall_commits)),
+                ("workers are killed", lambda: self.each(Fleet.kill_some)),
                 ("a failover", lambda: self.without_producers(self.database.fail_over)),
                 ("the pooler is paused", lambda: self.without_producers(self.database.pause_pooler)),
-                ("a rolling deployment", lambda: self.each(Fleet.deploy))]
+                ("a rolling deployment after SIGTSTP", lambda: self.each(lambda fleet: fleet.deploy(quietly=True)))]
 
     def short_faults(self) -> list[Event]:
         """A failover is an outage, too."""
-        return self.faults()[2:]
+        return self.faults()[-3:]
 
     def upgrade(self, package: Package) -> list[Event]:
         return [("the new version is installed", package.install),
@@ -79,9 +82,10 @@ class Day:
         supervisors = [self.threads.submit(fleet.supervise) for fleet in self.fleets]
         producers = [self.threads.submit(fleet.produce, stream, length) for fleet in self.fleets]
         for n, ((title, event), names) in enumerate(zip(events, witnesses)):
-            time.sleep(CALM * length / LENGTH)
+            time.sleep(CALM * min(length / 450, 1))
             # on a slow machine, most jobs would otherwise run after the last event
-            until(lambda: all(len(fleet.journal.succeeded) >= count * n / 6 for fleet in self.fleets), 2 * CALM)
+            goal = count * n / max(6, len(events) + 1)
+            until(lambda: all(len(fleet.journal.succeeded) >= goal for fleet in self.fleets), 2 * CALM)
             self.each(lambda fleet: fleet.send(names))
             until(lambda: all(fleet.journal.deliveries(name) for fleet in self.fleets for name in names), 10)
             self.note(title)

@@ -116,21 +116,23 @@ def start_with_health(t: Trial) -> int:
     return port
 
 
-def await_health(t: Trial, port: int, ready: bool, what: str) -> None:
-    def ask(path: str) -> int | None:
-        """A refusal counts only with its reason."""
-        connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
-        try:
-            connection.request("GET", path)
-            response = connection.getresponse()
-            return response.status if response.read().strip() or response.status == 200 else None
-        except (OSError, http.client.HTTPException):
-            return None
-        finally:
-            connection.close()
+def status_of(port: int, path: str) -> int | None:
+    """A refusal counts only with its reason."""
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
+    try:
+        connection.request("GET", path)
+        response = connection.getresponse()
+        return response.status if response.read().strip() or response.status == 200 else None
+    except (OSError, http.client.HTTPException):
+        return None
+    finally:
+        connection.close()
 
+
+def await_health(t: Trial, port: int, ready: bool, what: str) -> None:
     # behind a pooler, an outage can look like a statement that takes long
-    t.wait_for(what, lambda: (ask("/live"), ask("/ready")) == (200, 200 if ready else 503), PATIENCE + DEADLINE)
+    t.wait_for(what, lambda: (status_of(port, "/live"), status_of(port, "/ready")) == (200, 200 if ready else 503),
+               PATIENCE + DEADLINE)
     t.say("ok", what)
 
 

@@ -25,7 +25,8 @@ SCENARIOS = {scenario.__name__: scenario for scenario in (
 
     stopping.stop, stopping.stop_busy, stopping.stop_cancelled, stopping.stop_in_outage, declaring.view,
     isolating.postponed_partition, surviving.killed, handling.consumer_right, declaring.chosen_options,
-    stopping.stop_timeout, stopping.stop_once, holding.crash, isolating.crash_beside, surviving.paused_pooler,
+    stopping.stop_timeout, stopping.stop_once, stopping.stop_deaf, stopping.quiet, holding.crash,
+    isolating.crash_beside, surviving.witnessed, surviving.paused_pooler,
     surviving.small_pool, surviving.lost_answer, surviving.silence, surviving.blocked_log, declaring.cron,
     declaring.open_creation, declaring.health, declaring.released, declaring.released_before_protocol,
     declaring.outdated, declaring.before_update, LAST)}

@@ -3,6 +3,7 @@ import contextlib
 import os
 import signal
 import subprocess
+import uuid
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -11,6 +12,8 @@ class Process(subprocess.Popen):
     """Leads a session of its own, by which its children are found."""
 
     def __init__(self, command: list[str], environment: dict[str, str], log: Path, **streams: int) -> None:
+        self.mark = str(uuid.uuid4())
+        environment = environment | {"FAMILY": self.mark}
         with log.open("ab") as out:
             super().__init__(command, env=environment, cwd=log.parent, start_new_session=True,
                              **{"stdin": subprocess.DEVNULL, "stdout": out, "stderr": out, **streams})
@@ -23,8 +26,22 @@ class Process(subprocess.Popen):
                     pids.append(pid)
         return pids
 
+    def witnesses(self) -> list[int]:
+        """They have sessions of their own, and are found by what they have inherited."""
+        pids = []
+        for pid in filter(str.isdigit, os.listdir("/proc")):
+            with contextlib.suppress(OSError):
+                if (b"witness" in Path(f"/proc/{pid}/cmdline").read_bytes()
+                        and self.mark.encode() in Path(f"/proc/{pid}/environ").read_bytes()):
+                    pids.append(int(pid))
+        return pids
+
     def kill(self) -> None:
+        """As a container is killed."""
         if self.returncode is None:     # after that, the pid may be somebody else's
+            for pid in self.witnesses():
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
             os.killpg(self.pid, signal.SIGKILL)
             self.wait()
 

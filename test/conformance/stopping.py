@@ -54,6 +54,36 @@ def stop_timeout(t: Trial) -> None:
     check_given_back(t, names, "after the stop timeout, it gives all back with no attempt used, and exits with 0")
 
 
+@needs("a stop timeout")
+def stop_deaf(t: Trial) -> None:
+    t.work(**LIMITED)
+    names = t.occupy("jobs-overstaying-deaf")
+    cut_short(t)
+    t.wait_for("the handler has ended", lambda: not t.service.in_progress)
+    t.service.release(*names)
+    check_given_back(t, names, "a handler that ignores its signal ends with the worker that has given its job back")
+
+
+@needs("being quiet")
+def quiet(t: Trial) -> None:
+    t.work(**LIMITED)
+    names, [worker] = t.occupy("jobs-last"), t.workers
+    t.settings = None
+    worker.send_signal(signal.SIGTSTP)
+    t.wait_for("the worker is quiet", lambda: t.shown(worker).get("state") == "stopping")
+    t.send(later := [f"{queue}-unwanted" for queue in t.queues])
+    t.let_pass(3)
+    t.service.release(*names)
+    t.wait_for("its job is completed", lambda: names[0] not in t.jobs("state"))
+    t.let_pass(1)
+    t.check(t.attempts(names) == {names[0]: ["1"]} and not any(t.counts(later).values()),
+            "after SIGTSTP, a worker finishes its job beyond the stop timeout, takes no more, and stays",
+            t.counts(names + later))
+    t.terminate()
+    t.await_exit()
+    check_given_back(t, later, "SIGTERM then ends it")
+
+
 @needs("ending work early")
 def stop_once(t: Trial) -> None:
     t.work(**LIMITED)

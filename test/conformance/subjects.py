@@ -36,6 +36,8 @@ LACKS = {
     "postponing": dict.fromkeys(CELERY, "Celery counts every retry"),
     "a stop timeout": dict.fromkeys(CELERY, "whoever runs the worker sends SIGQUIT instead"),
     "ending work early": dict.fromkeys(("celery_threads", "celery_solo"), "this pool of Celery's waits for its tasks"),
+    "a witness": dict.fromkeys(PLAIN_SQL, "the example keeps to the simplest worker"),
+    "being quiet": dict.fromkeys(PLAIN_SQL, "the example keeps to the simplest worker"),
     "abandoning a handler": {"celery_solo": "the task runs in the worker's main thread"},
 }
 
@@ -51,6 +53,7 @@ class Settings(NamedTuple):
     rules: str = ""                 # the names of its cron rules
     version: Version = CURRENT
     untuned: bool = False           # with the worker's own defaults, and on two work queues
+    program_slots: int = 0          # of an untuned `queen work`, which by default has one
 
     @property
     def work_queues(self) -> list[str]:
@@ -102,6 +105,8 @@ class Subject:
 class Program(Subject):
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
         options = settings.tuning("--concurrency", settings.concurrency, "--stop-timeout", f"{settings.stop_timeout}s")
+        if settings.program_slots:
+            options += ["--concurrency", str(settings.program_slots)]
         if settings.version is CURRENT:
             options += settings.tuning("--retries", "standard", "--on-429", "pause-key")
         return [settings.version.program(), "work", "events", *settings.work_queues, "--group", "billing", *options,
@@ -134,8 +139,8 @@ class Node(Subject):
                 "BATCHES": "1" if self.name == "node_batch" else ""}
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
-        return (["node", f"{settings.version.node_package()}/dist/cli.js", "work", f"{PROGRAMS}/node_worker.js"],
-                self.variables(settings.version))
+        command = [f"{settings.version.node_package()}/dist/cli.js", "work"] if self.name == "node_batch" else []
+        return ["node", *command, f"{PROGRAMS}/node_worker.js"], self.variables(settings.version)
 
     def producer(self, version: Version) -> Start:
         return ["node", f"{PROGRAMS}/node_producer.js"], self.variables(version)

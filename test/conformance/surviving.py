@@ -127,21 +127,17 @@ def small_pool(t: Trial) -> None:
 
 def killed(t: Trial) -> None:
     """The worker is full, and its children live on. A pooler hides a death between two waits, so there are rounds."""
-    def are_cut() -> bool:
-        leased, [(limit,)] = t.leased(), t.sql("SELECT now() + make_interval(secs => %s)", HOUR / 2)
-        return all(name in leased and leased[name] <= limit for name in names)
-
-    for turn, patience in enumerate((3, 10, PATIENCE) if t.is_pooled else (PATIENCE,)):
+    for turn, patience in enumerate((6, 10, PATIENCE) if t.is_pooled else (PATIENCE,)):
         t.work()
         t.lease_as_by_default(HOUR // 2)
         t.wait_for("the worker has its connections, for a child to inherit", t.waits)
         queues = [JOBS] if t.lacks("concurrency") else [*t.queues, JOBS, JOBS, JOBS][:4]
         names = t.occupy(*(f"{queue}-killed{turn}-{n or 'forking'}" for n, queue in enumerate(queues)))
         t.wait_for("a full worker waits, too", t.waits)
-        if are_cut():
+        if is_cut(t, names):
             raise Failure(f"a living worker's leases last for worker_timeout\n    {t.leased()}")
         os.kill(t.workers[0].pid, signal.SIGKILL)
-        cut = until(are_cut, patience)
+        cut = until(lambda: is_cut(t, names), patience)
         found = t.shown(t.workers[0]).get("state"), t.sql(f"SELECT state, left(query, 30) FROM {SESSIONS}")
         t.kill()
         t.end_sessions()
@@ -149,6 +145,37 @@ def killed(t: Trial) -> None:
         if cut:
             break
     t.check(cut, "a killed worker's leases are cut to visibility_timeout, although its children live", found)
+
+
+def is_cut(t: Trial, names: list[str]) -> bool:
+    """After lease_as_by_default(HOUR // 2)."""
+    leased, [(limit,)] = t.leased(), t.sql("SELECT now() + make_interval(secs => %s)", HOUR / 2)
+    return all(name in leased and leased[name] <= limit for name in names)
+
+
+@needs("a witness")
+def witnessed(t: Trial) -> None:
+    """The worker stands still until its wait has ended, so that the pooler has no socket to close when it dies."""
+    def testimonies() -> set[object]:
+        seen.update(t.sql(f"SELECT query_start FROM {SESSIONS}"))
+        return seen
+
+    seen: set[object] = set()
+    with own_pooler(t) as pooler:
+        t.work(port=pooler.port)
+        t.lease_as_by_default(HOUR // 2)
+        names, [worker] = t.occupy("jobs-witnessed-forking"), t.workers
+        t.wait_for("a pooled worker starts a witness", worker.witnesses)
+        with worker.frozen():
+            t.wait_for("the last wait has ended", lambda: not t.waits())
+            before = len(testimonies())
+            t.wait_for("the witness calls while the worker stands still", lambda: len(testimonies()) > before + 3)
+            t.check(not is_cut(t, names), "a pooled worker that stands still keeps its leases", t.leased())
+            os.kill(worker.pid, signal.SIGKILL)
+        t.check(until(lambda: is_cut(t, names)), "its death between two calls cuts them", t.leased())
+        t.check(until(lambda: not worker.witnesses()), "and its witness ends")
+    t.end_sessions()
+    t.purge()
 
 
 @contextlib.contextmanager

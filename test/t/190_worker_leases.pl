@@ -52,8 +52,9 @@ $wait->{run}->finish;
 $node->start;
 come($node, 'postgres', 'after a crash of the server');
 is(hours(), '6 6 6 6', 'the leases outlast it');
-ok(report($worker, [])->{declare}, 'the worker is asked to declare itself again');
+ok(report($worker, [ on('extend', @held) ])->{declare}, 'the worker is asked to declare itself again');
 declare($worker, {}, { repeat => \1 });
+report($other, [ on('extend', @others) ]);
 declare($other, {}, { repeat => \1 });
 
 my $locker = background($node);

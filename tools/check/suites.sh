@@ -31,6 +31,7 @@ servers=yes libraries=test,python,celery,gem,npm
 define conformance_all    long  lines   $libraries,examples "all workers in all scenarios"
 define conformance_pooled long  lines   $libraries,examples "the same, through a pooler"
 define bad_day            long  lines   $libraries,examples "workers with default settings, through deployments, outages and a failover"
+define troubles           long  lines   $libraries "the same workers, measured through kills, stalls and an asynchronous failover"
 define upgrade_day        long  lines   $libraries "the workers of the last release, while their server is upgraded"
 define orders_pooled      long  lines   $libraries "the guide's order, through a pooler"
 define tap_long           long  prove   test,network "load, clusters, updates, and what else takes its time"
@@ -122,6 +123,7 @@ suite_conformance_more() { served test/conformance/run.py --sample 2; }
 suite_conformance_all() { served test/conformance/run.py; }
 suite_conformance_pooled() { served test/conformance/run.py --pooled; }
 suite_bad_day() { served test/bad_day/run.py --keep "$out/bad_day"; }
+suite_troubles() { served test/bad_day/troubles.py; }
 suite_short_day() { served test/bad_day/run.py --short --jobs 500 --keep "$out/short_day"; }
 suite_upgrade_day() { served test/bad_day/run.py --upgrade --jobs 4000 --keep "$out/upgrade_day"; }
 suite_slips() { served test/steps/run.py; }

@@ -42,6 +42,7 @@ Witness::start(const Connection &connection)
 	char *const arguments[] = {const_cast<char *>("queen"), const_cast<char *>(argument), nullptr};
 	std::string orders = worker_ + '\0';
 	posix_spawn_file_actions_t files;
+	posix_spawnattr_t attributes;
 	int ends[2];
 
 	if (Clock::now() < start_at_ || pipe2(ends, O_CLOEXEC) != 0)
@@ -57,10 +58,14 @@ Witness::start(const Connection &connection)
 	orders += '\0';
 	posix_spawn_file_actions_init(&files);
 	posix_spawn_file_actions_adddup2(&files, reader.get(), STDIN_FILENO);
-	if (posix_spawn(&pid_, "/proc/self/exe", &files, nullptr, arguments, environ) != 0)
+	/* what is meant for the worker's group must not hit it */
+	posix_spawnattr_init(&attributes);
+	posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSID);
+	if (posix_spawn(&pid_, "/proc/self/exe", &files, &attributes, arguments, environ) != 0)
 		pid_ = 0;
 	else if (write(orders_.get(), orders.data(), orders.size()) < 0)
 		end();
+	posix_spawnattr_destroy(&attributes);
 	posix_spawn_file_actions_destroy(&files);
 }
 
@@ -71,8 +76,6 @@ Witness::testify()
 	std::vector<const char *> lists[2]; /* keywords and values */
 	PGconn *connection = nullptr;
 
-	/* what is meant for the worker, by its group or by its name, must not hit this process */
-	setsid();
 	std::signal(SIGTERM, SIG_IGN);
 	prctl(PR_SET_NAME, "queen witness");
 	closefrom(STDOUT_FILENO);

@@ -1,4 +1,4 @@
-// The worker for `pg-queen work`.
+// A worker as the guide has it, which `pg-queen work` can run too.
 const { AsyncLocalStorage } = require('node:async_hooks');
 const { execFileSync, spawn } = require('node:child_process');
 const http = require('node:http');
@@ -91,4 +91,5 @@ if (BATCHES) {
 }
 for (const name of RULES.split(' ').filter(Boolean)) worker.cron('idle3', name, '0 0 29 2 *', { name });
 
-module.exports = worker;
+if (require.main === module) worker.run();
+else module.exports = worker;

@@ -98,7 +98,7 @@ class PostConsumer < Queen::Consumer
   end
 end
 
-exit Queen::CLI.start(ARGV.drop(1)) if ARGV.first == "work"
+load File.expand_path("../../exe/queen-jobs", $LOAD_PATH.resolve_feature_path("queen").last) if ARGV.shift == "work"
 
 $stdout.sync = true
 $stdin.each_line do |line|

@@ -24,8 +24,9 @@ module Queen
         reader, @orders = IO.pipe
         @orders.puts(JSON.generate([@worker_id, session.keywords]))
         Process.detach(Process.spawn({ "RUBYOPT" => nil, "RUBYLIB" => $LOAD_PATH.join(File::PATH_SEPARATOR) },
-                                     RbConfig.ruby, "--disable-gems", PROGRAM, in: reader, %i[out err] => IO::NULL))
-      rescue SystemCallError, JSON::GeneratorError
+                                     RbConfig.ruby, "--disable-gems", PROGRAM,
+                                     pgroup: true, in: reader, %i[out err] => IO::NULL))
+      rescue SystemCallError, JSON::GeneratorError, ArgumentError
         discard
       ensure
         reader&.close
