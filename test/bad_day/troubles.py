@@ -22,7 +22,7 @@ from processes import Process  # noqa: E402
 from servers import Postgres, free_port, until  # noqa: E402
 from subjects import SHIPPED, SUBJECTS, Settings, available  # noqa: E402
 from surviving import own_pooler  # noqa: E402
-from trial import JOBS, ROLES, SESSIONS, Step, Trial  # noqa: E402
+from trial import JOBS, ROLES, SESSIONS, WAITING, Step, Trial  # noqa: E402
 from versions import CURRENT  # noqa: E402
 
 KILLS, RATE, STALL = 30, 50, 300
@@ -32,6 +32,13 @@ UNTUNED = Settings(untuned=True, program_slots=4)
 def each(trials: list[Trial], step: Step, threads: int = len(SUBJECTS)) -> None:
     with ThreadPoolExecutor(threads) as pool:
         list(pool.map(lambda t: t.run(step), trials))
+
+
+def prepare(t: Trial) -> None:
+    """Without a time limit, `queen work` would give a URL only a minute."""
+    t.prepare()
+    t.sql("SELECT queen.declare_queue(name, 'work') FROM unnest('{idle5, idle6}'::text[]) name")
+    t.sql("""SELECT queen.configure(name, '{"time_limit": "1 hour"}') FROM queen.queues""")
 
 
 @contextlib.contextmanager
@@ -121,7 +128,7 @@ def password(t: Trial) -> None:
     role, port = f"rotated_{t.subject.name}", free_port()
     t.sql(f"CREATE ROLE {role} LOGIN PASSWORD 'one' IN ROLE worker")
     t.add_worker(UNTUNED._replace(role=role), {"PGPASSWORD": "one", "QUEEN_HEALTH": f"127.0.0.1:{port}"})
-    t.wait_for("the worker is ready", lambda: status_of(port, "/ready") == 200)
+    t.wait_for("the worker waits", lambda: t.sql(f"SELECT 1 FROM pg_stat_activity WHERE usename = '{role}' AND {WAITING}"))
     t.sql(f"ALTER ROLE {role} PASSWORD 'two'")
     t.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = %s", role)
     began = time.monotonic()
@@ -141,7 +148,6 @@ def stalled(trials: list[Trial], server: Postgres) -> None:
         with own_pooler(t) as pooler:
             names = []
             for queue, settings in (("idle5", UNTUNED), ("idle6", UNTUNED._replace(role="consumer", port=pooler.port))):
-                t.sql("SELECT queen.declare_queue(%s, 'work')", queue)
                 t.add_worker(settings._replace(extra_queue=queue))
                 names += t.occupy(f"{queue}-stalled")
             together.wait()
@@ -222,7 +228,7 @@ def main() -> None:
                   for subject in available(arguments.subjects or SHIPPED)]
         for trial in trials:
             cleanup.callback(trial.close)
-        each(trials, Trial.prepare)
+        each(trials, prepare)
         for name in [*APART, *TOGETHER]:
             if name not in (arguments.only or [name]):
                 continue

@@ -45,6 +45,8 @@ Witness::start(const Connection &connection)
 	posix_spawnattr_t attributes;
 	int ends[2];
 
+	if (const char *wish = std::getenv("QUEEN_WITNESS"); wish != nullptr && std::string_view(wish) == "off")
+		return;
 	if (Clock::now() < start_at_ || pipe2(ends, O_CLOEXEC) != 0)
 		return;
 

@@ -24,7 +24,7 @@ export class Witness {
 
   /** Replaces the earlier one. */
   start(config: ServerConfig | undefined): void {
-    if (!config || performance.now() < this.startAt) return;
+    if (!config || performance.now() < this.startAt || process.env.QUEEN_WITNESS === 'off') return;
     this.startAt = performance.now() + RESTART_INTERVAL;
     this.child?.kill('SIGKILL');
     try {

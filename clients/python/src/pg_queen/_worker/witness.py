@@ -38,7 +38,8 @@ class Witness:
     def start(self, conn: psycopg.Connection[object]) -> None:
         """Replaces the earlier one. Without one, the worker's death may only show later."""
         # In a frozen program or an application server, the executable would start the application again.
-        if time.monotonic() < self._start_at or not Path(sys.executable or "").name.startswith(("python", "pypy")):
+        is_python = Path(sys.executable or "").name.startswith(("python", "pypy"))
+        if time.monotonic() < self._start_at or not is_python or os.environ.get("QUEEN_WITNESS") == "off":
             return
         self.close()
         self._start_at = time.monotonic() + _RESTART_INTERVAL

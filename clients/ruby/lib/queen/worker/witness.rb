@@ -17,7 +17,7 @@ module Queen
 
       # Replaces the earlier one.
       def start(session)
-        return if now < @start_at || !session.connected?
+        return if now < @start_at || !session.connected? || ENV["QUEEN_WITNESS"] == "off"
 
         close
         @start_at = now + RESTART_INTERVAL
