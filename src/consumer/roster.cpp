@@ -249,6 +249,8 @@ note_witness(RosterEntry *entry, bool is_gone, TimestampTz now)
 
 	entry->witnessed_at = now;
 	entry->is_broken = false;
+	if (!std::exchange(entry->pooled, true))
+		entry->route = my_session()->route;
 	if (entry->stage != WorkerStage::stopped)
 		entry->gone_at = is_gone ? now : 0;
 	if (is_gone)
@@ -289,7 +291,7 @@ note_news(RosterEntry *entry, const WorkerNews *news, TimestampTz now)
 			entry->unanswered[0] = take;
 			sweeps = true;
 		}
-	if (sweeps)
+	if (sweeps && entry->back_at != now)
 		ask_for_sweep(entry, now);
 	return sweeps || has_returned || entry->back_at == now;
 }

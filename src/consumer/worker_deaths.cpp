@@ -70,7 +70,7 @@ has_broken_alone(const Evidence &evidence, const RosterEntry &worker)
 		   (!worker.pooled || std::ranges::any_of(evidence.sessions, is_of_its_pooler));
 }
 
-/* Since when its peers show that the worker could have called. A pooler that comes back may have another address. */
+/* Since when its peers show that the worker could have called. A worker that takes its place may have another route. */
 TimestampTz
 could_call_since(const Evidence &evidence, const RosterEntry &worker, TimestampTz vanished)
 {
@@ -80,7 +80,7 @@ could_call_since(const Evidence &evidence, const RosterEntry &worker, TimestampT
 	{
 		const TimestampTz since = Max(vanished, peer.reachable_since);
 		const TimestampTz until = peer.pooled ? peer.served_at : peer.waiter != 0 ? evidence.now : peer.last_call;
-		const bool is_newcomer = since > vanished && peer.pooled == worker.pooled && peer.role == worker.role;
+		const bool is_newcomer = peer.first_call > vanished && peer.pooled == worker.pooled && peer.role == worker.role;
 
 		if (peer.key != worker.key && (peer.route == worker.route || is_newcomer) && until >= since + spread)
 			earliest = Min(earliest, since);

@@ -97,7 +97,7 @@ cut_end(const RosterEntry *worker, const QueueRow *queue, TimestampTz end)
 	/* it may have called since the sweep began; a later heartbeat finds the row locked, and is repeated */
 	roster_change(worker->key, [&](const RosterEntry *entry) { from = entry->gone_at; });
 	/* no heartbeat has named this lease since the worker came back */
-	if (from == 0 && end > now + short_time && end < worker->back_at + queue->options.worker_timeout)
+	if (from == 0 && end > now + short_time && end < worker->first_call + queue->options.worker_timeout)
 		from = worker->back_at;
 	return from == 0 ? DT_NOEND : Max(from + short_time, now + short_time / 2);
 }

@@ -85,6 +85,15 @@ report($other, [], { unanswered => [ 2 .. 99 ] });
 until_hours('6', 'what unanswered takes have taken is given back');
 is(join(' ', map { $_->{attempt} } take($other, 'jobs', 1), take($other, 'log/g', 1)), '1 1', 'it has used no attempt');
 
+sql(q{SELECT queen.enqueue('again', '1')});
+foreach my $take (101, 102)
+{
+	take($other, 'again', 1, { take => $take });
+	report($other, [], { unanswered => [$take] });
+	wait_for_sql($node, q{SELECT count(*) = 0 FROM queen.list_jobs('again', 'running')}, 'the job to be given back');
+}
+is(sql(q{SELECT state FROM queen.messages JOIN queen.queues USING (log_id) WHERE name = 'again'}), 'READY', 'and keeps its place each time');
+
 sql(q{SELECT queen.configure('jobs', '{"worker_timeout": 0}'), queen.enqueue('jobs', '7')});
 is((take($other, 'jobs', 1))[0]{lease_ms}, 3600_000, 'with a worker_timeout of 0, a lease lasts for visibility_timeout');
 is(sql('SELECT * FROM queen.verify()'), '', 'the counts are right');

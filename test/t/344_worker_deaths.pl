@@ -141,6 +141,21 @@ report($pair[0]{id}, []);
 is(judged(@pair), '66 11', 'until one has been back for a while');
 $back->quit;
 
+@pair = map { holder() } 1, 2;
+break_off(map { session($_, 'pg_backend_pid()', 'tcp') } @pair);
+pass_time(5);
+break_off(session($direct, 'pg_backend_pid()'));
+foreach my $pause (1, 20)
+{
+	pass_time($pause);
+	report($direct->{id}, []);
+}
+is(judged(@pair), '66 66', 'a worker that returns on another route shows nothing about them');
+my $successor = new_worker();
+pass_time(20);
+report($successor, []);
+is(judged(@pair), '11 11', 'but a new one takes their place');
+
 my ($forgetful, $busy, $waiting) = map { holder() } 1 .. 3;
 $node->stop('immediate');
 pass_time(60);

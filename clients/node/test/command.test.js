@@ -24,6 +24,27 @@ function work(t, file, source, { env = {}, args = [] } = {}) {
   return child;
 }
 
+test('run() ends the process for a handler that outlasts its stop, but only after all workers', async (t) => {
+  const [deaf, slow] = [await workQueue(), await workQueue()];
+  const [, id] = [await queen.enqueue(deaf, 1), await queen.enqueue(slow, 1)];
+  const child = work(t, 'two.mjs', `
+    import { setTimeout as sleep } from 'node:timers/promises';
+    import { Worker } from 'pg-queen';
+    const hasty = new Worker({ stopTimeout: 0 }).work('${deaf}', () => console.error('deaf') ?? sleep(3_600_000)).run();
+    const patient = new Worker({ stopTimeout: '1 hour' }).work('${slow}', async () => {
+      console.error('slow');
+      await hasty;
+      await sleep(2000);
+    });
+    await patient.run();
+    await sleep(3_600_000);`);
+  await until(() => /^deaf/m.test(child.log) && /^slow/m.test(child.log));
+  child.kill('SIGTERM');
+  assert.equal(await child.ended, 0);
+  await reaches(slow, id, 'completed');
+  assert.match(child.log, /ending the process/);
+});
+
 test('the command runs an ES module, finishes its job after SIGTERM, and exits with 0', async (t) => {
   const queue = await workQueue();
   const id = await queen.enqueue(queue, 1);

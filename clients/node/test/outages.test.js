@@ -182,6 +182,20 @@ test('a full worker waits, too, and behind a pooler before its handler starts', 
   }
 });
 
+test('a worker that is asked for a witness starts one with its own settings', async (t) => {
+  intercept(t, async (send, { call }) => {
+    const answer = await send();
+    return call ? { rows: [{ result: answer.rows[0].result.replace('{', '{"needs_witness":true,') }] } : answer;
+  });
+  const queue = await workQueue();
+  const worker = createWorker(t, { connection: { ssl: null } }).work(queue, () => {});
+  await worker.start();
+  await reaches(queue, await queen.enqueue(queue, 1), 'completed');
+  await until(async () => (await sessions(worker)).length === 3);
+  await worker.stop();
+  await until(async () => (await sessions(worker)).length === 0);
+});
+
 test('a worker that is stopped during an outage records its outcomes after it', async (t) => {
   const [queue, proxy] = [await workQueue(), await createProxy(t)];
   const worker = createWorker(t, { connection: proxy.connection, timing: { stopAllowance: 0 } });

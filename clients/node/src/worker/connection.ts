@@ -74,11 +74,13 @@ export class Connection {
     if (!this.isConnected || !this.session || this.config.stream) return undefined;
     const { password, ssl, ...others } = this.session.connectionParameters;
     const { identity, enableChannelBinding } = this.config as ServerConfig & { enableChannelBinding?: boolean };
-    return {
-      ...others, ...{ enableChannelBinding }, identity,
+    const hosts = hostsOf(this.config).map((host) => new Client(host));
+    const list = (name: 'host' | 'port') => hosts.map((host) => host[name]).join(',');
+    return Object.assign(others, hosts.length > 1 && { host: list('host'), port: list('port') }, {
+      identity, enableChannelBinding,
       password: typeof password === 'string' ? password : undefined,
-      ssl: typeof ssl === 'object' ? { ...ssl, key: ssl.key } : ssl,
-    };
+      ssl: ssl && typeof ssl === 'object' ? { ...ssl, key: ssl.key } : ssl,
+    });
   }
 
   /** As the server, or a pooler, has announced it. */

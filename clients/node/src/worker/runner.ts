@@ -70,8 +70,9 @@ export class Runner {
     return this.waiting.size + this.prefetch.size > 0;
   }
 
-  get hasStragglers(): boolean {
-    return this.stragglers.size > 0;
+  /** Does a handler go on whose messages a stop has given back? */
+  get hasStragglersOfStop(): boolean {
+    return [...this.stragglers].some((run) => run.holds.some((hold) => hold.abort.reason?.kind === 'stop'));
   }
 
   runsOf(owner: Owner): Run[] {

@@ -60,6 +60,7 @@ export class Server {
   private state?: CallOptions['state'];
   private lastTake = 0;
   private failures = 0;
+  private patientUntil = 0;
   private unanswered: number[] = [];
 
   constructor(
@@ -75,7 +76,7 @@ export class Server {
     this.witness = new Witness(worker);
     const brief: Patience = {
       interval: timing.silence, late: timing.late,
-      isOver: (silence) => silence >= timing.deadline || this.leases.isInDanger,
+      isOver: (silence) => silence >= timing.deadline || this.givesUpEarly(),
     };
     const long: Patience = {
       interval: 5 * SECOND, late: LONGEST_WAIT + timing.late,
@@ -256,9 +257,16 @@ export class Server {
     return ready.length > 0;
   }
 
+  /** Another connection may save a lease. But if commits stall, each try would leave a session behind. */
+  private givesUpEarly(): boolean {
+    if (performance.now() < this.patientUntil || !this.leases.isInDanger) return false;
+    this.patientUntil = performance.now() + this.settings.timing.deadline;
+    return true;
+  }
+
   private note(result: Result): Result {
     this.waiter.isPooled = result.pooled ?? false;
-    if (result.needs_witness) this.witness.start(this.waiting.resolvedConfig ?? this.main.resolvedConfig);
+    if (result.needs_witness) this.witness.start(() => this.waiting.resolvedConfig ?? this.main.resolvedConfig);
     if (result.declare) this.declaration.request();
     return result;
   }

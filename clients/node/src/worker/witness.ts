@@ -23,14 +23,17 @@ export class Witness {
   constructor(private readonly worker: string) {}
 
   /** Replaces the earlier one. */
-  start(config: ServerConfig | undefined): void {
-    if (!config || performance.now() < this.startAt || process.env.QUEEN_WITNESS === 'off') return;
+  start(configOf: () => ServerConfig | undefined): void {
+    if (performance.now() < this.startAt || process.env.QUEEN_WITNESS === 'off') return;
     this.startAt = performance.now() + RESTART_INTERVAL;
     this.child?.kill('SIGKILL');
     try {
       const program = join(__dirname, 'witness-process.js');
-      if (!existsSync(program)) return;
+      const config = configOf();
+      if (!config || !existsSync(program)) return;
       const child = this.child = fork(program, {
+        // What the application preloads, such as a monitoring agent, is not to run twice.
+        env: process.versions.pnp ? process.env : { ...process.env, NODE_OPTIONS: '' },
         detached: true, execArgv: [], serialization: 'advanced', stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
       }).on('error', ignore);
       child.send({ worker: this.worker, config } satisfies WitnessOrders);

@@ -92,6 +92,21 @@ function listOf(sources: Settings['sources']): string {
   return names.join(', ') + (sources.length > names.length ? ` and ${sources.length - names.length} more` : '');
 }
 
+/** The calls of `run` in this process that have not returned, and the runners that others have left behind. */
+let running = 0;
+const stopped: Runner[] = [];
+
+/** They would run beside the next delivery of their messages, and finish them twice. */
+function endStragglers(log: Logger): void {
+  const runners = stopped.splice(0);
+  if (runners.length === 0) return;
+  setTimeout(() => {
+    if (!runners.some((runner) => runner.hasStragglersOfStop)) return;
+    log.warn('ending the process, since handlers still run whose messages were given back');
+    process.exit();
+  }, TIME_TO_EXIT).unref();
+}
+
 /** Runs handlers for any number of queues, on two connections. `Queues` maps their names to their messages' types. */
 export class Worker<Queues = AnyQueues> {
   /** @internal */
@@ -270,12 +285,14 @@ export class Worker<Queues = AnyQueues> {
     if (!isatty(0)) process.on('SIGTSTP', quiet);
     const started = this.start(options);
     const runner = this.loop?.runner;
+    running++;
     try {
       await started;
       await this.stopped();
     } finally {
       process.off('SIGTERM', onSignal).off('SIGINT', onSignal).off('SIGTSTP', quiet);
-      if (firstAt !== undefined && runner) this.endStragglers(runner);
+      if (firstAt !== undefined && runner?.hasStragglersOfStop) stopped.push(runner);
+      if (--running === 0) endStragglers(this.settings.log);
     }
   }
 
@@ -308,16 +325,6 @@ export class Worker<Queues = AnyQueues> {
       Promise.all(rules.map((rule) => sealRule(codec, rule))).then((sealed) => { settings.rules = sealed; }),
       new Promise<void>((resolve) => { this.abortStart = resolve; }),
     ]);
-  }
-
-  /** @internal They would run beside the next delivery of their messages, and finish them twice. */
-  private endStragglers(runner: Runner): void {
-    if (!runner.hasStragglers) return;
-    setTimeout(() => {
-      if (!runner.hasStragglers) return;
-      this.settings.log.warn('ending the process, since handlers still run whose messages were given back');
-      process.exit();
-    }, TIME_TO_EXIT).unref();
   }
 
   /** @internal */

@@ -12,6 +12,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from contextlib import AsyncExitStack, contextmanager, suppress
 from functools import wraps
 from typing import Any, Concatenate, NoReturn, ParamSpec, TypeAlias, TypeVar
+from weakref import WeakKeyDictionary
 
 import psycopg
 from psycopg.conninfo import conninfo_to_dict
@@ -44,6 +45,8 @@ _CONNECTION_DEFAULTS = {
     "tcp_user_timeout": 30000,
     "client_encoding": "utf8",
 }
+
+_parameters: WeakKeyDictionary[psycopg.Connection[Any], dict[str, Any]] = WeakKeyDictionary()
 
 
 class Router:
@@ -320,7 +323,12 @@ def _connect_to_primary(params: dict[str, Any]) -> psycopg.Connection[Any]:
 def open_connection(conninfo: str | Callable[[], psycopg.Connection[Any]], **kwargs: Any) -> psycopg.Connection[Any]:
     """Opens a connection of the library's own: with autocommit, and without state that a pooler could lose."""
     try:
-        conn = conninfo() if callable(conninfo) else _connect_to_primary(parameters(conninfo, kwargs))
+        if callable(conninfo):
+            conn = conninfo()
+        else:
+            params = parameters(conninfo, kwargs)
+            conn = _connect_to_primary(dict(params))
+            _parameters[conn] = params
     except psycopg.OperationalError as error:
         raise CannotConnect(f"cannot connect to the database: {str(error).strip()}") from None
     try:
@@ -331,6 +339,13 @@ def open_connection(conninfo: str | Callable[[], psycopg.Connection[Any]], **kwa
         conn.close()
         raise
     return conn
+
+
+def keywords_of(conn: psycopg.Connection[Any]) -> dict[str, str | int]:
+    """With which another process can connect. libpq knows only the host, and the address, that psycopg has chosen."""
+    params = _parameters.get(conn) or {it.keyword.decode(): os.fsdecode(it.val) for it in conn.pgconn.info if it.val}
+    return {name: os.fspath(value) if isinstance(value, os.PathLike) else value
+            for name, value in params.items() if isinstance(value, str | int | os.PathLike)}
 
 
 def parameters(conninfo: str, kwargs: dict[str, Any]) -> dict[str, Any]:

@@ -106,6 +106,27 @@ def test_a_job_commits_with_the_models_of_flask_sqlalchemy(bind, q, table):
     assert q.messages() == ["commit"]
 
 
+@pytest.mark.parametrize("is_async", [False, True])
+def test_each_handler_has_its_own_flask_context(is_async, q, db, jobs, drain):
+    app, sessions = flask.Flask(__name__), []
+    app.config.update(SQLALCHEMY_DATABASE_URI="postgresql+psycopg://")
+    orm = flask_sqlalchemy.SQLAlchemy(app)
+
+    def note(job):
+        assert flask.current_app.name == app.name
+        sessions.append(orm.session())
+
+    async def note_async(job):
+        note(job)
+
+    jobs.work(q.name)(note_async if is_async else note)
+    for n in range(2):
+        pg_queen.enqueue(db, q.name, n)
+    with app.app_context():
+        drain()
+        assert len({*sessions, orm.session()}) == 3
+
+
 def test_sentry_gets_each_first_failure_once_with_its_exception(db, q, other, jobs, drain, request):
     events = []
     request.addfinalizer(lambda: sentry_sdk.get_global_scope().set_client(None))

@@ -61,6 +61,7 @@ class Nodes:
             self._shared.log.info("%s has left the cluster", node.name)
             gone = self.servers.pop(node)
             gone.disconnect()
+            gone.session.witness.close()
             gone.leases.lose_all()
             del self._seen[node]
         for node in nodes:

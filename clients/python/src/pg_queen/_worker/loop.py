@@ -116,6 +116,7 @@ class Loop:
         self.slots.give_up()
         for server in self.servers:
             server.disconnect()
+            server.session.witness.close()
         if self._nodes:
             self._nodes.close()
         self._runner.close()

@@ -255,7 +255,6 @@ class Server:
         self.channel.close()
         self.waiter.channel.close()
         self._step_pool.disconnect()
-        self.session.witness.close()
         self.taking, self._taking_wait_at, self.trouble.retry_at = None, None, 0
         self.leases.repeat_wait()
         self._catch_up()

@@ -17,6 +17,7 @@ from pathlib import Path
 
 import psycopg
 
+from .._drivers import keywords_of
 from .._threads import start_thread
 from ..errors import Error
 from .connection import Connection, close_after_fork
@@ -43,15 +44,12 @@ class Witness:
             return
         self.close()
         self._start_at = time.monotonic() + _RESTART_INTERVAL
-        keywords = {it.keyword.decode(): os.fsdecode(it.val) for it in conn.pgconn.info if it.val}
-        if "host" in keywords:  # psycopg has resolved it, and the pooler may move
-            keywords.pop("hostaddr", None)
-        command = [sys.executable, "-BSc", _PROGRAM, str(Path(__file__).parents[2]), *map(str, sys.path)]
+        command = [sys.executable, "-BSc", _PROGRAM, *map(str, sys.path), str(Path(__file__).parents[2])]
         with suppress(OSError):
             self._process = subprocess.Popen(command, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL,
                                              stderr=subprocess.DEVNULL, start_new_session=True)
             close_after_fork(self)
-            os.write(self.fileno(), json.dumps([self._worker, keywords]).encode() + b"\n")
+            os.write(self.fileno(), json.dumps([self._worker, keywords_of(conn)]).encode() + b"\n")
 
     def close(self) -> None:
         process, self._process, self._start_at = self._process, None, 0.0

@@ -33,6 +33,11 @@ module Queen
         ObjectSpace.each_object(PG::Connection).select { |each| !each.finished? && each.conninfo_hash >= @mark }
       end
 
+      # As the application has given them.
+      def addresses
+        %i[host hostaddr port].index_with { |name| setting(name) }
+      end
+
       private
 
       def config
@@ -60,7 +65,7 @@ module Queen
       end
 
       def host_lists
-        %i[host hostaddr port].index_with { |name| setting(name).to_s.split(",", -1) }.select { |_, list| list.many? }
+        addresses.transform_values { |list| list.to_s.split(",", -1) }.select { |_, list| list.many? }
       end
 
       def setting(name)

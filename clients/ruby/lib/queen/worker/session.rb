@@ -42,10 +42,9 @@ module Queen
         connection.backend_pid
       end
 
-      # With which another process can open the same connection. pg has resolved the host, but a pooler may move.
+      # With which another process can open the same connection. libpq knows only the addresses that pg has chosen.
       def keywords
-        all = connection.conninfo_hash.compact_blank
-        all.key?(:host) ? all.except(:hostaddr) : all
+        connection.conninfo_hash.merge(@connector.addresses).compact_blank
       end
 
       def connected?

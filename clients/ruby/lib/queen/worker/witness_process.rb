@@ -3,8 +3,8 @@
 # The program of Queen::Worker::Witness. Its standard input ends when the worker's process does.
 return unless $PROGRAM_NAME == __FILE__
 
-# A job may wait for all of its process's children.
-Process.daemon(true, true)
+# A job may wait for all of its process's children. Process 1 would inherit this one, and never reap it.
+Process.daemon(true, true) unless Process.ppid == 1
 trap("TERM", "IGNORE")
 %w[json pg timeout].each { |library| require library }
 
