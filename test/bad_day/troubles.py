@@ -128,7 +128,7 @@ def password(t: Trial) -> None:
     role, port = f"rotated_{t.subject.name}", free_port()
     t.sql(f"CREATE ROLE {role} LOGIN PASSWORD 'one' IN ROLE worker")
     t.add_worker(UNTUNED._replace(role=role), {"PGPASSWORD": "one", "QUEEN_HEALTH": f"127.0.0.1:{port}"})
-    t.wait_for("the worker waits", lambda: t.sql(f"SELECT 1 FROM pg_stat_activity WHERE usename = '{role}' AND {WAITING}"))
+    t.wait_for("it waits", lambda: t.sql(f"SELECT 1 FROM pg_stat_activity WHERE usename = '{role}' AND {WAITING}"))
     t.sql(f"ALTER ROLE {role} PASSWORD 'two'")
     t.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = %s", role)
     began = time.monotonic()
@@ -165,7 +165,8 @@ def stalled(trials: list[Trial], server: Postgres) -> None:
                     t.counts(backlog))
 
     def switch() -> None:
-        query(server.port, f"ALTER SYSTEM SET synchronous_standby_names = '{next(standbys)}'", "SELECT pg_reload_conf()")
+        name = next(standbys)
+        query(server.port, f"ALTER SYSTEM SET synchronous_standby_names = '{name}'", "SELECT pg_reload_conf()")
         time.sleep(1)
 
     standbys = iter(("absent", ""))
@@ -190,7 +191,7 @@ def failover(trials: list[Trial], server: Postgres) -> None:
         t.wait_for("the worker is back", lambda: t.sql("SELECT 1 FROM queen.pg_stat_queen_app_workers"))
         began = time.monotonic()
         t.wait_for("its forgotten leases are free", lambda: min(t.counts(held[t]).values()) == 2, 60)
-        t.check((took := time.monotonic() - began) <= 35, f"after a failover, forgotten leases are free in {took:.0f} s")
+        t.check((took := time.monotonic() - began) <= 35, f"forgotten leases are free after {took:.0f} s")
 
     held: dict[Trial, list[str]] = {}
     each(trials, begin)

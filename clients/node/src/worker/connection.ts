@@ -2,7 +2,7 @@ import type { Socket } from 'node:net';
 import { Client, DatabaseError } from 'pg';
 import type { ServerConfig } from '../cluster/address';
 import { SECOND } from '../duration';
-import { ignore, QueenError } from '../errors';
+import { QueenError } from '../errors';
 import { firstOf, hostsOf, refuseStandby } from '../hosts';
 import { ClusterCalls } from '../sql/cluster';
 import { ConsumerCalls } from '../sql/consumer';
@@ -73,7 +73,7 @@ export class Connection {
   get resolvedConfig(): ServerConfig | undefined {
     if (!this.isConnected || !this.session || this.config.stream) return undefined;
     const { password, ssl, ...others } = this.session.connectionParameters;
-    const { identity, enableChannelBinding } = this.config as ServerConfig & { enableChannelBinding?: boolean };
+    const { identity, enableChannelBinding } = this.config;
     const hosts = hostsOf(this.config).map((host) => new Client(host));
     const list = (name: 'host' | 'port') => hosts.map((host) => host[name]).join(',');
     return Object.assign(others, hosts.length > 1 && { host: list('host'), port: list('port') }, {
