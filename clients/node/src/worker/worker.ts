@@ -37,7 +37,7 @@ const MAX_PARTITIONS = 1000;
 const MAX_PREFETCH = 10_000;
 
 /** For the application's own clean-up, if handlers run on after a stop. */
-const TIME_TO_EXIT = SECOND;
+const TIME_TO_EXIT = SECOND / 10;
 
 /** It gets one delivery and perhaps a transaction, or a batch and a signal. */
 type Handler = (given: never, second: never) => unknown;
@@ -269,7 +269,7 @@ export class Worker<Queues = AnyQueues> {
 
   /**
    * Starts the worker, stops it on SIGTERM or SIGINT, and resolves when it has stopped. If handlers run on after such a
-   * stop, although their messages were given back, it ends the process a second later. SIGTSTP makes the worker quiet.
+   * stop, although their messages were given back, it then ends the process. SIGTSTP makes the worker quiet.
    */
   async run(options: RunOptions = {}): Promise<void> {
     let firstAt: number | undefined;

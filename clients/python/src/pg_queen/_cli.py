@@ -55,7 +55,7 @@ def _load(parser: argparse.ArgumentParser, spec: str) -> App:
             raise  # one of the module's own imports has failed, and the stack shows which
         parser.error(f"there is no module {module_name!r} in the current directory or on Python's path")
     app = getattr(module, name or "app", None)
-    if name and callable(app):
+    if name and callable(app) and not hasattr(app, "wsgi_app"):  # a factory, and not Flask's application
         app = app()
     if not isinstance(app, App):
         parser.error(f"module {module_name!r} has no pg_queen.App named {name or 'app'!r}")

@@ -6,6 +6,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from contextvars import ContextVar
 from functools import cache, partial
 from typing import Any
 from weakref import WeakKeyDictionary
@@ -17,7 +18,10 @@ _NAME_THE_BIND = 'session.connection(bind_arguments={"mapper": Model})'
 
 # For each transaction of a session with several binds, the connection that its calls use.
 _joined: WeakKeyDictionary[Any, Any] = WeakKeyDictionary()
-# The sessions of new_session, by their scopes.
+# The connection of each session that is confined to one.
+_confined: WeakKeyDictionary[Any, Any] = WeakKeyDictionary()
+# The sessions of new_session: by their registries and threads, and by their scopes.
+_of_call: ContextVar[dict[tuple[object, int], Any]] = ContextVar("pg_queen_sessions")
 _in_force: dict[tuple[object, object], Any] = {}
 
 
@@ -68,9 +72,13 @@ def new_session(registry: Any) -> Iterator[Any]:
     outer, scope = registry(), _scope(registry)
     _in_force.pop(scope, None)
     registry.clear()
+    session = _in_force[scope] = registry()
+    outer_sessions = _of_call.get({})
+    _of_call.set({**outer_sessions, (registry, threading.get_ident()): session})
     try:
-        yield _in_force.setdefault(scope, registry())
+        yield session
     finally:
+        _of_call.set(outer_sessions)
         _in_force.pop(scope, None)
         registry.set(outer)
 
@@ -80,7 +88,13 @@ def _scope(registry: Any) -> tuple[object, object]:
 
 
 def _session_for(registry: Any, create: Callable[[], Any]) -> Any:
-    return _in_force.get(_scope(registry)) or create()
+    """Another scope in the same call, such as a new context of Flask, gets its own session in the same transaction."""
+    if session := _in_force.get(_scope(registry)):
+        return session
+    session, first = create(), _of_call.get({}).get((registry, threading.get_ident()))
+    if first is not None and (conn := _confined.get(first)) and not conn.closed:
+        confine(session, conn)
+    return session
 
 
 def confine(session: Any, conn: Any) -> None:
@@ -95,7 +109,7 @@ def confine(session: Any, conn: Any) -> None:
         if conn.in_transaction() and conn.get_nested_transaction() is outer:
             conn.begin_nested()
 
-    session.get_bind = get_bind
+    session.get_bind, _confined[session] = get_bind, conn
     if hasattr(session, "join_transaction_mode"):
         session.join_transaction_mode = "create_savepoint"
     else:  # version 1.4

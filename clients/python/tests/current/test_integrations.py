@@ -127,6 +127,27 @@ def test_each_handler_has_its_own_flask_context(is_async, q, db, jobs, drain):
         assert len({*sessions, orm.session()}) == 3
 
 
+def test_a_new_flask_context_stays_in_the_transaction_of_its_job(q, db, jobs, drain, table):
+    app = flask.Flask(__name__)
+    app.config.update(SQLALCHEMY_DATABASE_URI="postgresql+psycopg://")
+    orm = flask_sqlalchemy.SQLAlchemy(app)
+
+    @jobs.work(q.name, transaction=orm.session)
+    def handler(job, _):
+        orm.session.execute(orm.text(f"INSERT INTO {table} VALUES ({job.attempt})"))
+        with app.app_context():
+            orm.session.execute(orm.text(f"INSERT INTO {table} VALUES ({10 * job.attempt})"))
+            orm.session.commit()
+        if job.attempt == 1:
+            raise pg_queen.Retry(0)
+
+    pg_queen.enqueue(db, q.name, 1)
+    with app.app_context():
+        drain()
+        orm.engine.dispose()
+    assert db.execute(f"SELECT * FROM {table} ORDER BY 1").fetchall() == [(2,), (20,)]
+
+
 def test_sentry_gets_each_first_failure_once_with_its_exception(db, q, other, jobs, drain, request):
     events = []
     request.addfinalizer(lambda: sentry_sdk.get_global_scope().set_client(None))
