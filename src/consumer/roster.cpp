@@ -202,24 +202,50 @@ end_stalled_calls(RosterEntry *entry, TimestampTz now)
 	if (now < entry->checked_at + USECS_PER_SEC)
 		return;
 	entry->checked_at = now;
+
+	const auto end = [&](int number) {
+		if (ProcGlobal->allProcs[number].waitLSN != InvalidXLogRecPtr)
+			entry->stalled_at = now;
+		(void) kill(roster->sessions[number].pid, SIGTERM);
+	};
+	int oldest = 0;
+	int count = 0;
+
 	for (int number = 0; number < MaxBackends; number++)
 	{
 		const RosterSession *session = &roster->sessions[number];
 		const volatile PGPROC *process = &ProcGlobal->allProcs[number];
 
-		if (session->key != entry->key || session->called_at >= now - longest_call)
+		if (session->key != entry->key || session->called_at > now - prompt ||
+			session->transaction == InvalidLocalTransactionId ||
+			(process->waitLSN == InvalidXLogRecPtr && process->waitLock == nullptr))
 			continue;
-
-		const bool is_committing = process->waitLSN != InvalidXLogRecPtr;
-		const bool is_in_call =
-			session->transaction != InvalidLocalTransactionId &&
-			((session->is_waiting && entry->waiter != number + 1) || proc_lxid(number) == session->transaction);
-
-		if (is_in_call && (is_committing || process->waitLock != nullptr))
-			(void) kill(process->pid, SIGTERM);
-		if (is_in_call && is_committing)
-			entry->stalled_at = now;
+		if (proc_lxid(number) != session->transaction && !(session->is_waiting && entry->waiter != number + 1))
+			continue;
+		if (session->called_at < now - longest_call)
+			end(number);
+		else if (count++ == 0 || session->called_at < roster->sessions[oldest].called_at)
+			oldest = number;
 	}
+	/* it has two connections, so a pooler's timeout has taken this one away early */
+	if (count > 2)
+		end(oldest);
+}
+
+/* In session mode, a connection and a session stay together. */
+void
+note_link(RosterEntry *entry, int32 announced_pid)
+{
+	PoolerLink *place = std::end(entry->links) - 1;
+
+	for (PoolerLink &link : entry->links)
+	{
+		entry->shares_sessions |= (link.pid == MyProcPid) != (link.announced_pid == announced_pid);
+		if (link.pid == MyProcPid)
+			place = &link;
+	}
+	std::copy_backward(entry->links, place, place + 1);
+	entry->links[0] = {MyProcPid, announced_pid};
 }
 
 /* The view shows ids, so it must not be possible to find an id that has the key of another role's. */
@@ -269,9 +295,13 @@ note_news(RosterEntry *entry, const WorkerNews *news, TimestampTz now)
 	entry->stage = Max(entry->stage, news->stage);
 	entry->gone_at = entry->stage == WorkerStage::stopped ? now : 0;
 	if (has_returned)
+	{
+		entry->absent_since = entry->broke_at;
 		entry->reachable_since = now;
+	}
 	if (news->backend_pid != 0)
 	{
+		note_link(entry, news->backend_pid);
 		entry->pooled = !roster_caller.is_direct;
 		entry->route = my_session()->route;
 	}
@@ -365,7 +395,7 @@ roster_enter(const WorkerNews *news, bool *is_new)
 
 	if (is_witness || news->backend_pid != 0)
 		session->route = route_of_session(!roster_caller.is_direct);
-	*session = {entry->key, session->route, roster_caller.is_direct, false, transaction, MyStartTimestamp, now};
+	*session = {entry->key, session->route, roster_caller.is_direct, false, transaction, MyProcPid, now};
 	end_stalled_calls(entry, now);
 
 	const bool is_news =
@@ -402,6 +432,8 @@ roster_wait_begin()
 		entry->waiter = my_proc_number() + 1;
 		my_session()->is_waiting = true;
 		has_returned = entry->pooled && entry->last_call > entry->wait_ended_at + prompt;
+		if (has_returned)
+			entry->absent_since = entry->wait_ended_at;
 		(has_returned ? entry->reachable_since : entry->served_at) = entry->last_call;
 	});
 	if (has_returned)

@@ -58,6 +58,13 @@ struct WorkerProfile
 	QueueFilter cron_queues;
 };
 
+/* A session that a pooler has given to a worker's connection, for which it had announced that process id. */
+struct PoolerLink
+{
+	int32 pid;
+	int32 announced_pid;
+};
+
 /* A time of 0 means never. */
 struct RosterEntry
 {
@@ -73,13 +80,16 @@ struct RosterEntry
 	bool woken;		/* its wait is to end, or its next one */
 	bool is_broken; /* there has been no call since broke_at */
 	bool has_spoken;
-	int32 waiter; /* the number of the process that waits for it, plus one */
-	uint64 route; /* the same for workers that may share a pooler or proxy; 0: there is none */
+	bool shares_sessions; /* its pooler is in transaction mode */
+	PoolerLink links[4];  /* the latest first */
+	int32 waiter;		  /* the number of the process that waits for it, plus one */
+	uint64 route;		  /* the same for workers that may share a pooler or proxy; 0: there is none */
 	TimestampTz first_call;
 	TimestampTz last_call;
 	TimestampTz witnessed_at;
 	TimestampTz broke_at;
 	TimestampTz reachable_since; /* its first call, or its return */
+	TimestampTz absent_since;	 /* before that return */
 	TimestampTz wait_ended_at;
 	TimestampTz served_at;	/* when a wait has last followed another promptly */
 	TimestampTz back_at;	/* it has come from before a restart or failover, and may have forgotten leases */
@@ -122,7 +132,7 @@ struct RosterSession
 	bool is_direct;
 	bool is_waiting; /* a wait has many transactions */
 	LocalTransactionId transaction;
-	TimestampTz started_at;
+	int32 pid;
 	TimestampTz called_at;
 };
 

@@ -235,8 +235,8 @@ finish(WorkerCall *call)
 		(void) roster_enter(&goodbye, &call->is_new);
 	call->out.flag("declare", is_due_to_declare(call));
 	call->out.flag("pooled", call->pooled);
-	call->out.flag("needs_witness", call->pooled && call->worker.is_alive(call->worker.last_call) &&
-										call->lessee.is_watched && !call->worker.has_witness());
+	call->out.flag("needs_witness", call->pooled && call->worker.shares_sessions && call->lessee.is_watched &&
+										call->worker.gone_at == 0 && !call->worker.has_witness());
 	call->out.close('}');
 	if (call->list != nullptr)
 		queue_list_close(call->list);

@@ -48,31 +48,27 @@ has_other_socket(const Evidence &evidence, const RosterEntry &worker)
 	});
 }
 
-/* Has the socket broken while all else on its route went on? */
+/* Has all else on its route gone on? Several poolers may share that, so a session of its own pooler must remain. */
 bool
-has_broken_alone(const Evidence &evidence, const RosterEntry &worker)
+has_vanished_alone(const Evidence &evidence, const RosterEntry &worker, TimestampTz vanished)
 {
+	const auto coincides = [&](TimestampTz at) { return at > worker.first_call && std::abs(at - vanished) < spread; };
 	const auto is_companion = [&](const RosterEntry &other) {
-		const auto coincides = [&](TimestampTz at) {
-			return at > worker.first_call && std::abs(at - worker.broke_at) < spread;
-		};
-
 		return other.key != worker.key && other.route == worker.route && other.gone_at == 0 &&
-			   other.first_call < worker.broke_at &&
+			   other.first_call < vanished &&
 			   (coincides(other.broke_at) || (other.has_witness() && coincides(other.last_sign())));
 	};
-	const auto is_of_its_pooler = [&](const RosterSession &session) {
-		return session.route == worker.route && session.started_at < worker.broke_at;
+	const auto has_served_it = [&](const RosterSession &session) {
+		return std::ranges::count(worker.links, session.pid, &PoolerLink::pid) > 0;
 	};
 
-	return worker.is_broken && evidence.now >= worker.broke_at + spread &&
-		   std::ranges::none_of(evidence.workers, is_companion) &&
-		   (!worker.pooled || std::ranges::any_of(evidence.sessions, is_of_its_pooler));
+	return evidence.now >= vanished + spread && std::ranges::none_of(evidence.workers, is_companion) &&
+		   (!worker.pooled || std::ranges::any_of(evidence.sessions, has_served_it));
 }
 
-/* Since when its peers show that the worker could have called. A worker that takes its place may have another route. */
+/* Since when its peers show that the worker could have called. One that takes its place may have another route. */
 TimestampTz
-could_call_since(const Evidence &evidence, const RosterEntry &worker, TimestampTz vanished)
+could_call_since(const Evidence &evidence, const RosterEntry &worker, TimestampTz vanished, bool is_alone)
 {
 	TimestampTz earliest = DT_NOEND;
 
@@ -81,8 +77,10 @@ could_call_since(const Evidence &evidence, const RosterEntry &worker, TimestampT
 		const TimestampTz since = Max(vanished, peer.reachable_since);
 		const TimestampTz until = peer.pooled ? peer.served_at : peer.waiter != 0 ? evidence.now : peer.last_call;
 		const bool is_newcomer = peer.first_call > vanished && peer.pooled == worker.pooled && peer.role == worker.role;
+		const bool was_away_too = since > vanished && peer.absent_since < vanished + spread;
+		const bool shares_fate = peer.route == worker.route && (is_alone || !worker.pooled || was_away_too);
 
-		if (peer.key != worker.key && (peer.route == worker.route || is_newcomer) && until >= since + spread)
+		if (peer.key != worker.key && (shares_fate || is_newcomer) && until >= since + spread)
 			earliest = Min(earliest, since);
 	}
 	return earliest;
@@ -92,12 +90,14 @@ could_call_since(const Evidence &evidence, const RosterEntry &worker, TimestampT
 TimestampTz
 time_of_death(const Evidence &evidence, const RosterEntry &worker, TimestampTz vanished)
 {
+	const bool is_alone = has_vanished_alone(evidence, worker, vanished);
+
 	if (has_other_socket(evidence, worker))
 		return 0;
-	if ((worker.route == 0 && !worker.has_witness()) || has_broken_alone(evidence, worker))
+	if (worker.route == 0 || (worker.is_broken && is_alone))
 		return vanished;
 
-	const TimestampTz since = could_call_since(evidence, worker, vanished);
+	const TimestampTz since = could_call_since(evidence, worker, vanished, is_alone);
 
 	return since == vanished || since <= evidence.now - patience ? since : 0;
 }

@@ -85,7 +85,9 @@ sub peer_calls
 stop_clock('wall');
 
 my ($dead, $blocked, $unwitnessed, $deserted) = map { holder($pooled) } 1 .. 4;
-ok(report($dead->{id}, [], $pooled)->{needs_witness}, 'a pooled worker is asked for a witness');
+ok(!report($dead->{id}, [], $pooled)->{needs_witness}, 'a worker whose pooler may be in session mode needs no witness');
+report($deserted->{id}, [], { backend_pid => 2 });
+ok(report($dead->{id}, [], { backend_pid => 2 })->{needs_witness}, 'one whose connections share a session does');
 witness($_) foreach $dead, $blocked, $deserted;
 ok(!report($dead->{id}, [], $pooled)->{needs_witness}, 'until it has one');
 pass_time(10);
@@ -104,16 +106,39 @@ is(judged($dead, $blocked, $unwitnessed, $deserted), '11 66 66 66', 'then the on
 witness($blocked, 'gone');
 is(judged($blocked), '11', 'a witness can also say so');
 
+sub close_pool
+{
+	KeptSession::close_session($node->port);
+	wait_for_sql($node, q{SELECT count(*) = 1 FROM pg_stat_activity WHERE backend_type = 'client backend'}, 'the pool to be empty');
+}
+
+# Returns when these have been silent for 20 s, while the peer has gone on.
+sub fall_silent
+{
+	my ($meanwhile, @workers) = @_;
+
+	peer_calls($peer, 0, 1);
+	witness($_) foreach @workers;
+	$meanwhile->();
+	peer_calls($peer, (1.5) x 14);
+	return judged(@workers);
+}
+
+is(fall_silent(sub { }, holder($pooled)), '11', 'a worker that falls silent alone is gone while a peer goes on');
+is(fall_silent(sub { }, map { holder($pooled) } 1, 2), '66 66', 'two may have another pooler at the same address');
+
+my $paused = holder($pooled);
+is(fall_silent(\&close_pool, $paused), '66', 'and so may one whose sessions have all ended');
+peer_calls($peer, 5, (1.5) x 12);
+is(judged($paused), '66', 'a later pause of the peer changes nothing');
+
 my $lone = holder($pooled);
 break_off(session($lone, 1));
-KeptSession::close_session($node->port);
-wait_for_sql($node, q{SELECT count(*) = 1 FROM pg_stat_activity WHERE backend_type = 'client backend'}, 'the pool to be empty');
+close_pool();
 pass_time(5);
 is(judged($lone), '66', 'a socket that breaks with the last session of its pooler is no death');
 
-my $pool = session({ id => $peer }, 1);
 my @pair = map { holder($pooled) } 1, 2;
-is(judged($lone), '66', 'nor does a new session of the pooler make it one');
 break_off(map { session($_, 1) } @pair);
 pass_time(5);
 is(judged(@pair), '66 66', 'nor are sockets that break together');
@@ -121,7 +146,6 @@ report($lone->{id}, [], $pooled);
 break_off(session($lone, 1));
 pass_time(5);
 is(judged($lone), '11', 'one that breaks alone, while its pooler stays, is');
-$pool->quit;
 
 my $direct = holder();
 my @sockets = map { session($direct, 'pg_backend_pid()') } 1, 2;

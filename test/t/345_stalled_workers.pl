@@ -57,7 +57,12 @@ my $take = stall('take', "SELECT pg_advisory_lock(1) FROM queen.worker_take('$wo
 advance_clock(30, 'wall');
 report($worker, []);
 ok(!$take->finish, 'the same goes for a call that waits for a lock');
+my @takes = map { stall("take$_", "SELECT pg_advisory_lock(1) FROM queen.worker_report('$worker', NULL)") } 1 .. 3;
+advance_clock(3, 'wall');
+report($worker, []);
+ok(!$takes[0]->finish, 'and sooner for the oldest of three');
 $locker->quit;
+ok($_->finish, 'but not for the others') foreach @takes[ 1, 2 ];
 
 push @runs, stall('repeated', reporting($worker, \@outcome));
 is(stalled(), 'other repeated shop', 'the repeated outcome waits for the standby too');

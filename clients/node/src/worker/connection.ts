@@ -71,14 +71,14 @@ export class Connection {
 
   /** With which another process can open the same connection. The password and the key are not enumerable. */
   get resolvedConfig(): ServerConfig | undefined {
-    if (!this.isConnected || !this.session || this.config.stream) return undefined;
-    const { password, ssl, ...others } = this.session.connectionParameters;
-    const { identity, enableChannelBinding } = this.config;
-    const hosts = hostsOf(this.config).map((host) => new Client(host));
+    const hosts = hostsOf(this.config).map((host) => new Client(host) as Session);
+    const { password, ssl, ...others } = (hosts[0] as Session).connectionParameters;
+    const { identity, enableChannelBinding, stream } = this.config;
+    // A password from a function may expire.
+    if (stream || typeof password === 'function') return undefined;
     const list = (name: 'host' | 'port') => hosts.map((host) => host[name]).join(',');
     return Object.assign(others, hosts.length > 1 && { host: list('host'), port: list('port') }, {
-      identity, enableChannelBinding,
-      password: typeof password === 'string' ? password : undefined,
+      identity, enableChannelBinding, password,
       ssl: ssl && typeof ssl === 'object' ? { ...ssl, key: ssl.key } : ssl,
     });
   }

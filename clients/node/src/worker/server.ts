@@ -266,7 +266,7 @@ export class Server {
 
   private note(result: Result): Result {
     this.waiter.isPooled = result.pooled ?? false;
-    if (result.needs_witness) this.witness.start(() => this.waiting.resolvedConfig ?? this.main.resolvedConfig);
+    if (result.needs_witness) this.witness.start(() => this.main.resolvedConfig);
     if (result.declare) this.declaration.request();
     return result;
   }

@@ -341,11 +341,12 @@ def open_connection(conninfo: str | Callable[[], psycopg.Connection[Any]], **kwa
     return conn
 
 
-def keywords_of(conn: psycopg.Connection[Any]) -> dict[str, str | int]:
-    """With which another process can connect. libpq knows only the host, and the address, that psycopg has chosen."""
-    params = _parameters.get(conn) or {it.keyword.decode(): os.fsdecode(it.val) for it in conn.pgconn.info if it.val}
+def keywords_of(conn: psycopg.Connection[Any]) -> dict[str, str | int] | None:
+    """With which another process can connect. A function of the application's may have a password that expires."""
+    if conn not in _parameters:
+        return None
     return {name: os.fspath(value) if isinstance(value, os.PathLike) else value
-            for name, value in params.items() if isinstance(value, str | int | os.PathLike)}
+            for name, value in _parameters[conn].items() if isinstance(value, str | int | os.PathLike)}
 
 
 def parameters(conninfo: str, kwargs: dict[str, Any]) -> dict[str, Any]:

@@ -14,6 +14,7 @@ import threading
 import time
 from contextlib import suppress
 from pathlib import Path
+from typing import IO
 
 import psycopg
 
@@ -23,18 +24,23 @@ from ..errors import Error
 from .connection import Connection, close_after_fork
 
 _RESTART_INTERVAL = 60.0
-_PROGRAM = f"import sys; sys.path[:] = sys.argv[1:]; from {__name__} import testify; testify()"
+
+# A handler may wait for all of its process's children. Process 1 would inherit this one, and never reap it.
+_PROGRAM = f"""import os, sys
+if hasattr(os, "fork") and os.getppid() != 1 and os.fork(): os._exit(0)
+sys.path[:] = sys.argv[1:]
+from {__name__} import testify
+testify()"""
 
 
 class Witness:
     def __init__(self, worker: str) -> None:
         self._worker = worker
-        self._process: subprocess.Popen[bytes] | None = None
+        self._orders: IO[bytes] | None = None
         self._start_at = 0.0
 
     def fileno(self) -> int:
-        pipe = self._process and self._process.stdin
-        return pipe.fileno() if pipe and not pipe.closed else -1
+        return self._orders.fileno() if self._orders else -1
 
     def start(self, conn: psycopg.Connection[object]) -> None:
         """Replaces the earlier one. Without one, the worker's death may only show later."""
@@ -44,24 +50,29 @@ class Witness:
             return
         self.close()
         self._start_at = time.monotonic() + _RESTART_INTERVAL
+        if not (keywords := keywords_of(conn)):
+            return
         command = [sys.executable, "-BSc", _PROGRAM, *map(str, sys.path), str(Path(__file__).parents[2])]
-        with suppress(OSError):
-            self._process = subprocess.Popen(command, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL,
-                                             stderr=subprocess.DEVNULL, start_new_session=True)
+        with suppress(OSError, RuntimeError):
+            process = subprocess.Popen(command, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL,
+                                       stderr=subprocess.DEVNULL, start_new_session=True)
+            self._orders = process.stdin
             close_after_fork(self)
-            os.write(self.fileno(), json.dumps([self._worker, keywords_of(conn)]).encode() + b"\n")
+            os.write(self.fileno(), json.dumps([self._worker, keywords]).encode() + b"\n")
+            start_thread("witness", process.wait)
 
     def close(self) -> None:
-        process, self._process, self._start_at = self._process, None, 0.0
-        if process:
-            with process:
-                process.kill()
+        orders, self._orders = self._orders, None
+        if orders:
+            with suppress(OSError), orders:
+                orders.write(b"leave\n")
 
 
 def testify() -> None:
     """Its standard input ends when the worker's process does."""
     def watch() -> None:
-        sys.stdin.read()
+        if sys.stdin.readline():
+            os._exit(0)
         time.sleep(0.25)  # the worker's last call comes first
         has_died.set()
 

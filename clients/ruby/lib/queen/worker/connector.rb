@@ -34,8 +34,8 @@ module Queen
       end
 
       # As the application has given them.
-      def addresses
-        %i[host hostaddr port].index_with { |name| setting(name) }
+      def given(names)
+        names.index_with { |name| setting(name) }
       end
 
       private
@@ -65,7 +65,7 @@ module Queen
       end
 
       def host_lists
-        addresses.transform_values { |list| list.to_s.split(",", -1) }.select { |_, list| list.many? }
+        %i[host hostaddr port].index_with { |name| setting(name).to_s.split(",", -1) }.select { |_, list| list.many? }
       end
 
       def setting(name)

@@ -42,9 +42,10 @@ module Queen
         connection.backend_pid
       end
 
-      # With which another process can open the same connection. libpq knows only the addresses that pg has chosen.
+      # With which another process can open the same connection. libpq knows only the addresses that pg has chosen,
+      # and a password that the application has not given may expire.
       def keywords
-        connection.conninfo_hash.merge(@connector.addresses).compact_blank
+        connection.conninfo_hash.merge(@connector.given(%i[host hostaddr port password])).compact_blank
       end
 
       def connected?
