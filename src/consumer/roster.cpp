@@ -169,6 +169,9 @@ at_session_end(int, Datum)
 		}
 		is_news = entry->is_broken;
 	}
+	for (RosterEntry &entry : std::span(roster->entries, roster_caller.is_direct ? 0 : (Size) roster->count))
+		if (std::ranges::count(entry.links, MyProcPid, &PoolerLink::pid) > 0)
+			entry.relinked_at = Max(entry.relinked_at, my_session()->called_at);
 	*my_session() = {};
 	LWLockRelease(&roster->lock.lock);
 	if (is_news)

@@ -90,6 +90,7 @@ struct RosterEntry
 	TimestampTz broke_at;
 	TimestampTz reachable_since; /* its first call, or its return */
 	TimestampTz absent_since;	 /* before that return */
+	TimestampTz relinked_at;	 /* the last call on those of its links that have ended */
 	TimestampTz wait_ended_at;
 	TimestampTz served_at;	/* when a wait has last followed another promptly */
 	TimestampTz back_at;	/* it has come from before a restart or failover, and may have forgotten leases */

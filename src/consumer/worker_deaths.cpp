@@ -48,7 +48,7 @@ has_other_socket(const Evidence &evidence, const RosterEntry &worker)
 	});
 }
 
-/* Has all else on its route gone on? Several poolers may share that, so a session of its own pooler must remain. */
+/* Has all else on its route gone on? Several poolers may share that, so a session of its own pooler must have gone on. */
 bool
 has_vanished_alone(const Evidence &evidence, const RosterEntry &worker, TimestampTz vanished)
 {
@@ -63,7 +63,8 @@ has_vanished_alone(const Evidence &evidence, const RosterEntry &worker, Timestam
 	};
 
 	return evidence.now >= vanished + spread && std::ranges::none_of(evidence.workers, is_companion) &&
-		   (!worker.pooled || std::ranges::any_of(evidence.sessions, has_served_it));
+		   (!worker.pooled || worker.relinked_at > vanished + USECS_PER_SEC ||
+			std::ranges::any_of(evidence.sessions, has_served_it));
 }
 
 /* Since when its peers show that the worker could have called. One that takes its place may have another route. */

@@ -127,6 +127,8 @@ sub fall_silent
 is(fall_silent(sub { }, holder($pooled)), '11', 'a worker that falls silent alone is gone while a peer goes on');
 is(fall_silent(sub { }, map { holder($pooled) } 1, 2), '66 66', 'two may have another pooler at the same address');
 
+is(fall_silent(sub { peer_calls($peer, 1.5); close_pool() }, holder($pooled)), '11', 'sessions that have served others since may end');
+
 my $paused = holder($pooled);
 is(fall_silent(\&close_pool, $paused), '66', 'and so may one whose sessions have all ended');
 peer_calls($peer, 5, (1.5) x 12);
