@@ -80,7 +80,7 @@ SELECT * FROM queen.dequeue('vd fail', 1, '1 h') \gset job_
 SELECT count(queen.enqueue('vd fail', '3', dedup_key => 'k', on_duplicate => 'replace'));
 SELECT queen.fail(:'job_message_id', :'job_receipt'), dead('vd fail'), taken('vd fail');
 
--- A postponed job is not done, but it was delivered.
+-- A postponed job is not done, but it was delivered. Its duplicate starts it.
 SELECT count(queen.create_queue(u, 'work', jsonb_build_object('dedup_until', substr(u, 4)))), count(queen.enqueue(u, '1', dedup_key => 'k'))
 FROM unnest('{vd done, vd delivered}'::text[]) u;
 SELECT u, queen.postpone(message_id, receipt, '1 day'), queen.enqueue(u, '2', dedup_key => 'k') = message_id, taken(u)

@@ -63,7 +63,7 @@ define conformance        quick lines   docs       "queen work and Python's work
 define compatibility      quick lines   test       "commands, output, addresses and exports of the released program"
 
 # These only repeat other suites in another setting, so CI leaves them to "make check-release".
-repeated_suites="clang asan tsan regress isolation conformance_all conformance_pooled bad_day upgrade_day orders_pooled compatibility_all"
+repeated_suites="clang asan tsan regress isolation conformance_all conformance_pooled bad_day troubles upgrade_day orders_pooled compatibility_all"
 
 has_servers() { [ "${suite_servers[$1]}" = yes ]; }
 list_suites() { for suite in "${all_suites[@]}"; do printf '%-20s %-6s %s\n' "$suite" "${suite_tier[$suite]}" "${suite_about[$suite]}"; done; }
