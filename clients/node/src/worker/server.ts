@@ -60,7 +60,7 @@ export class Server {
   private state?: CallOptions['state'];
   private lastTake = 0;
   private failures = 0;
-  private patientUntil = 0;
+  private readonly patientUntil = new Map<Connection, number>();
   private unanswered: number[] = [];
 
   constructor(
@@ -74,10 +74,10 @@ export class Server {
     this.waiting = new Connection((member ?? settings).config, log);
     this.steps = new StepPool(() => new Connection((member ?? settings).config, log));
     this.witness = new Witness(worker);
-    const brief: Patience = {
+    const brief = (connection: Connection): Patience => ({
       interval: timing.silence, late: timing.late,
-      isOver: (silence) => silence >= timing.deadline || this.givesUpEarly(),
-    };
+      isOver: (silence) => silence >= timing.deadline || this.givesUpEarly(connection),
+    });
     const long: Patience = {
       interval: 5 * SECOND, late: LONGEST_WAIT + timing.late,
       isOver: (silence) => silence >= LONGEST_WAIT + timing.deadline,
@@ -86,14 +86,14 @@ export class Server {
       worker, node: member?.number, connect: () => this.watch(connection, connection.processId()),
     });
     const watched = (connection: Connection): Execute => {
-      const execute = connection.executor(brief);
+      const execute = connection.executor(brief(connection));
       return (statement) => this.watch(connection, execute(statement));
     };
     this.calls = {
       main: callsOn(this.main, watched(this.main)),
       assisting: callsOn(this.waiting, watched(this.waiting)),
       waiting: callsOn(this.waiting, this.waiting.executor(long)),
-      waitingBriefly: callsOn(this.waiting, this.waiting.executor(brief)),
+      waitingBriefly: callsOn(this.waiting, this.waiting.executor(brief(this.waiting))),
     };
     this.plainCalls = new ConsumerCalls(watched(this.main));
     this.waiter = new Waiter(this.waiting, timing, {
@@ -258,9 +258,9 @@ export class Server {
   }
 
   /** Another connection may save a lease. But if commits stall, each try would leave a session behind. */
-  private givesUpEarly(): boolean {
-    if (performance.now() < this.patientUntil || !this.leases.isInDanger) return false;
-    this.patientUntil = performance.now() + this.settings.timing.deadline;
+  private givesUpEarly(connection: Connection): boolean {
+    if (performance.now() < (this.patientUntil.get(connection) ?? 0) || !this.leases.isInDanger) return false;
+    this.patientUntil.set(connection, performance.now() + this.settings.timing.deadline);
     return true;
   }
 
