@@ -235,18 +235,23 @@ end_stalled_calls(RosterEntry *entry, TimestampTz now)
 		end(oldest);
 }
 
-/* In session mode, a connection and a session stay together. */
+/* In session mode, a connection and a session stay together. In transaction mode they may for long, so peers count too. */
 void
 note_link(RosterEntry *entry, int32 announced_pid)
 {
 	PoolerLink *place = std::end(entry->links) - 1;
 
+	if (entry->pooled && entry->links[0].pid == 0)
+		for (const RosterEntry &peer : std::span(roster->entries, (Size) roster->count))
+			entry->shares_sessions |= peer.route == entry->route && peer.has_shared_session &&
+									  peer.last_call > entry->last_call - 5 * USECS_PER_MINUTE;
 	for (PoolerLink &link : entry->links)
 	{
-		entry->shares_sessions |= (link.pid == MyProcPid) != (link.announced_pid == announced_pid);
+		entry->has_shared_session |= (link.pid == MyProcPid) != (link.announced_pid == announced_pid);
 		if (link.pid == MyProcPid)
 			place = &link;
 	}
+	entry->shares_sessions |= entry->has_shared_session;
 	std::copy_backward(entry->links, place, place + 1);
 	entry->links[0] = {MyProcPid, announced_pid};
 }
@@ -304,9 +309,9 @@ note_news(RosterEntry *entry, const WorkerNews *news, TimestampTz now)
 	}
 	if (news->backend_pid != 0)
 	{
-		note_link(entry, news->backend_pid);
 		entry->pooled = !roster_caller.is_direct;
 		entry->route = my_session()->route;
+		note_link(entry, news->backend_pid);
 	}
 	/* a wait proves nothing about the connection for heartbeats */
 	if (news->kind != WorkerCallKind::wait && !std::exchange(entry->has_spoken, true) &&

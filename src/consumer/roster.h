@@ -80,6 +80,7 @@ struct RosterEntry
 	bool woken;		/* its wait is to end, or its next one */
 	bool is_broken; /* there has been no call since broke_at */
 	bool has_spoken;
+	bool has_shared_session;
 	bool shares_sessions; /* its pooler is in transaction mode */
 	PoolerLink links[4];  /* the latest first */
 	int32 waiter;		  /* the number of the process that waits for it, plus one */

@@ -87,10 +87,11 @@ def kills(t: Trial) -> None:
                 t.send([name])
                 worker = t.spawn(UNTUNED._replace(extra_queue=queue, port=pooler.port))
                 t.wait_for("the long job runs", lambda: note_returns() or t.service.busy_with(name), pause=0.2)
-                time.sleep(random.uniform(1.1, 2))
+                time.sleep(random.uniform(0, 1))
                 worker.kill() if n % 2 else os.killpg(worker.pid, signal.SIGKILL)
                 killed_at[queue] = time.monotonic()
                 worker.wait()
+                time.sleep(1.5)   # deaths that coincide are taken for an outage
         until(note_returns, 65, pause=0.5)
     times = [seconds for seconds in back_after.values() if seconds <= 60]
     t.check(len(times) == KILLS, f"{len(times)} of {KILLS} killed pooled workers' jobs are back within a minute, "

@@ -233,6 +233,7 @@ export class Server {
     this.taking++;
     try {
       const result = this.note(await this.leases.report(false, (reports) => call(take, reports)));
+      if (result.needs_witness) await this.witness.firstCall;
       const holds = (result.deliveries ?? []).map((taken) => {
         const source = this.sourceOf(taken);
         return 'id' in taken ? new JobHold(source, taken, this.steps.execute) : new LeaseHold(source, taken);

@@ -10,8 +10,9 @@ async function testify({ worker, config }: WitnessOrders): Promise<void> {
   const connection = new Connection(config, { warn: ignore });
   const patience = { interval: 3 * SECOND, late: Infinity, isOver: (silence: number) => silence >= 30 * SECOND };
   const calls = new WorkerCalls(connection.executor(patience), { worker });
-  while (process.connected) {
+  for (let isFirst = true; process.connected; isFirst = false) {
     await calls.report([], { witness: 'alive' }).catch(ignore);
+    if (isFirst) process.send?.('called', ignore);
     await sleep(SECOND);
   }
   // The worker's last call comes first.

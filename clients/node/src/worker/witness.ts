@@ -6,6 +6,7 @@ import { SECOND } from '../duration';
 import { ignore } from '../errors';
 
 const RESTART_INTERVAL = 60 * SECOND;
+const START_PATIENCE = 3 * SECOND;
 
 export interface WitnessOrders {
   worker: string;
@@ -17,6 +18,8 @@ export interface WitnessOrders {
  * and at last that it has died. Without one, as in a bundle, a death may only show later.
  */
 export class Witness {
+  /** A job may kill its worker, so the first ones wait for the witness's first call. */
+  firstCall?: Promise<void>;
   private child?: ChildProcess;
   private startAt = 0;
 
@@ -37,6 +40,14 @@ export class Witness {
         detached: true, execArgv: [], serialization: 'advanced', stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
       }).on('error', ignore);
       child.send({ worker: this.worker, config } satisfies WitnessOrders);
+      this.firstCall ??= new Promise((resolve) => {
+        const timer = setTimeout(resolve, START_PATIENCE);
+        const end = (): void => {
+          clearTimeout(timer);
+          resolve();
+        };
+        child.once('message', end).once('exit', end);
+      });
       child.unref();
       child.channel?.unref();
     } catch {

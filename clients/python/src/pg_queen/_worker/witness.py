@@ -13,6 +13,7 @@ import sys
 import threading
 import time
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import IO
 
@@ -24,6 +25,8 @@ from ..errors import Error
 from .connection import Connection, close_after_fork
 
 _RESTART_INTERVAL = 60.0
+# A job may kill its worker, so the first ones wait so long for the witness's first call.
+_START_PATIENCE = 3.0
 
 # A handler may wait for all of its process's children. Process 1 would inherit this one, and never reap it.
 _PROGRAM = f"""import os, sys
@@ -49,16 +52,18 @@ class Witness:
         if time.monotonic() < self._start_at or not is_python or os.environ.get("QUEEN_WITNESS") == "off":
             return
         self.close()
+        patience = 0 if self._start_at else _START_PATIENCE
         self._start_at = time.monotonic() + _RESTART_INTERVAL
         if not (keywords := keywords_of(conn)):
             return
         command = [sys.executable, "-BSc", _PROGRAM, *map(str, sys.path), str(Path(__file__).parents[2])]
         with suppress(OSError, RuntimeError):
-            process = subprocess.Popen(command, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL,
+            process = subprocess.Popen(command, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                        stderr=subprocess.DEVNULL, start_new_session=True)
             self._orders = process.stdin
             close_after_fork(self)
             os.write(self.fileno(), json.dumps([self._worker, keywords]).encode() + b"\n")
+            start_thread("witness", partial(_await_first_call, process)).join(patience)
             start_thread("witness", process.wait)
 
     def close(self) -> None:
@@ -68,8 +73,14 @@ class Witness:
                 orders.write(b"leave\n")
 
 
+def _await_first_call(process: subprocess.Popen[bytes]) -> None:
+    assert process.stdout
+    with process.stdout:
+        process.stdout.read()
+
+
 def testify() -> None:
-    """Its standard input ends when the worker's process does."""
+    """Its standard input ends when the worker's process does, and its output after its first call."""
     def watch() -> None:
         if sys.stdin.readline():
             os._exit(0)
@@ -83,6 +94,7 @@ def testify() -> None:
     while True:
         with suppress(Error, psycopg.Error):
             conn.run("SELECT queen.worker_report($1, NULL, $2)", [worker, json.dumps({"witness": word})])
+        os.dup2(2, 1)
         if word == "gone":
             return conn.close()
         word = "gone" if has_died.wait(1) else "alive"

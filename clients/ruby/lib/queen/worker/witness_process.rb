@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
-# The program of Queen::Worker::Witness. Its standard input ends when the worker's process does.
+# The program of Queen::Worker::Witness. Its standard input ends when the worker's process does, and its output
+# after its first call.
 return unless $PROGRAM_NAME == __FILE__
 
 # A job may wait for all of its process's children. Process 1 would inherit this one, and never reap it.
@@ -24,6 +25,7 @@ loop do
   rescue PG::Error, Timeout::Error, IOError, SystemCallError
     connection = connection&.close
   end
+  $stdout.reopen($stderr)
   break if word == "gone"
 
   watch.join(1)
