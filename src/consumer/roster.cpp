@@ -170,7 +170,7 @@ at_session_end(int, Datum)
 		is_news = entry->is_broken;
 	}
 	for (RosterEntry &entry : std::span(roster->entries, roster_caller.is_direct ? 0 : (Size) roster->count))
-		if (std::ranges::count(entry.links, MyProcPid, &PoolerLink::pid) > 0)
+		if (my_session()->is_of_pooler_of(entry))
 			entry.relinked_at = Max(entry.relinked_at, my_session()->called_at);
 	*my_session() = {};
 	LWLockRelease(&roster->lock.lock);
@@ -256,6 +256,15 @@ note_link(RosterEntry *entry, int32 announced_pid)
 	entry->links[0] = {MyProcPid, announced_pid};
 }
 
+/* Workers and sessions that have met have the same pooler. They know it by the earliest time that any has heard of. */
+void
+note_pooler(RosterEntry *entry, RosterSession *session, TimestampTz now)
+{
+	if (session->pooled_at == 0)
+		session->pooler = session->pooled_at = now;
+	entry->pooler = session->pooler = entry->pooler != 0 ? Min(entry->pooler, session->pooler) : session->pooler;
+}
+
 /* The view shows ids, so it must not be possible to find an id that has the key of another role's. */
 void
 identify(const pg_uuid_t *id)
@@ -312,6 +321,8 @@ note_news(RosterEntry *entry, const WorkerNews *news, TimestampTz now)
 		entry->pooled = !roster_caller.is_direct;
 		entry->route = my_session()->route;
 		note_link(entry, news->backend_pid);
+		if (entry->pooled)
+			note_pooler(entry, my_session(), now);
 	}
 	/* a wait proves nothing about the connection for heartbeats */
 	if (news->kind != WorkerCallKind::wait && !std::exchange(entry->has_spoken, true) &&
@@ -403,7 +414,8 @@ roster_enter(const WorkerNews *news, bool *is_new)
 
 	if (is_witness || news->backend_pid != 0)
 		session->route = route_of_session(!roster_caller.is_direct);
-	*session = {entry->key, session->route, roster_caller.is_direct, false, transaction, MyProcPid, now};
+	*session = {entry->key, session->route,	 roster_caller.is_direct, false, transaction, MyProcPid,
+				now,		session->pooler, session->pooled_at};
 	end_stalled_calls(entry, now);
 
 	const bool is_news =

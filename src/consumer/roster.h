@@ -7,6 +7,8 @@
 #ifndef QUEEN_CONSUMER_ROSTER_H
 #define QUEEN_CONSUMER_ROSTER_H
 
+#include <algorithm>
+
 #include "server/calls/errors.h"
 #include "server/memory/containers.h"
 
@@ -85,13 +87,14 @@ struct RosterEntry
 	PoolerLink links[4];  /* the latest first */
 	int32 waiter;		  /* the number of the process that waits for it, plus one */
 	uint64 route;		  /* the same for workers that may share a pooler or proxy; 0: there is none */
+	TimestampTz pooler;	  /* stands for its pooler: see note_pooler */
 	TimestampTz first_call;
 	TimestampTz last_call;
 	TimestampTz witnessed_at;
 	TimestampTz broke_at;
 	TimestampTz reachable_since; /* its first call, or its return */
 	TimestampTz absent_since;	 /* before that return */
-	TimestampTz relinked_at;	 /* the last call on those of its links that have ended */
+	TimestampTz relinked_at;	 /* the last call on those of its pooler's sessions that have ended */
 	TimestampTz wait_ended_at;
 	TimestampTz served_at;	/* when a wait has last followed another promptly */
 	TimestampTz back_at;	/* it has come from before a restart or failover, and may have forgotten leases */
@@ -136,6 +139,16 @@ struct RosterSession
 	LocalTransactionId transaction;
 	int32 pid;
 	TimestampTz called_at;
+	TimestampTz pooler;
+	TimestampTz pooled_at; /* its first call through that */
+
+	/* A death may end all the sessions that have served the worker, so those of its time count too. */
+	bool
+	is_of_pooler_of(const RosterEntry &worker) const
+	{
+		return std::ranges::count(worker.links, pid, &PoolerLink::pid) > 0 ||
+			   (pooler != 0 && pooler == worker.pooler && pooled_at < worker.last_call);
+	}
 };
 
 /* What a worker says about itself in any call. */

@@ -58,13 +58,11 @@ has_vanished_alone(const Evidence &evidence, const RosterEntry &worker, Timestam
 			   other.first_call < vanished &&
 			   (coincides(other.broke_at) || (other.has_witness() && coincides(other.last_sign())));
 	};
-	const auto has_served_it = [&](const RosterSession &session) {
-		return std::ranges::count(worker.links, session.pid, &PoolerLink::pid) > 0;
-	};
+	const auto is_of_its_pooler = [&](const RosterSession &session) { return session.is_of_pooler_of(worker); };
 
 	return evidence.now >= vanished + spread && std::ranges::none_of(evidence.workers, is_companion) &&
 		   (!worker.pooled || worker.relinked_at > vanished + USECS_PER_SEC ||
-			std::ranges::any_of(evidence.sessions, has_served_it));
+			std::ranges::any_of(evidence.sessions, is_of_its_pooler));
 }
 
 /* Since when its peers show that the worker could have called. One that takes its place may have another route. */

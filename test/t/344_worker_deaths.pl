@@ -152,6 +152,13 @@ break_off(session($lone, 1));
 pass_time(5);
 is(judged($lone), '11', 'one that breaks alone, while its pooler stays, is');
 
+my ($newborn, $shared) = (holder(), session({ id => $peer }, 1));
+report($peer, [], $pooled);
+$shared->query_safe(qq{SELECT FROM queen.worker_report('$_', NULL, '{"backend_pid": 1}')}) foreach $peer, $newborn->{id};
+break_off($shared);
+pass_time(5);
+is(judged($newborn), '11', 'also with its only session, if a peer has used that and another');
+
 my $direct = holder();
 my @sockets = map { session($direct, 'pg_backend_pid()') } 1, 2;
 break_off($sockets[0]);
