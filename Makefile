@@ -170,6 +170,7 @@ SQL_FILES = sql/00_header.sql \
 	sql/56_worker.sql \
 	sql/57_handlers.sql \
 	sql/58_flows.sql \
+	sql/59_results.sql \
 	sql/60_ack.sql \
 	sql/65_dead.sql \
 	sql/67_transfer.sql \

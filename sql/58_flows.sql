@@ -43,7 +43,7 @@ CREATE TABLE queen.job_news (
 	job_id          uuid        NOT NULL,
 	topic           smallint    NOT NULL,               -- src/workqueue/steps/news.h
 	tries           smallint    NOT NULL,
-	from_id         uuid,                               -- the link at which to go on
+	from_id         uuid,                               -- the link at which to go on; for results, see there
 	from_step       text        COLLATE "C",
 	PRIMARY KEY (due_at, serial)
 ) WITH (vacuum_truncate = off, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000, autovacuum_vacuum_cost_delay = 0);

@@ -23,6 +23,8 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('signal_by_key', 'producer'),
 		('list_steps', 'producer'),
 		('wait_job', 'producer'),
+		('write_results', 'producer'),
+		('wait_results', 'producer'),
 		('declare_queue', 'producer'),
 		('declare_capture', 'producer'),
 		('drop_capture', 'producer'),

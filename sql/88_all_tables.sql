@@ -52,8 +52,8 @@ BEGIN
 	FOR change IN
 		SELECT format('ALTER TABLE %s %s', attrelid::regclass, string_agg(format('ALTER %I SET COMPRESSION lz4', attname), ', '))
 		FROM pg_attribute
-		WHERE attrelid = ANY ('{queen.messages, queen.log_timers, queen.log_timer_rules, queen.dead_letters, queen.finished_jobs, queen.job_attempts, queen.job_steps}'::regclass[]::oid[])
-			AND attname = ANY ('{error, headers, last_error, message, message_text, payload, result}') AND attstorage <> 'p' AND attcompression = ''
+		WHERE attrelid = ANY ('{queen.messages, queen.log_timers, queen.log_timer_rules, queen.dead_letters, queen.finished_jobs, queen.job_attempts, queen.job_steps, queen.results}'::regclass[]::oid[])
+			AND attname = ANY ('{error, headers, last_error, message, message_text, payload, result, value}') AND attstorage <> 'p' AND attcompression = ''
 		GROUP BY attrelid
 	LOOP
 		EXECUTE change;

@@ -45,6 +45,7 @@
 #include "workqueue/end/verdicts.h"
 #include "workqueue/put/dedup.h"
 #include "workqueue/put/put.h"
+#include "workqueue/results/result_rows.h"
 #include "workqueue/rows/scan_marks.h"
 #include "workqueue/stats/type_notes.h"
 #include "workqueue/steps/news.h"
@@ -101,6 +102,7 @@ _PG_init(void)
 	queen::transaction_join(queen::TransactionStage::work_put, &queen::put_participant);
 	queen::transaction_join(queen::TransactionStage::work_marks, &queen::scan_marks_participant);
 	queen::transaction_join(queen::TransactionStage::job_news, &queen::job_news_participant);
+	queen::transaction_join(queen::TransactionStage::results, &queen::results_participant);
 	queen::transaction_join(queen::TransactionStage::node_hints, &queen::node_participant);
 	queen::transaction_join(queen::TransactionStage::timer_wakeup, &queen::timer_wakeup_participant);
 	queen::transaction_join(queen::TransactionStage::timers_due, &queen::due_participant);

@@ -23,7 +23,7 @@ my @order = (
 	qw(core server server/calls server/memory server/transactions server/processes server/tables server/rights),
 	qw(wakeup hotlist queue limits message timer_store),
 	qw(log/catalog log/segments log/push log/pop log/browse),
-	qw(workqueue/counts workqueue/rows workqueue/stats workqueue/steps workqueue/end workqueue/put workqueue/flows workqueue/take),
+	qw(workqueue/counts workqueue/rows workqueue/stats workqueue/steps workqueue/end workqueue/put workqueue/results workqueue/flows workqueue/take),
 	qw(capture consumer handlers timers jobs upkeep erase admin transfer monitor bgworker cluster), '');
 my %rank = map { $order[$_] => $_ } 0 .. $#order;
 sub folder_of { return $_[0] =~ m{^((?:server|log|workqueue)/[^/]+|[^/]+)/} ? $1 : ''; }

@@ -203,6 +203,7 @@ BEGIN
 			('{run_handlers}', 'refuse', 'Call queen.run_handlers() on each node.'),
 			('{notify_channel}', 'refuse', 'Use queen_cluster.wait(), or call queen.notify_channel() and LISTEN on each node.'),
 			-- queen.declare_capture refuses where this extension is installed
+			('{write_results, wait_results}', 'none', NULL),
 			('{declare_capture, drop_capture, backfill, list_captures, capture}', 'none', NULL),
 			-- these are in 35_consume.sql, 36_push.sql, 38_flows.sql, 45_handlers.sql and 75_erase.sql
 			('{wait, wait_any, worker_declare, push_many, enqueue_children, wait_job, declare_handler, erase, list_rights}', 'none', NULL)

@@ -201,7 +201,7 @@ continue_offsets(const QueueRow *queue)
 void
 delete_delayed_jobs(Name name)
 {
-	if (!within_flush_timeout([&] { (void) timers_delete_of_queue(setting_tenant(), name, true); }))
+	if (!within_flush_timeout([&] { (void) timers_delete_of_queue(setting_tenant(), name, true, job_results_purge); }))
 		ereport(
 			ERROR,
 			(errcode(errcode_flush_timeout),
@@ -236,7 +236,8 @@ queen_drop_queue(PG_FUNCTION_ARGS)
 	guard_write("queen.drop_queue()");
 	name = queue_argument(fcinfo, Right::admin);
 	/* do this before deleting the queue's row: a transaction that is firing one of these would wait for us */
-	waiting = rules_delete_of_queue(setting_tenant(), name) + timers_delete_of_queue(setting_tenant(), name);
+	waiting = rules_delete_of_queue(setting_tenant(), name) +
+			  timers_delete_of_queue(setting_tenant(), name, false, job_results_purge);
 	waiting += handlers_delete_of_queue(setting_tenant(), name);
 	queue_table_open(&queues, RowExclusiveLock);
 	found = queue_delete(&queues, setting_tenant(), name, &queue);

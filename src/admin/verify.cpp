@@ -122,12 +122,8 @@ repair_groups(int64 queue_id)
 void
 check_snapshot()
 {
-	const Table end = tables_are_of_1_0()		? Table::job_keys
-					  : tables_are_before_1_2() ? Table::finished_jobs
-					  : tables_are_before_1_3() ? Table::handlers
-												: Table::count;
-
-	for (Table table = Table::queues; table != end; table = (Table) ((int) table + 1))
+	for (Table table = Table::queues; table != Table::count && OidIsValid(table_oid(table));
+		 table = (Table) ((int) table + 1))
 		if (const char *name = find_rewritten({&table, 1}, GetActiveSnapshot()))
 			raise_rewritten(name);
 }

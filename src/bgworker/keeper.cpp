@@ -109,6 +109,7 @@ clean_up(core::Micros now)
 									 {maintain_phase(MaintainPhase::dead_letters)},
 									 {maintain_phase(MaintainPhase::exhausted), 100},
 									 {maintain_phase(MaintainPhase::finished)},
+									 {maintain_phase(MaintainPhase::results)},
 									 {maintain_phase(MaintainPhase::attempts), 20},
 									 {maintain_phase(MaintainPhase::links) | maintain_phase(MaintainPhase::steps), 50}};
 	static constinit Size turn = 0;

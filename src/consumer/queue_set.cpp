@@ -35,7 +35,6 @@ constexpr hot::Micros look_share = 10;
 constexpr hot::Micros cost_of_wake = 50;
 
 constinit uint64 last_version = 0;
-constinit uint64 filter_version = 0; /* of the set whose keys are in this process's filter */
 
 void
 forget_all(QueueSet *set)
@@ -274,7 +273,7 @@ queue_set_has_pending(const QueueSet *set)
 void
 queue_set_listen(const QueueSet *set, Listening how)
 {
-	if (filter_version != set->version)
+	if (board_filter_version != set->version)
 	{
 		board_filter_clear();
 		board_filter_add(set->also);
@@ -283,7 +282,7 @@ queue_set_listen(const QueueSet *set, Listening how)
 			board_filter_add(member.work);
 			board_filter_add(member.event);
 		}
-		filter_version = set->version;
+		board_filter_version = set->version;
 	}
 	board_listen(how, set->has_rings);
 }

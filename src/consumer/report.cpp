@@ -16,10 +16,12 @@
 #include "server/calls/json_fields.h"
 #include "server/calls/json_split.h"
 #include "server/calls/sql_call.h"
+#include "server/calls/uuids.h"
 #include "server/rights/rights.h"
 #include "server/transactions/timed_wait.h"
 #include "workqueue/end/verdicts.h"
 #include "workqueue/put/put.h"
+#include "workqueue/results/result_writes.h"
 
 namespace queen
 {
@@ -39,6 +41,7 @@ enum ReportField : int
 	field_started,
 	field_send,
 	field_result, /* this and the following ones are for jobs */
+	field_results,
 	field_message,
 	field_payload,
 	field_headers,
@@ -51,11 +54,12 @@ enum ReportField : int
 
 /* JSON comes as text, so that a value that cannot be parsed fails only its own report. */
 constexpr JsonField report_fields[field_count] = {
-	{"id", UUIDOID},	   {"lease", UUIDOID},	  {"outcome", TEXTOID},	  {"offset", INT8OID},
-	{"once", BOOLOID},	   {"error", TEXTOID},	  {"delay", INTERVALOID}, {"started", BOOLOID},
-	{"send", TEXTOID},	   {"result", TEXTOID},	  {"message", TEXTOID},	  {"payload", BYTEAOID},
-	{"headers", TEXTOID},  {"priority", TEXTOID}, {"ttl", INTERVALOID},	  {"extra_attempt", BOOLOID},
-	{"dedup_key", TEXTOID}};
+	{"id", UUIDOID},		{"lease", UUIDOID},			{"outcome", TEXTOID},
+	{"offset", INT8OID},	{"once", BOOLOID},			{"error", TEXTOID},
+	{"delay", INTERVALOID}, {"started", BOOLOID},		{"send", TEXTOID},
+	{"result", TEXTOID},	{"results", TEXTOID},		{"message", TEXTOID},
+	{"payload", BYTEAOID},	{"headers", TEXTOID},		{"priority", TEXTOID},
+	{"ttl", INTERVALOID},	{"extra_attempt", BOOLOID}, {"dedup_key", TEXTOID}};
 
 /* In the order of their enums. */
 constexpr std::string_view outcome_words[] = {"complete", "retry",	   "fail",	  "requeue",
@@ -68,6 +72,7 @@ struct Report
 	JobVerdict verdict; /* without a message_id, it is about a partition */
 	int64 offset;
 	std::span<Jsonb *> sends;
+	Datum results; /* text */
 	const ErrorData *refusal;
 	const ErrorData *result_refusal;
 	bool is_undrained; /* a lease has ended, and more messages may follow it */
@@ -140,34 +145,24 @@ revision_of(const NullableDatum *fields, DeliveryEnd end)
 	return revision;
 }
 
-/* Call visit(name, JSON) for each member. Converting a whole report to jsonb would cost more than applying it. */
-template <typename Visit>
-void
-each_member(const Report *report, Visit visit)
-{
-	std::string_view rest = report->given;
-
-	for (bool more = json_take(&rest, '{') && !json_take(&rest, '}'); more; more = json_take(&rest, ','))
-	{
-		const JsonbValue name = json_value_leniently(json_take_value(&rest));
-
-		CHECK_FOR_INTERRUPTS();
-		(void) json_take(&rest, ':');
-		visit(std::string_view(name.val.string.val, (Size) name.val.string.len), json_take_value(&rest));
-	}
-}
-
 /* Empty if the report lacks it. */
 std::string_view
 field_json(const Report *report, ReportField field)
 {
 	std::string_view found;
 
-	each_member(report, [&](std::string_view name, std::string_view json) {
+	json_each_member(report->given, [&](std::string_view name, std::string_view json) {
 		if (name == report_fields[field].name)
 			found = json;
 	});
 	return found;
+}
+
+/* The field that a report can do without: the work is done, or goes on, whether or not this is stored. */
+ReportField
+dispensable_field(const Report *report)
+{
+	return field_json(report, field_outcome) == "\"extend\"" ? field_results : field_result;
 }
 
 /* After a refusal, a report is read again without the fields that may have caused it. */
@@ -176,7 +171,7 @@ is_dropped(const Report *report, std::string_view name)
 {
 	if (report->refusal != nullptr)
 		return std::ranges::count(std::span(report_fields, field_once + 1), name, &JsonField::name) == 0;
-	return report->result_refusal != nullptr && name == report_fields[field_result].name;
+	return report->result_refusal != nullptr && name == report_fields[dispensable_field(report)].name;
 }
 
 NullableDatum
@@ -200,7 +195,7 @@ read_fields(const Report *report, NullableDatum *fields)
 	if (!report->given.starts_with('{') && report->given != "null")
 		raise_bad_report("a report must be a JSON object");
 	std::fill_n(fields, field_count, NullableDatum{0, true});
-	each_member(report, [&](std::string_view name, std::string_view json) {
+	json_each_member(report->given, [&](std::string_view name, std::string_view json) {
 		if (is_dropped(report, name))
 			return;
 
@@ -225,6 +220,7 @@ parse(Report *report)
 				outcome_of(fields[field_outcome]), fields[field_error].value};
 	report->offset = fields[field_offset].isnull ? -1 : DatumGetInt64(fields[field_offset].value);
 	report->sends = json_array_read(json_in_text(fields, field_send), "send");
+	report->results = fields[field_results].value;
 	if (!fields[field_offset].isnull && (report->offset < 0 || verdict->message_id != nullptr))
 		raise_bad_report("offset must be that of a log's message");
 	if (verdict->message_id == nullptr &&
@@ -336,10 +332,15 @@ apply(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *worker)
 									report.offset,	  (text *) DatumGetPointer(verdict->detail),
 									verdict->delay,	  verdict->phase};
 
-		verdict->answer =
-			verdict->message_id != nullptr ? jobs.items[next++].answer : lease_report(&held, &of_log, worker);
+		if (verdict->message_id != nullptr)
+			*verdict = jobs.items[next++];
+		else
+			verdict->answer = lease_report(&held, &of_log, worker);
 		report.is_undrained =
 			verdict->message_id == nullptr && verdict->answer.queue_id != 0 && !lease_has_drained(&held);
+		if (report.results != 0 && verdict->answer.status >= ReportStatus::held)
+			results_write(TextDatumGetCString(report.results),
+						  {verdict->job_queue_id, uuid_from_datum(UUIDPGetDatum(verdict->message_id))});
 		if (verdict->answer.status >= ReportStatus::done)
 			std::ranges::for_each(report.sends, send);
 	}
@@ -367,10 +368,11 @@ apply_apart(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *wo
 		apply_apart(fcinfo, reports.first(reports.size() / 2), worker);
 		apply_apart(fcinfo, reports.subspan(reports.size() / 2), worker);
 	}
-	else if (error != nullptr && !is_worth_repeating(error) && report->result_refusal == nullptr &&
-			 report->refusal == nullptr && !field_json(report, field_result).empty())
+	else if (error != nullptr && (!is_worth_repeating(error) || dispensable_field(report) == field_results) &&
+			 report->result_refusal == nullptr && report->refusal == nullptr &&
+			 !field_json(report, dispensable_field(report)).empty())
 	{
-		/* the work is done, and must not be repeated for the sake of its result */
+		/* the work must not be repeated for the sake of its result, nor lose its lease over its progress */
 		report->result_refusal = error;
 		apply_apart(fcinfo, reports, worker);
 	}

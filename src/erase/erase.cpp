@@ -112,6 +112,7 @@ void
 erase_everywhere(Erasure *erasure)
 {
 	LocalArray<Target> targets = {};
+	LocalArray<int64> queue_ids = {};
 
 	Assert(holds_lock(erase_lock_tag(&erasure->tenant, erasure->queue), ExclusiveLock));
 	erase_rules(erasure);
@@ -135,7 +136,10 @@ erase_everywhere(Erasure *erasure)
 		{
 			erase_history(erasure, target.queue_id);
 			erase_job_steps(erasure, target.queue_id);
+			queue_ids.append(target.queue_id);
 		}
+	if (targets.count == 0 || queue_ids.count > 0)
+		erase_results(erasure, {queue_ids.items, (Size) queue_ids.count});
 	for (const Target &target : targets)
 		erase_dedup_keys(erasure, Table::job_keys, target.log_id, &erasure->row_ids);
 	erase_keys_of_letters(erasure);

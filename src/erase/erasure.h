@@ -91,6 +91,9 @@ void erase_history(Erasure *erasure, int64 queue_id);
 /* steps.cpp: the steps of erased jobs, and the results that they have given or were given. */
 void erase_job_steps(Erasure *erasure, int64 queue_id);
 
+/* results.cpp: the results that the jobs of these queues have written, and those under the name. */
+void erase_results(Erasure *erasure, std::span<const int64> queue_ids);
+
 /* segments.cpp */
 void erase_log_messages(Erasure *erasure, int64 log_id, int64 queue_id);
 

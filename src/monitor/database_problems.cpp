@@ -12,11 +12,35 @@
 namespace queen
 {
 
+namespace
+{
+
+/* Tasks that cannot connect fail in their own code, where nothing points to the server. */
+void
+find_connection_shortage(LocalArray<Problem> *problems)
+{
+	int usable = MaxConnections;
+
+	for (const char *name : {"superuser_reserved_connections", "reserved_connections"})
+		if (const char *reserved = GetConfigOption(name, true, false))
+			usable -= pg_strtoint32(reserved);
+
+	const int used = CountDBConnections(InvalidOid);
+
+	if (10 * (usable - used) < usable)
+		problems->append({Severity::warning, "connections_low", "The server is nearly out of connections",
+						  psprintf("%d of the %d that ordinary roles may have are in use.", Min(used, usable), usable),
+						  "pg_stat_activity shows who has them. Raise max_connections, or use a pooler."});
+}
+
+} // namespace
+
 void
 database_problems_find(LocalArray<Problem> *problems, bool sees_errors)
 {
 	TimerOutage outage;
 
+	find_connection_shortage(problems);
 	if (setting_timers && timer_outage_find(&outage))
 		problems->append({Severity::critical, "timers_stopped", "Timers keep failing",
 						  psprintf("Delayed messages and cron rules wait. The last %lld attempts failed%s.",

@@ -190,7 +190,7 @@ timer_delete(TimerTable *timers, TimerRow *row)
 }
 
 int64
-timers_delete_of_queue(const pg_uuid_t *tenant, Name queue, bool only_delayed)
+timers_delete_of_queue(const pg_uuid_t *tenant, Name queue, bool only_delayed, TimerDeleted deleted)
 {
 	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen timer", ALLOCSET_DEFAULT_SIZES);
 	Snapshot snapshot = register_latest_snapshot();
@@ -210,6 +210,8 @@ timers_delete_of_queue(const pg_uuid_t *tenant, Name queue, bool only_delayed)
 		if (!only_delayed || is_delayed(name.key, slot_datum(scan.slot, timer_col_message_id)))
 		{
 			timer_wakeup_note(slot_int8(scan.slot, timer_col_visible_at));
+			const int64 before = count;
+
 			if (delete_row_unless_changed(timers.table, &tid, snapshot))
 				count++;
 			/* changed meanwhile: a fired or cancelled timer is gone, a rescheduled one is found by its name */
@@ -219,6 +221,9 @@ timers_delete_of_queue(const pg_uuid_t *tenant, Name queue, bool only_delayed)
 				timer_delete(&timers, &row);
 				count++;
 			}
+			if (count > before && !slot_attisnull(scan.slot, timer_col_headers + 1))
+				deleted(tenant, uuid_from_datum(slot_datum(scan.slot, timer_col_message_id)),
+						slot_datum(scan.slot, timer_col_headers));
 		}
 		MemoryContextSwitchTo(caller);
 		MemoryContextReset(per_row);

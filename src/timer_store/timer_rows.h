@@ -128,11 +128,14 @@ void timer_update(TimerTable *timers, TimerRow *row);
 /* Delete a locked row. */
 void timer_delete(TimerTable *timers, TimerRow *row);
 
+/* Is told of each one that has headers, which are a jsonb. */
+using TimerDeleted = void (*)(const pg_uuid_t *tenant, const core::Uuid &message_id, Datum headers);
+
 /*
  * Delete a queue's timers except occurrences, or only the delayed messages, whose key is their id. Waits for locks and
  * follows updates. Returns their number.
  */
-int64 timers_delete_of_queue(const pg_uuid_t *tenant, Name queue, bool only_delayed = false);
+int64 timers_delete_of_queue(const pg_uuid_t *tenant, Name queue, bool only_delayed, TimerDeleted deleted);
 
 } // namespace queen
 

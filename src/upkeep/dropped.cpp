@@ -123,7 +123,7 @@ clean_partition(int64 partition_id, StepBudget *budget)
 
 /* Resumes at partition *next: starting over would scan all the dead rows that an old snapshot retains. */
 bool
-clean_log(int64 log_id, int64 *next, StepBudget *budget)
+clean_log(const pg_uuid_t *tenant, int64 log_id, int64 *next, StepBudget *budget)
 {
 	for (;;)
 	{
@@ -146,7 +146,7 @@ clean_log(int64 log_id, int64 *next, StepBudget *budget)
 	if (!delete_rows(Table::log_starts, {1}, log_start_of_new(log_id), budget))
 		return false;
 	/* a commit that began before the drop may still be creating a partition */
-	return messages_delete_log(log_id, budget) && !row_exists(Table::log_partitions, {2, 1}, log_id);
+	return messages_delete_log(tenant, log_id, budget) && !row_exists(Table::log_partitions, {2, 1}, log_id);
 }
 
 /* Delete the rows that belong to the queue rather than its log. */
@@ -184,10 +184,15 @@ clean_entry(Relation table, IndexScan *scan, int64 *next_partition)
 	slot_getallattrs(scan->slot);
 	if (!is_unreachable(table, scan->slot) || lock_row(table, &tid, scan->snapshot, false) != TM_Ok)
 		return false;
+
+	/* version 1.0 did not record it */
+	const bool has_tenant = !tables_are_of_1_0() && !nulls[col_tenant];
+
 	if (!nulls[col_partition_id])
 		done = clean_partition(DatumGetInt64(values[col_partition_id]), &budget);
 	else
-		done = clean_log(DatumGetInt64(values[col_log_id]), next_partition, &budget) &&
+		done = clean_log(has_tenant ? DatumGetUUIDP(values[col_tenant]) : nullptr, DatumGetInt64(values[col_log_id]),
+						 next_partition, &budget) &&
 			   (nulls[col_queue_id] || clean_queue(DatumGetInt64(values[col_queue_id]), &budget));
 	if (done)
 		delete_row(table, &tid);

@@ -18,6 +18,7 @@
 #include "workqueue/flows/fan_in.h"
 #include "workqueue/flows/flow_sweep.h"
 #include "workqueue/put/dedup.h"
+#include "workqueue/results/result_rows.h"
 
 namespace queen
 {
@@ -203,6 +204,9 @@ maintain_step(MaintainPass *pass)
 			break;
 		case MaintainPhase::links:
 			more = !tables_are_before_1_3() && links_sweep_step(&pass->block);
+			break;
+		case MaintainPhase::results:
+			more = OidIsValid(table_oid(Table::results)) && results_expire_step(&pass->id, pass->began);
 			break;
 		case MaintainPhase::news:
 			fan_in_settle();

@@ -25,6 +25,7 @@ enum class MaintainPhase : int
 	finished,  /* jobs beyond keep_finished */
 	attempts,  /* of jobs that are gone */
 	links,	   /* the same */
+	results,   /* that have expired */
 	news,	   /* of flows; the keeper leaves them to the pulse */
 	steps,	   /* of jobs that are gone */
 	end,
@@ -44,7 +45,7 @@ struct MaintainPass
 	uint32 phases;
 	MaintainPhase phase;
 	TimestampTz began;	/* ages are measured at this time, so that a pass ends even under load */
-	int64 id;			/* the next entry of log_dropped, or the next queue */
+	int64 id;			/* the next entry of log_dropped, the next queue, or the next expiry of a result */
 	int64 partition_id; /* its next partition; for dead letters without a queue, the last dead_id */
 	BlockNumber block;
 	int64 round_end;		/* dead letters: the last queue of this round; 0 in the first round, which visits all */

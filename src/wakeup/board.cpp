@@ -263,6 +263,7 @@ void
 board_filter_clear()
 {
 	Assert(own_board.bitmap == nullptr);
+	board_filter_version = 0;
 	if (board == nullptr)
 		return;
 	leave_at_exit();

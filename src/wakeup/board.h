@@ -75,6 +75,9 @@ void board_filter_clear();
 void board_filter_add(uint64 key);
 inline constexpr int board_filter_capacity = 32768;
 
+/* Names the keys that are in the filter, for the caller that has chosen them. Clearing it sets this to 0. */
+inline constinit uint64 board_filter_version = 0;
+
 enum class Listening
 {
 	in_turn,   /* uses up a wake, which it must answer or pass on */

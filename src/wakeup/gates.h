@@ -37,6 +37,7 @@ enum class News : uint32
 	new_queue,	   /* a queue of that name was created */
 	notify,		   /* a work queue was given the option notify */
 	job_end,	   /* a job has ended; id 0: any may have */
+	result,		   /* a result has changed; id 0: any may have */
 };
 
 /* Returns a key in this database, which is odd. */

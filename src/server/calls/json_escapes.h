@@ -6,6 +6,7 @@
 
 #include <string_view>
 
+#include "server/calls/json_split.h"
 #include "server/pg.h"
 
 namespace queen
@@ -16,6 +17,21 @@ namespace queen
  * or of a character that the database's encoding lacks stays in its string as six characters.
  */
 JsonbValue json_value_leniently(std::string_view json);
+
+/* Call visit(name, JSON) for each member of such a part, if it is an object. That costs less than converting it. */
+template <typename Visit>
+void
+json_each_member(std::string_view rest, Visit visit)
+{
+	for (bool more = json_take(&rest, '{') && !json_take(&rest, '}'); more; more = json_take(&rest, ','))
+	{
+		const JsonbValue name = json_value_leniently(json_take_value(&rest));
+
+		CHECK_FOR_INTERRUPTS();
+		(void) json_take(&rest, ':');
+		visit(std::string_view(name.val.string.val, (Size) name.val.string.len), json_take_value(&rest));
+	}
+}
 
 } // namespace queen
 

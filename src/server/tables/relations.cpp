@@ -48,6 +48,7 @@ constexpr const char *const names[name_count] = {
 	"job_steps",
 	"job_links",
 	"job_news",
+	"results",
 	"queue_ids",
 	"partition_ids",
 	"group_ids",
@@ -58,7 +59,7 @@ constexpr const char *const names[name_count] = {
 
 /* the columns of version 1.2, in the order of enum class Table; more may follow, see check_columns */
 constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 5,	9,	4, 3,  15, 19, 17, 20,
-											20, 4, 7, 4, 7, 16, 11, 7, 14, 13, 9,  8};
+											20, 4, 7, 4, 7, 16, 11, 7, 14, 13, 9,  8,  13};
 
 /* version 1.3, or 1.4 for the last, has added columns to these, from the named one on */
 constexpr struct
@@ -128,6 +129,8 @@ is_since_1_1(int name)
 bool
 is_of_later_version(int name)
 {
+	if (name == (int) Table::results)
+		return newer_number[(int) Table::handlers] == 0;
 	if (name >= (int) Table::handlers && name < table_count)
 		return newer_number[(int) Table::messages] == 0;
 	return is_since_1_1(name) && (version_1_0 || (before_1_2 && name >= (int) Table::finished_jobs));

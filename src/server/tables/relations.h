@@ -40,6 +40,7 @@ enum class Table : int
 	job_steps,
 	job_links,
 	job_news,
+	results, /* missing before version 1.4 */
 	count,
 };
 

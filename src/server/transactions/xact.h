@@ -45,7 +45,8 @@ enum class TransactionStage : int
 	waiting,
 	work_put,
 	work_marks,
-	job_news,	/* after the marks, at which the pulse starts */
+	job_news, /* after the marks, at which the pulse starts */
+	results,
 	node_hints, /* after the hot-list and the marks, where a proxy that is woken will look */
 	timer_wakeup,
 	timers_due,

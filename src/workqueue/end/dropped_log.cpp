@@ -3,8 +3,10 @@
  *
  * Raises. Locks: the deleted rows, without waiting. Runs in backends and workers.
  */
+#include "server/calls/uuids.h"
 #include "workqueue/counts/shard_rows.h"
 #include "workqueue/end/cleaner.h"
+#include "workqueue/end/ending.h"
 
 namespace queen
 {
@@ -45,7 +47,7 @@ is_none_left(MessageTable *messages, MarkedIndex index, int64 log_id)
 
 /* Delete the rest of the current index and priority. Returns false if it stopped early. */
 bool
-delete_from_position(MessageTable *messages, StepBudget *budget)
+delete_from_position(MessageTable *messages, const pg_uuid_t *tenant, StepBudget *budget)
 {
 	Snapshot snapshot = register_latest_snapshot();
 	IndexScan scan;
@@ -62,6 +64,8 @@ delete_from_position(MessageTable *messages, StepBudget *budget)
 		deletion.from = message_key(&row);
 		done = budget->allows_row() && delete_row_unless_locked(messages->table, &row.tid, snapshot);
 		budget->deleted += done;
+		if (done && tenant != nullptr && !row.nulls[message_col_headers])
+			job_results_purge(tenant, uuid_from_datum(row.values[message_col_id]), row.values[message_col_headers]);
 	}
 	PopActiveSnapshot();
 	index_scan_close(&scan);
@@ -72,14 +76,14 @@ delete_from_position(MessageTable *messages, StepBudget *budget)
 
 /* Delete the messages in one state. Returns false if some remain. */
 bool
-delete_of_state(MessageTable *messages, MarkedIndex index, StepBudget *budget)
+delete_of_state(MessageTable *messages, const pg_uuid_t *tenant, MarkedIndex index, StepBudget *budget)
 {
 	Assert(index == MarkedIndex::ready || index == MarkedIndex::in_flight);
 	if (deletion.index != index)
 		deletion = {deletion.install_id, deletion.log_id, index, priority_high, core::mark_bottom};
 	for (;;)
 	{
-		if (!delete_from_position(messages, budget))
+		if (!delete_from_position(messages, tenant, budget))
 			return false;
 		if (deletion.priority == priority_low)
 			break;
@@ -96,7 +100,7 @@ delete_of_state(MessageTable *messages, MarkedIndex index, StepBudget *budget)
 } // namespace
 
 bool
-messages_delete_log(int64 log_id, StepBudget *budget)
+messages_delete_log(const pg_uuid_t *tenant, int64 log_id, StepBudget *budget)
 {
 	MessageTable messages;
 	bool done;
@@ -104,8 +108,9 @@ messages_delete_log(int64 log_id, StepBudget *budget)
 	message_table_open(&messages, RowExclusiveLock);
 	if (deletion.log_id != log_id || deletion.install_id != messages.install_id)
 		deletion = {messages.install_id, log_id, MarkedIndex::ready, priority_high, core::mark_bottom};
-	done = (deletion.index == MarkedIndex::in_flight || delete_of_state(&messages, MarkedIndex::ready, budget)) &&
-		   delete_of_state(&messages, MarkedIndex::in_flight, budget);
+	done =
+		(deletion.index == MarkedIndex::in_flight || delete_of_state(&messages, tenant, MarkedIndex::ready, budget)) &&
+		delete_of_state(&messages, tenant, MarkedIndex::in_flight, budget);
 	if (done)
 	{
 		deletion = {};

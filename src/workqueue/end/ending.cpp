@@ -25,6 +25,15 @@ constinit JobEndedHook job_ended_hook = nullptr;
 namespace
 {
 
+/* A text, or 0. */
+Datum
+final_error(const MessageRow *row)
+{
+	if (row->tag.worker != 0 && !row->nulls[message_col_receipt])
+		return job_timeout_error(row);
+	return row->nulls[message_col_last_error] ? 0 : row->values[message_col_last_error];
+}
+
 void
 insert_letter(const QueueRow *queue, const MessageRow *row, JobEnd end, int32 attempts)
 {
@@ -33,10 +42,10 @@ insert_letter(const QueueRow *queue, const MessageRow *row, JobEnd end, int32 at
 		DeadColumn to;
 		MessageColumn from;
 	} kept[] = {
-		{dead_col_message_id, message_col_id},			 {dead_col_payload, message_col_payload},
-		{dead_col_headers, message_col_headers},		 {dead_col_error, message_col_last_error},
-		{dead_col_enqueued_at, message_col_enqueued_at}, {dead_col_priority, message_col_priority},
-		{dead_col_dedup_hash, message_col_dedup_hash},	 {dead_col_flow, message_col_flow},
+		{dead_col_message_id, message_col_id},	   {dead_col_payload, message_col_payload},
+		{dead_col_headers, message_col_headers},   {dead_col_enqueued_at, message_col_enqueued_at},
+		{dead_col_priority, message_col_priority}, {dead_col_dedup_hash, message_col_dedup_hash},
+		{dead_col_flow, message_col_flow},
 	};
 	const Datum message = message_jsonb(row);
 	Datum values[dead_cols];
@@ -59,8 +68,8 @@ insert_letter(const QueueRow *queue, const MessageRow *row, JobEnd end, int32 at
 	put(dead_col_queue, CStringGetTextDatum(queue->name));
 	put(dead_col_kind, CStringGetTextDatum("work"));
 	put(dead_col_attempts, Int32GetDatum(attempts));
-	if (row->tag.worker != 0 && !row->nulls[message_col_receipt])
-		put(dead_col_error, job_timeout_error(row));
+	if (const Datum error = final_error(row); error != 0)
+		put(dead_col_error, error);
 	/* a letter that is run again starts with no attempts */
 	if (!nulls[dead_col_headers] && jsonb_member(DatumGetJsonbP(values[dead_col_headers]), retries_header) != nullptr)
 		put(dead_col_headers, JsonbPGetDatum(jsonb_without(DatumGetJsonbP(values[dead_col_headers]), retries_header)));
@@ -266,6 +275,8 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 	Assert(end != JobEnd::none && row->log_id == queue->log_id);
 	if (const int32 tries = deliveries + row->returns.uncounted; tries > 0 && is_withdrawal(end))
 		type_note(queue, row, {JobOutcome::withdrawn, tries});
+	if (end != JobEnd::completed && !row->nulls[message_col_headers])
+		job_results_end(&queue->tenant, {queue->queue_id, id}, row->values[message_col_headers], end, final_error(row));
 	if (end == JobEnd::erased)
 		return conclude(queue, id, end, true, row->flow);
 	if (end == JobEnd::completed)
@@ -293,6 +304,33 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 			count(Event::discarded);
 	}
 	conclude(queue, id, end, true, row->flow, is_dead);
+}
+
+void
+job_results_end(const pg_uuid_t *tenant, const JobRef &job, Datum headers, JobEnd end, Datum error)
+{
+	constexpr int max_error_size = 2000;
+	const bool has_failed = end == JobEnd::exhausted || end == JobEnd::failed;
+
+	/* a replacement may carry the same results on */
+	if (headers == 0 || is_replacement(end) || !OidIsValid(table_oid(Table::results)))
+		return;
+
+	Jsonb *object = DatumGetJsonbP(headers);
+
+	if (JsonbValue *writes = jsonb_member(object, results_header))
+	{
+		const char *why = has_failed ? error != 0 ? TextDatumGetCString(error) : "the job has become a dead letter"
+						  : end == JobEnd::expired ? "the job has expired"
+												   : psprintf("the job was %s", name_of(end));
+
+		job_news_append(
+			{has_failed ? NewsTopic::results_failed : NewsTopic::results_cancelled, job,
+			 uuid_from_datum(UUIDPGetDatum(tenant)),
+			 psprintf("%s\n%.*s", json_of(writes), pg_mbcliplen(why, (int) strlen(why), max_error_size), why)});
+	}
+	if (JsonbPGetDatum(object) != headers)
+		pfree(object);
 }
 
 void
@@ -327,6 +365,8 @@ job_end_delayed(const TimerRow *timer, JobEnd end, const QueueRow *queue)
 		return;
 	if (end != JobEnd::failed && end != JobEnd::erased)
 		history_add_delayed(queue, timer, name_of(end));
+	if (!timer->nulls[timer_col_headers])
+		job_results_end(&queue->tenant, {queue->queue_id, id}, timer->values[timer_col_headers], end);
 
 	/* the key of a job that was enqueued with a delay is its id */
 	const bool was_enqueued = !timer->nulls[timer_col_priority] &&

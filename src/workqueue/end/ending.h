@@ -9,6 +9,7 @@
 #include "workqueue/rows/job_notes.h"
 #include "workqueue/rows/message_rows.h"
 #include "workqueue/stats/type_notes.h"
+#include "workqueue/steps/step_rows.h"
 
 namespace queen
 {
@@ -35,6 +36,9 @@ inline constexpr const char *max_attempts_header = "queen_max_attempts";
 
 /* The header that counts the retries that a job's framework has decided on. Each adds one to the attempts allowed. */
 inline constexpr const char *retries_header = "queen_retries";
+
+/* The header that lists the results which must end with the job, if no worker can say how. */
+inline constexpr const char *results_header = "queen_results";
 
 /* The value of such a header, capped, if it is a positive integer, or else 0. headers may be null. */
 int32 job_header_count(Jsonb *headers, const char *name);
@@ -89,6 +93,16 @@ bool job_was_rolled_back(const MessageRow *row);
  * that timed out. For a completed job, the caller writes the history and notes the attempt.
  */
 void job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *row, JobEnd end, int32 deliveries);
+
+/* Have the results in a job's header fail, or be cancelled. headers is a jsonb, and error a text; each may be 0. */
+void job_results_end(const pg_uuid_t *tenant, const JobRef &job, Datum headers, JobEnd end, Datum error = 0);
+
+/* The same for each job that a purge or drop deletes. */
+inline void
+job_results_purge(const pg_uuid_t *tenant, const core::Uuid &id, Datum headers)
+{
+	job_results_end(tenant, {0, id}, headers, JobEnd::purged);
+}
 
 /* job_end leaves this to the caller for a completed job that is needed. result is a jsonb, or 0. */
 void job_end_needed(const QueueRow *queue, const core::Uuid &id, const char *fate, Datum result);

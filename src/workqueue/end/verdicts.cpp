@@ -360,6 +360,8 @@ deliveries_end(std::span<JobVerdict> verdicts, const Lessee *worker)
 		if (gone != nullptr && memcmp(gone, verdict->message_id, UUID_LEN) == 0)
 			continue;
 		verdict->answer = apply(&reader, verdict, worker, &completed);
+		if (verdict->accepted())
+			verdict->job_queue_id = reader.queue.queue_id;
 		/* the batch may also have the job's end */
 		if (verdict->answer.status == ReportStatus::held)
 			receipt_reader_refresh(&reader);

@@ -43,6 +43,7 @@ struct JobVerdict
 	bool wakes_on_any = false;					  /* step that is written, not only that one */
 	bool keeps_place = false;					  /* the requeue is the server's, so the job cannot abuse it */
 	ReportAnswer answer = {};					  /* set by deliveries_end */
+	int64 job_queue_id = 0;						  /* the same, if it was accepted */
 
 	/* Was the receipt valid? */
 	bool

@@ -14,7 +14,9 @@
 #include "server/processes/handler_slots.h"
 #include "server/transactions/timed_wait.h"
 #include "workqueue/end/cleaner.h"
+#include "workqueue/end/ending.h"
 #include "workqueue/end/waiting_jobs.h"
+#include "workqueue/results/result_writes.h"
 
 namespace queen
 {
@@ -258,6 +260,21 @@ review_queue(NewsBatch *batch, JobNews news)
 	}
 }
 
+/* The header is whatever the job's producer wrote, so most errors would only come again. */
+void
+end_results(NewsBatch *batch, const JobNews &news)
+{
+	const ErrorData *error = try_without_waiting([&] { results_end(news); }, 1);
+
+	batch->work += error != nullptr ? 20 * work_of_job : work_of_job;
+	if (error != nullptr && error_is_passing(error))
+		put_off(news);
+	else if (error != nullptr)
+		ereport(WARNING, (errcode(error->sqlerrcode),
+						  errmsg("could not end the results of job %s: %s", uuid_text(news.job.id), error->message),
+						  errhint("Check its header %s.", results_header)));
+}
+
 } // namespace
 
 void
@@ -286,6 +303,9 @@ news_batch_apply(NewsBatch *batch, const JobNews &news)
 			return;
 		case NewsTopic::queue_emptied:
 			return review_queue(batch, news);
+		case NewsTopic::results_failed:
+		case NewsTopic::results_cancelled:
+			return end_results(batch, news);
 		case NewsTopic::step_changed:
 			/* not yet, because a tally may have its step */
 			batch->resumptions.append(news);

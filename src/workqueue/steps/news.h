@@ -23,9 +23,11 @@ enum class NewsTopic : int16
 	job_cancelled,
 	queue_emptied,	/* by a purge or drop */
 	job_cancelling, /* it has the note, which its consumer may have missed */
+	results_failed, /* of these two, from_id is the tenant, and from_step the header and, on a new line, the error */
+	results_cancelled,
 };
 
-/* News only say where to look, so they may be repeated, and read in any order. */
+/* News may be repeated, and read in any order. Except for results, they only say where to look. */
 struct JobNews
 {
 	NewsTopic topic;

@@ -12,6 +12,7 @@ from ._codec import Codec, set_default_codec
 from ._deliveries import Delivery, Job, Message
 from ._drivers import blocking as _blocking
 from ._flows import StepInfo, wait_job
+from ._psycopg2 import keep_psycopg2
 from ._steps import JobResult, Suspended
 from ._verdicts import Fail, Postpone, Retry
 from ._version import __version__
@@ -69,6 +70,7 @@ __all__ = [
     "enqueue_outbox",
     "forget_failure",
     "get_job",
+    "keep_psycopg2",
     "list_steps",
     "push",
     "push_many",

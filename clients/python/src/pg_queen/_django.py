@@ -29,7 +29,7 @@ def connection_for(alias: str, *, only_looks: bool = False) -> Any:
 
     own = connections[alias]
     others = [conn for conn in _open_transactions() if conn is not own]
-    if not others or own.vendor != "postgresql" or _is_in_test_case(own):
+    if not others or own.vendor != "postgresql" or is_in_test_case(own):
         return own
     home = examine(own, run)
     candidates = [examine(conn, run) if _can_ask(conn, own) else Candidate(conn) for conn in others]
@@ -94,7 +94,7 @@ def _is_in_transaction(conn: Any) -> bool:
     return getattr(conn, "connection", None) is not None and (conn.in_atomic_block or not conn.autocommit)
 
 
-def _is_in_test_case(conn: Any) -> bool:
+def is_in_test_case(conn: Any) -> bool:
     """A TestCase never commits, so its assertions would not see a job on another alias."""
     return any(getattr(block, "_from_testcase", False) for block in getattr(conn, "atomic_blocks", ()))
 

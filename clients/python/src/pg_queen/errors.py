@@ -95,7 +95,7 @@ def translate(error: BaseException, database: str | None = None) -> Error | None
         return NotInstalled(f"{which} does not have the extension queen: run CREATE EXTENSION queen")
     if state == "42883" and (match := re.search(r"(queen\w*)\.(enqueue_flow|signal_job|list_steps|wait_job)", summary)):
         return Outdated(f"{match[2]} needs {match[1]} 1.3: install it and run ALTER EXTENSION {match[1]} UPDATE")
-    if state == "42883" and (match := re.search(r"(queen\w*)\.(signal_by_key|forget_failure)", summary)):
+    if state == "42883" and (match := re.search(r"(queen\w*)\.(signal_by_key|forget_failure|\w+_results)", summary)):
         return Outdated(f"{match[2]} needs {match[1]} 1.4: install it and run ALTER EXTENSION {match[1]} UPDATE")
     if state == "2D000" and "wait_job" in text:
         return Error("wait_job cannot wait in a transaction: use a connection in autocommit mode")

@@ -39,7 +39,7 @@ _IDENTITY = (
     " nullif(current_setting('queen.tenant', true), ''))"
 )
 # Asks for no flush at the commit, as a broker does not for transient messages.
-_TRANSIENT = "set_config('synchronous_commit', 'off', true)"
+TRANSIENT = "set_config('synchronous_commit', 'off', true)"
 # A retry notes how many attempts its job has used. The envelope may be a string, with escaped quotes.
 _EARLIER_ATTEMPTS = re.compile(r'"queen_attempts\\?": ([0-9]{1,9})')
 
@@ -156,7 +156,7 @@ def push(log: str, partition: str, job: str, transient: bool) -> Call[Any]:
     return Call(
         "SELECT queen.push_many(%s::text, ARRAY[(j->'message')::text], headers => ARRAY[j->>'headers'],"
         " payloads => ARRAY[decode(j->>'payload', 'base64')], partition => %s::text)::text"
-        f"{', ' + _TRANSIENT if transient else ''} FROM (SELECT %s::text::json) s(j)",
+        f"{', ' + TRANSIENT if transient else ''} FROM (SELECT %s::text::json) s(j)",
         [log, partition, job],
     )
 
@@ -210,7 +210,7 @@ def unsubscribe(log: str, group: str) -> Call[Any]:
 
 def pop(log: str, group: str, partition: str | None, count: int) -> Call[list[Entry]]:
     return Call(
-        f"SELECT message::text, message_id::text, headers::text, encode(payload, 'base64'), {_TRANSIENT}"
+        f"SELECT message::text, message_id::text, headers::text, encode(payload, 'base64'), {TRANSIENT}"
         " FROM queen.pop(%s::text, %s::text, %s::text::int, %s::text, auto_ack => true)",
         [log, group, str(count), partition],
         lambda rows: [Entry(*row[:4]) for row in rows],
@@ -219,7 +219,7 @@ def pop(log: str, group: str, partition: str | None, count: int) -> Call[list[En
 
 def pop_replies(log: str, addresses: Iterable[str], count: int) -> Call[list[tuple[str, Entry]]]:
     return Call(
-        f"SELECT address, message::text, message_id::text, headers::text, encode(payload, 'base64'), {_TRANSIENT}"
+        f"SELECT address, message::text, message_id::text, headers::text, encode(payload, 'base64'), {TRANSIENT}"
         " FROM unnest(%s::text::text[]) address,"
         " queen.pop(%s::text, 'default', %s::text::int, address, auto_ack => true)",
         [text_array(addresses), log, str(count)],

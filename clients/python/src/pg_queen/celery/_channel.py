@@ -17,7 +17,7 @@ from kombu.transport.base import StdChannel, to_rabbitmq_queue_arguments
 
 from .._verdicts import Postpone, Retry
 from ..errors import DecodeError, NotAllowed, describe, storable
-from . import _calls, _ending, _format, _ignored, _node, _publishing, _tasks
+from . import _calls, _ending, _format, _ignored, _migration, _node, _publishing, _tasks
 from ._calls import Entry
 from ._database import Database
 from ._format import NoPriority, Parts
@@ -280,8 +280,9 @@ class Channel(StdChannel):
     ) -> None:
         message.exchange, message.routing_key = exchange or "", routing_key or ""
         message.properties = dict(message.properties)
+        settings = _migration.adopt(message) if _migration.is_migrating() else self.settings
         self.database.warn_ignored(_ignored.of_message(message, options))
-        if not _publishing.publish(self.database, self.settings, message) and mandatory:
+        if not _publishing.publish(self.database, settings, message) and mandatory:
             error = _publishing.Unroutable(f"no queue is bound to {exchange!r} for the key {routing_key!r}")
             if not self.events["basic_return"]:
                 raise error
@@ -416,7 +417,8 @@ class Channel(StdChannel):
         message.lease = lease
         if parts.is_task:
             message.properties["queen_attempt"] = lease.job.attempt
-            message.eta, message.headers["eta"] = message.headers.get("eta"), None
+            if _node.in_worker():  # "celery migrate" takes it along to another broker
+                message.eta, message.headers["eta"] = message.headers.get("eta"), None
             if self.settings.resets_retries and parts.headers.get("retries"):
                 lease.headers_if_dead = _format.without_retries(lease.job)
             if lease.is_revoked:

@@ -8,16 +8,23 @@ from __future__ import annotations
 
 import os
 import threading
+import time
 from collections.abc import Callable, Iterator, Sized
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from math import inf
 from time import monotonic
 
 import psycopg
 
+from .._threads import start_thread
 from .._worker.connection import Connection
 from ..errors import Error
+from . import _node
 
 DEFAULT_SIZE = 10
+DEFAULT_IDLE_TIMEOUT = 10.0
+# The processes of a pool are many, and tend to send at the same time. Only one that sends so often stays connected.
+_FREQUENT = 1.0
 # A worker's loop and its sends share one connection. A caller that a send blocks for longer than this opens another,
 # which is kept until it has not been needed for a while.
 _PATIENCE = 0.25
@@ -25,8 +32,8 @@ _KEEP_SPARE = 5.0
 
 
 class Connections:
-    def __init__(self, create: Callable[[], Connection], size: int, users: Sized) -> None:
-        """Idle connections stay open for as long as there are users."""
+    def __init__(self, create: Callable[[], Connection], size: int, idle_timeout: float, users: Sized) -> None:
+        """Idle connections stay open for so long, and only while there are users."""
         # The threads of loops, which get the next free connection.
         self.loops: set[int] = set()
         self._create, self._size, self._users = create, size, users
@@ -38,6 +45,9 @@ class Connections:
         self._holders: list[int] = []
         self._waiting_loops = 0
         self._limit = size
+        self._idle_timeout = idle_timeout
+        self._used_at = -inf
+        self._has_reaper = False
 
     def share_one(self) -> None:
         self._limit = 1
@@ -51,9 +61,29 @@ class Connections:
         with self._free:
             while self._idle:
                 is_spare = len(self._idle) + len(self._holders) > self._limit and monotonic() >= self._idle[0][1] + keep
-                if self._users and not is_spare:
+                is_stale = not self.loops and monotonic() >= self._idle[0][1] + self._idle_timeout
+                if self._users and not (is_spare or is_stale):
                     break
                 self._idle.pop(0)[0].close()
+            if self._idle and not (self._has_reaper or self.loops or self._idle_timeout == inf):
+                self._has_reaper = True
+                with suppress(RuntimeError):  # the interpreter is exiting
+                    start_thread("idle", self._reap)
+
+    def _reap(self) -> None:
+        while self._pid == os.getpid():  # unlike a thread, a greenlet lives on after a fork
+            with self._free:
+                self.trim()
+                if not self._idle or self.loops:
+                    self._has_reaper = False
+                    return
+                left = self._idle[0][1] + self._idle_timeout - monotonic()
+            time.sleep(min(max(left, 0.01), 3600))
+
+    def _is_worth_keeping(self) -> bool:
+        is_in_pool = _node.in_worker() and not _node.in_main_process() and self._idle_timeout != inf
+        before, self._used_at = self._used_at, monotonic()
+        return not is_in_pool or self._used_at < before + _FREQUENT
 
     def _await_turn(self, thread: int) -> None:
         is_loop, patient_until = thread in self.loops, monotonic() + _PATIENCE
@@ -76,7 +106,8 @@ class Connections:
             self._waiting_loops -= is_loop
 
     @contextmanager
-    def borrow(self) -> Iterator[Connection]:
+    def borrow(self, is_use: bool = True) -> Iterator[Connection]:
+        """Merely connecting is no use, and a use follows it."""
         thread = threading.get_ident()
         with self._free:
             self._await_turn(thread)
@@ -90,6 +121,8 @@ class Connections:
         finally:
             with self._free:
                 self._holders.remove(thread)
+                if conn.is_open and not conn.is_busy and is_use and not self._is_worth_keeping():
+                    conn.close()
                 self._idle.append((conn, monotonic()))
                 # If the server has gone silent, so have the others, and each would use up a retry.
                 while self._idle and (conn.is_busy or not conn.is_open):

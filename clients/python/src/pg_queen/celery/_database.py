@@ -15,6 +15,7 @@ from typing import Any, TypeVar, cast
 from weakref import WeakSet
 
 import psycopg
+from psycopg.conninfo import conninfo_to_dict
 
 from .. import _drivers
 from .._calls import Call
@@ -38,8 +39,9 @@ def is_permanent(error: Exception) -> bool:
 
 
 class Database:
-    def __init__(self, conninfo: str, keywords: dict[str, Any], pool_size: int) -> None:
+    def __init__(self, conninfo: str, keywords: dict[str, Any], pool_size: int, idle_timeout: float) -> None:
         self._conninfo, self._keywords, self.pool_size = conninfo, keywords, pool_size
+        self._idle_timeout = idle_timeout
         place = conninfo, [item for item in keywords.items() if item[0] != "connect_timeout"]
         self.fingerprint = hashlib.sha256(ascii(place).encode()).hexdigest()[:16]
         self._declared: set[str] = set()
@@ -53,9 +55,24 @@ class Database:
     def pool(self) -> Connections:
         """Goes by the process id, because servers such as uWSGI fork without Python's hooks."""
         if (pid := os.getpid()) not in self._pools:
-            self._pools.setdefault(pid, Connections(self.new_connection, self.pool_size, self._users))
+            pool = Connections(self.new_connection, self.pool_size, self._idle_timeout, self._users)
+            self._pools.setdefault(pid, pool)
             _inherited.extend(self._pools.pop(other, None) for other in list(self._pools) if other != pid)
         return self._pools[pid]
+
+    def apart(self) -> Database:
+        """Returns the same with a connection of its own."""
+        return Database(self._conninfo, self._keywords, 1, self._idle_timeout)
+
+    def is_at(self, info: Any) -> bool:
+        """Does a driver's connection have the same address and role? That can be told without connecting."""
+        given = {**conninfo_to_dict(self._conninfo), **self._keywords}
+        defaults = {it.keyword.decode(): it.val and it.val.decode() for it in psycopg.pq.Conninfo.get_defaults()}
+        own = {name: str(given.get(name) or value or "") for name, value in defaults.items()}
+        if own["service"] or own["options"] or own["hostaddr"]:
+            return False
+        is_same_host = own["host"] == info.host or (not own["host"] and info.host.startswith("/"))
+        return is_same_host and (own["port"], own["dbname"], own["user"]) == (str(info.port), info.dbname, info.user)
 
     def new_connection(self) -> Connection:
         return Connection(self._connect)
@@ -70,7 +87,7 @@ class Database:
 
     def attach(self, user: object, connect: bool) -> None:
         """Connections stay open for as long as somebody is attached."""
-        with self.connection() if connect else nullcontext():
+        with self.connection(is_use=False) if connect else nullcontext():
             self._users.add(user)
 
     def detach(self, user: object) -> None:
@@ -89,8 +106,8 @@ class Database:
             self.detach(user)
 
     @contextmanager
-    def connection(self) -> Iterator[Connection]:
-        with self.pool.borrow() as conn:
+    def connection(self, is_use: bool = True) -> Iterator[Connection]:
+        with self.pool.borrow(is_use) as conn:
             try:
                 conn.open()
                 yield conn
@@ -161,6 +178,6 @@ _databases: dict[object, Database] = {}
 _inherited: list[object] = []
 
 
-def database_for(conninfo: str, keywords: dict[str, Any], pool_size: int) -> Database:
-    key = (conninfo, pool_size, *keywords.items())
-    return _databases.get(key) or _databases.setdefault(key, Database(conninfo, keywords, pool_size))
+def database_for(conninfo: str, keywords: dict[str, Any], pool_size: int, idle_timeout: float) -> Database:
+    key = (conninfo, pool_size, idle_timeout, *keywords.items())
+    return _databases.get(key) or _databases.setdefault(key, Database(conninfo, keywords, pool_size, idle_timeout))

@@ -16,7 +16,8 @@ from traceback import walk_tb
 from types import FrameType
 from typing import Any, Literal, NamedTuple
 
-from celery import signals
+from billiard.einfo import ExceptionInfo
+from celery import current_app, signals
 from celery.exceptions import Ignore, Reject, Retry
 from celery.utils.serialization import UnpickleableExceptionWrapper, get_pickleable_exception
 from kombu.utils import json as kombu_json
@@ -25,6 +26,9 @@ from .._codec import Codec, seal
 from .._worker.protocol import Report
 from ..errors import describe
 from ._calls import Job, to_json
+from ._format import JOIN_TASK
+from ._result_calls import Write
+from ._stack import name_of
 
 # The server's limit for the delay of a report, less a margin. A new job can be scheduled for any time.
 _LONGEST_DELAY = 364 * 86400
@@ -52,6 +56,14 @@ class Ending:
     # If other jobs need this one: its return value as JSON, or why that cannot be encoded.
     result: str | None = None
     result_error: str | None = None
+    # For queen's result backend: the last state that the task has set while it ran, and what its end writes.
+    progress: Write | None = None
+    results: list[Write] = field(default_factory=list)
+    # Another result backend has failed.
+    has_lapsed: bool = False
+
+    def all_results(self) -> list[Write]:
+        return [self.progress, *self.results] if self.progress else self.results
 
     def is_discarded(self, job: Job, buries_throws: bool | None) -> bool:
         """An expected error that was retried in vain leaves work undone. In a flow, the dependents learn of that."""
@@ -147,10 +159,18 @@ def run(broker: str, trace: Callable[..., Any], *args: Any, **kwargs: Any) -> An
             django.caches.all()
     context, ending = copy_context(), Ending(broker)
     context.run(_current.set, ending)
-    result = context.run(trace, *args, **kwargs)
+    if args[0] == JOIN_TASK:
+        current_app.backend  # noqa: B018 - in a process that was spawned, this registers the task
+    try:
+        result = context.run(trace, *args, **kwargs)
+    except Exception as error:
+        # An error of the result backend gets past the tracer, and must not take the retry or next step along.
+        if isinstance(error, MemoryError) or not (ending.sends or ending.retries or ending.results):
+            raise
+        result, ending.has_lapsed = (1, ExceptionInfo(), 0.0), True
     has_news = ending.sends or ending.retries or ending.pushes or ending.result or ending.result_error
     has_raised = ending.has_expected_error or hasattr(result[1], "exception")
-    return Ended(result, ending) if has_news or has_raised else result
+    return Ended(result, ending) if has_news or has_raised or ending.all_results() else result
 
 
 @signals.task_failure.connect
@@ -164,7 +184,7 @@ def _note_expected_error(sender: Any, **_: Any) -> None:
 
 
 def _is_from_retry(*errors: BaseException | None) -> bool:
-    return any(_name_of(frame) == _RETRY for error in errors if error for frame, _ in walk_tb(error.__traceback__))
+    return any(name_of(frame) == _RETRY for error in errors if error for frame, _ in walk_tb(error.__traceback__))
 
 
 @signals.task_success.connect
@@ -178,6 +198,18 @@ def _note_result(sender: Any, result: Any, **_: Any) -> None:
             ending.result_error = describe(error)
 
 
+def running(broker: str | None = None) -> Ending | None:
+    """Returns that of the caller's task, whether or not its end has begun."""
+    ending = _current.get()
+    return ending if ending and broker in (None, ending.broker) else None
+
+
+def begin_early() -> None:
+    """Makes all that the current task sends and stores from now on commit with its outcome."""
+    if ending := _current.get():
+        ending.is_over = True
+
+
 def current(broker: str) -> tuple[Ending, Cause] | None:
     """Says whether the caller is a part of a task's end. What the task's own code sends is not."""
     ending = _current.get()
@@ -187,16 +219,12 @@ def current(broker: str) -> tuple[Ending, Cause] | None:
     return (ending, cause) if cause else None
 
 
-def _name_of(frame: FrameType) -> tuple[str | None, str]:
-    return frame.f_globals.get("__name__"), frame.f_code.co_name
-
-
 def _cause(frame: FrameType | None) -> Cause | None:
     """Celery sends no signal between a task's return and its callbacks, so only the stack can tell."""
     cause: Cause | None = None
     tracer, callee, has_failed = None, "", False
     while frame and frame.f_code is not run.__code__:
-        module, name = _name_of(frame)
+        module, name = name_of(frame)
         if module == "celery.app.task" and name in ("retry", "replace"):
             cause = cause or ("retry" if name == "retry" else "end")
         elif module == "celery.app.builtins" and name == "unlock_chord":

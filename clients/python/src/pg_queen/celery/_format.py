@@ -14,13 +14,17 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from kombu import serialization
 from kombu.utils import json as kombu_json
 
 from .._codec import Codec, seal, unseal
 from .._encoding import TYPE_HEADER
 from ..errors import EncodeError, storable
 from ._calls import Entry, Job, to_json
+from ._result_calls import HEADER as RESULTS_HEADER
 
+# The server enqueues it when the last task of a chord has ended.
+JOIN_TASK = "celery.chord_join"
 _JSON = "application/json"
 _TRACE_HEADERS = ("traceparent", "tracestate")
 _REVEALING_HEADERS = ("argsrepr", "kwargsrepr", "shadow")
@@ -154,6 +158,8 @@ def encode(parts: Parts, options: dict[str, Any], codec: Codec | None) -> str:
     job = dict(options)
     headers = dict(parts.headers)
     outer = {name: headers.pop(name) for name in _TRACE_HEADERS if isinstance(headers.get(name), str)}
+    if RESULTS_HEADER in headers:
+        outer[RESULTS_HEADER] = headers.pop(RESULTS_HEADER)
     body, orders = (readable := _as_jsonb(parts)) or (None, [])
     if isinstance(job_type := _type_of(parts, body), str):
         outer[TYPE_HEADER] = job_type
@@ -284,3 +290,8 @@ def _read_task(message: dict[str, Any], parts: Parts, default_id: str) -> None:
     parts.body = json.dumps([args, kwargs, {**_EMPTY_CANVAS, **message.get("canvas", {})}])
     parts.content_type, parts.content_encoding = _JSON, "utf-8"
     parts.headers.pop("compression", None)
+    if message["task"] == JOIN_TASK:
+        # The worker may not accept JSON.
+        body: Any = [*args, message["members"]], {}, _EMPTY_CANVAS
+        parts.content_type, parts.content_encoding, parts.body = serialization.dumps(body, message["serializer"])
+        parts.headers.update(argsrepr="()", kwargsrepr="{}")

@@ -13,17 +13,22 @@ from logging import ERROR
 from math import inf
 from time import monotonic, time
 from typing import Any
+from weakref import WeakValueDictionary
 
 from .._worker.protocol import OUTCOME_PATIENCE, Answer, Kind, Report
+from . import _result_calls
 from ._calls import Job
 from ._log import warn_later
+from ._result_calls import LARGEST_VALUE, Write
 
 # Shorter tasks are recorded as done about as soon as they could be recorded as started.
 _MARK_AFTER = 0.01
 # A job that is held as not started costs a round trip when it starts, which pays only if tasks are slower than this.
 _PROMISE_AFTER = 0.1
 _LOCKED_INTERVAL = 0.25
+_PROGRESS_INTERVAL = 0.1
 _STAND_BACK = 5
+_LOCK_NOT_AVAILABLE = "55P03"
 _MOST_FORMER = 1000
 INTERRUPTED = (
     "WorkerLostError: the worker was lost while it ran this task, which may have done some or all of its work."
@@ -33,6 +38,12 @@ REVOKED = "celery.exceptions.TaskRevokedError: the task was revoked, or has expi
 _STOPPED = "WorkerLostError: the task was stopped while it ran, and has only one attempt"
 
 Batch = list[tuple["Lease", Report]]
+_by_receipt: WeakValueDictionary[str, Lease] = WeakValueDictionary()
+
+
+def lease_of(receipt: str) -> Lease | None:
+    """Takes the delivery tag of a task's request."""
+    return _by_receipt.get(receipt)
 
 
 class Lease:
@@ -50,6 +61,10 @@ class Lease:
     is_running = False
     at_most_once = False
     headers_if_dead: str | None = None
+    # The task's latest state, the one that the last heartbeat carried, and the one that is stored.
+    progress: Write | None = None
+    sent_progress: Write | None = None
+    stored_progress: Write | None = None
     # It has been extended as started; the start waits for that.
     is_confirmed = False
     awaits_answer = False
@@ -70,6 +85,9 @@ class Lease:
         self.leases, self.job = leases, job
         self.extended_at, self.length = taken_at, job.lease
         self.is_starting = False
+        # They commit with the outcome.
+        self.results: list[Write] = []
+        _by_receipt[job.receipt] = self
         # Where threads compete, dict.setdefault lets the first one decide.
         self._first: dict[str, Any] = {}
 
@@ -149,10 +167,20 @@ class Lease:
             report["started"] = False
         elif self.at_most_once:
             report["once"] = True
+        self.sent_progress = progress = self.progress
+        if progress and progress is not self.stored_progress:
+            report["results"] = _result_calls.to_json([progress])
         return report
 
     def verdict(self) -> Report:
-        return verdict_on(self.job, self._first["outcome"])
+        report = verdict_on(self.job, self._first["outcome"])
+        # Of several states of one result, only the last needs to be stored, unless an earlier one is final.
+        last = {write["id"]: write for write in self.results if "state" in write}
+        if writes := [it for it in self.results if it.get("state") != "pending" or last[it["id"]] is it]:
+            report["results"] = _result_calls.to_json(writes)
+            # If the server refuses them, the work must not be repeated.
+            report["once"] = report.get("once") or report["outcome"] == "complete"
+        return report
 
 
 def verdict_on(job: Job, outcome: Report) -> Report:
@@ -173,6 +201,7 @@ class Leases:
         self._in_wait: dict[Lease, Report] = {}
         self._urgent: set[Lease] = set()
         self._to_mark: deque[tuple[float, Lease]] = deque()
+        self._progress_due: dict[Lease, float] = {}
         # By job: tasks that have outlasted their lease. If their jobs come again, they must not run again.
         self._former: dict[str, Lease] = {}
         self._next_heartbeat = self._promise_at = inf
@@ -212,6 +241,17 @@ class Leases:
             if not lease.is_confirmed:
                 self._to_mark.append((now + _MARK_AFTER, lease))
             lease.release()
+
+    def progressed(self, lease: Lease, write: Write) -> None:
+        """A quick task's states are skipped. Later ones are due at the same moments for all, and share a commit."""
+        now, is_first, lease.progress = monotonic(), lease.progress is None, write
+        due = now + _MARK_AFTER if is_first else (now // _PROGRESS_INTERVAL + 1) * _PROGRESS_INTERVAL
+        if self._progress_due.setdefault(lease, due) is due:
+            self._wake_soon()
+
+    @property
+    def has_results(self) -> bool:
+        return any(lease.results for lease in self._settled.copy())
 
     def keep_alone(self, lease: Lease) -> None:
         self._alone = lease, monotonic() + lease.job.alone
@@ -293,12 +333,16 @@ class Leases:
         """Returns when a report is due, other than a new outcome."""
         while self._to_mark and not self._to_mark[0][1].is_open:
             self._to_mark.popleft()
+        for lease in self._progress_due.copy():
+            if not lease.is_open:
+                del self._progress_due[lease]
         if not self._held:
             return inf
         return min(
             self._next_heartbeat,
             self._promise_at,
             self._to_mark[0][0] if self._to_mark else inf,
+            *self._progress_due.copy().values(),
             *(lease.locked_until for lease in self._urgent.copy()),
             *(lease.locked_until for lease in self._settled.copy() if lease.locked_until),
         )
@@ -308,6 +352,10 @@ class Leases:
         now = monotonic()
         while self._to_mark and self._to_mark[0][0] <= now:
             self._urgent.add(self._to_mark.popleft()[1])
+        for lease, due in self._progress_due.copy().items():
+            if due <= now:
+                del self._progress_due[lease]
+                self._urgent.add(lease)
         if now >= self._promise_at:
             self._promise_at = inf
             self._urgent.update([lease for lease in self.held() if lease.is_undecided])
@@ -315,11 +363,21 @@ class Leases:
             self._plan_heartbeats(now)
         extended = (it for it in self._due(self._urgent.copy(), now) if it.locked_until or it not in self._settled)
         batch = [(lease, lease.extension()) for lease in extended]
-        return batch + [(lease, lease.verdict()) for lease in self._due(self._settled.copy(), now)]
+        return batch + list(self._verdicts(now))
+
+    def _verdicts(self, now: float) -> Iterable[tuple[Lease, Report]]:
+        """A statement has room for only a few of the largest results."""
+        size = 0
+        for lease in self._due(self._settled.copy(), now):
+            if size > LARGEST_VALUE:
+                lease.locked_until = now
+            else:
+                yield lease, (report := lease.verdict())
+                size += len(report.get("results", ""))
 
     def reports_for_wait(self) -> list[Report]:
         """Returns only outcomes, whose answers can wait."""
-        self._in_wait = {lease: lease.verdict() for lease in self._due(self._settled.copy(), monotonic())}
+        self._in_wait = dict(self._verdicts(monotonic()))
         for lease in self._in_wait:
             del self._settled[lease]
         return list(self._in_wait.values())
@@ -358,10 +416,12 @@ class Leases:
     def _hear(self, batch: Batch, answers: list[Answer], sent_at: float) -> None:
         for (lease, report), answer in zip(batch, answers, strict=True):
             status, job = answer["status"], lease.job
-            if "error" in answer and status != "locked":
+            if "error" in answer and status != "locked" and answer["sqlstate"] != _LOCK_NOT_AVAILABLE:
                 text = "The report on job %s in queue %r was refused: %s"
                 warn_later(text, job.id, job.queue, answer["error"], level=ERROR)
             if status == "held":
+                if answer.get("sqlstate") != _LOCK_NOT_AVAILABLE:
+                    lease.stored_progress = lease.sent_progress
                 self._extended(lease, "started" not in report, sent_at, answer["lease_ms"] / 1000)
             elif status == "locked":
                 lease.locked_until = monotonic() + _LOCKED_INTERVAL

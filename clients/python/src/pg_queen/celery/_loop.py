@@ -250,7 +250,8 @@ class Loop:
         time.sleep(backoff(failures, 5.0 if self.leases.is_empty else 1.0))
 
     def _work(self) -> None:
-        if monotonic() >= self._due:
+        # Somebody may be waiting for a result, and no other outcome is about to come.
+        if monotonic() >= self._due or (self._due != inf and self.leases.has_results and self.leases.is_idle):
             self._due = inf
         if self.node and self.node.is_stopping:
             self._stop_taking()

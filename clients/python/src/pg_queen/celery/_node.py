@@ -43,6 +43,8 @@ class Node:
         # Celery's consumer gets a new one each time that it restarts.
         self.loop: _Loop | None = None
         self.is_signalled = False
+        # The name under which its results are stored, if the result backend is queen's.
+        self.results_queue: str | None = None
         self.end_health_checks = health.serve(self._why_not_live, self._why_not_ready)
         controller._queen_node = self
         _nodes.add(self)

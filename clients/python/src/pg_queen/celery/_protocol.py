@@ -10,6 +10,7 @@ import psycopg
 
 from .._worker.protocol import Report, Result, Session, Sources, describe_problem, explain, identity
 from ..errors import Error, NotAllowed, Outdated
+from . import _result_calls
 from ._calls import Job
 from ._database import Database
 from ._log import warn_later
@@ -37,14 +38,25 @@ class Protocol:
         shared = router_for(self._database).shared_queues
         sources = [{"queue": queue, "any_kind": is_worker_direct(queue) or queue in shared} for queue in queues]
         try:
+            self._check_results(node)
             with self._database.connection() as conn:
                 self.log_problems(self.session.declare(conn, {**who, "sources": sources, "defaults": _DEFAULTS}))
         except Outdated:
             if not self.is_outdated:
-                warn_later("No tasks are taken, because %s", AWAITING_UPDATE)
+                for_results = ", and 1.4 for results" if node and node.results_queue else ""
+                warn_later("No tasks are taken, because %s%s", AWAITING_UPDATE, for_results)
             self.is_outdated, self.is_spoken = True, False
         else:
             self.is_outdated, self.is_spoken = False, True
+
+    def _check_results(self, node: Node | None) -> None:
+        """A worker whose results are refused would make a dead letter of every task that it runs."""
+        if node and node.results_queue and not self.is_spoken:
+            try:
+                self._database.run(_result_calls.WAIT, _result_calls.wait_parameters(node.results_queue, [], 0), 0)
+            except Outdated:
+                self.session.declare_at = monotonic() + 1
+                raise
 
     @property
     def is_due_to_declare(self) -> bool:

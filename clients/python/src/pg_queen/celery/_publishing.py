@@ -13,13 +13,13 @@ from psycopg.errors import UndefinedObject
 from .._encoding import to_name
 from .._tracing import with_trace
 from ..errors import Error, NotAllowed, storable
-from . import _calls, _ending, _forks, _format, _node, _tasks
+from . import _atomic, _calls, _ending, _forks, _format, _node, _tasks
 from ._database import ConnectionLost, Database
 from ._format import Parts
 from ._ignored import JOB_OPTIONS
 from ._routing import is_reply_address, router_for
 from ._settings import Settings
-from ._transactions import UNCHOSEN, chosen_connection, django_transaction, send_in, test_connection
+from ._transactions import UNCHOSEN, chosen_connection, send_in, test_connection, transaction_for
 
 
 class Unroutable(Error):
@@ -33,20 +33,19 @@ def _send(
     queues: list[str],
     log: str | None,
     transactional: bool,
-    is_task: bool,
+    parts: Parts,
 ) -> None:
+    is_task = parts.is_task or parts.is_old_task
     chosen = chosen_connection.get() if transactional else UNCHOSEN
-    conn = test_connection.get()
-    if conn is None and chosen is not UNCHOSEN:
-        conn = chosen
-    elif conn is None and transactional and settings.joins_atomic:
-        conn = django_transaction(database)
+    conn = transaction_for(database, settings) if transactional else test_connection.get()
     ending, cause = _ending.current(database.fingerprint) or (None, None)
     if ending and (cause == "retry" or (conn is None and chosen is UNCHOSEN)):
         fields = json.loads(job)
         (ending.retries if cause == "retry" else ending.sends).extend({**fields, "queue": it} for it in queues)
     elif queues:
         send_in(conn, database, _calls.enqueue(queues, job))
+        if parts.is_task and conn is not None and chosen is UNCHOSEN and test_connection.get() is None:
+            _atomic.note_joined(conn, database, parts.headers["task"], parts.headers["id"], settings.expects_rollbacks)
     if log:
         with _outlasting_outage(database, log, "Default", job):
             database.declare_log(log)
@@ -132,7 +131,7 @@ def publish(database: Database, settings: Settings, parts: Parts) -> bool:
         database.warn_once(what, "if it is to run next, give it a countdown above zero")
     job = _format.encode(parts, options, settings.codec)
     if queues or not is_notice:
-        _send(database, settings, job, queues, log if to_log and not is_notice else None, transactional, is_task)
+        _send(database, settings, job, queues, log if to_log and not is_notice else None, transactional, parts)
     if to_log and is_notice:
         _notify(database, log, "Default", job, True)
     return True

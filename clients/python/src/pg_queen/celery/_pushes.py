@@ -1,4 +1,4 @@
-"""Makes up for the rpc:// results and broadcasts that a task's end could not send during an outage."""
+"""Passes on the results of a task's end, and the rpc:// results and broadcasts that an outage has held up."""
 
 from __future__ import annotations
 
@@ -19,8 +19,10 @@ from ._slots import call_later
 _INTERVAL = 0.25
 
 
-def push_before_outcome(database: Database, lease: Lease, ending: Ending) -> None:
-    """Uses a thread, because a push can wait for other transactions, and heartbeats must not."""
+def hand_to_lease(database: Database, lease: Lease, ending: Ending) -> None:
+    """Pushes in a thread, because a push can wait for other transactions, and heartbeats must not."""
+    lease.results += ending.all_results()
+    ending.progress, ending.results = None, []
     if pushes := ending.pushes:
         ending.pushes, lease.is_withheld = [], True
         call_later(0, partial(_push_all, database, lease, pushes))

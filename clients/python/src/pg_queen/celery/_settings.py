@@ -12,7 +12,7 @@ from kombu.utils.imports import symbol_by_name
 from .._codec import Codec, check_codec, default_codec
 from .._defaults import defaults_of
 from . import _ignored, _url
-from ._connections import DEFAULT_SIZE
+from ._connections import DEFAULT_IDLE_TIMEOUT, DEFAULT_SIZE
 
 _CELERY_TIMEOUT = 4
 _TLS_MODES = ("require", "verify-ca", "verify-full")
@@ -42,6 +42,8 @@ class Settings:
         self.resets_retries = _optional_flag(options, "reset_retries")
         self.buries_throws = _optional_flag(options, "bury_throws")
         self.joins_atomic = _flag(options, "join_atomic", True)
+        self.expects_rollbacks = "join_atomic" in options
+        self.idle_timeout = _idle_timeout(options.get("idle_timeout", DEFAULT_IDLE_TIMEOUT))
         self.pool_size = _pool_size(options.get("max_connections") or DEFAULT_SIZE)
         self._codec, self._has_codec_option = _take_codec(client), "codec" in options
         self.ignored = list(_ignored.of_connection(client))
@@ -107,6 +109,12 @@ def _pool_size(value: Any) -> int:
     if not str(value).isdecimal() or int(value) < 1:
         raise ValueError(f'the transport option "max_connections" must be a positive integer, not {value!r}')
     return int(value)
+
+
+def _idle_timeout(value: object) -> float:
+    if isinstance(value, bool) or not isinstance(value, int | float) or not value >= 0:
+        raise ValueError(f'the transport option "idle_timeout" must be a number of seconds, not {value!r}')
+    return value
 
 
 def _take_codec(client: Any) -> Codec | None:

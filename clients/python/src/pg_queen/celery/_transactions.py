@@ -14,9 +14,10 @@ from psycopg.pq import TransactionStatus
 
 from .. import _django, _drivers
 from .._calls import Call
-from . import _calls
+from . import _atomic, _calls
 from ._asyncio import AsyncSender, is_async
 from ._database import ConnectionLost, Database
+from ._settings import Settings
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 
@@ -80,7 +81,8 @@ def send_in(conn: Any, database: Database, call: Call[Any]) -> None:
     if conn is None:
         database.execute(call, patiently=True)
         return
-    call = _calls.with_identity(call, partial(_warn_if_elsewhere, database))
+    if chosen_connection.get() is conn or test_connection.get() is conn:  # that of Django has been compared
+        call = _calls.with_identity(call, partial(_warn_if_elsewhere, database))
     if isinstance(conn, AsyncSender):
         conn.send(call)
     else:
@@ -100,12 +102,33 @@ def _warn_if_elsewhere(database: Database, identity: str, name: str) -> None:
         _compared.add((database, identity))
 
 
-def django_transaction(database: Database) -> Any:
-    """Returns the Django connection that is in a transaction on the broker's database."""
+def transaction_for(database: Database, settings: Settings) -> Any:
+    """Returns the connection that a send of the caller's joins, if any."""
+    if (conn := test_connection.get()) is not None:
+        return conn
+    if (conn := chosen_connection.get()) is not UNCHOSEN:
+        return conn
+    return _django_transaction(database) if settings.joins_atomic else None
+
+
+def may_join(settings: Settings) -> bool:
+    """A guess that needs no statement."""
+    if test_connection.get() is not None or chosen_connection.get() not in (None, UNCHOSEN):
+        return True
+    joins = settings.joins_atomic and chosen_connection.get() is UNCHOSEN
+    return joins and any(conn.in_atomic_block for conn in _django_connections())
+
+
+def _django_connections() -> list[Any]:
     db = sys.modules.get("django.db")
-    if db is None or not sys.modules["django.conf"].settings.configured:
-        return None
-    active = [conn for conn in db.connections.all() if conn.in_atomic_block or _has_uncommitted_writes(conn)]
+    return db.connections.all() if db and sys.modules["django.conf"].settings.configured else []
+
+
+def _django_transaction(database: Database) -> Any:
+    """Returns the Django connection that is in a transaction on the broker's database."""
+    active = [conn for conn in _django_connections() if conn.in_atomic_block or _has_uncommitted_writes(conn)]
+    for conn in active:
+        _atomic.warn_if_aborted(conn, database)
     if joined := next((conn for conn in active if _reaches_broker(conn, database)), None):
         return _django.connection_for(joined.alias)  # of several, the one that has the data
     for conn in active:
@@ -131,7 +154,11 @@ def _reaches_broker(conn: Any, database: Database) -> bool:
         return False
     key = (database, conn.alias, *(conn.settings_dict[name] for name in ("HOST", "PORT", "NAME")))
     if key not in _is_broker:
-        # Twice, because a restart between the two statements would make one server look like two.
-        identity = _calls.identity()
-        _is_broker[key] = any(_drivers.execute(conn, identity) == database.execute(identity) for _ in range(2))
+        [own] = _drivers.execute(conn, identity := _calls.identity())
+        has_tenant = not own.endswith(f" {conn.connection.info.dbname}")
+        if not has_tenant and database.is_at(conn.connection.info):
+            _is_broker[key] = True
+        else:
+            # Twice, because a restart between the two statements would make one server look like two.
+            _is_broker[key] = any(_drivers.execute(conn, identity) == database.execute(identity) for _ in range(2))
     return _is_broker[key]

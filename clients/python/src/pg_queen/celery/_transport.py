@@ -19,6 +19,8 @@ from ._database import ConnectionLost, database_for
 from ._loop import Loop
 from ._settings import Settings
 from ._sources import Feed
+from ._stack import is_called_by
+from ._transactions import may_join
 from ._waiter import Bell
 
 
@@ -38,7 +40,7 @@ class Transport(base.Transport):
         client.hostname, password = _url.split_password(client.hostname or "")
         client.password = password or client.password
         settings = self.settings = Settings(client)
-        self.database = database_for(settings.conninfo, settings.keywords, settings.pool_size)
+        self.database = database_for(settings.conninfo, settings.keywords, settings.pool_size, settings.idle_timeout)
         self.channels: list[Channel] = []
         self.feeds: dict[str, Feed] = {}
         self._loop = Loop(self.database)
@@ -65,8 +67,12 @@ class Transport(base.Transport):
     def establish_connection(self) -> Transport:
         self.database.warn_ignored(self.settings.ignored)
         # What a task's end sends goes with its outcome, even while the database is away.
-        self.database.attach(self, connect=not _ending.current(self.database.fingerprint))
+        self.database.attach(self, connect=not (_ending.current(self.database.fingerprint) or self._sends_elsewhere()))
         return self
+
+    def _sends_elsewhere(self) -> bool:
+        """Is it connecting for a send that needs only the caller's own connection? A health check must connect."""
+        return is_called_by("kombu.messaging", "publish") and may_join(self.settings)
 
     def create_channel(self, connection: Transport) -> Channel:
         # After a failover to another URL, the connection belongs to another transport.
@@ -137,4 +143,4 @@ def _review_settings(sender: Any, **_: Any) -> None:
     for task in app.tasks.values():
         transport.database.warn_ignored(_ignored.of_task_class(task))
     if transport.settings.codec and str(app.conf.result_backend).startswith(("db+", "database", "django-db")):
-        transport.database.warn_once("The codec does not encode results", "of the backends, only rpc:// uses queen")
+        transport.database.warn_once("The codec does not encode results", 'use result_backend = "queen://"')

@@ -36,7 +36,7 @@ from ._ending import Ended, Ending
 from ._leases import REVOKED, Lease
 from ._log import logger
 from ._pool import was_sent
-from ._pushes import push_before_outcome
+from ._pushes import hand_to_lease
 from ._slots import Slots, call_later
 
 # How long a task that has been told to stop keeps its slot.
@@ -197,7 +197,7 @@ class Watch:
             vars(self._request).pop(name, None)
         if self._timer:
             self._timer.cancel()
-        push_before_outcome(self._database, lease, self._ending)
+        hand_to_lease(self._database, lease, self._ending)
         self._return_spare_slot()
         self._slots.running.discard(self)
         if advance:
@@ -285,9 +285,10 @@ class Watch:
             self._end()
             error, text = error_of(info, settings.codec is not None)
             is_killed = isinstance(error, Terminated) or (isinstance(error, WorkerLostError) and _node.is_terminating())
+            is_retried_despite_backend = self._ending.has_lapsed and bool(self._ending.retries)
             if self._has_succeeded_before_loss:
                 self._complete_or_retry()
-            elif isinstance(error, Retry | Ignore) or self._is_retried_after_loss:
+            elif isinstance(error, Retry | Ignore) or self._is_retried_after_loss or is_retried_despite_backend:
                 self._complete_or_retry(text)
             elif is_killed or self._is_interrupted:
                 self._settle_killed()
@@ -318,7 +319,7 @@ class Watch:
             with _ending.collecting(ending):
                 self._original.on_timeout(self._request, False, limit)
         finally:
-            push_before_outcome(self._database, self.lease, ending)
+            hand_to_lease(self._database, self.lease, ending)
             is_repeated = task.acks_late and not getattr(task, "acks_on_timeout", task.acks_on_failure_or_timeout)
             error = f"TimeLimitExceeded: the task ran for more than {limit:g} seconds"
             self.lease.settle("retry" if is_repeated else "fail", error, **ending.fields())

@@ -1,0 +1,113 @@
+"""Reads and writes results. What a task's end writes commits with its job's outcome."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection
+from typing import Any
+
+from celery._state import get_current_worker_task
+from kombu.exceptions import EncodeError, OperationalError
+
+from . import _ending, _progress, _result_calls
+from ._database import ConnectionLost, Database
+from ._leases import lease_of
+from ._result_calls import LARGEST_VALUE, Stored, Write
+from ._settings import Settings
+from ._transactions import UNCHOSEN, chosen_connection, send_in, test_connection, transaction_for
+
+# As long as a send is tried again by default.
+_PAUSES = 0.0, 0.2, 0.2, 0.2
+# What run_tasks has written in a test's transaction, which no other connection can see.
+_of_tests: dict[tuple[str, str], Write] = {}
+
+
+def _receipt_of(request: Any) -> str:
+    return (getattr(request, "properties", None) or {}).get("delivery_tag", "")
+
+
+def _as_stored(write: Write) -> Stored | None:
+    return None if "forget" in write else Stored(id=write["id"], state=write["state"], value=write["value"])
+
+
+class Results:
+    def __init__(self, database: Database, settings: Settings, queue: str) -> None:
+        self.database, self.settings, self.queue = database, settings, queue
+        database.attach(self, connect=False)
+
+    def _checked(self, write: Write) -> Write:
+        """Celery makes a failure of the task whose result raises an EncodeError."""
+        if (size := len(write.get("value") or write.get("send") or "")) > LARGEST_VALUE:
+            hint = "store it elsewhere, and return its key"
+            raise EncodeError(f"a result of {size} bytes exceeds the limit of {LARGEST_VALUE >> 20} MB: {hint}")
+        return {"queue": self.queue, **write}
+
+    def write(self, write: Write, request: Any = None) -> None:
+        """Stores a state, or forgets one."""
+        write, ending = self._checked(write), _ending.running(self.database.fingerprint)
+        task = get_current_worker_task()
+        if (conn := test_connection.get()) is not None:
+            if "member" not in write:
+                _of_tests[self.queue, write["id"]] = write
+            send_in(conn, self.database, _result_calls.write([write]))
+        elif ending and _ending.current(ending.broker):
+            ending.results.append(write)
+        elif ending and task and write["id"] == task.request.id and "state" in write:
+            # The last one also goes with the outcome, for a task that then raises Ignore.
+            if not (ending.progress and ending.progress["state"] == "completed"):
+                ending.progress = write
+                if not _progress.tell(_receipt_of(task.request), write):
+                    self._write_now(write)
+        elif (lease := lease_of(_receipt_of(request))) and lease.is_open and not ending:
+            lease.results.append(write)  # Celery is about to acknowledge a task that it has revoked
+        else:
+            _of_tests.pop((self.queue, write["id"]), None)
+            self._write_now(write)
+
+    def write_with_sends(self, write: Write) -> None:
+        """Changes a group. That must take effect no later than the sends of its tasks."""
+        write, conn = self._checked(write), transaction_for(self.database, self.settings)
+        found = _ending.current(self.database.fingerprint)
+        if found and conn is None and chosen_connection.get() is UNCHOSEN:
+            found[0].results.append(write)
+        elif conn is None or (found and test_connection.get() is None):
+            self._write_now(write)
+        else:
+            send_in(conn, self.database, _result_calls.write([write]))
+
+    def _write_now(self, write: Write) -> None:
+        self._run(lambda: self.database.execute(_result_calls.write([write])), may_repeat="grow" not in write)
+
+    def _run(self, call: Any, may_repeat: bool = True) -> Any:
+        for pause in _PAUSES if may_repeat else _PAUSES[:1]:
+            if pause:
+                time.sleep(pause)
+            try:
+                return call()
+            except ConnectionLost as error:
+                lost = error
+        raise OperationalError(str(lost)) from lost
+
+    def known_here(self, name: str) -> tuple[bool, Stored | None]:
+        """Returns whether this task or test has written it, and what."""
+        ending = _ending.running(self.database.fingerprint)
+        for write in reversed(ending.all_results()) if ending else ():
+            if (write["queue"], write["id"]) == (self.queue, name) and "member" not in write:
+                return True, _as_stored(write)
+        of_test = _of_tests.get((self.queue, name))
+        return of_test is not None, _as_stored(of_test) if of_test else None
+
+    def read(self, names: Collection[str]) -> dict[str, Stored]:
+        found: dict[str, Stored] = {}
+        unknown = []
+        for name in names:
+            is_known, stored = self.known_here(name)
+            if stored:
+                found[name] = stored
+            elif not is_known:
+                unknown.append((name, 0))
+        if unknown:
+            params = _result_calls.wait_parameters(self.queue, unknown, 0)
+            reply = self._run(lambda: self.database.run(_result_calls.WAIT, params, 0))
+            found.update((it["id"], it) for it in _result_calls.parse(reply))
+        return found
