@@ -6,7 +6,7 @@
 #   ONLY=regex, ROWS=regex only the sides, or the workloads, whose name matches
 #   AGE=5, SECONDS_EACH=5  retention: for how many seconds events are kept, and a round lasts
 #   PARTS=regex            handlers: only these of cost, latency, idle and memory; flows: of children, steps, size, snapshot and latency;
-#                          steps: of cost and calls
+#                          steps: of cost and calls; results: of backlog, chord and get
 #   PGMQ=dir               pgmq's sources. Without them, pgmq is left out
 #   RELEASE=COMMIT         the queen to compare with; by default 1.2 (steps: 1.3), which the bars refer to. See use_release in common.sh
 #   PEERS=dir              a directory whose node_modules take precedence over tools/pinned/npm-bench
@@ -76,7 +76,7 @@ case ${1:-} in
 		versions+=", $(redis_version)"
 		;;&
 	single_jobs) compile_old_package ;;
-	celery) versions+=", Celery $("$python" -Ic 'import celery; print(celery.__version__)'), $(redis_version)" ;;
+	celery | results) versions+=", Celery $("$python" -Ic 'import celery; print(celery.__version__)'), $(redis_version)" ;;
 	libraries) versions+=", $("$python" --version), Rails $("$RUBY" -r rails/version -e 'puts Rails.version')" ;;
 	handlers | steps) versions+=", $("$python" --version), psycopg $("$python" -Ic 'import psycopg as p; print(p.__version__, f"({p.pq.__impl__})")')" ;;
 	payloads) use_packages ;;&

@@ -9,7 +9,7 @@ set -euo pipefail
 cd "$(dirname "$0")"
 [ "$(stat -f -c %T "${TMPDIR:-/tmp}")" != tmpfs ] || printf '**%s is in memory, so no commit below is durable.** Name a disk in TMPDIR.\n\n' "${TMPDIR:-/tmp}"
 
-lives="single_jobs backlog celery libraries payloads events retention held_snapshot handlers flows steps"
+lives="single_jobs backlog celery results libraries payloads events retention held_snapshot handlers flows steps"
 all="lives hotlist wake idle databases space history timers workqueue finished dead jobs job_types failing_type keys limits rights browse
 	retries capture listing send export memory state pages worker idle_workers release founding cluster cluster_faults"
 if [ -n "${PGMQ:-}" ]; then all+=" speed peers"; else all+=" push"; fi
@@ -23,6 +23,7 @@ for bench in $chosen; do
 		single_jobs) printf '## Single jobs from Node\n\n' ;;
 		backlog) printf '## A backlog of jobs\n\n' ;;
 		celery) printf '## Celery\n\n' ;;
+		results) printf '## Results of Celery\n\n' ;;
 		libraries) printf '## Python and Active Job\n\n' ;;
 		payloads) printf '## Payloads, retries and delays\n\n' ;;
 		events) printf '## Events of many customers\n\n' ;;

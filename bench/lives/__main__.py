@@ -2,13 +2,14 @@
 import signal
 import sys
 
-from . import events, flows, handlers, held_snapshot, keeper, libraries, payloads, steps
+from . import events, flows, handlers, held_snapshot, keeper, libraries, payloads, results, steps
 from .servers import Failure
 
 BENCHMARKS = {
     "single_jobs": libraries.single_jobs,
     "backlog": libraries.backlog,
     "celery": libraries.celery,
+    "results": results.run,
     "libraries": libraries.python_and_ruby,
     "payloads": payloads.run,
     "events": events.run,

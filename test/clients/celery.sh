@@ -54,6 +54,7 @@ run_tests() {
 		suite "${newest:-/usr/bin/python3}" test_sending.py test_running.py test_helpers.py test_settings.py test_codec.py test_needed.py &
 		suite "${newest:-/usr/bin/python3}" test_workers.py test_types.py test_internals.py test_defaults.py &
 		suite "${newest:-/usr/bin/python3}" test_connections.py test_transactions.py test_trouble.py test_statements.py &
+		suite "${newest:-/usr/bin/python3}" test_results.py test_django.py test_other_backends.py &
 		[ -z "$newest" ] || suite "$oldest" -m 'not any_celery' &
 		wait
 	)
@@ -70,7 +71,7 @@ use_package() {
 	"$newest" -m venv --system-site-packages --without-pip ../venv
 	local python=$scratch/venv/bin/python worker rc=0
 	"$python" -m pip install --no-index "$(echo ../dist/*.whl)[celery]"
-	printf '%s\n' 'from celery import Celery' 'app = Celery(backend="rpc://")' '@app.task' 'def add(x, y): return x + y' >tasks.py
+	printf '%s\n' 'from celery import Celery' 'app = Celery(backend="queen://")' '@app.task' 'def add(x, y): return x + y' >tasks.py
 	timeout 300 "$python" -m celery -A tasks -b queen:// worker -P solo --without-mingle &
 	worker=$!
 	CELERY_BROKER_URL=queen:// "$python" -c 'import tasks; assert tasks.add.delay(2, 3).get(240) == 5' || rc=1

@@ -158,6 +158,7 @@ INSERT INTO calls VALUES
 	(332, 'drop_capture', ARRAY['''calls''', '''bad''', '''{}'''], '{source,queue,options}'),
 	(333, 'list_captures', ARRAY['''{}'''], '{options}'),
 	(334, 'declare_capture', ARRAY['''calls''', '''bad''', '''{}'''], '{source,queue,options}'),
+	(335, 'write_results', ARRAY['''[]''', '''{}'''], '{writes,options}'),
 	(220, 'list_dead_causes', ARRAY['''bad work''', '''e''', '''e''', 'NULL', 'NULL', '''k''', '''{"a": 1}''', '''{"h": 1}''', '''$.a == 1''', '''{}''', '''2020-01-01''', 'now()', 'NULL', '1', '1'],
 		'{queue,cause,error,consumer_group,partition,key,containing,headers,matching,vars,since,before,after,max_rows,max_examined}'),
 	(221, 'search_dead', ARRAY['''bad work''', '''e''', '''e''', 'NULL', 'NULL', '''k''', '''{"a": 1}''', '''{"h": 1}''', '''$.a == 1''', '''{}''', '''2020-01-01''', 'now()', 'NULL', '1', '1'],

@@ -37,7 +37,7 @@ sub reached
 
 # Procedures cannot run in any of the places, and the results of the others are the same for all tenants.
 # A new routine fails here until argument() gives it values with which it reads or changes something.
-my @all = split ' ', $sql->(q{SELECT DISTINCT routine FROM calls WHERE routine NOT IN ('erase', 'maintain', 'wait', 'wait_any', 'wait_job', 'worker_wait', 'run_handlers', 'list_rights', 'hotlist_reseed', 'idempotency_key',
+my @all = split ' ', $sql->(q{SELECT DISTINCT routine FROM calls WHERE routine NOT IN ('erase', 'maintain', 'wait', 'wait_any', 'wait_job', 'wait_results', 'worker_wait', 'run_handlers', 'list_rights', 'hotlist_reseed', 'idempotency_key',
 	'step_key', 'job_type', 'job_arguments', 'error_cause', 'has_right')});
 my @readers = grep { /^(count_|list_|get_job|search_dead|describe_queues|export_queue|follow|peek|find|lag|next_timer|notify_channel|status|hotlist_candidates)/ } @all;
 
@@ -233,6 +233,7 @@ CREATE FUNCTION argument(name text, routine text, t tenants) RETURNS text RETURN
 		WHEN 'payload' THEN 'x'
 		WHEN 'jobs' THEN CASE routine WHEN 'enqueue_flow' THEN '[{"queue": "jobs", "message": 1}]' ELSE '[{"message": 1}]' END
 		WHEN 'step' THEN 's'
+		WHEN 'writes' THEN '[{"queue": "results", "id": "r", "state": "pending"}]'
 		WHEN 'queues' THEN '{jobs}'
 		WHEN 'lines' THEN '{"type": "queue", "format": "queen-export", "version": 1, "export_id": "00000000-0000-7000-8000-000000000000", "queue": "new", "kind": "log"}
 			{"type": "end", "counts": {}}'
@@ -302,6 +303,7 @@ BEGIN
 		UNION ALL SELECT q.tenant, k.ctid FROM queen.key_limits k JOIN queen.queues q USING (queue_id)
 		UNION ALL SELECT q.tenant, s.ctid FROM queen.job_steps s JOIN queen.queues q USING (queue_id)
 		UNION ALL SELECT tenant, ctid FROM queen.handlers
+		UNION ALL SELECT tenant, ctid FROM queen.results
 		UNION ALL SELECT tenant, ctid FROM queen.dead_letters
 		UNION ALL SELECT tenant, ctid FROM queen.log_timers
 		UNION ALL SELECT tenant, ctid FROM queen.log_timer_rules) r GROUP BY tenant) s);

@@ -32,6 +32,7 @@ define conformance_all    long  lines   $libraries,examples "all workers in all 
 define conformance_pooled long  lines   $libraries,examples "the same, through a pooler"
 define bad_day            long  lines   $libraries,examples "workers with default settings, through deployments, outages and a failover"
 define troubles           long  lines   $libraries "the same workers, measured through kills, stalls and an asynchronous failover"
+define celery_day         long  lines   test,python "Celery without Redis: chords through crashes, its connections, and the newest Airflow"
 define upgrade_day        long  lines   $libraries "the workers of the last release, while their server is upgraded"
 define orders_pooled      long  lines   $libraries "the guide's order, through a pooler"
 define tap_long           long  prove   test,network "load, clusters, updates, and what else takes its time"
@@ -63,7 +64,7 @@ define conformance        quick lines   docs       "queen work and Python's work
 define compatibility      quick lines   test       "commands, output, addresses and exports of the released program"
 
 # These only repeat other suites in another setting, so CI leaves them to "make check-release".
-repeated_suites="clang asan tsan regress isolation conformance_all conformance_pooled bad_day troubles upgrade_day orders_pooled compatibility_all"
+repeated_suites="clang asan tsan regress isolation conformance_all conformance_pooled bad_day troubles celery_day upgrade_day orders_pooled compatibility_all"
 
 has_servers() { [ "${suite_servers[$1]}" = yes ]; }
 list_suites() { for suite in "${all_suites[@]}"; do printf '%-20s %-6s %s\n' "$suite" "${suite_tier[$suite]}" "${suite_about[$suite]}"; done; }
@@ -124,6 +125,7 @@ suite_conformance_all() { served test/conformance/run.py; }
 suite_conformance_pooled() { served test/conformance/run.py --pooled; }
 suite_bad_day() { served test/bad_day/run.py --keep "$out/bad_day"; }
 suite_troubles() { served test/bad_day/troubles.py; }
+suite_celery_day() { tools/with_server.sh test/celery_day/run.py; }
 suite_short_day() { served test/bad_day/run.py --short --jobs 500 --keep "$out/short_day"; }
 suite_upgrade_day() { served test/bad_day/run.py --upgrade --jobs 4000 --keep "$out/upgrade_day"; }
 suite_slips() { served test/steps/run.py; }

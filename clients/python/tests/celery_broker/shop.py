@@ -13,7 +13,8 @@ from contextvars import ContextVar
 
 import psycopg
 from billiard.connection import Connection
-from celery import Celery, signals
+from celery import Celery, chord, signals
+from celery.backends.base import KeyValueStoreBackend
 from celery.exceptions import Ignore, Reject, WorkerShutdown, WorkerTerminate
 from celery.worker.control import control_command
 from kombu import Exchange, Queue
@@ -69,6 +70,23 @@ class Declined(Exception):
 
     def __init__(self, card, reason):
         super().__init__(reason)
+
+
+class Remote(KeyValueStoreBackend):
+    """Keeps results in the table of runs, and fails while a gate says so."""
+
+    def get(self, key):
+        rows = sql("SELECT value FROM runs WHERE token = %s ORDER BY n DESC LIMIT 1", key.decode())
+        return json.loads(rows[0][0]) if rows else None
+
+    def mget(self, keys):
+        return [self.get(key) for key in keys]
+
+    def set(self, key, value):
+        for gate, error in ("backend away", ConnectionError), ("backend broken", RuntimeError):
+            if is_open(gate):
+                raise error(gate)
+        note(key.decode(), value)
 
 
 def make_app(url="queen://", **settings):
@@ -275,6 +293,33 @@ def make_app(url="queen://", **settings):
     @task("autoretry_later", autoretry_for=[ZeroDivisionError], default_retry_delay=3600)
     def autoretry_later(self):
         return 1 / 0
+
+    @task("produce")
+    def produce(self, source):
+        return eval(source)
+
+    @task("progress", track_started=True)
+    def progress(self, token, ignore=False):
+        for done in range(1, 1001):
+            self.update_state(state="PROGRESS", meta=done)
+        assert self.AsyncResult(self.request.id).info == 1000
+        if ignore:
+            raise Ignore
+        hold(self, token)
+        return "all"
+
+    @task("extend_chord")
+    def extend_chord(self):
+        self.add_to_chord(add.s(10, 10))
+        return 1
+
+    @task("fan_out")
+    def fan_out(self, count):
+        return self.replace(chord([add.s(it, 0) for it in range(count)], total.s()))
+
+    @task("errback")
+    def errback(self, task_id, token):
+        note(token, type(self.AsyncResult(task_id).result).__name__)
 
     @task("trace_id")
     def trace_id(self):

@@ -1,5 +1,7 @@
 import ctypes
 import os
+import subprocess
+import sys
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
@@ -8,7 +10,7 @@ from threading import Barrier
 import pytest
 from kombu import Connection, Consumer, Producer, Queue
 from shop import make_app, sql
-from workers import PATIENCE, Role, jobs, unique, until
+from workers import PATIENCE, Role, Worker, jobs, runs, unique, until
 
 from pg_queen.celery import _listener
 from pg_queen.errors import NotAllowed
@@ -124,3 +126,46 @@ def test_a_forked_process_has_an_address_of_its_own_for_results(queue):
         finally:
             os._exit(2)
     assert os.waitpid(child, 0)[1] == 0 and app.thread_oid == app.backend.oid == address
+
+
+@pytest.mark.any_celery
+def test_an_idle_sender_closes_its_connection_and_opens_another(queue):
+    app = make_app(f"queen://?application_name={(name := unique())}", broker_transport_options={"idle_timeout": 0.2})
+    for _ in range(2):
+        app.send_task("add", queue=queue, retry=False)
+        until(lambda: not sessions(name))
+    assert len(jobs(queue)) == 2
+
+
+@pytest.mark.any_celery
+def test_a_process_of_the_pool_keeps_no_connection_for_a_single_send(queue):
+    settings = {"broker_transport_options": {"idle_timeout": 10 * PATIENCE}}
+    with Worker(queue, pool="prefork", settings=settings) as worker:
+        make_app().send_task("send_and_hold", [token := unique()], {"queue": unique()}, queue=queue)
+        until(lambda: runs(token))
+        until(lambda: len({name for name, _ in worker.sessions()}) == 1)
+
+
+MIGRATE = """
+import sys, celery, kombu
+from celery.contrib.migrate import migrate_tasks
+old = celery.Celery(broker="memory://", set_as_current=False)
+old.conf.task_default_queue = queue = sys.argv[1]
+for priority in 0, 2, 9:
+    old.send_task(f"secret {priority}", ["secret"], priority=priority, countdown=3600 * (priority == 9))
+app = celery.Celery(broker="queen://")
+app.conf.broker_transport_options = {"codec": "shop.codec"}
+migrate_tasks(old.connection(), kombu.Connection("queen://"), app=old, ack_messages=True, timeout=0.5)
+"""
+
+
+def test_celery_migrate_keeps_a_task_s_priority_and_time_and_uses_the_codec(queue):
+    done = subprocess.run([sys.executable, "-c", MIGRATE, queue], capture_output=True, text=True, timeout=PATIENCE)
+    assert "queen ignores" not in done.stderr and done.returncode == 0, done.stderr
+    moved = {job["headers"]["queen_type"]: (job["priority"], job["state"], *job["message"]) for job in jobs(queue)}
+    sealed = "json", "queen_codec"
+    assert moved == {
+        "secret 0": ("medium", "ready", *sealed),
+        "secret 2": ("high", "ready", *sealed),
+        "secret 9": ("low", "scheduled", *sealed),
+    }
