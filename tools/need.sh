@@ -57,7 +57,7 @@ for set in "$@"; do
 		examples) parts+=(ruby php go java laravel spring) ;;
 		gem) parts+=(railties fugit rubocop bundler git) ;;
 		python) parts+=("${build[@]}" psycopg2 psycopg3 python-tests python-packaging git) ;;
-		celery) parts+=("${build[@]}" psycopg2 psycopg3 python-tests celery) ;;
+		celery) parts+=("${build[@]}" psycopg2 psycopg3 python-tests celery redis) ;;
 		bench-core) parts+=(make compiler benchmark) ;;
 		server-sources) parts+=(make compiler bison flex pkgconf bzip2 zlib lz4 libpq tap valgrind) ;; # libpq brings the headers of OpenSSL
 		versions) parts+=(debootstrap) ;;

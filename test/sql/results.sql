@@ -4,6 +4,7 @@
 \pset tuples_only on
 \set SHOW_CONTEXT never
 SET client_min_messages = warning;
+CREATE EXTENSION IF NOT EXISTS queen;
 CREATE SCHEMA results;
 GRANT USAGE ON SCHEMA results TO PUBLIC;
 SET search_path = results;
@@ -18,9 +19,9 @@ END
 $$;
 CREATE FUNCTION listed(jsonb) RETURNS text RETURN (
 	SELECT coalesce(string_agg(concat_ws(' ', r->>'id', r->>'state', r->>'value', r->>'error'), '; '), 'nothing') FROM jsonb_array_elements($1) r);
-CREATE FUNCTION get(ids text[], versions bigint[] DEFAULT NULL, OUT found json) LANGUAGE plpgsql AS $$
+CREATE FUNCTION get(ids text[], versions bigint[] DEFAULT NULL, OUT reply json) LANGUAGE plpgsql AS $$
 BEGIN
-	CALL queen.wait_results('r.results', ids, versions, '0', NULL, found);
+	CALL queen.wait_results('r.results', ids, versions, '0', NULL, reply);
 END
 $$;
 CREATE FUNCTION show(VARIADIC text[]) RETURNS text RETURN listed(get($1)::jsonb);

@@ -400,8 +400,9 @@ class Channel(StdChannel):
         return message
 
     def _from_job(self, lease: Lease, no_ack: bool) -> Message | None:
+        is_moved = not _node.in_worker() and _migration.is_migrating()
         try:
-            parts = _format.decode(lease.job, self.settings.codec)
+            parts = _format.decode(lease.job, (_migration.settings_of_app() if is_moved else self.settings).codec)
             message = Message(self, parts, lease.job.receipt, lease.job.is_redelivery)
         except Retry as verdict:
             logger.exception("Job %s of queue %r cannot be decoded yet", lease.job.id, lease.job.queue)
@@ -417,7 +418,7 @@ class Channel(StdChannel):
         message.lease = lease
         if parts.is_task:
             message.properties["queen_attempt"] = lease.job.attempt
-            if _node.in_worker():  # "celery migrate" takes it along to another broker
+            if not is_moved:
                 message.eta, message.headers["eta"] = message.headers.get("eta"), None
             if self.settings.resets_retries and parts.headers.get("retries"):
                 lease.headers_if_dead = _format.without_retries(lease.job)
