@@ -171,7 +171,8 @@ headers_can_stay_text(const ArrayArgument *array, int i, bool record_producer)
 
 	/* an escape could disguise the name of the producer's header */
 	if (json.empty() || json.front() != '{' || memchr(json.data(), '\\', json.size()) != nullptr ||
-		memmem(json.data(), json.size(), producer_header, strlen(producer_header)) != nullptr)
+		memmem(json.data(), json.size(), producer_header, strlen(producer_header)) != nullptr ||
+		memmem(json.data(), json.size(), results_header, strlen(results_header)) != nullptr)
 		return false;
 	check_element(array, i, [&] { checked = json_text_check(json); });
 	return checked.replacement == nullptr;

@@ -7,10 +7,36 @@
 
 #include "message/job_type.h"
 #include "server/calls/json.h"
+#include "server/rights/rights.h"
 #include "server/settings.h"
 
 namespace queen
 {
+
+namespace
+{
+
+/* The server applies the header later, without anybody's rights. */
+bool
+may_write_results(const JsonbValue *writes)
+{
+	if (writes->type != jbvBinary || !JsonContainerIsArray(writes->val.binary.data))
+		return false;
+	for (uint32 i = 0; i < JsonContainerSize(writes->val.binary.data); i++)
+	{
+		const JsonbValue *write = getIthJsonbValueFromContainer(writes->val.binary.data, i);
+		JsonbValue queue;
+
+		if (write->type != jbvBinary || !JsonContainerIsObject(write->val.binary.data) ||
+			getKeyJsonValueFromContainer(write->val.binary.data, "queue", strlen("queue"), &queue) == nullptr ||
+			queue.type != jbvString ||
+			!role_may_call(GetUserId(), "write_results", Right::producer, {queue.val.string.val, queue.val.string.len}))
+			return false;
+	}
+	return true;
+}
+
+} // namespace
 
 Jsonb *
 headers_argument(FunctionCallInfo fcinfo, int argno)
@@ -46,6 +72,9 @@ headers_traced(Jsonb *headers)
 Jsonb *
 headers_with_producer(Jsonb *headers, bool record_producer)
 {
+	if (const JsonbValue *writes = jsonb_member(headers, results_header);
+		writes != nullptr && !may_write_results(writes))
+		headers = jsonb_without(headers, results_header);
 	if (record_producer)
 		return jsonb_with(headers, producer_header, json_string(GetUserNameFromId(GetUserId(), false)));
 	/* or it would pass for a recorded one once the option is turned on */

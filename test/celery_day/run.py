@@ -116,9 +116,12 @@ def connections(day):
 
 def airflow(day):
     """It is not pinned, since the point is that today's release works."""
-    subprocess.run([day.python, "-m", "venv", day.directory / "venv"], check=True)
-    day.python, port = f"{day.directory}/venv/bin/python", free_port()
-    day.check("installs", day.start("-m", "pip", "install", "apache-airflow[celery,postgres]", "psycopg[binary]").wait(), 0)
+    # On the newest Python, pip would fall back to an older Airflow.
+    subprocess.run(["/usr/bin/python3", "-m", "venv", "--without-pip", day.directory / "venv"], check=True)
+    python, port = f"{day.directory}/venv/bin/python", free_port()
+    packages = "apache-airflow[celery,postgres]", "psycopg[binary]"
+    day.check("installs", day.start("-m", "pip", "--python", python, "install", *packages).wait(), 0)
+    day.python = python
     (day.directory / "dags").mkdir()
     shutil.copy(HERE / "dags.py", day.directory / "dags")
     settings = {
@@ -142,7 +145,10 @@ def airflow(day):
     until(lambda: day.sql("SELECT count(*) FROM serialized_dag") == "2")
     for dag in "report", "broken":
         day.start("-m", "airflow", "dags", "trigger", dag).wait()
-    until(lambda: any(line.startswith("part") for line in day.journal()))
+    until(lambda: any(line.startswith("part") for line in day.journal()) or worker.poll() is not None)
+    day.check("its worker runs", worker.poll(), None)
+    if day.failed:
+        return
     worker.terminate()
     day.check("its worker stops", until(lambda: worker.poll() is not None), True)
     start_worker()

@@ -51,7 +51,7 @@ SELECT listed(get('{odd}', '{-1}')::jsonb);
 
 SELECT put(w) FROM unnest('{"[{}]", "[{\"id\": \"x\"}]", "[{\"id\": \"x\", \"state\": \"gathering\"}]", "[{\"id\": \"x\", \"colour\": 1}]",
 	"[{\"id\": \"x\", \"state\": \"failed\", \"ttl\": -1}]", "[{\"id\": \"x\", \"size\": -1}]", "[{\"id\": \"x\", \"member\": \"m\"}]",
-	"[{\"id\": \"x\", \"send\": {\"queue\": \"q\"}}]", "[{\"id\": \"x\", \"queue\": \"\", \"forget\": true}]"}'::jsonb[]) w;
+	"[{\"id\": \"x\", \"send\": {}}]", "[{\"id\": \"x\", \"queue\": \"\", \"forget\": true}]"}'::jsonb[]) w;
 SELECT queen.write_results(format('[{"queue": "r.results", "id": "x", "state": "failed", "value": "%s"}]', repeat('x', 1 << 26))::json);
 CALL queen.wait_results('r.results', '{a, b}', '{1}');
 CALL queen.wait_results('r.results', '{NULL}');
@@ -61,18 +61,19 @@ CALL queen.wait_results('r.results', '{a}');
 ROLLBACK;
 
 -- a group counts each member once, also those that end before its size is known, and sends its job once
-SELECT put('[{"id": "g", "send": {"queue": "r.joins", "message": {"task": "g"}}}, {"id": "g", "member": "late", "position": 1, "state": "failed", "value": 1}]');
-SELECT put('[{"id": "g", "send": {"queue": "r.joins", "message": {"task": "again"}}}, {"id": "g", "size": 2}]');
+SELECT put('[{"id": "g", "send": {"message": {"task": "g"}}}, {"id": "g", "member": "late", "position": 1, "state": "failed", "value": 1}]');
+SELECT put('[{"id": "g", "send": {"message": {"task": "again"}}}, {"id": "g", "size": 2}]');
 SELECT put('[{"id": "g", "member": "late", "position": 1, "state": "completed", "value": 2}]'), show('g');
 SELECT put('[{"id": "g", "member": "first", "position": 0, "state": "completed", "value": 3}, {"id": "g", "grow": 1}]');
 SELECT sent('r.joins');
-SELECT put('[{"id": "g", "member": "added", "state": "completed", "value": 4}]') FROM generate_series(1, 2);
+SELECT put('[{"id": "g", "member": "added", "state": "completed", "value": 4}]');
+SELECT put('[{"id": "g", "member": "added", "state": "completed", "value": 4, "send_to": "r.joins"}]') FROM generate_series(1, 2);
 SELECT sent('r.joins');
 SELECT count(*) FROM queen.results WHERE queue = 'r.results' AND (member <> '' OR state = 'gathering');
 
 -- results commit with a report that counts, and the group's job follows the last member
 SELECT count(queen.enqueue('r.jobs', '1')) FROM generate_series(1, 6);
-SELECT put('[{"id": "h", "send": {"queue": "r.joins", "message": {"task": "h"}}}, {"id": "h", "size": 1}]');
+SELECT put('[{"id": "h", "send": {"message": {"task": "h"}}}, {"id": "h", "size": 1}]');
 SELECT report('extend', '[{"id": "b", "state": "pending", "value": 1}]'), show('b');
 SELECT report('complete', '[{"id": "b", "state": "completed"}]', jsonb_build_object('lease', gen_random_uuid())), show('b');
 SELECT report('complete', '[{"id": "b", "state": "completed"}]', '{"once": true, "send": "[{}]"}'), show('b');
@@ -83,18 +84,20 @@ SELECT report('complete', '[{"id": "b", "state": "completed", "value": 2}, {"id"
 SELECT sent('r.jobs');
 
 -- a job that the server ends takes its pending results along, and counts in its group
-SELECT put('[{"id": "i", "send": {"queue": "r.joins", "message": {"task": "i"}}}, {"id": "i", "size": 2},
-	{"id": "i", "member": "other", "position": 0, "state": "completed", "value": "secret"}, {"id": "dies", "state": "pending"}, {"id": "said", "state": "failed", "value": 1}]');
-SELECT job('[{"id": "dies"}, {"id": "next"}, {"id": "said"}, {"id": "i", "member": "dies", "position": 1}]') IS NOT NULL;
-SELECT queen.fail(message_id, receipt, 'broken') FROM queen.dequeue('r.jobs');
+SELECT put('[{"id": "i", "send": {"message": {"task": "i"}}}, {"id": "i", "size": 2},
+	{"id": "i", "member": "other", "position": 0, "state": "completed", "value": 5}, {"id": "dies", "state": "pending"}, {"id": "said", "state": "failed", "value": 1}]');
 SELECT job('[{"id": "returns"}]') IS NOT NULL;
 SELECT queen.complete(message_id, receipt) FROM queen.dequeue('r.jobs');
+SELECT job('[{"id": "dies"}, {"id": "next"}, {"id": "said"}, {"id": "i", "member": "dies", "position": 1}]') IS NOT NULL;
+SELECT queen.fail(message_id, receipt, 'broken') FROM queen.dequeue('r.jobs');
 SELECT queen.cancel_job('r.jobs', job('[{"id": "ready"}]')), queen.cancel_job('r.jobs', job('[{"id": "delayed"}]', '1 h'));
-SELECT job('[{"id": "purged"}]', '1 h') IS NOT NULL;
-SELECT queen.purge_queue('r.jobs');
 SELECT settle() IS NOT NULL;
-SELECT show(id) FROM unnest('{dies, next, said, returns, ready, delayed, purged}'::text[]) id;
-SELECT sent('r.joins');
+SELECT sent('r.jobs');
+SELECT put('[{"id": "j", "send": {"message": {}, "headers": {"queen_results": [{"queue": "r.results", "id": "body"}]}}}, {"id": "j", "size": 1}]');
+SELECT job('[{"id": "purged"}, {"id": "j", "member": "purged"}]', '1 h') IS NOT NULL;
+SELECT queen.purge_queue('r.jobs');
+SELECT settle() IS NOT NULL FROM generate_series(1, 2);
+SELECT show(id) FROM unnest('{dies, next, said, returns, ready, delayed, purged, body}'::text[]) id;
 
 -- an expired result is hidden, can be written again, and is deleted
 SELECT put('[{"id": "old", "state": "completed", "value": "old", "ttl": 3600}, {"id": "reused", "state": "completed", "value": "old", "ttl": 3600}]');
@@ -127,12 +130,14 @@ SELECT queen.enqueue('r.jobs', '1') IS NOT NULL;
 SET ROLE regress_results;
 SELECT show('eve');
 SELECT put('[{"id": "eve", "forget": true}]'), put('[{"id": "own", "queue": "r.other", "state": "pending"}]');
-SELECT put('[{"id": "g", "queue": "r.other", "send": {"queue": "r.joins", "message": {}}}]');
+SELECT put('[{"id": "g", "queue": "r.other", "send": {"message": {}}}, {"id": "g", "queue": "r.other", "size": 0, "send_to": "r.joins"}]');
+SELECT (queen.get_job('r.other', queen.enqueue('r.other', '1', headers => jsonb_build_object('queen_results', writes(w))))).headers ? 'queen_results'
+FROM (VALUES ('[{"id": "own", "queue": "r.other"}]'::jsonb), ('[{"id": "own", "queue": "r.other"}, {"id": "eve"}]')) v (w);
 SELECT report('complete', '[{"id": "eve", "forget": true}]', '{"once": true}');
 RESET ROLE;
 SELECT show('eve');
 
-SELECT queen.drop_queue('r.jobs'), queen.drop_queue('r.joins');
+SELECT queen.drop_queue('r.jobs'), queen.drop_queue('r.joins'), queen.drop_queue('r.other');
 DELETE FROM queen.results WHERE queue LIKE 'r.%';
 DROP SCHEMA results CASCADE;
 DROP OWNED BY regress_results;

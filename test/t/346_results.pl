@@ -38,14 +38,22 @@ CREATE FUNCTION report(VARIADIC ends text[]) RETURNS text LANGUAGE sql AS $$
 		FROM queen.dequeue('jobs', cardinality(ends) / 2) WITH ORDINALITY))->'answers') a
 $$});
 
-# Without the wakeup, the waiter would look only at its next poll, and then find both.
-begin_wait('{parent, a, b}', '{-1, 0, 0}');
-is(sql("SELECT backend_xmin FROM pg_stat_activity WHERE pid = $waiter_pid"), '', 'a waiter holds no snapshot');
-sql(put('"id": "parent", "state": "completed"'));
-sql(q{UPDATE queen.results SET state = 'failed'} . ';' . put('"id": "a", "state": "completed"'));
-is(end_wait(), 'a completed', 'a commit wakes the waiter, which looks only at what it was told of');
+# An UPDATE wakes nobody, so only a poll finds it. A poll may come by chance, but not each time.
+my $round = 0;
+ok( wait_until(sub {
+			my ($parent, $silent, $awaited) = map { $_ . $round } qw(parent silent awaited);
+
+			$round++;
+			sql(put(qq("id": "$silent", "state": "completed", "value": $round)));
+			begin_wait("{$parent, $silent, $awaited}", '{-1, -1, 0}');
+			sql(put(qq("id": "$parent", "state": "completed")));
+			sql(qq{UPDATE queen.results SET state = 'failed' WHERE value::text = '$round';} . put(qq("id": "$awaited", "state": "completed")));
+			return end_wait() eq "$awaited completed";
+		}, 'a wakeup'),
+	'a commit wakes the waiter, which looks only at what it was told of');
 
 begin_wait('{last}', '{0}');
+is(sql("SELECT backend_xmin FROM pg_stat_activity WHERE pid = $waiter_pid"), '', 'a waiter holds no snapshot');
 sql(put((map { qq("id": "$_", "state": "pending") } 1 .. 1100), '"id": "last", "state": "failed"'));
 is(end_wait(), 'last failed', 'also if the transaction has written more results than it remembers');
 
@@ -67,10 +75,10 @@ sql(q{SELECT queen.purge_queue('purged')});
 ok(wait_until(sub { sql(q{CALL queen.maintain(); SELECT state('purged')}) eq 'cancelled' }, 'the cleanup'), 'so does a purge');
 
 # Both last members end at once, and neither sees the other's row at first.
-sql(put('"id": "g", "send": {"queue": "joins", "message": {}}', '"id": "g", "size": 2'));
+sql(put('"id": "g", "send": {"message": {}}', '"id": "g", "size": 2'));
 sql('BEGIN;' . put('"id": "g", "member": "1", "state": "completed"'));
 $waiter->query_until(qr/started\r?\n/,
-	"SET queen.flush_timeout = 0;\n\\echo started\n" . put('"id": "g", "member": "2", "state": "completed"') =~ s/;$/ \\gset\n/r);
+	"SET queen.flush_timeout = 0;\n\\echo started\n" . put('"id": "g", "member": "2", "state": "completed", "send_to": "joins"') =~ s/;$/ \\gset\n/r);
 await("EXISTS (SELECT FROM pg_locks WHERE pid = $waiter_pid AND NOT granted)");
 sql('COMMIT');
 $waiter->query_safe('SELECT');

@@ -102,7 +102,7 @@ sub fill_queues
 	$sql->(q{SELECT queen.create_queue('flow', 'work', '{"message_ttl": "20 days"}');
 		SELECT queen.enqueue_flow('[{"queue": "flow", "name": "é", "message": 1}, {"queue": "flow", "needs": ["é"], "message": 2}]')});
 	$sql->(q{SELECT queen.write_results('[{"queue": "results", "id": "é", "state": "completed", "value": {"é": "\u0000"}},
-		{"queue": "results", "id": "g", "send": {"queue": "flow", "message": {}}}, {"queue": "results", "id": "g", "member": "é", "state": "failed"}]')});
+		{"queue": "results", "id": "g", "send": {"message": {}}}, {"queue": "results", "id": "g", "member": "é", "state": "failed"}]')});
 	# a history, and a key that is held
 	$sql->(q{SELECT queen.create_queue('kept', 'work', '{"keep_finished": "20 days", "message_ttl": "20 days"}');
 		SELECT queen.configure_key('kept', 'é', '{"max_in_flight_per_key": 0}');

@@ -7,6 +7,7 @@
 
 #include "message/dead_letters.h"
 #include "message/failed_deliveries.h"
+#include "message/headers.h"
 #include "message/job_type.h"
 #include "queue/event_counts.h"
 #include "server/calls/json.h"

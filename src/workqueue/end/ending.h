@@ -37,9 +37,6 @@ inline constexpr const char *max_attempts_header = "queen_max_attempts";
 /* The header that counts the retries that a job's framework has decided on. Each adds one to the attempts allowed. */
 inline constexpr const char *retries_header = "queen_retries";
 
-/* The header that lists the results which must end with the job, if no worker can say how. */
-inline constexpr const char *results_header = "queen_results";
-
 /* The value of such a header, capped, if it is a positive integer, or else 0. headers may be null. */
 int32 job_header_count(Jsonb *headers, const char *name);
 

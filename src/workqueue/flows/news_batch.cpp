@@ -9,12 +9,12 @@
 
 #include "core/uuid7.h"
 #include "message/dead_letters.h"
+#include "message/headers.h"
 #include "server/calls/uuids.h"
 #include "server/processes/agenda.h"
 #include "server/processes/handler_slots.h"
 #include "server/transactions/timed_wait.h"
 #include "workqueue/end/cleaner.h"
-#include "workqueue/end/ending.h"
 #include "workqueue/end/waiting_jobs.h"
 #include "workqueue/results/result_writes.h"
 

@@ -17,6 +17,7 @@
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/transactions/timed_wait.h"
+#include "workqueue/end/ending.h"
 #include "workqueue/put/put.h"
 
 namespace queen
@@ -41,15 +42,16 @@ enum WriteField : int
 	write_size,
 	write_grow,
 	write_forget,
+	write_send_to,
 	write_value, /* these two stay text */
 	write_send,
 	write_field_count,
 };
 
-constexpr JsonField write_fields[write_field_count] = {{"queue", TEXTOID},	{"id", TEXTOID},	   {"ttl", INTERVALOID},
-													   {"member", TEXTOID}, {"position", INT4OID}, {"state", TEXTOID},
-													   {"size", INT4OID},	{"grow", INT4OID},	   {"forget", BOOLOID},
-													   {"value", TEXTOID},	{"send", TEXTOID}};
+constexpr JsonField write_fields[write_field_count] = {
+	{"queue", TEXTOID},	   {"id", TEXTOID},		 {"ttl", INTERVALOID}, {"member", TEXTOID},
+	{"position", INT4OID}, {"state", TEXTOID},	 {"size", INT4OID},	   {"grow", INT4OID},
+	{"forget", BOOLOID},   {"send_to", TEXTOID}, {"value", TEXTOID},   {"send", TEXTOID}};
 
 /* The state of one array of writes. */
 struct ResultWriter
@@ -59,6 +61,7 @@ struct ResultWriter
 	const char *ending_error; /* only for the end of a job */
 	ResultState ending_state;
 	LocalArray<core::Uuid> full_groups;
+	Name send_to;
 };
 
 [[noreturn]] void
@@ -116,7 +119,6 @@ number_field(const NullableDatum *fields, WriteField field)
 /* The job that a group sends. */
 struct GroupSend
 {
-	Name queue;
 	Jsonb *message;
 	Jsonb *headers;
 };
@@ -124,18 +126,31 @@ struct GroupSend
 GroupSend
 group_send_read(Datum json)
 {
-	constexpr JsonField known[] = {{"queue", TEXTOID}, {"message", JSONBOID}, {"headers", JSONBOID}};
+	constexpr JsonField known[] = {{"message", JSONBOID}, {"headers", JSONBOID}};
 	NullableDatum fields[lengthof(known)];
 
 	json_object_read(DatumGetJsonbP(jsonb_parse(TextDatumGetCString(json))), "send", known, fields);
 
-	const GroupSend send = {json_field_name(fields[0], "queue"), json_field_jsonb(fields[1]),
-							json_field_jsonb(fields[2])};
+	const GroupSend send = {json_field_jsonb(fields[0]), json_field_jsonb(fields[1])};
 
 	if (send.message == nullptr || !JB_ROOT_IS_OBJECT(send.message) ||
 		(send.headers != nullptr && !JB_ROOT_IS_OBJECT(send.headers)))
 		raise_bad_write("the message and headers of send must be JSON objects");
 	return send;
+}
+
+/* The same text, with the headers that the current role may send. */
+Datum
+group_send_checked(Datum json)
+{
+	const GroupSend send = group_send_read(json);
+	Jsonb *headers = headers_with_producer(send.headers, false);
+
+	if (headers == send.headers)
+		return json;
+	return CStringGetTextDatum(psprintf("{\"message\": %s, \"headers\": %s}",
+										JsonbToCString(nullptr, &send.message->root, 0),
+										JsonbToCString(nullptr, &headers->root, 0)));
 }
 
 /* Insert the row, or let it replace one that has expired or for which may_replace(old) is true. Returns if it is new. */
@@ -176,6 +191,8 @@ change_group(ResultWriter *writer, ResultRow row, const NullableDatum *fields)
 
 	if (!fields[write_member].isnull && row.state == ResultState::pending)
 		raise_bad_write("a member must be completed, failed or cancelled");
+	if (!fields[write_send_to].isnull)
+		writer->send_to = json_field_name(fields[write_send_to], "send_to");
 	if (!result_lock(row.key, "", &group) || group.state != ResultState::gathering)
 		return;
 	if (!fields[write_member].isnull)
@@ -233,9 +250,8 @@ apply_write(ResultWriter *writer, std::string_view json)
 	}
 	else if (!fields[write_send].isnull)
 	{
-		check_producer("enqueue_many", group_send_read(fields[write_send].value).queue);
 		row.state = ResultState::gathering;
-		row.value = fields[write_send].value;
+		row.value = group_send_checked(fields[write_send].value);
 		row.expires_at = now + group_ttl;
 		/* a sender that runs again must not lose the members that have ended */
 		(void) put_result(row, [](const ResultRow &old) { return old.state != ResultState::gathering; });
@@ -250,7 +266,7 @@ apply_write(ResultWriter *writer, std::string_view json)
 
 /* Returns a JSON array in the order of their positions, or JSON's null if they are too large. */
 const char *
-gather_members(const ResultRow &group, bool with_values)
+gather_members(const ResultRow &group)
 {
 	LocalArray<ResultRow> members = {};
 	Size size = 0;
@@ -264,7 +280,7 @@ gather_members(const ResultRow &group, bool with_values)
 		ResultRow *member = members.append(result_read(scan.slot));
 
 		member->number = member->number < 0 ? PG_INT32_MAX : member->number;
-		member->value = with_values && member->value != 0 ? datumCopy(member->value, false, -1) : 0;
+		member->value = member->value != 0 ? datumCopy(member->value, false, -1) : 0;
 		size += member->value != 0 ? toast_raw_datum_size(member->value) : 0;
 	}
 	if (members.count > 0)
@@ -280,14 +296,11 @@ gather_members(const ResultRow &group, bool with_values)
 			   : "null";
 }
 
-/*
- * The job goes to the queue of the last member, which is known to have workers. Anybody can send a job whose header
- * names a group, so the end of a job gets it neither into that queue nor any values.
- */
+/* The job goes to the queue of the last member, which is known to have workers. */
 void
 send_group(const ResultWriter *writer, const core::Uuid &key)
 {
-	const bool is_ending = writer->ending_error != nullptr;
+	Name queue = writer->send_to;
 	ResultRow group;
 	QueueRow of_job;
 	PutTarget target;
@@ -297,15 +310,29 @@ send_group(const ResultWriter *writer, const core::Uuid &key)
 		return;
 
 	const GroupSend send = group_send_read(group.value);
-	const bool follows_job = !is_ending && writer->job.queue_id != 0 && queue_find_by_id(writer->job.queue_id, &of_job);
-	const Jsonb *message = jsonb_with(send.message, "members", gather_members(group, !is_ending));
-	const WorkMessage job = {
-		message_id_mint(message_id_time()),		   priority_high, 0, false, PointerGetDatum(message),
-		headers_with_producer(send.headers, false)};
+
+	if (writer->job.queue_id != 0 && queue_find_by_id(writer->job.queue_id, &of_job))
+		queue = name_from_cstring(of_job.name);
+	else if (writer->ending_error != nullptr)
+	{
+		/* the queue was purged or dropped, and this job would have gone with it */
+		result_delete(group);
+		return job_results_purge(&writer->tenant, {}, PointerGetDatum(send.headers));
+	}
+	else if (queue.data == nullptr)
+		raise_bad_write("a write that completes a group needs send_to", "It names the queue for the group's job.");
+	else
+		check_producer("enqueue_many", queue);
+
+	const Jsonb *message = jsonb_with(send.message, "members", gather_members(group));
+	const WorkMessage job = {.id = message_id_mint(message_id_time()),
+							 .priority = priority_high,
+							 .content = PointerGetDatum(message),
+							 .headers = send.headers};
 
 	message_check_size(VARSIZE(message), job.headers);
 	result_delete(group);
-	put_open(&target, &writer->tenant, follows_job ? name_from_cstring(of_job.name) : send.queue, setting_auto_create);
+	put_open(&target, &writer->tenant, queue, setting_auto_create);
 	put_message(&target, &job);
 	put_close(&target);
 }

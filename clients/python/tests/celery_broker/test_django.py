@@ -76,6 +76,17 @@ def test_a_rollback_that_drops_a_task_says_so_unless_it_is_expected(run, queue):
     assert run(ROLLBACKS, join_atomic=True) == "committed\n"
 
 
+def test_a_commit_by_hand_is_not_taken_for_a_rollback(run, queue):
+    code = """
+        transaction.set_autocommit(False)
+        with transaction.atomic():
+            audit.delay()
+        transaction.commit()
+        connection.close()
+    """
+    assert run(code) == "" and len(jobs(queue)) == 1
+
+
 def test_a_send_in_a_failed_transaction_names_the_way_out(run):
     assert "cannot be sent in a transaction that has failed: send it inside" in run("""
         with contextlib.suppress(DatabaseError), transaction.atomic():

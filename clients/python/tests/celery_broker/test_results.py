@@ -108,8 +108,8 @@ def test_a_result_expires_and_can_be_pickled(queue):
     app = Shop(queue, result_expires=1234).app
     app.backend.store_result(name := unique(), 7, "SUCCESS")
     assert pickle.loads(pickle.dumps(app.AsyncResult(name))).get(0) == 7
-    query = "SELECT round(extract(epoch FROM expires_at - written_at)) FROM queen.results WHERE strpos(value::text, %s) > 0"
-    assert sql(query, name) == [(1234,)]
+    lifetime = "round(extract(epoch FROM expires_at - written_at))"
+    assert sql(f"SELECT {lifetime} FROM queen.results WHERE strpos(value::text, %s) > 0", name) == [(1234,)]
 
 
 def test_chords_keep_their_order_and_shape(shop):
@@ -146,6 +146,18 @@ def test_a_cancelled_job_ends_its_result_its_chain_and_its_chord(shop):
     for task_id, error in (first, TaskRevokedError), (body.parent[0].id, TaskRevokedError), (body.id, ChordError):
         with pytest.raises(error, match="the job was cancelled"):
             shop.app.AsyncResult(task_id).get(PATIENCE)
+
+
+@any_celery
+def test_a_chord_follows_its_tasks_routes_and_serializer(shared):
+    shop = Shop(unique(), task_routes={"total": {"priority": 3}, "add": {"queue": shared.queue}})
+    body = chord([shop.add.s(1, 1).set(countdown=3600)])(shop.total.s())
+    cancel(shared.queue, body.parent[0])
+    with pytest.raises(ChordError):
+        shop.app.AsyncResult(body.id).get(PATIENCE)
+    pickled = {"serializer": "pickle", "queue": shared.queue}
+    body = chord([shop.add.s(1, 1).set(**pickled)])(shop.show.si({7}).set(**pickled))
+    assert body.get(PATIENCE) == "(({7},), {})"
 
 
 @any_celery

@@ -46,7 +46,8 @@ def warn_if_aborted(conn: Any, database: Database) -> None:
 
 
 def note_joined(conn: Any, database: Database, name: str, task_id: str, expects_rollbacks: bool) -> None:
-    if not conn.in_atomic_block or is_in_test_case(conn):
+    # With autocommit off, the hooks do not run at a commit.
+    if not (conn.in_atomic_block and conn.commit_on_exit) or is_in_test_case(conn):
         return
     conn.on_commit(mark := _Uncommitted(database, name, expects_rollbacks))
     # It goes first, since a hook that raises drops the later ones, and one may wait for the task.

@@ -108,7 +108,8 @@ class Backend(BaseBackend):
         self.results.write_with_sends({"id": name, "send": job})
 
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
-        self.results.write_with_sends({"id": id_of(group_id, "chord"), "size": chord_size})
+        write = {"id": id_of(group_id, "chord"), "size": chord_size, "send_to": self.app.conf.task_default_queue}
+        self.results.write_with_sends(write)
 
     def add_to_chord(self, chord_id: str, result: Any) -> None:
         self.results.write_with_sends({"id": id_of(chord_id, "chord"), "grow": 1})
@@ -122,6 +123,8 @@ class Backend(BaseBackend):
             meta["priority"] = priority
         write = _result_format.member(request.id, request.group, request.group_index)
         write["state"] = _result_format.state_of(state if state in states.PROPAGATE_STATES else states.SUCCESS)
+        # It counts only if the write does not go with a job's outcome.
+        write["send_to"] = (request.delivery_info or {}).get("routing_key") or self.app.conf.task_default_queue
         self.results.write({**write, "value": self._value(write["member"], meta)}, request)
 
     # ---- reading ----

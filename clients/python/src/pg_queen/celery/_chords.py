@@ -19,7 +19,7 @@ from ._result_calls import HEADER, Stored
 
 
 def join_job(backend: Any, group_id: str, header: Any, body: Any) -> str:
-    app, serializer = backend.app, backend.app.conf.task_serializer
+    serializer = _serializer_of(backend.app, body)
     plan = {"body": body, "shape": None}
     # The server returns a flat list. A generator cannot be looked at before it is sent, and is flat with Redis, too.
     if not isinstance(header, _regen) and any(isinstance(it, GroupResult) for it in header):
@@ -28,9 +28,14 @@ def join_job(backend: Any, group_id: str, header: Any, body: Any) -> str:
     packed = _result_format.pack(group_id, payload, content_type, backend.results.settings.codec)
     message = {"task": JOIN_TASK, "args": [packed, content_type, encoding], "serializer": serializer}
     headers = {TYPE_HEADER: JOIN_TASK, HEADER: backend.ends(_result_format.ends_of_signatures([body]))}
-    # It goes here only if the server has ended the last member.
-    queue = app.amqp.router.route({"queue": body.options.get("queue")}, body.name)["queue"].name
-    return encode({"queue": queue, "message": message, "headers": headers})
+    return encode({"message": message, "headers": headers})
+
+
+def _serializer_of(app: Any, signature: Any) -> str:
+    if signature.get("subtask_type") and (tasks := list(signature["kwargs"].get("tasks") or ())):
+        return _serializer_of(app, tasks[0])
+    of_task = getattr(app.tasks.get(signature["task"]), "serializer", None)
+    return signature["options"].get("serializer") or of_task or app.conf.task_serializer
 
 
 def register(app: Any) -> None:
@@ -61,8 +66,7 @@ def _join(task: Any, packed: str, content_type: str, encoding: str, members: lis
 def _values(backend: Any, request: Any, members: list[Stored] | None) -> dict[str, Any]:
     if members is None:
         raise ChordError("the results of the chord's tasks exceed 128 MB: store them elsewhere, and return keys")
-    # If the server has ended the last member, the others come without their values.
-    metas = {it["id"]: backend.meta_of(it) for it in members if "value" in it or "error" in it}
+    metas = {it["id"]: backend.meta_of(it) for it in members}
     for name, meta in metas.items():
         if meta["status"] in states.PROPAGATE_STATES:
             raise ChordError(f"Dependency {name} raised {meta['result']!r}") from meta["result"]

@@ -64,14 +64,14 @@ class Database:
         """Returns the same with a connection of its own."""
         return Database(self._conninfo, self._keywords, 1, self._idle_timeout)
 
-    def is_at(self, info: Any) -> bool:
+    def is_at(self, info: Any, has_default_host: bool) -> bool:
         """Does a driver's connection have the same address and role? That can be told without connecting."""
         given = {**conninfo_to_dict(self._conninfo), **self._keywords}
         defaults = {it.keyword.decode(): it.val and it.val.decode() for it in psycopg.pq.Conninfo.get_defaults()}
         own = {name: str(given.get(name) or value or "") for name, value in defaults.items()}
         if own["service"] or own["options"] or own["hostaddr"]:
             return False
-        is_same_host = own["host"] == info.host or (not own["host"] and info.host.startswith("/"))
+        is_same_host = own["host"] == info.host or (not own["host"] and has_default_host)
         return is_same_host and (own["port"], own["dbname"], own["user"]) == (str(info.port), info.dbname, info.user)
 
     def new_connection(self) -> Connection:

@@ -31,9 +31,11 @@ def _relay(from_children: socket.socket) -> None:
         _hear(*json.loads(from_children.recv(_LARGEST_DATAGRAM)))
 
 
-def _hear(receipt: str, write: Write) -> bool:
-    if lease := lease_of(receipt):
+def _hear(receipt: str, write: Write | None) -> bool:
+    if (lease := lease_of(receipt)) and write:
         lease.leases.progressed(lease, write)
+    elif lease:
+        lease.stored_progress = lease.progress
     return lease is not None
 
 
@@ -41,7 +43,10 @@ def tell(receipt: str, write: Write) -> bool:
     """Returns false if the caller must store it."""
     if _node.in_main_process():
         return _hear(receipt, write)
-    if _to_main and len(data := encode([receipt, write]).encode()) <= _LARGEST_DATAGRAM:
+    if _to_main:
+        fits = len(data := encode([receipt, write]).encode()) <= _LARGEST_DATAGRAM
         with suppress(OSError):
-            return bool(_to_main.send(data))
+            # An earlier state that still waits for its heartbeat must not overwrite this one.
+            _to_main.send(data if fits else encode([receipt, None]).encode())
+            return fits
     return False

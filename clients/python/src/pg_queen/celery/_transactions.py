@@ -156,7 +156,8 @@ def _reaches_broker(conn: Any, database: Database) -> bool:
     if key not in _is_broker:
         [own] = _drivers.execute(conn, identity := _calls.identity())
         has_tenant = not own.endswith(f" {conn.connection.info.dbname}")
-        if not has_tenant and database.is_at(conn.connection.info):
+        has_default_host = conn.get_connection_params().keys().isdisjoint(("host", "hostaddr", "service"))
+        if not has_tenant and database.is_at(conn.connection.info, has_default_host):
             _is_broker[key] = True
         else:
             # Twice, because a restart between the two statements would make one server look like two.

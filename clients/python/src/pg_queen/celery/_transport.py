@@ -71,8 +71,11 @@ class Transport(base.Transport):
         return self
 
     def _sends_elsewhere(self) -> bool:
-        """Is it connecting for a send that needs only the caller's own connection? A health check must connect."""
-        return is_called_by("kombu.messaging", "publish") and may_join(self.settings)
+        """Is it connecting for a send that needs only the caller's own connection?
+
+        A health check must connect, and so must a send's retry, which pauses only while that fails.
+        """
+        return is_called_by("kombu.messaging", "_publish") and may_join(self.settings)
 
     def create_channel(self, connection: Transport) -> Channel:
         # After a failover to another URL, the connection belongs to another transport.
