@@ -121,6 +121,9 @@ def airflow(day):
     python, port = f"{day.directory}/venv/bin/python", free_port()
     packages = "apache-airflow[celery,postgres]", "psycopg[binary]"
     day.check("installs", day.start("-m", "pip", "--python", python, "install", *packages).wait(), 0)
+    # With any broker, Airflow's provider 3.26 imports a name that Celery 5.7 has removed.
+    if subprocess.run([python, "-c", "from celery.backends.database import retry"], capture_output=True).returncode:
+        day.start("-m", "pip", "--python", python, "install", "celery<5.7").wait()
     day.python = python
     (day.directory / "dags").mkdir()
     shutil.copy(HERE / "dags.py", day.directory / "dags")

@@ -5,15 +5,13 @@ import subprocess
 import sys
 import time
 from datetime import timedelta
+from importlib import import_module
 
 import psycopg
-from celery import Celery, chord
 
-import kombu_queen  # noqa: F401
-from pg_queen.celery import using
-
+celery, _, transport = map(import_module, ("celery", "kombu_queen", "pg_queen.celery"))
 BACKEND = os.environ["BACKEND"]
-app = Celery("bench", broker="queen://", backend=BACKEND.replace("queen://", "pg_queen.celery:Backend") or None)
+app = celery.Celery("bench", broker="queen://", backend=BACKEND.replace("queen://", "pg_queen.celery:Backend") or None)
 
 
 def clock(seconds: float = 0) -> float:
@@ -35,13 +33,13 @@ def start() -> None:
 
 
 def backlog(tasks: int) -> None:
-    with psycopg.connect() as conn, using(conn):
+    with psycopg.connect() as conn, transport.using(conn):
         for _ in range(tasks):
             clock_task.delay()
 
 
 def one_chord(tasks: int) -> None:
-    assert chord([clock_task.s() for _ in range(tasks)])(count_task.s()).get(300) == tasks
+    assert celery.chord([clock_task.s() for _ in range(tasks)])(count_task.s()).get(300) == tasks
 
 
 def get(tasks: int) -> list[float]:

@@ -277,7 +277,8 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 	if (const int32 tries = deliveries + row->returns.uncounted; tries > 0 && is_withdrawal(end))
 		type_note(queue, row, {JobOutcome::withdrawn, tries});
 	if (end != JobEnd::completed && !row->nulls[message_col_headers])
-		job_results_end(&queue->tenant, {queue->queue_id, id}, row->values[message_col_headers], end, final_error(row));
+		job_results_end(&queue->tenant, {queue->queue_id, id}, row->values[message_col_headers], end,
+						end == JobEnd::exhausted || end == JobEnd::failed ? final_error(row) : 0);
 	if (end == JobEnd::erased)
 		return conclude(queue, id, end, true, row->flow);
 	if (end == JobEnd::completed)
@@ -321,7 +322,8 @@ job_results_end(const pg_uuid_t *tenant, const JobRef &job, Datum headers, JobEn
 
 	if (JsonbValue *writes = jsonb_member(object, results_header))
 	{
-		const char *why = has_failed ? error != 0 ? TextDatumGetCString(error) : "the job has become a dead letter"
+		const char *why = error != 0			   ? TextDatumGetCString(error)
+						  : has_failed			   ? "the job has become a dead letter"
 						  : end == JobEnd::expired ? "the job has expired"
 												   : psprintf("the job was %s", name_of(end));
 

@@ -9,6 +9,8 @@
 #include "workqueue/put/dedup.h"
 
 #include "message/dead_letters.h"
+#include "message/headers.h"
+#include "server/calls/json.h"
 #include "server/calls/uuids.h"
 #include "server/processes/clock_history.h"
 #include "server/tables/expired_rows.h"
@@ -128,6 +130,30 @@ keep_earlier(PutTarget *target, KeyHolder *earlier, const WorkMessage *duplicate
 		survivor_merge_waiting(target, &earlier->row, duplicate);
 }
 
+/* A jsonb, or 0. */
+Datum
+headers_of_holder(const KeyHolder *holder)
+{
+	if (holder->fate == Fate::delayed)
+		return holder->timer.nulls[timer_col_headers] ? 0 : holder->timer.values[timer_col_headers];
+	return holder->fate > Fate::running || holder->row.nulls[message_col_headers]
+			   ? 0
+			   : holder->row.values[message_col_headers];
+}
+
+/* Of two duplicates one will never run, and nobody must wait for its results unless the other has the same. */
+void
+end_results_of_loser(const PutTarget *target, const core::Uuid &id, Datum headers, Datum of_survivor)
+{
+	JsonbValue *own = headers != 0 ? jsonb_member(DatumGetJsonbP(headers), results_header) : nullptr;
+	JsonbValue *other =
+		own != nullptr && of_survivor != 0 ? jsonb_member(DatumGetJsonbP(of_survivor), results_header) : nullptr;
+
+	if (own != nullptr && (other == nullptr || strcmp(json_of(own), json_of(other)) != 0))
+		job_results_end(&target->queue.tenant, {target->queue.queue_id, id}, headers, JobEnd::cancelled,
+						CStringGetTextDatum("the job gave way to another with the same dedup_key"));
+}
+
 /* Give its key to the message, unless it is a duplicate that does not replace. Returns whether it is such a one. */
 bool
 claim(PutTarget *target, DuplicateJob action, WorkMessage *message, int patience_ms = key_patience_unlimited)
@@ -141,6 +167,10 @@ claim(PutTarget *target, DuplicateJob action, WorkMessage *message, int patience
 
 	const bool refused = message->duplicate && action != DuplicateJob::replace;
 
+	if (message->duplicate && action == DuplicateJob::drop)
+		end_results_of_loser(target, message->id, PointerGetDatum(message->headers), headers_of_holder(&earlier));
+	else if (message->duplicate && action == DuplicateJob::replace && earlier.fate != Fate::running)
+		end_results_of_loser(target, earlier.key.id, headers_of_holder(&earlier), PointerGetDatum(message->headers));
 	if (message->duplicate && action == DuplicateJob::replace)
 		replace_earlier(target, &earlier, message);
 	else if (message->duplicate && action == DuplicateJob::drop)

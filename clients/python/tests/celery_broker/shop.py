@@ -15,6 +15,7 @@ import psycopg
 from billiard.connection import Connection
 from celery import Celery, chord, signals
 from celery.backends.base import KeyValueStoreBackend
+from celery.contrib.abortable import AbortableTask
 from celery.exceptions import Ignore, Reject, WorkerShutdown, WorkerTerminate
 from celery.worker.control import control_command
 from kombu import Exchange, Queue
@@ -302,11 +303,21 @@ def make_app(url="queen://", **settings):
     def progress(self, token, ignore=False):
         for done in range(1, 1001):
             self.update_state(state="PROGRESS", meta=done)
-        assert self.AsyncResult(self.request.id).info == 1000
         if ignore:
             raise Ignore
         hold(self, token)
         return "all"
+
+    @task("abortable", base=AbortableTask)
+    def abortable(self):
+        self.update_state(state="PROGRESS", meta=0)
+        thread = threading.Thread(target=self.update_state, args=[self.request.id, "PROGRESS", 1])
+        thread.start()
+        thread.join()
+        seen = self.AsyncResult(self.request.id).info
+        while not self.is_aborted():
+            time.sleep(0.05)
+        return seen
 
     @task("extend_chord")
     def extend_chord(self):

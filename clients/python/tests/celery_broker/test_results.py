@@ -1,8 +1,11 @@
 """result_backend = "queen://"."""
 
 import pickle
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
+from uuid import uuid4
 
 import psycopg
 import pytest
@@ -92,6 +95,37 @@ def test_progress_arrives_in_get_and_costs_the_pool_no_connection(shop, shared):
 def test_the_last_state_of_a_task_that_is_ignored_stays(shop):
     result = shop.progress.delay(unique(), ignore=True)
     until(lambda: (result.state, result.info) == ("PROGRESS", 1000))
+
+
+def test_a_task_sees_the_states_of_its_threads_and_of_others(shop):
+    result = shop.abortable.delay()
+    until(lambda: result.info == 1)
+    result.abort()
+    assert result.get(PATIENCE) == 1
+
+
+@any_celery
+@pytest.mark.parametrize("on_duplicate, countdown", [("drop", 0), ("replace", 0), ("drop", 3600), ("replace", 3600)])
+def test_of_two_duplicates_the_one_that_gives_way_is_revoked(idle, on_duplicate, countdown):
+    options = {"dedup_key": "k", "on_duplicate": on_duplicate, "countdown": countdown}
+    first, _, second = (idle.add.apply_async([1, 1], task_id=it, **options) for it in [uuid4()] * 2 + [uuid4()])
+    loser, survivor = (second, first) if on_duplicate == "drop" else (first, second)
+    with pytest.raises(TaskRevokedError, match="same dedup_key"):
+        loser.get(PATIENCE)
+    assert survivor.state == "PENDING"
+
+
+@any_celery
+def test_under_gevent_then_calls_back_by_itself(shared):
+    program = f"""
+import gevent.event, gevent.monkey; gevent.monkey.patch_all()
+import shop
+done = gevent.event.AsyncResult()
+shop.make_app(result_backend="queen://").send_task("add", [1, 2], queue="{shared.queue}").then(done.set)
+print(done.get(timeout={PATIENCE}).result)
+"""
+    pytest.importorskip("gevent", reason="not available: gevent")
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "3\n"
 
 
 def test_results_and_groups_can_be_saved_and_forgotten(shop):

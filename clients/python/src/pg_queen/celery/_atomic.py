@@ -61,7 +61,7 @@ def note_joined(conn: Any, database: Database, name: str, task_id: str, expects_
 
 def _ids(result: Any) -> Iterator[str]:
     while result is not None:
-        yield getattr(result, "id", "")
+        yield str(getattr(result, "id", ""))
         for child in getattr(result, "results", None) or ():
             yield from _ids(child)
         result = getattr(result, "parent", None)

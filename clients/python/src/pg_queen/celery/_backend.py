@@ -17,14 +17,16 @@ from celery.concurrency import get_implementation
 from celery.exceptions import ImproperlyConfigured, TimeoutError
 from celery.result import ResultSet, result_from_tuple
 from kombu.exceptions import OperationalError
+from kombu.utils.compat import detect_environment
 
+from .._threads import start_thread
 from . import _chords, _node, _progress, _result_format
 from ._format import NoPriority
 from ._result_calls import DEFAULT_QUEUE, HEADER, ONLY_FAILED, Stored, Write
 from ._result_format import id_of
 from ._result_waits import Inbox, waits_for
 from ._results import Results
-from ._stack import is_called_by
+from ._stack import is_called_by, name_of
 
 Meta = dict[str, Any]
 Callback = Callable[..., object] | None
@@ -152,6 +154,14 @@ class Backend(BaseBackend):
         return {"result": result_from_tuple(self._decoded(stored)["result"], self.app)}
 
     # ---- waiting ----
+
+    def add_pending_result(self, result: Any, weak: bool = False) -> Any:
+        """As with Redis, only greenlets call back by themselves. Celery's own callbacks need no wait."""
+        then = sys._getframe(1)
+        is_of_application = then.f_back and not str(name_of(then.f_back)[0]).startswith(("celery.", "vine."))
+        if name_of(then) == ("celery.result", "then") and is_of_application and detect_environment() != "default":
+            start_thread("then", lambda: self.wait_for_pending(result, propagate=False))
+        return result
 
     def wait_for_pending(
         self, result: Any, callback: Callback = None, propagate: bool = True, **options: Any

@@ -46,13 +46,14 @@ def register(app: Any) -> None:
 
 def _join(task: Any, packed: str, content_type: str, encoding: str, members: list[Stored] | None) -> None:
     app, backend = task.app, task.app.backend
-    _ending.begin_early()
     payload = _result_format.unpack(packed, backend.results.settings.codec)
     accept = serialization.prepare_accept_content(app.conf.accept_content)
     plan = serialization.loads(payload, content_type, encoding, accept=accept)
     body = app.signature(plan["body"])
+    own_id = task.request.id
     try:
         values = _values(backend, task.request, members)
+        _ending.begin_early()
         if plan["shape"]:
             body.delay([_shaped(result_from_tuple(it, app), values) for it in plan["shape"]])
         else:
@@ -60,7 +61,12 @@ def _join(task: Any, packed: str, content_type: str, encoding: str, members: lis
     except Exception as error:
         logger.exception("The chord of %s has failed: %r", body.id, error)
         cause = error if isinstance(error, ChordError) else ChordError(f"Callback error: {error!r}")
+        # Celery revokes the tasks of a group, which must not overtake their failures.
+        if body.subtask_type != "group":
+            _ending.begin_early()
         backend.chord_error_from_stack(body, cause)
+    finally:
+        task.request.id = own_id
 
 
 def _values(backend: Any, request: Any, members: list[Stored] | None) -> dict[str, Any]:

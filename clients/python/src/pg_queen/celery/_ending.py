@@ -39,6 +39,22 @@ Cause = Literal["retry", "end"]
 
 
 @dataclass
+class Reporter:
+    """A running task that has set its state."""
+
+    name: str
+    receipt: str
+    ending: Ending = field(repr=False, compare=False)
+    written_at: float = 0
+    # It reads its state, too, which others may change. So it stores each one at once.
+    is_reading: bool = False
+
+
+# By the task's id, so that its other threads find it.
+reporters: dict[str, Reporter] = {}
+
+
+@dataclass
 class Ending:
     # The fingerprint of the database that the job is in.
     broker: str
@@ -58,6 +74,7 @@ class Ending:
     result_error: str | None = None
     # For queen's result backend: the last state that the task has set while it ran, and what its end writes.
     progress: Write | None = None
+    reporter: Reporter | None = None
     results: list[Write] = field(default_factory=list)
     # Another result backend has failed.
     has_lapsed: bool = False
@@ -168,6 +185,10 @@ def run(broker: str, trace: Callable[..., Any], *args: Any, **kwargs: Any) -> An
         if isinstance(error, MemoryError) or not (ending.sends or ending.retries or ending.results):
             raise
         result, ending.has_lapsed = (1, ExceptionInfo(), 0.0), True
+    finally:
+        if ending.reporter:
+            reporters.pop(ending.reporter.name, None)
+            ending.reporter = None
     has_news = ending.sends or ending.retries or ending.pushes or ending.result or ending.result_error
     has_raised = ending.has_expected_error or hasattr(result[1], "exception")
     return Ended(result, ending) if has_news or has_raised or ending.all_results() else result

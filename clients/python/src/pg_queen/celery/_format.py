@@ -13,6 +13,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
+from uuid import UUID
 
 from kombu import serialization
 from kombu.utils import json as kombu_json
@@ -156,6 +157,8 @@ def _seal(codec: Codec, job: dict[str, Any], envelope: dict[str, Any]) -> bool:
 def encode(parts: Parts, options: dict[str, Any], codec: Codec | None) -> str:
     """Returns an element for queen.enqueue_many."""
     job = dict(options)
+    if isinstance(parts.headers.get("id"), UUID):
+        parts.headers["id"] = str(parts.headers["id"])
     headers = dict(parts.headers)
     outer = {name: headers.pop(name) for name in _TRACE_HEADERS if isinstance(headers.get(name), str)}
     if RESULTS_HEADER in headers:

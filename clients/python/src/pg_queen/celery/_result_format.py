@@ -22,7 +22,6 @@ from ._result_calls import Stored, Write
 _KNOWN_ERRORS = {
     r"timed out before its worker|WorkerLostError": exceptions.WorkerLostError,
     r"(billiard\.exceptions\.)?TimeLimitExceeded": exceptions.TimeLimitExceeded,
-    r"celery\.exceptions\.NotRegistered": exceptions.NotRegistered,
 }
 
 
@@ -70,6 +69,8 @@ def ended_by_server(stored: Stored) -> tuple[str, Exception]:
     why = stored.get("error", "")
     if stored["state"] == "cancelled":
         return states.REVOKED, exceptions.TaskRevokedError(why)
+    if unknown := re.match(r"celery\.exceptions\.NotRegistered: the worker has no task (.*)", why):
+        return states.FAILURE, exceptions.NotRegistered(unknown[1])
     kind = next((kind for start, kind in _KNOWN_ERRORS.items() if re.match(start, why)), Error)
     return states.FAILURE, kind(why)
 

@@ -18,6 +18,7 @@ from ._transactions import UNCHOSEN, chosen_connection, send_in, test_connection
 
 # As long as a send is tried again by default.
 _PAUSES = 0.0, 0.2, 0.2, 0.2
+_HEARTBEAT_PATIENCE = 2.0
 # What run_tasks has written in a test's transaction, which no other connection can see.
 _of_tests: dict[tuple[str, str], Write] = {}
 
@@ -28,6 +29,13 @@ def _receipt_of(request: Any) -> str:
 
 def _as_stored(write: Write) -> Stored | None:
     return None if "forget" in write else Stored(id=write["id"], state=write["state"], value=write["value"])
+
+
+def _reporter_of(name: str, ending: _ending.Ending | None) -> _ending.Reporter | None:
+    task = get_current_worker_task()
+    if ending and task and not ending.reporter and name == task.request.id:
+        ending.reporter = _ending.reporters[name] = _ending.Reporter(name, _receipt_of(task.request), ending)
+    return _ending.reporters.get(name)
 
 
 class Results:
@@ -45,24 +53,35 @@ class Results:
     def write(self, write: Write, request: Any = None) -> None:
         """Stores a state, or forgets one."""
         write, ending = self._checked(write), _ending.running(self.database.fingerprint)
-        task = get_current_worker_task()
         if (conn := test_connection.get()) is not None:
             if "member" not in write:
                 _of_tests[self.queue, write["id"]] = write
             send_in(conn, self.database, _result_calls.write([write]))
         elif ending and _ending.current(ending.broker):
             ending.results.append(write)
-        elif ending and task and write["id"] == task.request.id and "state" in write:
-            # The last one also goes with the outcome, for a task that then raises Ignore.
-            if not (ending.progress and ending.progress["state"] == "completed"):
-                ending.progress = write
-                if not _progress.tell(_receipt_of(task.request), write):
-                    self._write_now(write)
+        elif "state" in write and (reporter := _reporter_of(write["id"], ending)) and not reporter.is_reading:
+            self._report(reporter, write)
         elif (lease := lease_of(_receipt_of(request))) and lease.is_open and not ending:
             lease.results.append(write)  # Celery is about to acknowledge a task that it has revoked
         else:
             _of_tests.pop((self.queue, write["id"]), None)
             self._write_now(write)
+
+    def _report(self, reporter: _ending.Reporter, write: Write) -> None:
+        """The last state also goes with the outcome, for a task that then raises Ignore."""
+        ending = reporter.ending
+        if not (ending.progress and ending.progress["state"] == "completed"):
+            ending.progress, reporter.written_at = write, time.monotonic()
+            if not _progress.tell(reporter.receipt, write):
+                self._write_now(write)
+
+    def _catch_up(self, reporter: _ending.Reporter) -> None:
+        """Waits for the heartbeat with the last state. To store it again could undo what others have written since."""
+        last, reporter.ending.progress, reporter.is_reading = reporter.ending.progress, None, True
+        while last and time.monotonic() < reporter.written_at + _HEARTBEAT_PATIENCE:
+            if self.read([reporter.name]).get(reporter.name, {}).get("value") == last["value"]:
+                break
+            time.sleep(0.02)
 
     def write_with_sends(self, write: Write) -> None:
         """Changes a group. That must take effect no later than the sends of its tasks."""
@@ -101,6 +120,9 @@ class Results:
         found: dict[str, Stored] = {}
         unknown = []
         for name in names:
+            reporter = _ending.reporters.get(name)
+            if reporter and not reporter.is_reading and not _ending.current(self.database.fingerprint):
+                self._catch_up(reporter)
             is_known, stored = self.known_here(name)
             if stored:
                 found[name] = stored
