@@ -296,7 +296,7 @@ gather_members(const ResultRow &group)
 			   : "null";
 }
 
-/* The job goes to the queue of the last member, which is known to have workers. */
+/* The job goes to the queue of the last member, whose workers know the framework. */
 void
 send_group(const ResultWriter *writer, const core::Uuid &key)
 {
@@ -311,14 +311,15 @@ send_group(const ResultWriter *writer, const core::Uuid &key)
 
 	const GroupSend send = group_send_read(group.value);
 
+	/* a member is often cancelled because its queue has no workers */
+	if (writer->ending_error != nullptr)
+		job_results_end(
+			&writer->tenant, writer->job, PointerGetDatum(send.headers), JobEnd::failed,
+			CStringGetTextDatum(psprintf("a member of its group has not completed: %s", writer->ending_error)));
 	if (writer->job.queue_id != 0 && queue_find_by_id(writer->job.queue_id, &of_job))
 		queue = name_from_cstring(of_job.name);
 	else if (writer->ending_error != nullptr)
-	{
-		/* the queue was purged or dropped, and this job would have gone with it */
-		result_delete(group);
-		return job_results_purge(&writer->tenant, {}, PointerGetDatum(send.headers));
-	}
+		return result_delete(group); /* the job would have been purged with the member */
 	else if (queue.data == nullptr)
 		raise_bad_write("a write that completes a group needs send_to", "It names the queue for the group's job.");
 	else

@@ -166,6 +166,11 @@ def test_a_failed_member_fails_the_body_and_calls_its_errback(shop):
     assert until(lambda: runs(token)) == ["ChordError"]
 
 
+def test_a_failure_reaches_the_group_that_ends_its_chain(shop):
+    with pytest.raises(ZeroDivisionError):
+        (shop.produce.s("1 / 0") | group(shop.add.s(1), shop.add.s(2))).delay().get(PATIENCE)
+
+
 def test_a_task_whose_process_dies_or_that_is_revoked_ends_its_chord(shop):
     for member, error in (shop.die.s(unique()), "WorkerLostError"), (shop.add.s(1, 1).set(expires=-1), "Revoked"):
         with pytest.raises(ChordError, match=error):
@@ -180,6 +185,14 @@ def test_a_cancelled_job_ends_its_result_its_chain_and_its_chord(shop):
     for task_id, error in (first, TaskRevokedError), (body.parent[0].id, TaskRevokedError), (body.id, ChordError):
         with pytest.raises(error, match="the job was cancelled"):
             shop.app.AsyncResult(task_id).get(PATIENCE)
+
+
+@any_celery
+def test_a_chord_fails_without_a_worker_if_its_last_member_is_cancelled(idle):
+    body = chord([idle.add.s(1, 1)])(idle.total.s())
+    cancel(idle.queue, body.parent[0])
+    with pytest.raises(ChordError, match="the job was cancelled"):
+        idle.app.AsyncResult(body.id).get(PATIENCE)
 
 
 @any_celery

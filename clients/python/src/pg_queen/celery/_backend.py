@@ -83,6 +83,15 @@ class Backend(BaseBackend):
         write = {"id": (name := id_of(task_id)), "state": _result_format.state_of(state), "ttl": ttl or None}
         self.results.write({**write, "value": self._value(name, meta)}, request)
 
+    def mark_as_failure(
+        self, task_id: str, exc: Any, traceback: Any = None, request: Any = None, store_result: bool = True, **more: Any
+    ) -> None:
+        """Celery leaves out the groups in the rest of a chain. The server would fail them without the exception."""
+        super().mark_as_failure(task_id, exc, traceback, request, store_result, **more)
+        for end in _result_format.ends_of_signatures(getattr(request, "chain", None) or ()) if store_result else ():
+            if "member" not in end and not self.results.known_here(end["id"])[0]:
+                self.store_result(end["id"], exc, states.FAILURE, traceback)
+
     def _forget(self, task_id: str) -> None:
         self.results.write({"id": id_of(task_id), "forget": True})
 

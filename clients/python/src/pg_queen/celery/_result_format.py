@@ -20,6 +20,7 @@ from ._result_calls import Stored, Write
 
 # Celery's own exceptions, by how the errors of dead letters begin.
 _KNOWN_ERRORS = {
+    r"a member of its group": exceptions.ChordError,
     r"timed out before its worker|WorkerLostError": exceptions.WorkerLostError,
     r"(billiard\.exceptions\.)?TimeLimitExceeded": exceptions.TimeLimitExceeded,
 }
