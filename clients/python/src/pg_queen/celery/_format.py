@@ -293,7 +293,7 @@ def _read_task(message: dict[str, Any], parts: Parts, default_id: str) -> None:
     parts.body = json.dumps([args, kwargs, {**_EMPTY_CANVAS, **message.get("canvas", {})}])
     parts.content_type, parts.content_encoding = _JSON, "utf-8"
     parts.headers.pop("compression", None)
-    if message["task"] == JOIN_TASK:
+    if parts.headers["task"] == JOIN_TASK:
         # The worker may not accept JSON.
         body: Any = [*args, message["members"]], {}, _EMPTY_CANVAS
         parts.content_type, parts.content_encoding, parts.body = serialization.dumps(body, message["serializer"])
