@@ -4,10 +4,12 @@
  * Raises. Commits after each look, and sleeps without a snapshot or a lock. Runs in backends, also on a standby.
  */
 #include <algorithm>
+#include <utility>
 
 #include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
 #include "server/clock.h"
+#include "server/memory/containers.h"
 #include "server/processes/client.h"
 #include "server/rights/guards.h"
 #include "server/rights/rights.h"
@@ -144,12 +146,12 @@ look_at_results(ResultWait *wait, bool at_all)
 }
 
 void
-sleep_for_results(const ResultWait *wait, core::Micros until)
+sleep_for_results(const ResultWait *wait, int64 until)
 {
 	static constinit uint32 sleep_event = 0;
 
 	/* the filter also matches a few other keys */
-	for (core::Micros now = monotonic_now(); now < until; now = monotonic_now())
+	for (int64 now = monotonic_now(); now < until; now = monotonic_now())
 	{
 		board_listen(Listening::beside, false);
 
@@ -166,11 +168,11 @@ sleep_for_results(const ResultWait *wait, core::Micros until)
 bool
 wait_for_results(ResultWait *wait, int64 timeout)
 {
-	const core::Micros deadline = monotonic_now() + timeout;
+	const int64 deadline = monotonic_now() + timeout;
 	const int64 poll = board != nullptr && !RecoveryInProgress()
 						   ? safety_poll
 						   : (int64) setting_wait_poll_interval * 1000 / first_poll_divisor;
-	core::Micros poll_at = monotonic_now() + poll;
+	int64 poll_at = monotonic_now() + poll;
 	bool found = false;
 
 	board_filter_clear();

@@ -16,7 +16,7 @@ from kombu.exceptions import EncodeError
 from shop import make_app, sql
 from workers import PATIENCE, Role, Worker, cancel, create_queue, dead_letter, jobs, open_gate, runs, unique, until
 
-from pg_queen import Error, NotAllowed
+from pg_queen import Error, NotAllowed, Outdated
 from pg_queen.celery import _result_waits, using
 from pg_queen.celery.testing import run_tasks
 
@@ -297,6 +297,21 @@ def test_a_role_without_the_right_is_told_so_before_a_task_runs(queue):
     with Worker(queue, settings=settings_for(queue, broker_url=f"queen://{role}@")) as worker:
         until(lambda: 'permission denied for queue "celery.results"' in worker.log())
     assert not runs(token)
+
+
+@any_celery
+def test_a_worker_waits_for_the_extension_s_update():
+    sql(f"CREATE DATABASE {(name := unique('old'))}")
+    with psycopg.connect(dbname=name, autocommit=True) as conn:
+        conn.execute("CREATE EXTENSION queen VERSION '1.3'")
+        result = Shop("celery", f"queen:///{name}").add.delay(1, 2)
+        with pytest.raises(Outdated, match="ALTER EXTENSION queen UPDATE"):
+            result.get(PATIENCE)
+        with Worker("celery", settings=settings_for("celery", broker_url=f"queen:///{name}")) as worker:
+            until(lambda: "1.4 for results" in worker.log())
+            conn.execute("ALTER EXTENSION queen UPDATE")
+            assert result.get(PATIENCE) == 3
+    sql(f"DROP DATABASE {name} WITH (FORCE)")
 
 
 @any_celery
