@@ -233,13 +233,14 @@ def test_a_locked_result_holds_up_no_other_task(shop):
 def test_a_chord_and_its_get_outlast_an_outage(queue, pool):
     role, token = Role(), unique()
     shop = Shop(queue, role.settings["broker_url"])
-    with Worker(queue, pool=pool, settings=settings_for(queue, **role.settings)), ThreadPoolExecutor() as threads:
+    worker = Worker(queue, pool=pool, settings=settings_for(queue, **role.settings))
+    with worker, ThreadPoolExecutor() as threads:
         result = chord([shop.add.s(1, 1), shop.progress.s(token)])(shop.show.s())
         waited = threads.submit(result.get, PATIENCE)
         until(lambda: runs(token))
         with role.outage():
             open_gate(token)
-            until(lambda: runs(f"{token} ended"))
+            until(lambda: f"{result.parent[1].id}] succeeded" in worker.log())
         assert waited.result() == ascii((([2, "all"],), {})) and len(runs(token)) == 1
         until(lambda: not jobs(queue))
 
