@@ -13,7 +13,7 @@ CREATE TABLE queen.results (
 	queue           text        NOT NULL COLLATE "C",
 	state           text        NOT NULL COLLATE "C",   -- pending, completed, failed, cancelled; for a group, gathering
 	error           text,                               -- why the server has ended it
-	value           json,                               -- of a group, the job that it sends
+	value           text,                               -- JSON; of a group, the job that it sends
 	PRIMARY KEY (key, member)
 ) WITH (vacuum_truncate = off);
 ALTER TABLE queen.results ALTER value SET STATISTICS 0, ALTER error SET STATISTICS 0;

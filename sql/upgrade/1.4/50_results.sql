@@ -13,7 +13,7 @@ CREATE TABLE queen.results (
 	queue           text        NOT NULL COLLATE "C",
 	state           text        NOT NULL COLLATE "C",
 	error           text,
-	value           json,
+	value           text,
 	PRIMARY KEY (key, member)
 ) WITH (vacuum_truncate = off);
 ALTER TABLE queen.results ALTER value SET STATISTICS 0, ALTER error SET STATISTICS 0;

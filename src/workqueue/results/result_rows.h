@@ -40,7 +40,7 @@ struct ResultRow
 	TimestampTz expires_at;
 	int32 number;  /* a member's position, or a group's size; -1: unknown */
 	int32 counted; /* of a group: its members that have ended, less those that were added later */
-	Datum value;   /* json; 0: none */
+	Datum value;   /* JSON as text; 0: none */
 	const char *error;
 	ItemPointerData tid;
 };

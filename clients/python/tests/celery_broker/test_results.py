@@ -275,7 +275,7 @@ def test_a_codec_and_pickle_cover_results_and_chords(queue):
     result = chord([shop.produce.s("{'secret'}")])(shop.add.s([{"secret"}]))
     with Worker(queue, settings=settings_for(queue, **settings)):
         assert result.get(PATIENCE) == [{"secret"}] * 2
-    [(stored,)] = sql("SELECT value FROM queen.results WHERE strpos(value::text, %s) > 0", result.id)
+    [(stored,)] = sql("SELECT value::json FROM queen.results WHERE strpos(value::text, %s) > 0", result.id)
     assert stored["queen_sealed"]["queen_codec"] == "mirror"
 
 
