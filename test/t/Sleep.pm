@@ -56,6 +56,10 @@ sub fall_asleep
 	foreach (1 .. 12)
 	{
 		pass_time(31);
+		# the pulse keeps coming until an idle process of handlers has noticed the time and exited
+		wait_until(
+			sub { !kill 'USR1', split /\n/, ask(q{SELECT pid FROM pg_stat_activity WHERE backend_type = 'queen handler'}) },
+			'the handlers to exit');
 		return if ask("SELECT count(pid) = 0 AND min(next_start) > now() + '2 min' FROM $workers") eq 't';
 	}
 	die 'no sleep: ' . ask("SELECT DISTINCT database, worker, pid, next_start - now() FROM $workers");
