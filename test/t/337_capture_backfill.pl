@@ -155,7 +155,9 @@ sql(q{
 		WITH new AS (INSERT INTO copy SELECT * FROM jsonb_populate_record(NULL::copy, e -> 'after') WHERE e ->> 'op' <> 'd' RETURNING *)
 		INSERT INTO totals SELECT customer, amount FROM new ON CONFLICT (customer) DO UPDATE SET total = totals.total + excluded.total
 	$$;
-	CREATE FUNCTION project_all(events jsonb[]) RETURNS void LANGUAGE sql AS 'SELECT project(e) FROM unnest(events) e'});
+	-- locks the tables in the order of the TRUNCATE below, which a cached plan does not
+	CREATE FUNCTION project_all(events jsonb[]) RETURNS void LANGUAGE sql AS $$
+		LOCK copy, totals IN ROW EXCLUSIVE MODE; SELECT project(e) FROM unnest(events) e $$});
 my $load = load($node, '-c 4 -R 400', 'write@20' => q{
 	\set id random(1, 2500)
 	INSERT INTO orders VALUES (:id, random() * 9, 1) ON CONFLICT (id) DO UPDATE SET customer = excluded.customer, amount = orders.amount + 1;},
