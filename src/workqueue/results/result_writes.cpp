@@ -170,7 +170,7 @@ put_result(ResultRow row, MayReplace may_replace)
 	return false;
 }
 
-/* A job that ran again may mend its failure. The end of a job only keeps others from waiting forever. */
+/* A rerun may replace a failed result. When the server ends a job, it sets the result only if that is still pending. */
 bool
 set_result(const ResultWriter *writer, const ResultRow &row)
 {
