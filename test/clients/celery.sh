@@ -27,11 +27,13 @@ export PYTHONDONTWRITEBYTECODE=1 PYTEST_DISABLE_PLUGIN_AUTOLOAD=1
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 
-# suite PYTHON FILE…: the tests spend much of their time waiting for workers, so several suites run at once
+# suite PYTHON FILE…: the tests spend much of their time waiting for workers, so several suites run at once.
+# One that hangs is aborted, and so prints the stacks of its threads.
 suite() {
 	local out
 	out=$(mktemp -p "$scratch")
-	CELERY_VERDICTS=$out "$1" -m pytest -q -p no:cacheprovider --tb=short "${@:2}" >"$out.log" 2>&1 ||
+	CELERY_VERDICTS=$out timeout --foreground --signal ABRT "${CELERY_TIMEOUT:-1500}" \
+		"$1" -X faulthandler -m pytest -q -p no:cacheprovider --tb=short "${@:2}" >"$out.log" 2>&1 ||
 		{ say "not ok celery: pytest ${*:2}, with $1" && tr -d '\0' <"$out.log" | sed 's/^/    /'; } >>"$out"
 	mv "$out" "$out.verdicts"
 }
