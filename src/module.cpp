@@ -46,6 +46,7 @@
 #include "workqueue/put/dedup.h"
 #include "workqueue/put/put.h"
 #include "workqueue/results/result_rows.h"
+#include "workqueue/rows/key_marks.h"
 #include "workqueue/rows/scan_marks.h"
 #include "workqueue/stats/type_notes.h"
 #include "workqueue/steps/news.h"
@@ -95,6 +96,7 @@ _PG_init(void)
 	queen::transaction_join(queen::TransactionStage::log_push, &queen::push_participant);
 	queen::transaction_join(queen::TransactionStage::log_cursors, &queen::cursor_changes_participant);
 	queen::transaction_join(queen::TransactionStage::failed_deliveries, &queen::failed_delivery_participant);
+	queen::transaction_join(queen::TransactionStage::key_marks, &queen::key_marks_participant);
 	queen::transaction_join(queen::TransactionStage::admission, &queen::admission_participant);
 	queen::transaction_join(queen::TransactionStage::rate_rows, &queen::rate_rows_participant);
 	queen::transaction_join(queen::TransactionStage::hotlist, &queen::xact_notes_participant);

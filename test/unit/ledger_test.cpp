@@ -530,6 +530,25 @@ struct TurnModel : Fixture
 	}
 };
 
+TEST(Ledger, ATurnIsStaleOnceAnEarlierMessageOfItsKeyIsReported)
+{
+	TurnModel model;
+
+	forget_keys(model.ledger, model.scope(), 0);
+	tell(model.ledger, model.scope(), 0, 7, 20);
+
+	const Turn turn = next_turn(model.ledger, model.scope(), 0, no_key);
+
+	end_turn(model.ledger, model.scope(), 0, turn, 20);
+
+	const Turn next = next_turn(model.ledger, model.scope(), 0, no_key);
+
+	tell(model.ledger, model.scope(), 0, 7, 30);
+	EXPECT_FALSE(is_turn_stale(model.ledger, model.scope(), 0, next, 20));
+	tell(model.ledger, model.scope(), 0, 7, 10);
+	EXPECT_TRUE(is_turn_stale(model.ledger, model.scope(), 0, next, 20));
+}
+
 TEST(Ledger, OverlappingTurnsHideNoMessageWhateverFits)
 {
 	constexpr Override held = {0, Override::inherited, Override::inherited};

@@ -552,6 +552,9 @@ void end_turn(Ledger &ledger, Scope &scope, int lane, const Turn &turn, Int left
 /* The same while the scan goes on. Returns the key's mark, which other turns may have raised further. */
 Int advance_turn(Ledger &ledger, Scope &scope, int lane, const Turn &turn, Int left) noexcept;
 
+/* May a message of the turn's key that comes before this order have been reported since the turn began? */
+bool is_turn_stale(const Ledger &ledger, const Scope &scope, int lane, const Turn &turn, Int order) noexcept;
+
 /* Give a listed key no turns while it is at its limit, if it still is. */
 void park(Ledger &ledger, Scope &scope, int lane, const Asker &asker, Int key, Now now) noexcept;
 

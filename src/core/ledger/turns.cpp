@@ -139,6 +139,19 @@ advance_turn(Ledger &ledger, Scope &scope, int lane, const Turn &turn, Int left)
 	return entry->value.mark.mark;
 }
 
+bool
+is_turn_stale(const Ledger &ledger, const Scope &scope, int lane, const Turn &turn, Int order) noexcept
+{
+	const Entry *entry = find_key(ledger, scope, lane, turn.key);
+
+	if (entry == nullptr)
+		return false;
+
+	const KeyMark &mark = entry->value.mark;
+
+	return mark.told_at > turn.tick && (mark.since > turn.tick ? mark.mark : mark.told) < order;
+}
+
 void
 end_turn(Ledger &ledger, Scope &scope, int lane, const Turn &turn, Int left) noexcept
 {

@@ -39,7 +39,8 @@ enum class TransactionStage : int
 	log_push,
 	log_cursors,
 	failed_deliveries, /* before the stages that wake other sessions, so that those see the counts */
-	admission,		   /* the same */
+	key_marks,		   /* before its key is free again, a job that has returned must be the first in line */
+	admission,		   /* before the stages that wake other sessions */
 	rate_rows,
 	hotlist,
 	waiting,

@@ -128,7 +128,36 @@ index_notes()
 	}
 }
 
+void
+key_notes_ended(bool committed)
+{
+	report(0, committed ? &KeyNote::inserted : &KeyNote::taken);
+	kept_array_clear(&notes);
+	kept_array_clear(&own_nodes);
+	forget_own();
+}
+
+void
+key_notes_sub_aborted(SubTransactionId self)
+{
+	uint32 first = notes.count;
+
+	while (first > 0 && notes.items[first - 1].sub == self)
+		first--;
+	report(first, &KeyNote::taken);
+	while (const KeyNote *note = kept_array_take(&notes, self))
+	{
+		/* the message may be our own; without room, the marks are built again */
+		if (note->taken != core::mark_nothing && own_nodes.room > 0 && !lower_own(note->id, note->taken))
+			forget_own();
+	}
+	indexed_notes = Min(indexed_notes, notes.count);
+}
+
 } // namespace
+
+const TransactionParticipant key_marks_participant = {
+	.ended = key_notes_ended, .sub_committed = kept_array_sub_committed<notes>, .sub_aborted = key_notes_sub_aborted};
 
 bool
 key_marks_note(const MarkKey *key, int64 queue_id, int64 inserted, int64 taken)
@@ -160,38 +189,6 @@ key_marks_forget(const MarkKey *key, int64 queue_id)
 	find_scope(scope_id(key->install_id, queue_id), [&](ledger::Ledger &data, ledger::Scope &scope) {
 		ledger::forget_keys(data, scope, key->priority - priority_low);
 	});
-}
-
-void
-key_marks_ended(bool committed)
-{
-	report(0, committed ? &KeyNote::inserted : &KeyNote::taken);
-	kept_array_clear(&notes);
-	kept_array_clear(&own_nodes);
-	forget_own();
-}
-
-void
-key_marks_sub_committed(SubTransactionId self, SubTransactionId parent)
-{
-	kept_array_reparent(&notes, self, parent);
-}
-
-void
-key_marks_sub_aborted(SubTransactionId self)
-{
-	uint32 first = notes.count;
-
-	while (first > 0 && notes.items[first - 1].sub == self)
-		first--;
-	report(first, &KeyNote::taken);
-	while (const KeyNote *note = kept_array_take(&notes, self))
-	{
-		/* the message may be our own; without room, the marks are built again */
-		if (note->taken != core::mark_nothing && own_nodes.room > 0 && !lower_own(note->id, note->taken))
-			forget_own();
-	}
-	indexed_notes = Min(indexed_notes, notes.count);
 }
 
 OwnKey

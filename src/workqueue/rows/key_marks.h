@@ -18,10 +18,7 @@ bool key_marks_note(const MarkKey *key, int64 queue_id, int64 inserted, int64 ta
 /* All keys of the queue and priority must be looked up again. */
 void key_marks_forget(const MarkKey *key, int64 queue_id);
 
-/* Call before waiters are woken. */
-void key_marks_ended(bool committed);
-void key_marks_sub_committed(SubTransactionId self, SubTransactionId parent);
-void key_marks_sub_aborted(SubTransactionId self);
+extern const TransactionParticipant key_marks_participant;
 
 struct OwnKey
 {

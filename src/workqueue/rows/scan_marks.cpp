@@ -160,7 +160,6 @@ apply_overrun()
 void
 ended(bool committed)
 {
-	key_marks_ended(committed);
 	for (uint32 i = 0; i < mark_notes.count; i++)
 		apply_note(&mark_notes.items[i], committed);
 	apply_overrun();
@@ -172,14 +171,12 @@ ended(bool committed)
 void
 sub_committed(SubTransactionId self, SubTransactionId parent)
 {
-	key_marks_sub_committed(self, parent);
 	kept_array_reparent(&mark_notes, self, parent);
 }
 
 void
 sub_aborted(SubTransactionId self)
 {
-	key_marks_sub_aborted(self);
 	while (const MarkNote *note = kept_array_take(&mark_notes, self))
 	{
 		apply_note(note, false);

@@ -327,7 +327,7 @@ key_rotation_next(KeyRotation *rotation)
 	const uint64 before = distance();
 
 	CHECK_FOR_INTERRUPTS();
-	rotation->looked_up = rotation->new_entry = false;
+	rotation->looked_up = rotation->new_entry = rotation->is_stale = false;
 	/* the next search goes on where this one stops */
 	if (rotation->searching && !has_patience(rotation))
 	{
@@ -362,6 +362,16 @@ key_rotation_retries(const KeyRotation *rotation, int64 key)
 	return std::ranges::lower_bound(rotation->retries.begin(), rotation->retries.end(), key, {}, &Retry::key);
 }
 
+bool
+key_rotation_is_stale(KeyRotation *rotation, int64 order)
+{
+	if (rotation->listed)
+		(void) with_keys(rotation, [&](Ledger &data, Scope &scope) {
+			rotation->is_stale = ledger::is_turn_stale(data, scope, lane_of(rotation), rotation->turn, order);
+		});
+	return rotation->is_stale;
+}
+
 void
 key_rotation_end(KeyRotation *rotation, bool delivered, int64 left, bool refused)
 {
@@ -369,7 +379,7 @@ key_rotation_end(KeyRotation *rotation, bool delivered, int64 left, bool refused
 
 	if (!rotation->lapping)
 		rotation->lap_start = turn.key;
-	rotation->lapping = !delivered;
+	rotation->lapping = !delivered && !rotation->is_stale;
 	rotation->delivered += delivered;
 	rotation->vain += rotation->looked_up && refused && !delivered;
 	if (turn.key == no_key || turn.from == core::mark_nothing)

@@ -52,6 +52,7 @@ struct KeyRotation
 	bool listed;	   /* the ledger has the turn's key */
 	bool looked_up;	   /* it was found in a gap */
 	bool new_entry;	   /* and was listed only then */
+	bool is_stale;	   /* see key_rotation_is_stale */
 };
 
 /*
@@ -76,6 +77,9 @@ bool key_rotation_walk(KeyRotation *rotation);
 
 /* The first of the retries whose key is this one or a later one. */
 Retry *key_rotation_retries(const KeyRotation *rotation, int64 key);
+
+/* Has a message of the turn's key returned to a place before this order? The key then gets another turn. */
+bool key_rotation_is_stale(KeyRotation *rotation, int64 order);
 
 /* End the turn, whose scan has left no new message of the key below this order. refused: by a limit of the key. */
 void key_rotation_end(KeyRotation *rotation, bool delivered, int64 left, bool refused);

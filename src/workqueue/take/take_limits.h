@@ -30,7 +30,14 @@ limits_admit(Take *take, const MessageRow *row)
 {
 	int64 one = 1;
 
-	return !is_refused(take, admission_begin(&take->admission, row->order, row->key_hash, &one));
+	if (is_refused(take, admission_begin(&take->admission, row->order, row->key_hash, &one)))
+		return false;
+	/* the permit may be free because an earlier job of the key has just returned, which the scan has missed */
+	if (!take->admission.limited || take->turns == nullptr || row->in_flight || row->key_hash == 0 ||
+		!key_rotation_is_stale(take->turns, row->order))
+		return true;
+	admission_end(&take->admission, 0, 0);
+	return false;
 }
 
 } // namespace queen

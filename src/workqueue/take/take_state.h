@@ -50,6 +50,7 @@ struct Take
 	bool at_limit; /* of the whole queue */
 	MemoryContext per_row;
 	KeyRotation *rotation;			 /* while retries are collected for it */
+	KeyRotation *turns;				 /* while its keys take turns */
 	bool unsearched[priority_count]; /* keys were skipped that may have messages */
 };
 

@@ -48,6 +48,7 @@ turns_take(Take *take, KeyRotation *rotation, const DueRetries *retries)
 	const ledger::Turn &turn = rotation->turn;
 	bool keyless = true; /* there may be some */
 
+	take->turns = rotation;
 	while (!is_done(take) && key_rotation_next(rotation))
 	{
 		const int64 before = take->taken.count;
@@ -74,6 +75,7 @@ turns_take(Take *take, KeyRotation *rotation, const DueRetries *retries)
 		}
 		key_rotation_end(rotation, take->taken.count > before, left, refused && !take->at_limit);
 	}
+	take->turns = nullptr;
 }
 
 void
