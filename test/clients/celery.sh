@@ -32,7 +32,7 @@ trap 'rm -rf "$scratch"' EXIT
 suite() {
 	local out
 	out=$(mktemp -p "$scratch")
-	CELERY_VERDICTS=$out timeout --foreground --signal ABRT "${CELERY_TIMEOUT:-1500}" \
+	CELERY_VERDICTS=$out timeout --foreground --signal ABRT 1200 \
 		"$1" -X faulthandler -m pytest -q -p no:cacheprovider --tb=short "${@:2}" >"$out.log" 2>&1 ||
 		{ say "not ok celery: pytest ${*:2}, with $1" && tr -d '\0' <"$out.log" | sed 's/^/    /'; } >>"$out"
 	mv "$out" "$out.verdicts"

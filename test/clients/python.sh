@@ -33,10 +33,10 @@ check() {
 	if output=$("$@" 2>&1); then verdict "$title" ""; else verdict "$title" "${output:-it failed and says nothing}"; fi
 }
 
-# run_pytest PYTHON LABEL ARGUMENT…
+# run_pytest PYTHON LABEL ARGUMENT…: a run that hangs is aborted, and so prints the stacks of its threads
 run_pytest() {
 	OK_LINES_PREFIX="$2: " PYTHONPATH=tests:$TOP/test/cluster PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 \
-		"$1" -m pytest -p no:terminal -p no:cacheprovider -p ok_lines "${@:3}" || failed=1
+		timeout --foreground --signal ABRT 1200 "$1" -X faulthandler -m pytest -p no:terminal -p no:cacheprovider -p ok_lines "${@:3}" || failed=1
 }
 
 # run_tests PYTHON LABEL [MORE_TESTS]: the manual's examples drop all roles, so they run beside the tests on a server of their own

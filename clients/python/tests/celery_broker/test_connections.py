@@ -1,5 +1,3 @@
-import ctypes
-import os
 import subprocess
 import sys
 import uuid
@@ -37,19 +35,40 @@ def test_a_connection_that_the_server_has_closed_is_replaced_before_its_use(queu
     assert len(jobs(queue)) == 2
 
 
+def run_apart(program, queue):
+    """A fork without Python's hooks is safe only in a process without threads, which that of the tests is not."""
+    start = f"import ctypes, os, sys, threading, types; from shop import make_app, sql; queue = name = {queue!r}"
+    sessions = "def sessions(): return sql('SELECT pid FROM pg_stat_activity WHERE application_name = %s', name)"
+    subprocess.run([sys.executable, "-c", f"{start}\n{sessions}\n{program}"], check=True, timeout=PATIENCE)
+
+
 def test_a_process_that_is_forked_without_python_s_hooks_opens_a_connection_of_its_own(queue):
-    app = make_app(f"queen://?application_name={(name := unique())}")
+    program = """
+app = make_app(f"queen://?application_name={name}", broker_transport_options={"idle_timeout": float("inf")})
+app.send_task("add", queue=queue)
+[before] = sessions()
+if (child := ctypes.PyDLL(None).fork()) == 0:
     app.send_task("add", queue=queue)
-    [before] = sessions(name)
-    if (child := ctypes.PyDLL(None).fork()) == 0:
-        try:
-            app.send_task("add", queue=queue)
-            os._exit(len(sessions(name)))
-        finally:
-            os._exit(0)
-    assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 2
-    app.send_task("add", queue=queue, retry=False)
-    assert before in sessions(name) and len(jobs(queue)) == 3
+    os._exit(len(sessions()))
+assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 2
+app.send_task("add", queue=queue, retry=False)
+assert before in sessions()
+"""
+    run_apart(program, queue)
+    assert len(jobs(queue)) == 3
+
+
+def test_a_send_leaves_no_thread_and_no_connection_in_the_master_of_uwsgi(queue):
+    program = """
+sys.modules["uwsgi"] = types.SimpleNamespace(worker_id=int, mule_id=int)
+app = make_app(f"queen://?application_name={name}")
+app.send_task("add", queue=queue)
+assert threading.active_count() == 1
+while sessions():
+    pass
+"""
+    run_apart(program, queue)
+    assert len(jobs(queue)) == 1
 
 
 @pytest.mark.parametrize("size", [1, 3])
@@ -117,15 +136,15 @@ def test_threads_that_wait_for_results_run_no_statement_until_one_comes(monkeypa
 
 
 def test_a_forked_process_has_an_address_of_its_own_for_results(queue):
-    app = make_app()
-    app.send_task("add", queue=queue)
-    address = app.backend.oid
-    if (child := ctypes.PyDLL(None).fork()) == 0:
-        try:
-            os._exit(0 if app.send_task("add", queue=queue).backend.oid == app.thread_oid != address else 1)
-        finally:
-            os._exit(2)
-    assert os.waitpid(child, 0)[1] == 0 and app.thread_oid == app.backend.oid == address
+    program = """
+app = make_app(broker_transport_options={"idle_timeout": float("inf")})
+app.send_task("add", queue=queue)
+address = app.backend.oid
+if (child := ctypes.PyDLL(None).fork()) == 0:
+    os._exit(0 if app.send_task("add", queue=queue).backend.oid == app.thread_oid != address else 1)
+assert os.waitpid(child, 0)[1] == 0 and app.thread_oid == app.backend.oid == address
+"""
+    run_apart(program, queue)
 
 
 @pytest.mark.any_celery

@@ -125,7 +125,7 @@ shop.make_app(result_backend="queen://").send_task("add", [1, 2], queue="{shared
 print(done.get(timeout={PATIENCE}).result)
 """
     pytest.importorskip("gevent", reason="not available: gevent")
-    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "3\n"
+    assert subprocess.check_output([sys.executable, "-c", program], text=True, timeout=2 * PATIENCE) == "3\n"
 
 
 def test_results_and_groups_can_be_saved_and_forgotten(shop):

@@ -7,6 +7,7 @@ timeout, and it can neither put heartbeats first nor serve a signal handler that
 from __future__ import annotations
 
 import os
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Sized
@@ -65,7 +66,7 @@ class Connections:
                 if self._users and not (is_spare or is_stale):
                     break
                 self._idle.pop(0)[0].close()
-            if self._idle and not (self._has_reaper or self.loops or self._idle_timeout == inf):
+            if self._idle and not (self._has_reaper or self.loops or self._idle_timeout == inf or _will_fork_unsafely()):
                 self._has_reaper = True
                 with suppress(RuntimeError):  # the interpreter is exiting
                     start_thread("idle", self._reap)
@@ -83,7 +84,7 @@ class Connections:
     def _is_worth_keeping(self) -> bool:
         is_in_pool = _node.in_worker() and not _node.in_main_process() and self._idle_timeout != inf
         before, self._used_at = self._used_at, monotonic()
-        return not is_in_pool or self._used_at < before + _FREQUENT
+        return (not is_in_pool or self._used_at < before + _FREQUENT) and not _will_fork_unsafely()
 
     def _await_turn(self, thread: int) -> None:
         is_loop, patient_until = thread in self.loops, monotonic() + _PATIENCE
@@ -129,6 +130,12 @@ class Connections:
                     self._idle.pop()[0].close()
                 self.trim()
                 self._free.notify_all()
+
+
+def _will_fork_unsafely() -> bool:
+    """uWSGI's master forks without Python's hooks. If a thread is waiting for the GIL just then, the child hangs."""
+    uwsgi = sys.modules.get("uwsgi")
+    return uwsgi is not None and uwsgi.worker_id() == 0 == uwsgi.mule_id()
 
 
 def _has_hung_up(conn: Connection) -> bool:
