@@ -67,7 +67,8 @@ def without_node_1():
         yield
     finally:
         nodes[1].start()
-        assert until(lambda: states(proxy) == ["up", "up"])
+        # the listener hears of its return a moment after a session does
+        assert until(lambda: states(proxy) == ["up", "up"] and not proxy.value("SELECT queen_proxy.is_away(1)"))
 
 
 def failed_parts(page):
