@@ -159,6 +159,7 @@ SQL_FILES = sql/00_header.sql \
 	sql/40_push.sql \
 	sql/44_capture.sql \
 	sql/45_timers.sql \
+	sql/46_cron_runs.sql \
 	sql/47_workqueue.sql \
 	sql/48_deliveries.sql \
 	sql/49_jobs.sql \
@@ -182,6 +183,7 @@ SQL_FILES = sql/00_header.sql \
 	sql/75_hotlist.sql \
 	sql/76_job_types.sql \
 	sql/77_workers.sql \
+	sql/78_history.sql \
 	sql/80_maintain.sql \
 	sql/82_verify.sql \
 	sql/85_rights.sql \

@@ -269,7 +269,7 @@ CREATE TABLE queen.log_timer_rules (
 	message         jsonb,
 	headers         jsonb,
 	anchor_at       timestamptz NOT NULL,   -- @every counts from there
-	next_at         timestamptz,            -- the occurrence that waits; null when no other will come
+	next_at         timestamptz,            -- the occurrence that waits; null while the rule is paused
 	last_at         timestamptz,            -- the one that was pushed last
 	created_at      timestamptz NOT NULL,
 	updated_at      timestamptz NOT NULL,   -- by a user

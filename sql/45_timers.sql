@@ -77,7 +77,7 @@ COMMENT ON FUNCTION queen.declare_cron(text, text, text, jsonb, text, text, text
 'Creates or replaces a cron rule, and returns when it is next due. The verdict is "scheduled" for a new rule and "rescheduled" for an existing one, or too_late if that one is firing, in which case try again. If "cron" and "timezone" are unchanged, the rule keeps its next time, and remembers its previous job.
 
 Arguments:
-  queue: a queue of either kind. A missing one becomes a log, unless you pass "key" or "options"
+  queue: a queue of either kind. A missing one becomes a log, with a WARNING, unless you pass "key" or "options"
   timer_key: the name of the rule
   cron: the schedule, which must be valid and match some time (22023)
   message: any JSON value
@@ -115,7 +115,7 @@ CREATE FUNCTION queen.list_cron_rules(queue text, after_key text DEFAULT NULL, m
 	OUT last_skipped_at timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_crons';
 COMMENT ON FUNCTION queen.list_cron_rules(text, text, integer) IS
-'Lists cron rules as queen.list_timers lists timers. last_at (when it was due) and last_message_id describe the last message sent; message_id, retry_at, "attempts" and last_error describe the next. "skipped" counts the runs that skip_while or dedup_key prevented, and last_skipped_at is the latest of them. "options" shows "ttl" in seconds.';
+'Lists cron rules as queen.list_timers lists timers. last_at (when it was due) and last_message_id describe the last message sent; message_id, retry_at, "attempts" and last_error describe the next. A paused rule has no next_at. "skipped" counts the runs that skip_while or dedup_key prevented, and last_skipped_at is the latest of them. "options" shows "ttl" in seconds.';
 
 CREATE FUNCTION queen.fire_timers(max_rows integer DEFAULT 1000)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_fire_timers';

@@ -26,7 +26,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_job_types.postponed IS 'Deliveries that a 
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.wait_p50 IS 'The median of the seconds from when a job was due to its delivery. Percentiles are those of about the last 2,000 deliveries, and exact to an eighth.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.wait_p95 IS 'Its 95th percentile.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.wait_p99 IS 'Its 99th percentile.';
-COMMENT ON COLUMN queen.pg_stat_queen_job_types.run_p50 IS 'The median of the seconds from a delivery until its worker reported success or failure.';
+COMMENT ON COLUMN queen.pg_stat_queen_job_types.run_p50 IS 'The median of the seconds that an attempt took, without its wait in a worker''s prefetch buffer.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.run_p95 IS 'Its 95th percentile.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.run_p99 IS 'Its 99th percentile.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.last_completed_at IS 'When a job was last completed.';
@@ -40,4 +40,4 @@ COMMENT ON COLUMN queen.pg_stat_queen_job_types.wait_buckets IS 'For each bound,
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.run_buckets IS 'The same for running times.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.wait_total IS 'The sum of all waits, in seconds.';
 COMMENT ON COLUMN queen.pg_stat_queen_job_types.run_total IS 'The sum of all running times, in seconds.';
-COMMENT ON COLUMN queen.pg_stat_queen_job_types.stats_reset IS 'When this row began. A restart and queen.reset_state_stats remove the rows.';
+COMMENT ON COLUMN queen.pg_stat_queen_job_types.stats_reset IS 'When this row began. A crash, a failover and queen.reset_state_stats remove the rows.';

@@ -39,6 +39,10 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('schedule_cron', 'producer'),
 		('declare_cron', 'producer'),
 		('unschedule_cron', 'producer'),
+		('pause_cron', 'producer'),
+		('resume_cron', 'producer'),
+		('list_cron_rules', 'producer'),
+		('list_cron_runs', 'producer'),
 		('pop', 'consumer'),
 		('pop_many', 'consumer'),
 		('wait', 'consumer'),
@@ -127,7 +131,7 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('count_timers', 'admin'),
 		('next_timer', 'admin'),
 		('list_crons', 'admin'),
-		('list_cron_rules', 'admin'),
+		('dismiss_problem', 'admin'),
 		('hotlist_reseed', 'admin'),
 		('declare_handler', 'handlers'),
 		('drop_handler', 'handlers'),
@@ -171,7 +175,9 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('stat_job_types', 'owner'),
 		('stat_handlers', 'owner'),
 		('throughput', 'owner'),
+		('stat_history', 'owner'),
 		('list_problems', 'owner'),
+		('stat_problems', 'owner'),
 		('list_queue_stats', 'owner'),
 		('sum_queue_stats', 'owner'),
 		('list_blocked', 'owner'),
@@ -264,7 +270,7 @@ LANGUAGE sql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $
 			-- these two were an admin's before they became a consumer's
 			WHEN l.routine IN ('unsubscribe', 'hotlist_candidates') AND 'create_queue' <> ALL (routines) THEN 1
 			-- so were these, and a reader has them in any version
-			WHEN l.routine = ANY ('{list_groups, list_dead, list_dead_causes, search_dead}') AND 'create_queue' <> ALL (routines) THEN NULL
+			WHEN l.routine = ANY ('{list_groups, list_dead, list_dead_causes, search_dead, list_cron_rules, list_cron_runs}') AND 'create_queue' <> ALL (routines) THEN NULL
 			WHEN l.routine = ANY ('{
 				push, push_batch, push_bytes, enqueue, enqueue_batch, schedule, cancel, cancel_prefix, schedule_cron, unschedule_cron, pop,
 				wait, notify_channel, peek, ack, ack_all, nack, extend, release, dequeue, acknowledge, acknowledge_batch, change_visibility,
@@ -415,7 +421,8 @@ DECLARE
 	routines regprocedure[] := '{queen.stat_queues(), queen.stat_groups(), queen.stat_blocked(), queen.stat_limits(),
 		queen.stat_queue_states(), queen.stat_group_states(text), queen.stat_consumers(text), "queen.throughput(text, text, interval, interval, timestamptz, uuid)",
 		"queen.list_problems(text, integer, uuid)", "queen.list_queue_stats(text, text, text, boolean, text, integer)", queen.sum_queue_stats(),
-		"queen.list_limit_stats(text, integer)", queen.stat_app_workers(), "queen.stat_job_types(text, jsonb)"}';
+		"queen.list_limit_stats(text, integer)", queen.stat_app_workers(), "queen.stat_job_types(text, jsonb)",
+		"queen.stat_history(text, text, text, interval, timestamptz, uuid, jsonb)", "queen.stat_problems(text, integer, uuid, jsonb)"}';
 	views text := 'queen.pg_stat_queen_queues, queen.pg_stat_queen_groups, queen.pg_stat_queen_blocked, queen.pg_stat_queen_limits,
 		queen.pg_stat_queen_consumers, queen.pg_stat_queen_app_workers, queen.pg_stat_queen_job_types';
 	is_marked boolean := EXISTS (

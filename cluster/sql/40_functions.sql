@@ -107,6 +107,11 @@ BEGIN
 			('{configure, configure_key}', 'change', spread_queue || 'SELECT result FROM %2$s LIMIT 1'),
 			('{pause}', 'change', spread_queue || any_true),
 			('{resume, unsubscribe, drop_queue, purge_queue, drop_handler, hotlist_reseed}', 'change', any_true),
+			('{dismiss_problem}', 'change', 'SELECT sum(result)::integer FROM %2$s'),
+			('{pause_cron, resume_cron}', 'change', $$
+				SELECT result FROM (SELECT result FROM %2$s ORDER BY result = 'absent' LIMIT 1) v
+				WHERE CASE result WHEN 'absent' THEN NOT queen_proxy.check_none_left_out() ELSE true END$$),
+			('{list_cron_runs}', 'read', all_rows || ' ORDER BY r.due_at DESC LIMIT greatest(max_rows, 1)'),
 			('{cancel_prefix, cancel_jobs, purge_dead, redrive, retry_blocked}', 'change', total),
 			('{delete_dead}', 'change', oldest_dead || $$queen_proxy.recall('epoch', s.node))) r$$),
 			('{retry_dead}', 'change', oldest_dead || $$to_group_only, delay, queen_proxy.recall('epoch', s.node))) r$$),
@@ -184,6 +189,12 @@ BEGIN
 				SELECT start_at, sum(added)::bigint, sum(delivered)::bigint, sum(completed)::bigint, sum(failed)::bigint, sum(dead)::bigint,
 					sum(backlog)::bigint, max(oldest_age), min(minutes)
 				FROM queen_proxy.all_throughput($1, $2, $3, $4, coalesce(until, clock_timestamp()), $6) GROUP BY 1 ORDER BY 1$$),
+			('{stat_history}', 'read', $$
+				SELECT start_at, sum(added)::bigint, sum(delivered)::bigint, sum(completed)::bigint, sum(failed)::bigint, sum(dead)::bigint,
+					sum(backlog)::bigint, max(oldest_age), min(minutes),
+					coalesce(sum(wait_mean * completed) / nullif(sum(completed) FILTER (WHERE wait_mean >= 0), 0), max(wait_mean)),
+					sum(run_mean * completed) / nullif(sum(completed) FILTER (WHERE run_mean >= 0), 0), max(run_max)
+				FROM queen_proxy.all_stat_history($1, $2, $3, $4, coalesce(until, clock_timestamp()), $6, $7) GROUP BY 1 ORDER BY 1$$),
 			('{list_queues}', 'read', $$
 				SELECT queue, kind, sum(partitions)::bigint, (array_agg(options ORDER BY created_at))[1], min(created_at)
 				FROM %2$s GROUP BY queue, kind ORDER BY queue COLLATE "C"$$),

@@ -10,7 +10,7 @@ BEGIN
 			ack, ack_all, nack, extend, extend_all, release, release_all,
 			acknowledge, acknowledge_batch, change_visibility, complete, complete_batch, fail, postpone, reject, requeue, requeue_batch, retry,
 			cancel_jobs, delete_dead, erase, list_problems, list_queue_stats, purge_dead, redrive, retry_dead, run_job, seek, seek_to_end, seek_to_time, skip,
-			stat_job_types, throughput, unsubscribe}')
+			dismiss_problem, stat_history, stat_job_types, throughput, unsubscribe}')
 	LOOP
 		EXECUTE regexp_replace(pg_get_functiondef(f.oid), 'queen_cluster\.', 'queen_proxy.route_');
 		EXECUTE format('CREATE OR REPLACE %s queen_cluster.%s(%s) %s LANGUAGE C AS %L, %L',

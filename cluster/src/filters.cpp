@@ -22,6 +22,8 @@ struct Filter
 
 constexpr Filter filters[] = {
 	{"ack", "up_to", 1},
+	{"dismiss_problem", "consumer_group", 2},
+	{"dismiss_problem", "subject", 3},
 	{"list_problems", "queue", 0},
 	{"list_problems", "tenant", 2},
 	{"list_queue_stats", "queue", 0},
@@ -38,6 +40,10 @@ constexpr Filter filters[] = {
 	{"seek_to_time", "partition", 3},
 	{"skip", "msg_offset", 3},
 	{"stat_job_types", "queue", 0},
+	{"stat_history", "queue", 0},
+	{"stat_history", "consumer_group", 1},
+	{"stat_history", "type", 2},
+	{"stat_history", "tenant", 5},
 	{"throughput", "queue", 0},
 	{"throughput", "consumer_group", 1},
 	{"throughput", "tenant", 5},

@@ -26,7 +26,8 @@ struct Entry
 bool
 spans_tenants(const char *name)
 {
-	return strcmp(name, "status") == 0 || strcmp(name, "list_problems") == 0 || strcmp(name, "throughput") == 0;
+	return strcmp(name, "status") == 0 || strcmp(name, "list_problems") == 0 || strcmp(name, "throughput") == 0 ||
+		   strcmp(name, "stat_history") == 0;
 }
 
 Entry

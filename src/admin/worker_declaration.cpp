@@ -363,6 +363,7 @@ queen_worker_declare(PG_FUNCTION_ARGS)
 			now - (uptime.isnull ? 0 : interval_in_range(DatumGetIntervalP(uptime.value), "uptime", 0, max_retention));
 	out->begin();
 	out->integer("protocol", protocol_version);
+	out->flag("takes_progress", true);
 	out->open("problems", '[');
 	declare(fcinfo, &declaration, PG_GETARG_JSONB_P(1));
 	out->close(']');

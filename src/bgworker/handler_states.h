@@ -4,7 +4,7 @@
 #ifndef QUEEN_BGWORKER_HANDLER_STATES_H
 #define QUEEN_BGWORKER_HANDLER_STATES_H
 
-#include "monitor/queue_problems.h"
+#include "monitor/problem.h"
 #include "queue/queues.h"
 
 namespace queen

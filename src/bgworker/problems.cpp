@@ -1,23 +1,30 @@
 /*
- * problems.cpp: queen.list_problems, which adds the problems of the installation to those of the queues.
+ * problems.cpp: queen.list_problems, which adds the problems of the installation to those of the queues, and
+ * queen.dismiss_problem.
  *
  * Raises. Locks: those of status.cpp and monitor/queue_problems.cpp. Runs in backends, also on a standby.
  */
+#include <algorithm>
+
 #include "bgworker/handler_states.h"
 #include "bgworker/registry.h"
 #include "bgworker/shortages.h"
 #include "bgworker/status.h"
+#include "monitor/cron_problems.h"
 #include "monitor/database_problems.h"
 #include "monitor/flow_problems.h"
 #include "monitor/published.h"
 #include "monitor/queue_problems.h"
 #include "monitor/space_problems.h"
+#include "monitor/type_problems.h"
 #include "server/calls/call_site.h"
+#include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
+#include "server/calls/uuids.h"
 #include "server/clock.h"
+#include "server/rights/guards.h"
 #include "server/rights/rights.h"
 #include "server/settings.h"
-#include "monitor/type_problems.h"
 
 namespace queen
 {
@@ -30,6 +37,7 @@ enum ProblemsArgument : int
 	arg_queue,
 	arg_max_rows,
 	arg_tenant,
+	arg_options,
 };
 
 constexpr const char *severity_names[] = {"critical", "warning", "notice"};
@@ -155,11 +163,34 @@ add_horizon(LocalArray<Problem> *problems, bool sees_holder)
 					  "End the transaction, or drop the replication slot. pg_stat_queen_storage names it."});
 }
 
+/* Add those of one queue, or of all for an empty row. Returns how many more there are than max_rows has let it add. */
+int64
+add_queues(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, const QueueRow &only, int64 max_rows,
+		   const Dismissals &dismissals, LocalArray<Problem> *problems)
+{
+	const bool is_one = only.queue_id != 0;
+	const auto is_hidden = [&](const Problem &problem) { return dismissals.hide(problem); };
+
+	handler_problems_find(fcinfo, tenant, is_one ? &only : nullptr, problems);
+	flow_problems_find(fcinfo, tenant, only.queue_id, problems);
+	cron_problems_find(fcinfo, is_one ? &only.tenant : tenant, is_one ? only.name : nullptr, problems);
+	type_problems_find(fcinfo, tenant, only.queue_id, problems);
+
+	const int64 so_far = problems->count;
+	const int64 found = queue_problems_find(fcinfo, tenant, only.queue_id, max_rows, dismissals, problems);
+	const int64 left_out = found - (problems->count - so_far);
+
+	/* only now, or the dismissal of failing types would bring up the problems that they stand for */
+	problems->count = (int) (std::remove_if(problems->begin(), problems->end(), is_hidden) - problems->begin());
+	return left_out;
+}
+
 } // namespace
 
 QUEEN_FUNCTION(queen_list_problems)
+QUEEN_FUNCTION(queen_dismiss_problem)
 
-/* queen.list_problems(queue, max_rows, tenant) returns setof record */
+/* queen.list_problems(queue, max_rows, tenant) returns setof record, and stat_problems, which has options and more columns */
 Datum
 queen_list_problems(PG_FUNCTION_ARGS)
 {
@@ -168,7 +199,10 @@ queen_list_problems(PG_FUNCTION_ARGS)
 	int64 left = count_argument(fcinfo, arg_max_rows, "max_rows", 1, PG_INT32_MAX);
 	LocalArray<Problem> problems = {};
 	QueueRow only = {};
+	NullableDatum with_dismissed = {};
 
+	if (constexpr JsonField options[] = {{"with_dismissed", BOOLOID}}; PG_NARGS() > arg_options)
+		json_object_read(json_field_jsonb(fcinfo->args[arg_options]), "options", options, &with_dismissed, "option");
 	if (has_filter(fcinfo, arg_queue, "queue"))
 		queue_get(tenant != nullptr ? tenant : setting_tenant(), queue_argument(fcinfo, Right::admin), &only);
 	add_status(&problems, sees_all_queues);
@@ -180,12 +214,10 @@ queen_list_problems(PG_FUNCTION_ARGS)
 		shortages_add_problems(&problems);
 		space_problems_find(&problems);
 	}
-	handler_problems_find(fcinfo, tenant, only.queue_id != 0 ? &only : nullptr, &problems);
-	flow_problems_find(fcinfo, tenant, only.queue_id, &problems);
-	type_problems_find(fcinfo, tenant, only.queue_id, &problems);
 
-	const int64 so_far = problems.count;
-	const int64 total = so_far + queue_problems_find(fcinfo, tenant, only.queue_id, left, &problems);
+	const Dismissals dismissals = dismissals_read();
+	const int64 left_out = add_queues(fcinfo, tenant, only, left,
+									  DatumGetBool(with_dismissed.value) ? Dismissals{} : dismissals, &problems);
 
 	InitMaterializedSRF(fcinfo, 0);
 	for (Severity severity : {Severity::critical, Severity::warning, Severity::notice})
@@ -193,8 +225,40 @@ queen_list_problems(PG_FUNCTION_ARGS)
 			if (problem.severity == severity && left-- > 0)
 				put_row(fcinfo, {severity_names[(int) severity], problem.code, problem.tenant, problem.queue,
 								 problem.group, null_if(problem.since == 0, problem.since), problem.message,
-								 problem.detail, problem.hint, total});
+								 problem.detail, problem.hint, problems.count + left_out, problem.subject,
+								 datum_cell(uuid_to_datum(problem.message_id), problem.message_id == core::Uuid{}),
+								 dismissals.hide(problem)});
 	return (Datum) 0;
+}
+
+/* queen.dismiss_problem(queue, code, consumer_group, subject, options) returns integer */
+Datum
+queen_dismiss_problem(PG_FUNCTION_ARGS)
+{
+	LocalArray<Problem> problems = {};
+	QueueRow queue;
+	int32 count = 0;
+
+	guard_write("queen.dismiss_problem()");
+	queue_get(setting_tenant(), queue_argument(fcinfo, Right::admin), &queue);
+	check_no_options(fcinfo);
+
+	const char *code = dismissal_code(name_to_cstring(name_argument(fcinfo, 1, "code")));
+	const char *group = has_filter(fcinfo, 2, "consumer_group") ? TextDatumGetCString(PG_GETARG_DATUM(2)) : nullptr;
+	const char *subject = has_filter(fcinfo, 3, "subject") ? TextDatumGetCString(PG_GETARG_DATUM(3)) : nullptr;
+	const auto matches = [](const char *wanted, const char *value) {
+		return wanted == nullptr || (value != nullptr && strcmp(wanted, value) == 0);
+	};
+
+	(void) add_queues(fcinfo, &queue.tenant, queue, PG_INT32_MAX, dismissals_read(), &problems);
+	for (const Problem &problem : problems)
+		if (problem.queue != nullptr && strcmp(dismissal_code(problem.code), code) == 0 &&
+			matches(group, problem.group) && matches(subject, problem.subject))
+		{
+			dismissal_store(queue.queue_id, problem);
+			count++;
+		}
+	return Int32GetDatum(count);
 }
 
 } // namespace queen

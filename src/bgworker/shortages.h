@@ -5,7 +5,7 @@
 #define QUEEN_BGWORKER_SHORTAGES_H
 
 #include "bgworker/status.h"
-#include "monitor/queue_problems.h"
+#include "monitor/problem.h"
 
 namespace queen
 {

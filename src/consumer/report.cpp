@@ -22,6 +22,7 @@
 #include "workqueue/end/verdicts.h"
 #include "workqueue/put/put.h"
 #include "workqueue/results/result_writes.h"
+#include "workqueue/rows/progress.h"
 
 namespace queen
 {
@@ -39,9 +40,11 @@ enum ReportField : int
 	field_error,
 	field_delay,
 	field_started,
+	field_ran_us,
 	field_send,
 	field_result, /* this and the following ones are for jobs */
 	field_results,
+	field_progress,
 	field_message,
 	field_payload,
 	field_headers,
@@ -54,12 +57,11 @@ enum ReportField : int
 
 /* JSON comes as text, so that a value that cannot be parsed fails only its own report. */
 constexpr JsonField report_fields[field_count] = {
-	{"id", UUIDOID},		{"lease", UUIDOID},			{"outcome", TEXTOID},
-	{"offset", INT8OID},	{"once", BOOLOID},			{"error", TEXTOID},
-	{"delay", INTERVALOID}, {"started", BOOLOID},		{"send", TEXTOID},
-	{"result", TEXTOID},	{"results", TEXTOID},		{"message", TEXTOID},
-	{"payload", BYTEAOID},	{"headers", TEXTOID},		{"priority", TEXTOID},
-	{"ttl", INTERVALOID},	{"extra_attempt", BOOLOID}, {"dedup_key", TEXTOID}};
+	{"id", UUIDOID},	   {"lease", UUIDOID},	 {"outcome", TEXTOID},		 {"offset", INT8OID},
+	{"once", BOOLOID},	   {"error", TEXTOID},	 {"delay", INTERVALOID},	 {"started", BOOLOID},
+	{"ran_us", INT8OID},   {"send", TEXTOID},	 {"result", TEXTOID},		 {"results", TEXTOID},
+	{"progress", TEXTOID}, {"message", TEXTOID}, {"payload", BYTEAOID},		 {"headers", TEXTOID},
+	{"priority", TEXTOID}, {"ttl", INTERVALOID}, {"extra_attempt", BOOLOID}, {"dedup_key", TEXTOID}};
 
 /* In the order of their enums. */
 constexpr std::string_view outcome_words[] = {"complete", "retry",	   "fail",	  "requeue",
@@ -158,11 +160,27 @@ field_json(const Report *report, ReportField field)
 	return found;
 }
 
-/* The field that a report can do without: the work is done, or goes on, whether or not this is stored. */
-ReportField
-dispensable_field(const Report *report)
+bool
+is_heartbeat(const Report *report)
 {
-	return field_json(report, field_outcome) == "\"extend\"" ? field_results : field_result;
+	return field_json(report, field_outcome) == "\"extend\"";
+}
+
+/* Can a report do without this field? The work is done, or goes on, whether or not it is stored. */
+bool
+is_dispensable(const Report *report, std::string_view name)
+{
+	return is_heartbeat(report) ? name == "results" || name == "progress" : name == "result";
+}
+
+bool
+has_dispensable_field(const Report *report)
+{
+	bool found = false;
+
+	json_each_member(report->given,
+					 [&](std::string_view name, std::string_view) { found = found || is_dispensable(report, name); });
+	return found;
 }
 
 /* After a refusal, a report is read again without the fields that may have caused it. */
@@ -171,7 +189,7 @@ is_dropped(const Report *report, std::string_view name)
 {
 	if (report->refusal != nullptr)
 		return std::ranges::count(std::span(report_fields, field_once + 1), name, &JsonField::name) == 0;
-	return report->result_refusal != nullptr && name == report_fields[dispensable_field(report)].name;
+	return report->result_refusal != nullptr && is_dispensable(report, name);
 }
 
 NullableDatum
@@ -235,6 +253,10 @@ parse(Report *report)
 		verdict->delay = std::clamp<int64>(
 			interval_in_range(DatumGetIntervalP(fields[field_delay].value), "delay", PG_INT64_MIN, PG_INT64_MAX), 0,
 			max_message_delay);
+	if (!fields[field_ran_us].isnull)
+		verdict->ran = std::clamp<int64>(DatumGetInt64(fields[field_ran_us].value), 0, max_message_delay);
+	if (!fields[field_progress].isnull && verdict->end == DeliveryEnd::extend)
+		verdict->progress = progress_checked(json_in_text(fields, field_progress));
 	if (DatumGetBool(fields[field_once].value))
 		verdict->phase = DeliveryPhase::once;
 	else if (!fields[field_started].isnull && !DatumGetBool(fields[field_started].value))
@@ -368,9 +390,8 @@ apply_apart(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *wo
 		apply_apart(fcinfo, reports.first(reports.size() / 2), worker);
 		apply_apart(fcinfo, reports.subspan(reports.size() / 2), worker);
 	}
-	else if (error != nullptr && (!is_worth_repeating(error) || dispensable_field(report) == field_results) &&
-			 report->result_refusal == nullptr && report->refusal == nullptr &&
-			 !field_json(report, dispensable_field(report)).empty())
+	else if (error != nullptr && (!is_worth_repeating(error) || is_heartbeat(report)) &&
+			 report->result_refusal == nullptr && report->refusal == nullptr && has_dispensable_field(report))
 	{
 		/* the work must not be repeated for the sake of its result, nor lose its lease over its progress */
 		report->result_refusal = error;

@@ -20,9 +20,11 @@ constexpr std::int64_t resolution = 16; /* microseconds */
 constexpr std::uint32_t new_weight = 16;
 constexpr std::uint32_t max_weight = 2048 * new_weight;
 
+} // namespace
+
 /* Like a floating-point number with a mantissa of two bits. */
 std::size_t
-step_of(std::int64_t microseconds)
+duration_step(std::int64_t microseconds) noexcept
 {
 	const auto units = static_cast<std::uint64_t>(microseconds / resolution);
 	const auto shift = static_cast<std::size_t>(std::bit_width(units >> 3));
@@ -31,14 +33,12 @@ step_of(std::int64_t microseconds)
 }
 
 double
-middle_of(std::size_t step)
+duration_of_step(std::size_t step) noexcept
 {
 	const std::size_t shift = step < 8 ? 0 : step / 4 - 1;
 
 	return (static_cast<double>(step - shift * 4) + 0.5) * static_cast<double>(resolution << shift) / 1e6;
 }
-
-} // namespace
 
 void
 Durations::add(std::int64_t microseconds) noexcept
@@ -57,7 +57,7 @@ Durations::add(std::int64_t microseconds) noexcept
 		for (std::uint16_t &one : weights)
 			weight += one /= 2;
 	}
-	weights[std::min(step_of(microseconds), std::size(weights) - 1)] += new_weight;
+	weights[std::min(duration_step(microseconds), std::size(weights) - 1)] += new_weight;
 	weight += new_weight;
 }
 
@@ -69,7 +69,7 @@ Durations::percentile(double fraction) const noexcept
 	QUEEN_ASSERT(weight > 0 && fraction > 0 && fraction <= 1);
 	for (std::uint32_t sum = weights[0]; sum < fraction * weight;)
 		sum += weights[++step];
-	return middle_of(step);
+	return duration_of_step(step);
 }
 
 } // namespace queen::core

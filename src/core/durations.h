@@ -15,6 +15,10 @@ inline constexpr std::int64_t duration_bounds[] = {5'000,		25'000,		   100'000,	
 												   2'500'000,	10'000'000,	   30'000'000,	   60'000'000, 300'000'000,
 												   900'000'000, 3'600'000'000, 21'600'000'000, INT64_MAX};
 
+/* A logarithm with four steps for each doubling, and the seconds in the middle of a step. */
+std::size_t duration_step(std::int64_t microseconds) noexcept;
+double duration_of_step(std::size_t step) noexcept;
+
 /* All zero is empty. */
 struct Durations
 {

@@ -4,6 +4,7 @@
 #include "core/job_figures.h"
 
 #include <algorithm>
+#include <cstdlib>
 
 namespace queen::core
 {
@@ -32,6 +33,15 @@ constexpr std::int64_t longest_retry = one_minute * 60 * 24;
 
 /* A job that is postponed once, however long, is as good as a scheduled one. */
 constexpr std::int64_t after_first_postponement = 2 * one_minute;
+
+/* A type is slow from eight times its usual time on, until it is below four times. */
+constexpr float slow_steps = 12;
+constexpr float recovered_steps = 8;
+constexpr std::int64_t least_slow_run = 100'000;
+
+/* Fewer runs say little about the next one. */
+constexpr std::int64_t runs_for_pace = 30;
+constexpr std::int64_t runs_for_limit = 10;
 
 bool
 lasts(const Streak &streak, std::int64_t now)
@@ -141,11 +151,76 @@ confirms(const JobFigures &figures, const JobSample &failure, std::int64_t now)
 		   streak.bad > lately(figures, &JobMinute::completed, now, JobFigures::kept_minutes);
 }
 
+void
+add_to_totals(JobTotals &totals, const JobSample &sample)
+{
+	const std::int64_t duration = std::max<std::int64_t>(sample.duration, 0);
+
+	totals.completed += sample.outcome == JobOutcome::completed;
+	totals.failed += sample.outcome >= JobOutcome::failed && sample.outcome <= JobOutcome::rolled_back;
+	totals.dead += sample.outcome == JobOutcome::dead;
+	if (sample.duration == unknown_duration)
+		return;
+	if (sample.outcome == JobOutcome::started)
+	{
+		totals.waits++;
+		totals.wait_time += duration;
+	}
+	else if (sample.outcome == JobOutcome::completed)
+	{
+		totals.runs++;
+		totals.run_time += duration;
+		totals.run_steps += static_cast<std::int64_t>(duration_step(duration));
+		totals.longest_run = std::max(totals.longest_run, duration);
+	}
+}
+
 } // namespace
+
+void
+Pace::add(std::int64_t duration, std::int64_t now) noexcept
+{
+	const auto step = static_cast<float>(duration_step(std::max<std::int64_t>(duration, 0)));
+
+	recent = recent == 0 ? (usual != 0 ? usual : step) : recent + (step - recent) / 16;
+	runs++;
+	longest_run = std::max(longest_run, duration);
+	if (usual == 0 || recent < usual + recovered_steps)
+		slow_since = 0;
+	else if (slow_since == 0 &&
+			 recent >= std::max(usual + slow_steps, static_cast<float>(duration_step(least_slow_run))))
+		slow_since = now;
+}
+
+/* While it is slow, the past must not catch up with it within hours. */
+bool
+Pace::wants_past(std::int64_t now) const noexcept
+{
+	return usual == 0 || std::abs(now - learned_at) >= (slow_since != 0 ? 24 : 1) * 60 * one_minute;
+}
+
+void
+Pace::learn(const JobTotals &past, std::int64_t now) noexcept
+{
+	runs = std::max(runs, past.runs);
+	longest_run = std::max(longest_run, past.longest_run);
+	if (past.runs < runs_for_pace)
+		return;
+	usual = std::max(static_cast<float>(past.run_steps) / static_cast<float>(past.runs), 1.0F);
+	learned_at = now;
+}
+
+std::int64_t
+Pace::overdue_after() const noexcept
+{
+	return std::max(runs >= runs_for_limit ? least_overdue : unknown_overdue,
+					std::min(10 * longest_run, 2 * longest_run + 60 * one_minute));
+}
 
 void
 JobFigures::add(const JobSample &sample, std::int64_t now) noexcept
 {
+	add_to_totals(unrecorded, sample);
 	if (sample.duration != unknown_duration && sample.outcome <= JobOutcome::failed)
 		(sample.outcome == JobOutcome::started ? waits : runs).add(sample.duration);
 	switch (sample.outcome)
@@ -156,6 +231,8 @@ JobFigures::add(const JobSample &sample, std::int64_t now) noexcept
 			completed++;
 			current_minute(*this, now).completed++;
 			last_completed_at = now;
+			if (sample.duration != unknown_duration)
+				pace.add(sample.duration, now);
 			postponements.lead = 0;
 			if (failures.lead > 0)
 				improve(failures, sample, now);
@@ -199,6 +276,13 @@ JobFigures::health(std::int64_t patience, std::int64_t now) const noexcept
 	if (lasts(postponements, now) && postponements.lead >= postponed_lead && now - postponements.since >= 3 * patience)
 		return JobHealth::postponed;
 	return JobHealth::ok;
+}
+
+bool
+JobFigures::is_slow(std::int64_t patience, std::int64_t now) const noexcept
+{
+	return pace.slow_since != 0 && now - pace.slow_since >= patience &&
+		   now - last_completed_at <= std::max(60 * one_minute, 2 * pace.longest_run);
 }
 
 void

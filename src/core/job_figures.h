@@ -56,6 +56,46 @@ struct JobMinute
 	std::uint32_t failed;
 };
 
+/* What the history has yet to record. Runs are those that completed. */
+struct JobTotals
+{
+	std::int64_t completed;
+	std::int64_t failed;
+	std::int64_t dead;
+	std::int64_t waits;
+	std::int64_t wait_time;
+	std::int64_t runs;
+	std::int64_t run_time;
+	std::int64_t run_steps; /* the sum of their duration_step */
+	std::int64_t longest_run;
+
+	bool operator==(const JobTotals &) const = default;
+};
+
+/* How long jobs take to complete, in units of duration_step. A mean of logarithms is not moved by a few long runs. */
+struct Pace
+{
+	float recent;			 /* of about the last 16 */
+	float usual;			 /* as the history has it; 0: unknown */
+	std::int64_t learned_at; /* when usual was set */
+	std::int64_t slow_since; /* 0: it is not slow */
+	std::int64_t runs;		 /* these two include the history */
+	std::int64_t longest_run;
+
+	void add(std::int64_t duration, std::int64_t now) noexcept;
+
+	/* Is it time to compare it with its past again? */
+	bool wants_past(std::int64_t now) const noexcept;
+	void learn(const JobTotals &past, std::int64_t now) noexcept;
+
+	/* A run that takes longer than this has probably hung. */
+	std::int64_t overdue_after() const noexcept;
+};
+
+/* The least and the usual result of overdue_after. */
+inline constexpr std::int64_t least_overdue = 120'000'000;
+inline constexpr std::int64_t unknown_overdue = 21'600'000'000;
+
 enum class JobHealth
 {
 	ok,
@@ -80,6 +120,8 @@ struct JobFigures
 	std::int64_t last_minute;
 	std::int64_t minutes_turned; /* minutes[minutes_turned % kept_minutes] is the last one */
 	JobMinute minutes[kept_minutes];
+	JobTotals unrecorded;
+	Pace pace;
 
 	void add(const JobSample &sample, std::int64_t now) noexcept;
 
@@ -88,6 +130,9 @@ struct JobFigures
 
 	/* patience is how long failures must have led. */
 	JobHealth health(std::int64_t patience, std::int64_t now) const noexcept;
+
+	/* Have its jobs been taking far longer than they used to, for that long? */
+	bool is_slow(std::int64_t patience, std::int64_t now) const noexcept;
 };
 
 /* The types of a queue together. Each may have too few failures to count as failing, although most jobs fail. */

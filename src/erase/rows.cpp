@@ -7,6 +7,7 @@
 #include "message/dead_letters.h"
 #include "message/redriven.h"
 #include "server/calls/uuids.h"
+#include "timer_store/cron_runs.h"
 #include "timer_store/timer_rules.h"
 #include "timer_store/timer_wakeup.h"
 #include "upkeep/history_expiry.h"
@@ -80,6 +81,7 @@ delete_rule(Erasure *erasure, EraseStep *step, RuleTable *rules, const TimerName
 		timer_delete(&timers, &timer);
 	timer_table_close(&timers);
 	delete_row(rules->table, &rule.tid);
+	cron_runs_delete(*name);
 	erasure->erased++;
 	return true;
 }

@@ -8,6 +8,7 @@
 
 #include "core/event_counts.h"
 #include "core/ledger/ledger.h"
+#include "core/types.h"
 #include "queue/priorities.h"
 #include "queue/queues.h"
 #include "server/memory/containers.h"
@@ -27,6 +28,14 @@ struct Gauges
 	/* when the oldest such message was added; DT_NOEND if there is none */
 	TimestampTz oldest_ready = DT_NOEND;
 	TimestampTz oldest_in_flight = DT_NOEND;
+	TimestampTz oldest_blocked = DT_NOEND;
+
+	/* The age that users see. Rules keep the two apart, since a blocked partition is no lack of workers. */
+	TimestampTz
+	oldest_waiting() const
+	{
+		return Min(oldest_ready, oldest_blocked);
+	}
 };
 
 /* Those that groups do not have. */
@@ -77,6 +86,7 @@ struct Trend
 	float rates[trend_rates];		/* per second */
 	core::ledger::Refusal at_limit; /* looked for only once messages are late */
 	TimestampTz waiting_since;		/* messages have been ready since then, as far as is certain */
+	TimestampTz holding_since;		/* the same message has been the oldest in flight since then */
 	TimestampTz watched_since;		/* 0: events are not counted */
 	TimestampTz last[trend_count];	/* the last collection that found new events; 0: none */
 	int64 lapsed;					/* the lesser number of this collection and the previous one */
@@ -86,12 +96,35 @@ struct Trend
 	float amounts[2][trend_rates];
 };
 
-/* Some of a queue's dead letters or timers, and the first and the last of their times. */
+/* Some of a queue's jobs, dead letters or timers, and the first and the last of their times. */
 struct Tally
 {
 	int64 count = 0;
 	TimestampTz first = DT_NOEND;
 	TimestampTz last = DT_NOBEGIN;
+
+	void
+	add(const Tally &more)
+	{
+		*this = {count + more.count, Min(first, more.first), Max(last, more.last)};
+	}
+};
+
+/* So many failed attempts of one message are no chance. */
+inline constexpr int32 many_failures = 5;
+
+struct JobTrouble
+{
+	Tally jobs;
+	int64 worst; /* the failures, or the running time, of the example */
+	core::Uuid example;
+};
+
+struct JobTroubles
+{
+	JobTrouble failing; /* by the time of their enqueue */
+	JobTrouble overdue; /* by that of their start */
+	bool holds_up_flow; /* one of the latter is needed by others */
 };
 
 /* A partition that waits for a retry. */
@@ -103,12 +136,11 @@ struct BlockedPartition
 
 struct Blocks
 {
-	int64 long_ones = 0;			   /* partitions whose failing message will be long_block old at its retry */
-	TimestampTz oldest = DT_NOEND;	   /* when the oldest of those messages was pushed */
+	Tally stuck;	/* partitions that will not go on by themselves soon, by the time of their failing message */
+	int64 worst_id; /* the one of those with the most failures */
+	int32 worst_failures;
 	BlockedPartition largest[10] = {}; /* of all blocked partitions, by falling lag */
 };
-
-inline constexpr int64 long_block = 5 * USECS_PER_MINUTE;
 
 struct QueueState
 {
@@ -125,7 +157,9 @@ struct QueueState
 	int64 partitions;
 	int64 delay;	   /* for which its options hold back each message */
 	QueueGauges total; /* of all priorities */
-	Tally new_dead;
+	Tally new_dead;	   /* these two leave out the letters that were dismissed */
+	Tally unseen_dead;
+	JobTroubles troubles;
 	Tally late_timers;
 	Tally failing_timers;
 	Trend trend;
@@ -136,7 +170,7 @@ struct QueueState
 };
 
 /* The bytes of a QueueState that a pass over all queues reads: those before Trend.counts, roughly. */
-inline constexpr Size queue_state_head = 320;
+inline constexpr Size queue_state_head = 512;
 
 struct GroupState
 {

@@ -94,6 +94,7 @@ add_up_priorities(QueueState *queue)
 				 &QueueGauges::timers, &QueueGauges::postponed, &QueueGauges::retrying})
 			total->*count += gauges.*count;
 		total->oldest_ready = Min(total->oldest_ready, gauges.oldest_ready);
+		total->oldest_blocked = Min(total->oldest_blocked, gauges.oldest_blocked);
 		total->oldest_in_flight = Min(total->oldest_in_flight, gauges.oldest_in_flight);
 	}
 }

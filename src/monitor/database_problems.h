@@ -4,7 +4,7 @@
 #ifndef QUEEN_MONITOR_DATABASE_PROBLEMS_H
 #define QUEEN_MONITOR_DATABASE_PROBLEMS_H
 
-#include "monitor/queue_problems.h"
+#include "monitor/problem.h"
 
 namespace queen
 {

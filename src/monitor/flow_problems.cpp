@@ -19,26 +19,6 @@ namespace
 /* Of each queue. */
 constexpr int max_examined = 1000;
 
-/* A locked table or index may be the very problem that the caller is looking for. */
-bool
-try_to_lock(std::initializer_list<Table> tables)
-{
-	for (const Table which : tables)
-	{
-		if (!ConditionalLockRelationOid(table_oid(which), AccessShareLock))
-			return false;
-
-		Relation table = open_table(which, AccessShareLock);
-		const List *indexes = RelationGetIndexList(table);
-
-		table_close(table, NoLock);
-		for (int i = 0; i < list_length(indexes); i++)
-			if (!ConditionalLockRelationOid(list_nth_oid(indexes, i), AccessShareLock))
-				return false;
-	}
-	return true;
-}
-
 bool
 has_dead_links()
 {
@@ -70,6 +50,7 @@ examine_flows(JobFinder *finder, IndexScan *scan, const QueueRow *queue, LocalAr
 {
 	JobLink oldest = {};
 	core::Uuid last = {};
+	TimestampTz newest = 0;
 	int examined = 0;
 	int count = 0;
 
@@ -80,6 +61,7 @@ examine_flows(JobFinder *finder, IndexScan *scan, const QueueRow *queue, LocalAr
 		{
 			last = link.job.id;
 			count++;
+			newest = Max(newest, link.dead_since);
 			if (link.dead_since < oldest.dead_since)
 				oldest = link;
 		}
@@ -94,7 +76,8 @@ examine_flows(JobFinder *finder, IndexScan *scan, const QueueRow *queue, LocalAr
 					  counted(count, "job"), uuid_text(oldest.job.id), link_need_in_words(oldest, dead_queue)),
 			 psprintf("Retry the dead job with queen.run_job(%s, '%s'), or cancel the one that waits.",
 					  quote_literal_cstr(dead_queue), uuid_text(oldest.need.id)),
-			 oldest.dead_since, DatumGetUUIDP(queue->values[queue_col_tenant]), queue->name});
+			 oldest.dead_since, DatumGetUUIDP(queue->values[queue_col_tenant]), queue->name, nullptr, nullptr,
+			 oldest.job.id, newest});
 }
 
 } // namespace
@@ -105,8 +88,7 @@ flow_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, int64 queue
 	JobFinder finder;
 	IndexScan scan;
 
-	if (tables_are_before_1_3() || !try_to_lock({Table::job_links}) || !has_dead_links() ||
-		!try_to_lock({Table::queues, Table::dead_letters, Table::messages, Table::job_steps}))
+	if (tables_are_before_1_3() || !try_to_read({Table::job_links}) || !has_dead_links() || !try_to_read_jobs())
 		return;
 	job_finder_open(&finder);
 	links_open_dead(&scan, finder.snapshot);

@@ -25,6 +25,10 @@ namespace
 
 constexpr int64 walk_share = 20;
 
+/* A message that will be this old at its retry holds up its partition, unless that is a first retry after a moment. */
+constexpr int64 long_block = 5 * USECS_PER_MINUTE;
+constexpr int64 short_retry = USECS_PER_MINUTE;
+
 struct CachedSeeksKey
 {
 	int64 partition_id;
@@ -141,18 +145,30 @@ time_after(LogStatePass *pass, const Group *group, const WatchedPartition *ends,
 	return pair->next_at != 0 ? pair->next_at : DT_NOEND;
 }
 
+/* Also between its delays, or the problem would come and go with each attempt. */
 void
-add_block(LogStatePass *pass, const Group *group, const WatchedPartition *ends, const Cursor *cursor, int64 lag)
+add_if_stuck(LogStatePass *pass, const Group *group, const WatchedPartition *ends, const Cursor *cursor,
+			 int64 committed, bool is_leased, bool is_blocked)
 {
+	const int32 failures = cursor->attempt_offset > committed ? cursor->attempts - is_leased : 0;
+	const TimestampTz pushed_at = failures > 0 || is_blocked ? time_after(pass, group, ends, committed) : DT_NOEND;
+	const TimestampTz retry_at = is_blocked ? cursor->blocked_until : DT_NOBEGIN;
 	Blocks *blocks = &group->state->blocks;
-	const TimestampTz pushed_at = time_after(pass, group, ends, ends->last - lag);
-	BlockedPartition added = {ends->partition_id, lag};
 
-	if (pushed_at <= cursor->blocked_until - long_block)
+	if (pushed_at == DT_NOEND || (failures < many_failures && !(retry_at >= pushed_at + long_block &&
+																(failures > 2 || retry_at > pass->now + short_retry))))
+		return;
+	if (blocks->stuck.count == 0 || failures > blocks->worst_failures)
 	{
-		blocks->long_ones++;
-		blocks->oldest = Min(blocks->oldest, pushed_at);
+		blocks->worst_id = ends->partition_id;
+		blocks->worst_failures = failures;
 	}
+	blocks->stuck.add({1, pushed_at, pushed_at});
+}
+
+void
+add_block(Blocks *blocks, BlockedPartition added)
+{
 	for (BlockedPartition &kept : blocks->largest)
 		if (kept.partition_id == 0 || kept.lag < added.lag)
 			std::swap(kept, added);
@@ -166,16 +182,18 @@ add_lag(LogStatePass *pass, const Group *group, const WatchedPartition *ends, co
 	const int64 committed = Max(cursor->committed, ends->first - 1);
 	const int64 lag = Max(ends->last - committed, 0);
 	const bool leased = cursor->leased && cursor->lease_until > pass->now;
-	TimestampTz oldest;
+	const bool is_blocked =
+		!leased && cursor->blocked && cursor->blocked_until > pass->now && cursor->attempt_offset >= ends->first;
+	TimestampTz oldest = time_after(pass, group, ends, committed);
 
-	if (!leased && cursor->blocked && cursor->blocked_until > pass->now && cursor->attempt_offset >= ends->first)
+	add_if_stuck(pass, group, ends, cursor, committed, leased, is_blocked);
+	if (is_blocked)
 	{
 		pass->valid_until = Min(pass->valid_until, cursor->blocked_until);
 		gauges->blocked += lag;
-		add_block(pass, group, ends, cursor, lag);
-		return;
+		gauges->oldest_blocked = Min(gauges->oldest_blocked, oldest);
+		return add_block(&group->state->blocks, {ends->partition_id, lag});
 	}
-	oldest = time_after(pass, group, ends, committed);
 	if (leased)
 	{
 		pass->valid_until = Min(pass->valid_until, cursor->lease_until);
@@ -289,6 +307,7 @@ add_to_queue(Gauges *queue, const Gauges &group)
 	queue->blocked += group.blocked;
 	queue->lapsed += group.lapsed;
 	queue->oldest_ready = Min(queue->oldest_ready, group.oldest_ready);
+	queue->oldest_blocked = Min(queue->oldest_blocked, group.oldest_blocked);
 	queue->oldest_in_flight = Min(queue->oldest_in_flight, group.oldest_in_flight);
 }
 

@@ -15,6 +15,7 @@
 #include "server/processes/agenda.h"
 #include "server/settings.h"
 #include "server/sizes.h"
+#include "server/stat_file.h"
 
 namespace queen
 {
@@ -23,7 +24,6 @@ namespace
 {
 
 constexpr const char *file_name = PGSTAT_STAT_PERMANENT_DIRECTORY "/queen_throughput.stat";
-constexpr const char *temporary_name = PGSTAT_STAT_PERMANENT_DIRECTORY "/queen_throughput.tmp";
 constexpr const char *spill_name = PG_STAT_TMP_DIR "/queen_throughput.spill";
 
 /* Changes with the layout of a slot. */
@@ -267,40 +267,27 @@ void
 save(int code, Datum)
 {
 	SlotReader reader;
-	FILE *file;
-	bool written;
 
 	/* after a crash, shared memory cannot be trusted */
 	if (code != 0 || memory->head == memory->tail)
 		return;
-	file = AllocateFile(temporary_name, PG_BINARY_W);
-	written = file != nullptr && fwrite(&file_magic, sizeof(file_magic), 1, file) == 1;
-	for (uint64 at = memory->tail; written && at < memory->head; at++)
-		written = fwrite(&reader.at(at), sizeof(MinuteSlot), 1, file) == 1 && !reader.has_failed;
-	written = written && save_quiet_minutes(&reader, file);
+	stat_file_save(file_name, file_magic, [&](FILE *file) {
+		for (uint64 at = memory->tail; at < memory->head; at++)
+			if (fwrite(&reader.at(at), sizeof(MinuteSlot), 1, file) != 1 || reader.has_failed)
+				return false;
+		return save_quiet_minutes(&reader, file);
+	});
 	reader.close();
 	(void) remove(spill_name);
-	if (file != nullptr && FreeFile(file) != 0)
-		written = false;
-	if (written)
-		(void) durable_rename(temporary_name, file_name, LOG);
-	else
-	{
-		ereport(LOG, (errcode_for_file_access(), errmsg("could not write file \"%s\": %m", temporary_name)));
-		(void) remove(temporary_name);
-	}
 }
 
-/* Returns false if the file ends in the middle of a sample, or is of another version. */
+/* Returns false if the file ends in the middle of a sample. */
 bool
 load_samples(FILE *file, LocalArray<MinuteRecord> *records)
 {
 	MinuteSlot slot;
-	uint32 magic;
 	Size got;
 
-	if (fread(&magic, sizeof(magic), 1, file) != 1 || magic != file_magic)
-		return false;
 	while ((got = fread(&slot, 1, sizeof(slot), file)) == sizeof(slot))
 	{
 		MinuteMark mark = slot.mark;
@@ -321,22 +308,11 @@ load_samples(FILE *file, LocalArray<MinuteRecord> *records)
 void
 load()
 {
-	FILE *file = AllocateFile(file_name, PG_BINARY_R);
 	LocalArray<MinuteRecord> records = {};
 
-	if (file == nullptr)
-	{
-		if (errno != ENOENT)
-			ereport(LOG, (errcode_for_file_access(), errmsg("could not read file \"%s\": %m", file_name)));
-		return;
-	}
 	records.reserve(1);
-	if (!load_samples(file, &records))
-		ereport(LOG, (errcode(ERRCODE_DATA_CORRUPTED), errmsg("ignoring invalid data in file \"%s\"", file_name)));
+	stat_file_load(file_name, file_magic, [&](FILE *file) { return load_samples(file, &records); });
 	pfree(records.items);
-	(void) FreeFile(file);
-	/* or else it would get into backups, and from there to standbys */
-	(void) remove(file_name);
 }
 
 /* ---- shared memory ---- */

@@ -83,7 +83,7 @@ struct Figures
 		gauges.retrying += more.retrying;
 		gauges.dead += more.dead;
 		gauges.messages += more.messages;
-		gauges.oldest_ready = Min(gauges.oldest_ready, more.oldest_ready);
+		gauges.oldest_ready = Min(gauges.oldest_ready, more.oldest_waiting());
 		running += queue.kind == QueueKind::work ? more.running() : 0;
 		partitions += queue.partitions;
 		groups += queue.group_count;
@@ -221,7 +221,7 @@ rank_of(const QueueState &queue, char order)
 	const float *rates = queue.trend.rates;
 
 	return {order == 'b'   ? queue.total.ready + queue.total.blocked
-			: order == 'a' ? -Max(queue.total.oldest_ready, 0)
+			: order == 'a' ? -Max(queue.total.oldest_waiting(), 0)
 			: order == 'd' ? queue.total.dead
 						   : (int64) (Max(rates[trend_added], rates[trend_completed]) * 1e6),
 			-queue.queue_id};

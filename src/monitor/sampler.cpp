@@ -10,6 +10,7 @@
 
 #include "log/catalog/groups.h"
 #include "monitor/published.h"
+#include "monitor/recorder.h"
 #include "queue/event_counts.h"
 #include "server/clock.h"
 #include "server/processes/agenda.h"
@@ -70,6 +71,12 @@ struct Gathering
 	LocalArray<core::EventCounts> uncollected; /* counts of other queues */
 
 	bool
+	wants_counts() const
+	{
+		return sample->mark.has_counts || scope.spans_gaps;
+	}
+
+	bool
 	needs_tenants() const
 	{
 		return scope.queue_id <= 0 && scope.queue_id != sum_of_all;
@@ -100,7 +107,7 @@ each_series(Gathering *gathering, const Member &member, Add add)
 void
 add_backlog(MinuteRecord *record, const Gauges &gauges)
 {
-	record->oldest = record->backlog == 0 ? gauges.oldest_ready : Min(record->oldest, gauges.oldest_ready);
+	record->oldest = record->backlog == 0 ? gauges.oldest_waiting() : Min(record->oldest, gauges.oldest_waiting());
 	record->backlog += gauges.ready + gauges.blocked;
 }
 
@@ -165,7 +172,7 @@ add_counts(MinuteRecord *record, const core::EventCounts &counts)
 void
 add_queue_counts(Gathering *gathering, const core::EventCounts &counts, int64 sum_id)
 {
-	if (gathering->sample->mark.has_counts)
+	if (gathering->wants_counts())
 		each_series(gathering, {counts.object.queue_id, sum_id},
 					[&](MinuteRecord *record) { add_counts(record, counts); });
 }
@@ -229,7 +236,7 @@ gather_counts(Gathering *gathering)
 			add_queue_counts(gathering, counts, queue_find_by_id(queue_id, &queue) ? sample_sum_id(&queue.tenant) : 0);
 		else if (!group_find_by_id(counts.object.id, &group))
 			continue;
-		else if (sample->mark.has_counts)
+		else if (gathering->wants_counts())
 			add_counts(record_of(sample, queue_id, sample_group_hash(name_from_cstring(group.name))), counts);
 		sample->counted.append(counts);
 	}
@@ -322,8 +329,14 @@ foresee_sample(int64 minute)
 void
 take_sample(const MinuteMark &last)
 {
-	Sample sample = sample_gather(last, {0, 0, true});
+	Sample sample = sample_gather(last, {0, 0, true, last.sampled != 0});
 	MinuteMark *mark = &sample.mark;
+
+	if (!mark->is_quiet)
+		history_record(sample, last.sampled == 0);
+	if (!mark->has_counts)
+		sample.series.each([](Series *series) { std::ranges::fill(series->record.counts, 0); });
+
 	LocalArray<MinuteRecord> records = choose_records(&sample);
 
 	records.sort_by(&MinuteRecord::queue_id);

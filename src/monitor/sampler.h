@@ -47,6 +47,7 @@ struct SampleScope
 	int64 queue_id; /* or that of a sum; 0: all series */
 	int64 group_id; /* of that queue */
 	bool with_groups;
+	bool spans_gaps; /* it has the counts even if they are not those of a single minute */
 };
 
 /* What a sample would be now, given this database's last mark. If it is_quiet, another follows it. */

@@ -6,6 +6,7 @@
 #include "monitor/side_counts.h"
 
 #include "message/dead_letters.h"
+#include "monitor/dismissals.h"
 #include "server/processes/agenda.h"
 #include "server/tables/relations.h"
 #include "timer_store/timer_rows.h"
@@ -32,7 +33,9 @@ struct SideCounts
 {
 	SideCountsKey key;
 	int64 count[priority_count];
+	TimestampTz seen_at; /* of its letters; 0: not looked up yet */
 	Tally new_dead;
+	Tally unseen_dead;
 	Tally late_timers;
 	Tally failing_timers;
 };
@@ -51,6 +54,7 @@ struct Counter
 	BlockNumber next;
 	TimestampTz counted_from; /* when these two passes began */
 	TimestampTz counting_from;
+	Dismissals dismissals; /* during a step */
 };
 
 constinit Counter counters[] = {
@@ -68,10 +72,13 @@ key_of_name(const pg_uuid_t *tenant, Name name)
 			{hash_bytes_extended(bytes, name.size, 0), hash_bytes_extended(bytes, name.size, 1)}};
 }
 
-void
-add_to_tally(Tally *tally, const Tally &more)
+/* Up to when a queue's letters have been dismissed. */
+TimestampTz
+letters_seen_at(const Counter *counter, TupleTableSlot *slot)
 {
-	*tally = {tally->count + more.count, Min(tally->first, more.first), Max(tally->last, more.last)};
+	return counter->dismissals.seen_at({.code = "unseen_dead_letters",
+										.tenant = DatumGetUUIDP(slot_datum(slot, dead_col_tenant)),
+										.queue = slot_cstring(slot, dead_col_queue)});
 }
 
 void
@@ -82,15 +89,19 @@ tally_row(const Counter *counter, TupleTableSlot *slot, SideCounts *counts)
 
 	if (is_dead)
 	{
-		if (at > counter->counting_from - news_period)
-			add_to_tally(&counts->new_dead, {1, at, at});
+		if (counts->seen_at == 0)
+			counts->seen_at = letters_seen_at(counter, slot);
+		if (at > counts->seen_at)
+			counts->unseen_dead.add({1, at, at});
+		if (at > Max(counts->seen_at, counter->counting_from - news_period))
+			counts->new_dead.add({1, at, at});
 	}
 	else if (DatumGetInt32(slot_datum(slot, timer_col_attempts)) > 0)
-		add_to_tally(&counts->failing_timers, {1, at, at});
+		counts->failing_timers.add({1, at, at});
 	/* it may have been scheduled for the past */
 	else if (const TimestampTz due = Max(at, slot_int8(slot, timer_col_updated_at));
 			 Max(due, slot_int8(slot, timer_col_visible_at)) < counter->counting_from - late_after)
-		add_to_tally(&counts->late_timers, {1, due, due});
+		counts->late_timers.add({1, due, due});
 	else
 		agenda_foresee(Chore::statistics,
 					   Min(Max(due, slot_int8(slot, timer_col_visible_at)), END_TIMESTAMP) + late_after);
@@ -132,6 +143,7 @@ count_blocks(Counter *counter, Relation table, Snapshot snapshot, BlockNumber st
 	ItemPointerSet(&first, counter->next, FirstOffsetNumber);
 	ItemPointerSet(&last, stop - 1, MaxOffsetNumber);
 	counter->next = stop;
+	counter->dismissals = counter->table == Table::dead_letters ? dismissals_read() : Dismissals{};
 	scan = table_beginscan_tidrange(table, snapshot, &first, &last, SO_NONE);
 	for (int64 rows = 0; table_scan_getnextslot_tidrange(scan, ForwardScanDirection, slot); rows++)
 	{
@@ -184,9 +196,10 @@ add_side_count(QueueState *queue, const SideCountsKey &key)
 		{
 			for (int i = 0; i < priority_count; i++)
 				queue->gauges[queue->kind == QueueKind::work ? i : 0].*counter.gauge += counts->count[i];
-			add_to_tally(&queue->new_dead, counts->new_dead);
-			add_to_tally(&queue->late_timers, counts->late_timers);
-			add_to_tally(&queue->failing_timers, counts->failing_timers);
+			queue->new_dead.add(counts->new_dead);
+			queue->unseen_dead.add(counts->unseen_dead);
+			queue->late_timers.add(counts->late_timers);
+			queue->failing_timers.add(counts->failing_timers);
 		}
 }
 

@@ -75,6 +75,10 @@ continue_trend(const TrendPass &pass, const Trend *old, const Gauges *old_gauges
 	/* an old message that has just come back for a retry has not been ready all the time */
 	trend->waiting_since =
 		old == nullptr ? gauges.oldest_ready : Max(gauges.oldest_ready, Min(old_gauges->oldest_ready, pass.now));
+	trend->holding_since =
+		old != nullptr && old_gauges->oldest_in_flight == gauges.oldest_in_flight && gauges.oldest_in_flight != DT_NOEND
+			? Min(old->holding_since, pass.now)
+			: pass.now;
 	trend->lapsed = old == nullptr ? 0 : Min(gauges.lapsed, old_gauges->lapsed);
 	if (pass.is_counting)
 		continue_events(pass, old != nullptr ? *old : Trend{}, trend);

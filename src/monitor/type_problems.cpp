@@ -68,13 +68,6 @@ examine(QueueTypes *queue, const TypeStats &stats, TimestampTz now)
 	}
 }
 
-/* Unlike the names of queues, types and errors may have control characters, so they are quoted as JSON. */
-const char *
-error_remark(const char *error)
-{
-	return *error == '\0' ? "" : psprintf(" The last error is %s.", json_string(error));
-}
-
 const char *
 failures_in_words(uint64 failed, uint64 completed)
 {
@@ -97,6 +90,7 @@ describe_type(const QueueTypes *queue, const TroubledTypes &types, bool are_fail
 	for (const TroubledType &type : types)
 	{
 		problem.since = Min(problem.since, type.streak.since);
+		problem.renewed_at = Max(problem.renewed_at, type.streak.since);
 		if (&type - types.items >= max_named)
 			continue;
 		if (types.count > 1)
@@ -111,6 +105,8 @@ describe_type(const QueueTypes *queue, const TroubledTypes &types, bool are_fail
 		which = psprintf(" of %s", counted(types.count, "type"));
 	else if (*types.items->type != '\0')
 		which = psprintf(" of type %s", json_string(types.items->type));
+	if (types.count == 1 && *types.items->type != '\0')
+		problem.subject = types.items->type;
 	problem.message = are_failing
 						  ? psprintf("Queue \"%s\" has failing jobs%s", queue->name, which)
 						  : psprintf("Queue \"%s\" has jobs%s that are only ever postponed", queue->name, which);
@@ -156,6 +152,29 @@ add_postponed(const QueueTypes *queue, TimestampTz now, LocalArray<Problem> *pro
 							 quote_literal_cstr(queue->name));
 }
 
+const char *
+step_in_words(float step)
+{
+	const double seconds = core::duration_of_step((Size) lroundf(step));
+
+	return seconds < 2 ? psprintf("%.*f ms", seconds < 0.01, seconds * 1000)
+					   : duration_in_words((int64) (seconds * USECS_PER_SEC));
+}
+
+void
+add_slow(const TypeStats &stats, LocalArray<Problem> *problems)
+{
+	const core::Pace &pace = stats.figures.pace;
+	const auto *name = (const TypeName *) memcpy(palloc(sizeof(TypeName)), &stats.name, sizeof(TypeName));
+
+	problems->append(
+		{Severity::notice, "slow_jobs",
+		 psprintf("Queue \"%s\" has jobs of type %s that have become slow", name->queue, json_string(name->type)),
+		 psprintf("They take about %s, and used to take %s.", step_in_words(pace.recent), step_in_words(pace.usual)),
+		 "queen.stat_history shows when that began. Look for a deployment, or a slow query or service.",
+		 pace.slow_since, &name->tenant, name->queue, nullptr, name->type});
+}
+
 } // namespace
 
 void
@@ -170,8 +189,16 @@ type_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, int64 queue
 
 	queues.create("queen types of queues");
 	for (uint32 at = 0; type_table_next(install_id, queue_id, &at, &stats);)
-		if (tenant == nullptr || memcmp(tenant, &stats.name.tenant, UUID_LEN) == 0)
-			examine(queues.enter(stats.name.key.queue_id), stats, now);
+	{
+		if (tenant != nullptr && memcmp(tenant, &stats.name.tenant, UUID_LEN) != 0)
+			continue;
+		examine(queues.enter(stats.name.key.queue_id), stats, now);
+		/* the two rows that stand for many types change with their mix */
+		if (stats.figures.is_slow(setting_failing_after * USECS_PER_SEC, now) && stats.name.type[0] != '\0' &&
+			strcmp(stats.name.type, other_types) != 0 &&
+			(sees_all_queues || may_use_queue(fcinfo, Right::admin, name_from_cstring(stats.name.queue))))
+			add_slow(stats, problems);
+	}
 	queues.each([&](const QueueTypes *queue) {
 		if (!sees_all_queues && !may_use_queue(fcinfo, Right::admin, name_from_cstring(queue->name)))
 			return;

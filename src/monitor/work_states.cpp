@@ -9,6 +9,7 @@
 
 #include <algorithm>
 
+#include "monitor/job_troubles.h"
 #include "server/processes/agenda.h"
 #include "workqueue/counts/repair_requests.h"
 #include "workqueue/counts/shard_rows.h"
@@ -33,7 +34,7 @@ constexpr int max_probed = 32;
 constinit int64 next_probed = 0; /* a log_id */
 
 /* The messages whose rows are in one state. */
-struct Tally
+struct StateTally
 {
 	int64 stored; /* according to the rollup */
 	int64 seen;
@@ -63,6 +64,7 @@ struct Distant
 	int64 postponed;
 	int64 waiting;
 	TimestampTz oldest;
+	JobTroubles troubles;
 
 	/* Their least visible_at. No lease reaches it while they are kept. */
 	TimestampTz
@@ -75,11 +77,11 @@ struct Distant
 /* One priority of a queue. */
 struct PriorityTally
 {
-	const QueueState *queue;
+	QueueState *queue;
 	int16 priority;
 	QueueGauges *gauges;
-	Tally ready;
-	Tally in_flight;
+	StateTally ready;
+	StateTally in_flight;
 	Floors floors;
 	Distant distant;
 };
@@ -194,6 +196,8 @@ count_message(PriorityTally *lane, TupleTableSlot *slot, TimestampTz now)
 	QueueGauges *gauges = lane->gauges;
 
 	(delivered ? lane->in_flight : lane->ready).seen++;
+	if (delivered)
+		job_troubles_note(&lane->queue->troubles, lane->queue->queue_id, slot, now);
 	if (delivered && slot_int8(slot, message_col_visible_at) > now)
 	{
 		gauges->in_flight++;
@@ -292,6 +296,7 @@ reuse_distant(WorkStatePass *pass, PriorityTally *lane)
 	const Distant &distant = before->distant;
 	const int64 age = pass->now - distant.read_at;
 	QueueGauges gauges = *lane->gauges;
+	JobTroubles troubles = distant.troubles;
 	int64 count = gauges.in_flight;
 
 	if (distant.count < many_distant || age < 0 || age > distant_kept)
@@ -299,7 +304,10 @@ reuse_distant(WorkStatePass *pass, PriorityTally *lane)
 	message_scan_start_until(&pass->in_flight, MarkedIndex::in_flight, lane->queue->log_id, lane->priority,
 							 pass->now + 1, distant.from() - 1);
 	for (; index_scan_next(&pass->in_flight); count--)
+	{
 		note_in_flight(&gauges, pass->in_flight.slot);
+		job_troubles_note(&troubles, lane->queue->queue_id, pass->in_flight.slot, pass->now);
+	}
 	pass->visits += lane->gauges->in_flight - count;
 	/* this also holds if none is left, or the stored count is too low */
 	if (count != distant.count && age >= Min(count, distant.count) * distant_kept_per_message)
@@ -314,6 +322,7 @@ reuse_distant(WorkStatePass *pass, PriorityTally *lane)
 	gauges.oldest_in_flight = Min(gauges.oldest_in_flight, distant.oldest);
 	*lane->gauges = gauges;
 	lane->distant = distant;
+	job_troubles_add(&lane->queue->troubles, troubles);
 	return true;
 }
 
@@ -386,6 +395,7 @@ find_oldest_in_flight(WorkStatePass *pass, PriorityTally *lane)
 	IndexScan *scan = &pass->in_flight;
 	QueueGauges *gauges = lane->gauges;
 	const int64 hidden = gauges->in_flight;
+	JobTroubles troubles = {};
 	int64 seen = 0;
 
 	if (reuse_distant(pass, lane))
@@ -395,11 +405,13 @@ find_oldest_in_flight(WorkStatePass *pass, PriorityTally *lane)
 	for (; seen < hidden && index_scan_next(scan, BackwardScanDirection); seen++)
 	{
 		note_in_flight(gauges, scan->slot);
+		job_troubles_note(&troubles, lane->queue->queue_id, scan->slot, pass->now);
 		/* these come first, so the gauges are theirs so far */
 		if (slot_int8(scan->slot, message_col_visible_at) >= lane->distant.from())
-			lane->distant = {pass->now, seen + 1, gauges->postponed, hidden - gauges->in_flight,
-							 gauges->oldest_in_flight};
+			lane->distant = {
+				pass->now, seen + 1, gauges->postponed, hidden - gauges->in_flight, gauges->oldest_in_flight, troubles};
 	}
+	job_troubles_add(&lane->queue->troubles, troubles);
 	pass->visits += seen;
 	return seen > 0;
 }
@@ -429,7 +441,7 @@ scan_lane(WorkStatePass *pass, PriorityTally *lane)
 }
 
 void
-probe_tally(IndexScan *scan, MarkedIndex index, const PriorityTally &lane, Tally *tally)
+probe_tally(IndexScan *scan, MarkedIndex index, const PriorityTally &lane, StateTally *tally)
 {
 	if (tally->stored != 0 || tally->seen != 0)
 		return;
@@ -528,7 +540,7 @@ add_shard(const ShardCounts *counts, void *pass)
 
 /* A wrong count is never clamped: the views would be wrong, and nobody would know. */
 void
-check_tally(const PriorityTally *lane, const Tally &tally, const char *state)
+check_tally(const PriorityTally *lane, const StateTally &tally, const char *state)
 {
 	if (tally.seen_all ? tally.stored == tally.seen : tally.stored >= tally.seen)
 		return;

@@ -16,6 +16,7 @@ bool setting_auto_create = true;
 int setting_collect_interval = 15;
 int setting_failing_after = 15;
 int setting_flush_timeout = 10000;
+int setting_history_days = 90;
 bool setting_hotlist = true;
 int setting_hotlist_idle_sweep_interval = 300;
 int setting_hotlist_reseed_interval = 30;
@@ -287,6 +288,9 @@ settings_init()
 		"queen.flush_timeout", &setting_flush_timeout, 0, INT_MAX, PGC_USERSET, GUC_UNIT_MS,
 		"Sets the maximum time that a commit with pushes waits for a lock.",
 		"statement_timeout does not apply to commits. Elsewhere, a shorter lock_timeout applies. 0 disables the timeout.");
+	define_int("queen.history_days", &setting_history_days, 0, max_history_days, PGC_SIGHUP, 0,
+			   "Sets for how many days the history of queues, groups and job types is kept.",
+			   "0 turns it off, and deletes it.");
 	define_hotlist_settings();
 	sizes_init(at_start());
 	define_int("queen.maintain_interval", &setting_maintain_interval, 0, INT_MAX / 1000, PGC_SIGHUP, GUC_UNIT_S,

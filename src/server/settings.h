@@ -16,6 +16,7 @@ extern int setting_collect_interval; /* s, 0: off */
 extern int setting_dedup_size;		 /* kB, 0: off */
 extern int setting_failing_after;	 /* s */
 extern int setting_flush_timeout;	 /* ms, 0: no limit */
+extern int setting_history_days;
 extern bool setting_hotlist;
 extern int setting_hotlist_idle_sweep_interval; /* s, 0: off */
 extern int setting_hotlist_reseed_interval;		/* s, 0: off */
@@ -51,6 +52,7 @@ extern int setting_wait_poll_interval; /* ms */
 extern int setting_wake_interval;	   /* ms */
 
 inline constexpr int log_hotlist_max_rings = 100;
+inline constexpr int max_history_days = 1000;
 
 /* Both return "" if they are not set. */
 const char *setting_databases();

@@ -5,6 +5,7 @@
  */
 #include "timer_store/timer_rules.h"
 
+#include "timer_store/cron_runs.h"
 #include "timer_store/timer_wakeup.h"
 
 namespace queen
@@ -73,6 +74,7 @@ rules_delete_of_queue(const pg_uuid_t *tenant, Name queue)
 			if (timer_lock(&timers, &occurrence, &timer, RowWait::everybody) == TimerLock::locked)
 				timer_delete(&timers, &timer);
 			delete_row(rules.table, &rule.tid);
+			cron_runs_delete(name);
 			count++;
 		}
 		MemoryContextSwitchTo(caller);

@@ -1,5 +1,5 @@
 /*
- * cron.cpp: the functions that declare, delete and list cron rules, and their repair for queen.verify.
+ * cron.cpp: the functions that declare, pause, delete and list cron rules, and their repair for queen.verify.
  *
  * Raises. Locks: a rule's row, then its occurrence's, to the end of the transaction; README.md describes the waits.
  * Runs in backends, list_crons also on a standby.
@@ -11,6 +11,7 @@
 #include "queue/queues.h"
 #include "queue/quotas.h"
 #include "server/calls/call_site.h"
+#include "server/calls/json_fields.h"
 #include "server/calls/result_rows.h"
 #include "server/rights/guards.h"
 #include "server/settings.h"
@@ -219,13 +220,14 @@ keep_phase(const RuleRow *old, RuleRow *row, const Recurrence *recurrence, Times
 	return next;
 }
 
-/* Insert or update the rule and its occurrence. Returns false after a concurrent insert. */
+/* Insert or update the rule and its occurrence, which a paused rule (DT_NOEND) lacks. Returns false after a concurrent insert. */
 bool
 pair_write(CronRows *pair, RuleRow *row, bool exists, TimestampTz next)
 {
 	TimerRow timer;
 
 	keyed_row_put(row, rule_col_next_at, TimestampTzGetDatum(next));
+	row->nulls[rule_col_next_at] = next == DT_NOEND;
 	if (exists)
 	{
 		row->tid = pair->rule.tid;
@@ -236,6 +238,12 @@ pair_write(CronRows *pair, RuleRow *row, bool exists, TimestampTz next)
 	}
 	else if (!keyed_row_insert(&pair->rules, row))
 		return false;
+	if (next == DT_NOEND)
+	{
+		if (pair->has_timer)
+			timer_delete(&pair->timers, &pair->timer);
+		return true;
+	}
 	occurrence_fill(row, next, &timer);
 	if (!pair->has_timer)
 		return timer_insert(&pair->timers, &timer);
@@ -264,9 +272,59 @@ schedule_rule(CronRows *pair, RuleRow *row, bool keep_options, const Recurrence 
 			check_size(row, first);
 		}
 		*next = lock == TimerLock::locked ? keep_phase(&pair->rule, row, recurrence, first) : first;
+		/* applications declare their rules at each start, which must not undo a pause */
+		if (lock == TimerLock::locked && pair->rule.nulls[rule_col_next_at])
+			*next = DT_NOEND;
 		if (pair_write(pair, row, lock == TimerLock::locked, *next))
 			return lock == TimerLock::locked ? TimerVerdict::rescheduled : TimerVerdict::scheduled;
 	}
+}
+
+/* Its first message would create the queue as a log, and every enqueue would fail from then on. */
+void
+warn_of_future_log(const TimerName *name, const RuleRow *row)
+{
+	QueueRow queue;
+
+	if (is_default_partition(stored_name(row->values[rule_col_partition])) &&
+		!queue_find(name->tenant, name->queue, &queue) && setting_auto_create)
+		ereport(WARNING, (errcode(ERRCODE_WARNING),
+						  errmsg("queue \"%s\" does not exist, and the cron rule would create it as a log queue",
+								 name_to_cstring(name->queue)),
+						  errhint("If it is for jobs, call queen.declare_queue(%s, 'work') before the rule is due.",
+								  quote_literal_cstr(name_to_cstring(name->queue)))));
+}
+
+/* Returns the verdict. Unlike a declaration, this waits for a fire. */
+const char *
+set_paused(FunctionCallInfo fcinfo, bool paused)
+{
+	const TimerName name = timer_name_arguments(fcinfo, Right::producer);
+	TimestampTz next = DT_NOEND;
+	Recurrence recurrence;
+	CronRows pair = {};
+
+	check_no_options(fcinfo);
+	pair_open(&pair, &name);
+
+	const bool exists = rule_lock(&pair.rules, &name, &pair.rule, RowWait::everybody) == TimerLock::locked;
+	const bool changes = exists && pair.rule.nulls[rule_col_next_at] != paused;
+	RuleRow row = pair.rule;
+
+	if (changes && !paused &&
+		!(recurrence_of_rule(&row, &recurrence) && recurrence_next(&recurrence, GetCurrentTimestamp(), &next)))
+		raise_unreadable_rule();
+	if (changes)
+	{
+		pair.has_timer =
+			timer_lock(&pair.timers, &pair.occurrence, &pair.timer, RowWait::everybody) == TimerLock::locked;
+		row.nulls[rule_col_ahead] = true;
+		(void) pair_write(&pair, &row, true, next);
+	}
+	if (changes && paused)
+		cron_run_add(name, {GetCurrentTimestamp(), RunOutcome::paused});
+	pair_close(&pair);
+	return !exists ? "absent" : !changes ? "kept" : paused ? "paused" : "resumed";
 }
 
 /* A row of list_cron_rules, or of list_crons, which ends with the headers. */
@@ -289,6 +347,8 @@ put_rule(FunctionCallInfo fcinfo, const RuleRow *rule, const TimerRow *timer)
 
 QUEEN_FUNCTION(queen_schedule_cron)
 QUEEN_FUNCTION(queen_unschedule_cron)
+QUEEN_FUNCTION(queen_pause_cron)
+QUEEN_FUNCTION(queen_resume_cron)
 QUEEN_FUNCTION(queen_list_crons)
 QUEEN_FUNCTION(queen_verify_mend_rule)
 
@@ -318,11 +378,28 @@ queen_schedule_cron(PG_FUNCTION_ARGS)
 				 errdetail("Time zone %s has no such time within 50 years.", pg_get_timezone_name(recurrence.zone)),
 				 errhint("queen.schedule() delivers a message once.")));
 	check_size(&row, first);
+	warn_of_future_log(&name, &row);
 	reserve_queue(name.tenant, name.queue, QueueKind::log);
 	pair_open(&pair, &name);
 	verdict = schedule_rule(&pair, &row, !takes_options(fcinfo), &recurrence, first, &next);
 	pair_close(&pair);
-	return timer_verdict_record(fcinfo, verdict, TimestampTzGetDatum(next));
+	return timer_verdict_record(fcinfo, verdict, TimestampTzGetDatum(next), next == DT_NOEND);
+}
+
+/* queen.pause_cron(queue, timer_key, options) returns text */
+Datum
+queen_pause_cron(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.pause_cron()");
+	return CStringGetTextDatum(set_paused(fcinfo, true));
+}
+
+/* queen.resume_cron(queue, timer_key, options) returns text */
+Datum
+queen_resume_cron(PG_FUNCTION_ARGS)
+{
+	guard_write("queen.resume_cron()");
+	return CStringGetTextDatum(set_paused(fcinfo, false));
 }
 
 /* queen.unschedule_cron(queue, timer_key) returns text */
@@ -342,6 +419,7 @@ queen_unschedule_cron(PG_FUNCTION_ARGS)
 		if (pair.has_timer)
 			timer_delete(&pair.timers, &pair.timer);
 		delete_row(pair.rules.table, &pair.rule.tid);
+		cron_runs_delete(name);
 	}
 	pair_close(&pair);
 	return timer_cancel_verdict(lock);
@@ -351,7 +429,10 @@ queen_unschedule_cron(PG_FUNCTION_ARGS)
 Datum
 queen_list_crons(PG_FUNCTION_ARGS)
 {
-	const Name queue = queue_argument(fcinfo, Right::admin);
+	/* a function has one right, and the older one has stayed an admin's */
+	const char *function = get_func_name(fcinfo->flinfo->fn_oid);
+	const bool is_older = function == nullptr || strcmp(function, "list_crons") == 0;
+	const Name queue = queue_argument(fcinfo, is_older ? Right::admin : Right::producer);
 	const Name after = PG_ARGISNULL(1) ? Name{nullptr, 0} : name_argument(fcinfo, 1, "after_key");
 	int64 left = count_argument(fcinfo, 2, "max_rows", 1, max_rows);
 	MemoryContext per_row = AllocSetContextCreate(CurrentMemoryContext, "queen rule", ALLOCSET_DEFAULT_SIZES);

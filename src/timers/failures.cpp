@@ -92,7 +92,7 @@ bury(TimerTable *timers, const DueTimer *timer, TimerRow *row)
 		return state == RuleState::gone;
 	occurrence_message(&occurrence, uuid_from_datum(row->values[timer_col_message_id]), &message);
 	insert_letter(timer, row, &message);
-	occurrence_renew(timers, row->tid, &occurrence, false);
+	occurrence_renew(timers, row->tid, &occurrence, RunOutcome::dead, message.id);
 	occurrence_close(&occurrence);
 	return true;
 }

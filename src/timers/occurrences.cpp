@@ -25,16 +25,6 @@ namespace
 /* An occurrence counts as missed after a minute, the resolution of cron. */
 constexpr int64 missed_after = USECS_PER_MINUTE;
 
-/* In UTC, whatever the server's time zone. */
-const char *
-json_time(TimestampTz at)
-{
-	char buffer[MAXDATELEN + 1];
-	const int utc = 0;
-
-	return json_string(JsonEncodeDateTime(buffer, TimestampTzGetDatum(at), TIMESTAMPTZOID, &utc));
-}
-
 bool
 is_missed(const Occurrence *occurrence, TimestampTz now)
 {
@@ -100,6 +90,13 @@ claim_key(const DueTimer *timer, const TimerMessage *message, TimestampTz *next)
 	return OccurrenceEnd::held;
 }
 
+TimerName
+rule_name_of(const RuleRow *rule)
+{
+	return {DatumGetUUIDP(rule->values[rule_col_tenant]), stored_name(rule->values[rule_col_queue]),
+			stored_name(rule->values[rule_col_key])};
+}
+
 RuleState
 open_rule(Occurrence *occurrence, const TimerName *timer, TimestampTz at, RowWait wait)
 {
@@ -123,15 +120,15 @@ open_rule(Occurrence *occurrence, const TimerName *timer, TimestampTz at, RowWai
 	return RuleState::ready;
 }
 
-[[noreturn]] void
-raise_unreadable()
+} // namespace
+
+void
+raise_unreadable_rule()
 {
 	ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("could not read the cron rule"),
 					errhint("The server may not know its time zone. queen.declare_cron() replaces the rule.")));
 	pg_unreachable();
 }
-
-} // namespace
 
 RuleState
 occurrence_open(Occurrence *occurrence, const DueTimer *timer)
@@ -147,7 +144,7 @@ occurrence_await(Occurrence *occurrence, const TimerName *timer, TimestampTz at)
 	const RuleState state = open_rule(occurrence, timer, at, RowWait::everybody);
 
 	if (state == RuleState::unreadable)
-		raise_unreadable();
+		raise_unreadable_rule();
 	return state == RuleState::ready;
 }
 
@@ -172,9 +169,9 @@ occurrence_headers(const RuleRow *rule, TimestampTz at, TimestampTz next)
 	Jsonb *headers = rule->nulls[rule_col_headers] ? nullptr : DatumGetJsonbP(rule->values[rule_col_headers]);
 	const char *key = json_string(TextDatumGetCString(rule->values[rule_col_key]));
 
-	return jsonb_with(headers_with_max_attempts(headers, rule_options_of(rule).max_attempts), "queen_cron",
-					  psprintf("{\"timer_key\": %s, \"at\": %s, \"next\": %s}", key, json_time(at),
-							   next == DT_NOEND ? "null" : json_time(next)));
+	return jsonb_with(headers_with_max_attempts(headers, rule_options_of(rule).max_attempts), cron_header,
+					  psprintf("{\"timer_key\": %s, \"at\": %s, \"next\": %s}", key, cron_time_json(at),
+							   next == DT_NOEND ? "null" : cron_time_json(next)));
 }
 
 void
@@ -195,8 +192,7 @@ occurrence_message(const Occurrence *occurrence, const core::Uuid &id, TimerMess
 void
 occurrence_fill(const RuleRow *rule, TimestampTz at, TimerRow *row)
 {
-	const TimerName rule_name = {DatumGetUUIDP(rule->values[rule_col_tenant]),
-								 stored_name(rule->values[rule_col_queue]), stored_name(rule->values[rule_col_key])};
+	const TimerName rule_name = rule_name_of(rule);
 	const TimerName name = occurrence_name(&rule_name);
 	const RuleOptions options = rule_options_of(rule);
 	TimerMessage message = {message_id_mint(message_id_time()), stored_name(rule->values[rule_col_partition]), at};
@@ -208,10 +204,12 @@ occurrence_fill(const RuleRow *rule, TimestampTz at, TimerRow *row)
 }
 
 void
-occurrence_renew(TimerTable *timers, ItemPointerData tid, Occurrence *occurrence, bool pushed, int32 ahead)
+occurrence_renew(TimerTable *timers, ItemPointerData tid, Occurrence *occurrence, RunOutcome outcome,
+				 const core::Uuid &id, int32 ahead)
 {
 	RuleRow *rule = &occurrence->rule;
 
+	cron_run_add(rule_name_of(rule), {occurrence->at, outcome, id});
 	if (occurrence->next != DT_NOEND)
 	{
 		TimerRow row;
@@ -225,8 +223,11 @@ occurrence_renew(TimerTable *timers, ItemPointerData tid, Occurrence *occurrence
 		delete_row(timers->table, &tid);
 	keyed_row_put(rule, rule_col_next_at, TimestampTzGetDatum(occurrence->next));
 	rule->nulls[rule_col_next_at] = occurrence->next == DT_NOEND;
-	if (pushed)
+	if (outcome == RunOutcome::sent)
+	{
 		keyed_row_put(rule, rule_col_last_at, TimestampTzGetDatum(occurrence->at));
+		keyed_row_put(rule, rule_col_last_id, uuid_to_datum(id));
+	}
 	keyed_row_put(rule, rule_col_ahead, Int32GetDatum(ahead));
 	rule->nulls[rule_col_ahead] = ahead == 0;
 	keyed_row_update(&occurrence->rules, rule);
@@ -235,12 +236,9 @@ occurrence_renew(TimerTable *timers, ItemPointerData tid, Occurrence *occurrence
 void
 occurrence_pass(TimerTable *timers, const TimerRow *timer, Occurrence *occurrence, bool pushed)
 {
-	RuleRow *rule = &occurrence->rule;
-
-	if (pushed)
-		keyed_row_put(rule, rule_col_last_id, timer->values[timer_col_message_id]);
-	occurrence_renew(timers, timer->tid, occurrence, pushed,
-					 occurrence->at > GetCurrentTimestamp() ? rule_ahead(rule) + 1 : 0);
+	occurrence_renew(timers, timer->tid, occurrence, pushed ? RunOutcome::sent : RunOutcome::cancelled,
+					 uuid_from_datum(timer->values[timer_col_message_id]),
+					 occurrence->at > GetCurrentTimestamp() ? rule_ahead(&occurrence->rule) + 1 : 0);
 	occurrence_close(occurrence);
 }
 
@@ -257,7 +255,7 @@ occurrence_take(TimerTable *timers, const DueTimer *timer, Snapshot snapshot, Ti
 	if (state == RuleState::held)
 		return OccurrenceEnd::held;
 	if (state == RuleState::unreadable)
-		raise_unreadable();
+		raise_unreadable_rule();
 	if (state == RuleState::gone)
 		return delete_row_unless_locked(timers->table, &tid, snapshot) ? OccurrenceEnd::drop : OccurrenceEnd::held;
 	occurrence_message(&occurrence, uuid_from_datum(UUIDPGetDatum(&timer->mark.id)), message);
@@ -274,11 +272,13 @@ occurrence_take(TimerTable *timers, const DueTimer *timer, Snapshot snapshot, Ti
 		keyed_row_put(rule, rule_col_skipped, Int64GetDatum(rule_skipped(rule) + 1));
 		keyed_row_put(rule, rule_col_last_skipped_at, TimestampTzGetDatum(occurrence.at));
 	}
-	else if (end == OccurrenceEnd::push)
-		keyed_row_put(rule, rule_col_last_id, UUIDPGetDatum(&timer->mark.id));
 	if (end != OccurrenceEnd::held)
 	{
-		occurrence_renew(timers, tid, &occurrence, end == OccurrenceEnd::push);
+		if (end == OccurrenceEnd::push)
+			occurrence_renew(timers, tid, &occurrence, RunOutcome::sent, message->id);
+		else
+			occurrence_renew(timers, tid, &occurrence,
+							 end == OccurrenceEnd::skip ? RunOutcome::skipped : RunOutcome::missed);
 		*next = Min(*next, occurrence.next);
 	}
 	occurrence_close(&occurrence);

@@ -4,6 +4,7 @@
 #ifndef QUEEN_TIMERS_OCCURRENCES_H
 #define QUEEN_TIMERS_OCCURRENCES_H
 
+#include "timer_store/cron_runs.h"
 #include "timer_store/timer_rules.h"
 #include "timers/due.h"
 
@@ -27,6 +28,8 @@ enum class RuleState
 	ready, /* occurrence_close must follow */
 };
 
+[[noreturn]] void raise_unreadable_rule();
+
 /* Lock the rule of an occurrence, without waiting. */
 RuleState occurrence_open(Occurrence *occurrence, const DueTimer *timer);
 void occurrence_close(Occurrence *occurrence);
@@ -34,8 +37,9 @@ void occurrence_close(Occurrence *occurrence);
 /* The rule's current message, with the id that the occurrence has promised, in the current memory context. */
 void occurrence_message(const Occurrence *occurrence, const core::Uuid &id, TimerMessage *message);
 
-/* Replace the occurrence's locked row by the next one, if any, and update the rule. */
-void occurrence_renew(TimerTable *timers, ItemPointerData tid, Occurrence *occurrence, bool pushed, int32 ahead = 0);
+/* Replace the occurrence's locked row by the next one, if any, update the rule, and record the run. */
+void occurrence_renew(TimerTable *timers, ItemPointerData tid, Occurrence *occurrence, RunOutcome outcome,
+					  const core::Uuid &id = {}, int32 ahead = 0);
 
 /*
  * Lock the rule of an occurrence that a user runs or cancels, waiting if it is being fired. Returns false if the rule is

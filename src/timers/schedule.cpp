@@ -198,11 +198,11 @@ warn_unless_gone(const TimerTable *timers, const TimerName *name)
 } // namespace
 
 Datum
-timer_verdict_record(FunctionCallInfo fcinfo, TimerVerdict verdict, Datum value)
+timer_verdict_record(FunctionCallInfo fcinfo, TimerVerdict verdict, Datum value, bool is_null)
 {
 	constexpr const char *names[] = {"scheduled", "rescheduled", "kept", "too_late"};
 
-	return make_row(fcinfo, {names[(int) verdict], datum_cell(value, verdict == TimerVerdict::too_late)});
+	return make_row(fcinfo, {names[(int) verdict], datum_cell(value, is_null || verdict == TimerVerdict::too_late)});
 }
 
 Datum

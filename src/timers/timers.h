@@ -24,7 +24,7 @@ enum class TimerVerdict
 };
 
 /* The result of schedule and schedule_cron: (verdict text, value). The value is null if it was too late. */
-Datum timer_verdict_record(FunctionCallInfo fcinfo, TimerVerdict verdict, Datum value);
+Datum timer_verdict_record(FunctionCallInfo fcinfo, TimerVerdict verdict, Datum value, bool is_null = false);
 
 /* Check the first two arguments, queue and timer_key. */
 TimerName timer_name_arguments(FunctionCallInfo fcinfo, Right right);

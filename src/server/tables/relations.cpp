@@ -49,6 +49,9 @@ constexpr const char *const names[name_count] = {
 	"job_links",
 	"job_news",
 	"results",
+	"cron_runs",
+	"history",
+	"dismissals",
 	"queue_ids",
 	"partition_ids",
 	"group_ids",
@@ -58,8 +61,8 @@ constexpr const char *const names[name_count] = {
 };
 
 /* the columns of version 1.2, in the order of enum class Table; more may follow, see check_columns */
-constexpr int known_columns[table_count] = {24, 4, 3, 7, 5, 5,	9,	4, 3,  15, 19, 17, 20,
-											20, 4, 7, 4, 7, 16, 11, 7, 14, 13, 9,  8,  13};
+constexpr int known_columns[table_count] = {24, 4, 3, 7,  5,  5, 9,	 4,	 3, 15, 19, 17, 20, 20, 4,
+											7,	4, 7, 16, 11, 7, 14, 13, 9, 8,	13, 12, 20, 5};
 
 /* version 1.3, or 1.4 for the last, has added columns to these, from the named one on */
 constexpr struct
@@ -129,7 +132,7 @@ is_since_1_1(int name)
 bool
 is_of_later_version(int name)
 {
-	if (name == (int) Table::results)
+	if (name >= (int) Table::results && name < table_count)
 		return newer_number[(int) Table::handlers] == 0;
 	if (name >= (int) Table::handlers && name < table_count)
 		return newer_number[(int) Table::messages] == 0;

@@ -40,7 +40,10 @@ enum class Table : int
 	job_steps,
 	job_links,
 	job_news,
-	results, /* missing before version 1.4 */
+	results, /* this and the following ones are missing before version 1.4 */
+	cron_runs,
+	history,
+	dismissals,
 	count,
 };
 

@@ -13,6 +13,7 @@
 #include "server/calls/json.h"
 #include "server/calls/uuids.h"
 #include "server/processes/handler_slots.h"
+#include "timer_store/cron_runs.h"
 #include "workqueue/end/history.h"
 #include "workqueue/rows/message_content.h"
 #include "workqueue/steps/link_rows.h"
@@ -121,6 +122,16 @@ tell_flow(const QueueRow *queue, const core::Uuid &id, int16 flow, JobEnd end, b
 		job_end_needed(queue, id, name_of(end), 0);
 	if ((flow & flow_has_steps) != 0 && (end == JobEnd::cancelled || is_replacement(end)))
 		job_news_append({NewsTopic::job_cancelled, job});
+}
+
+RunOutcome
+run_outcome_of(JobEnd end)
+{
+	if (end == JobEnd::exhausted || end == JobEnd::failed)
+		return RunOutcome::dead;
+	if (end == JobEnd::completed || end == JobEnd::expired)
+		return end == JobEnd::completed ? RunOutcome::completed : RunOutcome::expired;
+	return is_replacement(end) ? RunOutcome::replaced : RunOutcome::cancelled;
 }
 
 /* Every end of a single job passes here, whichever table held it. */
@@ -279,6 +290,12 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 	if (end != JobEnd::completed && !row->nulls[message_col_headers])
 		job_results_end(&queue->tenant, {queue->queue_id, id}, row->values[message_col_headers], end,
 						end == JobEnd::exhausted || end == JobEnd::failed ? final_error(row) : 0);
+	if (!row->nulls[message_col_headers])
+		cron_run_end(
+			&queue->tenant, queue->name, row->values[message_col_headers],
+			{0, run_outcome_of(end), id,
+			 row->nulls[message_col_delivered_at] ? 0 : DatumGetTimestampTz(row->values[message_col_delivered_at]), 0,
+			 deliveries});
 	if (end == JobEnd::erased)
 		return conclude(queue, id, end, true, row->flow);
 	if (end == JobEnd::completed)

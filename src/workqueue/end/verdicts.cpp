@@ -21,6 +21,7 @@
 #include "workqueue/end/history.h"
 #include "workqueue/rows/delivery_rows.h"
 #include "workqueue/rows/message_content.h"
+#include "workqueue/rows/progress.h"
 #include "workqueue/rows/receipts.h"
 
 namespace queen
@@ -48,6 +49,16 @@ warn_of_lost_result(const QueueRow *queue, Datum result)
 			 errhint("Set the queue's option keep_finished.")));
 }
 
+/* The time in a worker's buffer is no part of the run. */
+void
+note_start(MessageRow *row, const JobVerdict *verdict)
+{
+	if (verdict->ran >= 0 && !row->nulls[message_col_delivered_at])
+		row->values[message_col_delivered_at] =
+			TimestampTzGetDatum(Max(DatumGetTimestampTz(row->values[message_col_delivered_at]),
+									Min(GetCurrentTimestamp() - verdict->ran, row->visible_at)));
+}
+
 bool
 complete(ReceiptReader *reader, const JobVerdict *verdict, CompletedJobs *completed)
 {
@@ -62,6 +73,7 @@ complete(ReceiptReader *reader, const JobVerdict *verdict, CompletedJobs *comple
 			return false;
 		message_delete(messages, &reader->row, reader->queue.queue_id);
 	}
+	note_start(&reader->row, verdict);
 	history_add_completed(completed, &reader->queue, &reader->row, verdict->detail);
 	if ((reader->row.flow & flow_is_needed) != 0)
 		job_end_needed(&reader->queue, uuid_from_datum(reader->row.values[message_col_id]),
@@ -195,6 +207,8 @@ extend(ReceiptReader *reader, const JobVerdict *verdict, const Lessee *worker)
 	if (delivery_end_if_cancelled(reader))
 		return {ReportStatus::cancelled};
 	delivery_tag_renew(&tag, worker->key, verdict->phase);
+	if (verdict->progress != nullptr)
+		progress_set(&reader->row, verdict->progress);
 	return {delivery_move_end(reader, Max(until, reader->row.visible_at), tag) ? ReportStatus::held
 																			   : ReportStatus::lost,
 			time};
@@ -216,6 +230,7 @@ apply(ReceiptReader *reader, const JobVerdict *verdict, const Lessee *worker, Co
 		return {ReportStatus::done};
 	if (verdict->end == DeliveryEnd::complete || !receipt_lock(reader, verdict->message_id, verdict->receipt))
 		return {reader->met_lock ? ReportStatus::locked : ReportStatus::lost};
+	note_start(&reader->row, verdict);
 	return verdict->end == DeliveryEnd::extend ? extend(reader, verdict, worker) : delivery_give_back(reader, verdict);
 }
 

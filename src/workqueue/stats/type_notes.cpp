@@ -138,18 +138,14 @@ find_type_of(const QueueRow *queue, const MessageRow *row)
 {
 	static constinit MemoryContext per_job = nullptr;
 	const Datum headers = row->nulls[message_col_headers] ? 0 : row->values[message_col_headers];
-	Name type = headers != 0 ? type_as_sole_header(headers) : Name{};
+	const Name type = headers != 0 ? type_as_sole_header(headers) : Name{};
 	uint16 found;
 
 	if (type.data != nullptr || (headers == 0 && !may_have_type_in_message(row)))
 		return find_type(queue, type);
 	if (per_job == nullptr)
 		per_job = AllocSetContextCreate(TopMemoryContext, "queen job type", ALLOCSET_SMALL_SIZES);
-	with_row_context(per_job, [&] {
-		type = type_in_headers(headers != 0 ? DatumGetJsonbP(headers) : nullptr);
-		found = find_type(
-			queue, type.data == nullptr && may_have_type_in_message(row) ? type_in_message(message_jsonb(row)) : type);
-	});
+	with_row_context(per_job, [&] { found = find_type(queue, type_of_row(row)); });
 	return found;
 }
 
@@ -242,6 +238,15 @@ sub_aborted(SubTransactionId self)
 } // namespace
 
 const TransactionParticipant type_notes_participant = {nullptr, nullptr, ended, nullptr, sub_committed, sub_aborted};
+
+Name
+type_of_row(const MessageRow *row)
+{
+	const Name type =
+		type_in_headers(row->nulls[message_col_headers] ? nullptr : DatumGetJsonbP(row->values[message_col_headers]));
+
+	return type.data == nullptr && may_have_type_in_message(row) ? type_in_message(message_jsonb(row)) : type;
+}
 
 void
 type_note(const QueueRow *queue, const MessageRow *row, const core::JobSample &sample, Datum error)

@@ -22,6 +22,9 @@ extern const TransactionParticipant type_notes_participant;
 inline constexpr char timeout_error[] = "timed out before its worker answered";
 inline constexpr char rollback_error[] = "the transaction that took the job was rolled back";
 
+/* The type under which a job is counted. */
+Name type_of_row(const MessageRow *row);
+
 /* error is a text, or 0. */
 void type_note(const QueueRow *queue, const MessageRow *row, const core::JobSample &sample, Datum error = 0);
 

@@ -6,10 +6,14 @@
  */
 #include "workqueue/stats/type_table.h"
 
+#include <algorithm>
+#include <numeric>
+
 #include "core/bytes.h"
 #include "core/key_hash.h"
 #include "server/memory/shared_memory.h"
 #include "server/settings.h"
+#include "server/stat_file.h"
 
 namespace queen
 {
@@ -71,14 +75,6 @@ Size
 measure()
 {
 	return sizeof(TypeTable) + (sizeof(void *) + sizeof(Slot)) * slot_count();
-}
-
-void
-lay_out(void *memory)
-{
-	table = (TypeTable *) memset(memory, 0, sizeof(TypeTable) + sizeof(void *) * slot_count());
-	table->tranche = LWLockNewTrancheId("queen_job_types");
-	LWLockInitialize(&table->lock.lock, table->tranche);
 }
 
 uint32
@@ -222,6 +218,74 @@ forget_database(Oid database)
 	LWLockRelease(&table->lock.lock);
 }
 
+void
+change_slot(Slot *slot, void (*visit)(TypeStats *stats, void *arg), void *arg)
+{
+	LWLockAcquire(&slot->lock, LW_EXCLUSIVE);
+	visit(&slot->stats, arg);
+	LWLockRelease(&slot->lock);
+}
+
+/* ---- restarts ---- */
+
+constexpr const char *types_file = PGSTAT_STAT_PERMANENT_DIRECTORY "/queen_job_types.stat";
+constexpr uint32 types_magic = 0x514a0000 + sizeof(TypeStats);
+
+void
+save_types(int code, Datum)
+{
+	if (code == 0 && table->used > 0)
+		stat_file_save(types_file, types_magic, [](FILE *file) {
+			return std::ranges::all_of(slots(), [&](const Slot &slot) {
+				return !OidIsValid(slot.stats.name.key.database) ||
+					   fwrite(&slot.stats, sizeof(TypeStats), 1, file) == 1;
+			});
+		});
+}
+
+/* An immediate shutdown may have caught a process in the middle of a change. */
+bool
+is_sound(const TypeStats &stats)
+{
+	const auto is_whole = [](const core::Durations &of) {
+		return of.weight == std::accumulate(std::begin(of.weights), std::end(of.weights), 0U);
+	};
+	const auto is_text = [](std::span<const char> text) { return std::ranges::count(text, '\0') > 0; };
+	const auto is_begun = [](const core::Streak &streak) { return streak.lead == 0 || streak.bad > 0; };
+
+	return OidIsValid(stats.name.key.database) && is_whole(stats.figures.waits) && is_whole(stats.figures.runs) &&
+		   is_begun(stats.figures.failures) && is_begun(stats.figures.postponements) &&
+		   stats.figures.minutes_turned >= 0 && is_text(stats.name.queue) && is_text(stats.name.type) &&
+		   is_text(stats.error.headline) && is_text(stats.error.cause);
+}
+
+bool
+load_types(FILE *file)
+{
+	TypeStats stats;
+	Size got;
+
+	while ((got = fread(&stats, 1, sizeof(stats), file)) == sizeof(stats))
+		if (is_sound(stats) && table->used < slot_count() && *link_of(stats.name.key) == nullptr)
+		{
+			Slot *slot = assign(stats.name, stats.since);
+
+			slot->stats = stats;
+			slot->used_at = Max(stats.figures.last_completed_at, stats.error_at);
+		}
+	return got == 0;
+}
+
+void
+lay_out(void *memory)
+{
+	table = (TypeTable *) memset(memory, 0, sizeof(TypeTable) + sizeof(void *) * slot_count());
+	table->tranche = LWLockNewTrancheId("queen_job_types");
+	LWLockInitialize(&table->lock.lock, table->tranche);
+	stat_file_load(types_file, types_magic, load_types);
+	on_shmem_exit(save_types, (Datum) 0);
+}
+
 } // namespace
 
 TypeKey
@@ -300,6 +364,29 @@ type_table_next(Oid install_id, int64 queue_id, uint32 *at, TypeStats *copy)
 	}
 	LWLockRelease(&table->lock.lock);
 	return found;
+}
+
+void
+type_table_change(Oid install_id, void (*visit)(TypeStats *stats, void *arg), void *arg)
+{
+	if (table == nullptr)
+		return;
+	LWLockAcquire(&table->lock.lock, LW_SHARED);
+	for (Slot &slot : slots())
+		if (is_of(slot, install_id, 0))
+			change_slot(&slot, visit, arg);
+	LWLockRelease(&table->lock.lock);
+}
+
+void
+type_table_change(const TypeKey &key, void (*visit)(TypeStats *stats, void *arg), void *arg)
+{
+	if (table == nullptr)
+		return;
+	LWLockAcquire(&table->lock.lock, LW_SHARED);
+	if (Slot *slot = *link_of(key))
+		change_slot(slot, visit, arg);
+	LWLockRelease(&table->lock.lock);
 }
 
 void

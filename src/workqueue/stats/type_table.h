@@ -1,5 +1,6 @@
 /*
- * type_table.h: the figures of each queue and job type, in shared memory of a fixed size. It needs preload.
+ * type_table.h: the figures of each queue and job type, in shared memory of a fixed size that survives a clean restart. It
+ * needs preload.
  *
  * Nothing here raises or allocates, so the end of a transaction may call it.
  */
@@ -64,6 +65,12 @@ void type_table_unlock(TypeStats *stats);
 
 /* Copy the next type of a queue (0: any) and advance *at, which starts at 0. Returns false at the end. */
 bool type_table_next(Oid install_id, int64 queue_id, uint32 *at, TypeStats *copy);
+
+/* Call visit(stats) for each type of this database, under its lock, so it may change the figures but must not raise. */
+void type_table_change(Oid install_id, void (*visit)(TypeStats *stats, void *arg), void *arg);
+
+/* The same for one type, if it has a slot. Unlike type_table_lock, this does not count as its use. */
+void type_table_change(const TypeKey &key, void (*visit)(TypeStats *stats, void *arg), void *arg);
 
 enum class Forget
 {

@@ -1,0 +1,60 @@
+-- The history of queues, groups and job types, and the dismissal of problems. src/monitor/README.md has the design.
+
+-- Like PostgreSQL's own statistics, it is not dumped.
+CREATE TABLE queen.history (
+	queue_id        bigint      NOT NULL,               -- negative: a sum of queues
+	series          bigint      NOT NULL,               -- 0: the queue; a hash of a group's name; negative: of a type's
+	start_at        timestamptz NOT NULL,
+	minutes         bigint      NOT NULL,
+	added           bigint,                             -- in these, null is 0, and times are microseconds
+	delivered       bigint,
+	completed       bigint,
+	failed          bigint,
+	dead            bigint,
+	waits           bigint,
+	wait_time       bigint,
+	runs            bigint,
+	run_time        bigint,
+	run_steps       bigint,                             -- the sum of the logarithms: src/core/durations.h
+	longest_run     bigint,
+	backlog         bigint,
+	age             bigint,
+	last_backlog    bigint,                             -- these two hold until the next row
+	last_oldest     timestamptz,
+	type            text        COLLATE "C",
+	PRIMARY KEY (queue_id, series, start_at, minutes)
+) WITH (vacuum_truncate = off);
+CREATE INDEX history_minutes_start_at_idx ON queen.history (minutes, start_at);
+
+CREATE FUNCTION queen.stat_history(queue text DEFAULT NULL, consumer_group text DEFAULT NULL, type text DEFAULT NULL,
+	period interval DEFAULT '1 day', until timestamptz DEFAULT NULL, tenant uuid DEFAULT NULL, options jsonb DEFAULT NULL,
+	OUT start_at timestamptz, OUT added bigint, OUT delivered bigint, OUT completed bigint, OUT failed bigint, OUT dead bigint,
+	OUT backlog bigint, OUT oldest_age double precision, OUT minutes integer,
+	OUT wait_mean double precision, OUT run_mean double precision, OUT run_max double precision)
+RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_history';
+COMMENT ON FUNCTION queen.stat_history(text, text, text, interval, timestamptz, uuid, jsonb) IS
+'Returns the history of all queues, or of a queue, group or job type, oldest first. It is kept for queen.history_days, and survives a crash and a failover, except for the minute under way. An empty "type" means the jobs without one.
+
+Each row covers so many "minutes": one within the last hour, 15 within a day, 60 within a week, and beyond that a day (in UTC). The other arguments and columns are those of queen.throughput; a type has no "added", "delivered" or backlog. wait_mean, run_mean and run_max are the seconds that jobs have waited, and that completed ones have run. Before the first record, all is null.';
+
+CREATE TABLE queen.dismissals (
+	queue_id        bigint      NOT NULL,
+	problem         bigint      NOT NULL,               -- a hash of its code, and of the names that it is about
+	seen_at         timestamptz NOT NULL,
+	code            text        NOT NULL COLLATE "C",
+	role_name       text        NOT NULL COLLATE "C",
+	PRIMARY KEY (queue_id, problem)
+);
+SELECT pg_catalog.pg_extension_config_dump('queen.dismissals', '');
+
+CREATE FUNCTION queen.stat_problems(queue text DEFAULT NULL, max_rows integer DEFAULT 100, tenant uuid DEFAULT NULL, options jsonb DEFAULT NULL,
+	OUT severity text, OUT code text, OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT since timestamptz,
+	OUT message text, OUT detail text, OUT hint text, OUT total bigint, OUT subject text, OUT message_id uuid, OUT dismissed boolean)
+RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_problems';
+COMMENT ON FUNCTION queen.stat_problems(text, integer, uuid, jsonb) IS
+'Like queen.list_problems. "subject" is the job type or cron rule that a problem is about, and message_id a job that shows its cause. Set the option with_dismissed to true to include the problems that are "dismissed".';
+
+CREATE FUNCTION queen.dismiss_problem(queue text, code text, consumer_group text DEFAULT NULL, subject text DEFAULT NULL, options jsonb DEFAULT NULL)
+RETURNS integer LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_dismiss_problem';
+COMMENT ON FUNCTION queen.dismiss_problem(text, text, text, text, jsonb) IS
+'Hides the current problems of a queue that have this code, and this group and subject if they are given, and returns their number. A problem comes back when it has a new cause, such as another dead letter. One without a known beginning comes back after a day.';

@@ -1,0 +1,100 @@
+/*
+ * job_troubles.cpp: see job_troubles.h.
+ *
+ * Raises. Locks: those of workqueue/stats/type_table.cpp. Runs in the keeper and in backends, also on a standby.
+ */
+#include "monitor/job_troubles.h"
+
+#include "server/calls/uuids.h"
+#include "server/memory/row_context.h"
+#include "server/processes/agenda.h"
+#include "workqueue/rows/progress.h"
+#include "workqueue/stats/type_notes.h"
+
+namespace queen
+{
+
+namespace
+{
+
+void
+add_trouble(JobTrouble *trouble, const JobTrouble &more)
+{
+	trouble->jobs.add(more.jobs);
+	if (more.worst > trouble->worst)
+	{
+		trouble->worst = more.worst;
+		trouble->example = more.example;
+	}
+}
+
+/* Jobs without a type need have nothing in common. */
+int64
+overdue_after(int64 queue_id, const MessageRow *row)
+{
+	const Name type = type_of_row(row);
+	int64 limit = core::unknown_overdue;
+
+	type_table_change(
+		type_key(own_install_id(), queue_id, type),
+		[](TypeStats *stats, void *arg) { *(int64 *) arg = stats->figures.pace.overdue_after(); }, &limit);
+	return type.data != nullptr ? limit : Max(limit, core::unknown_overdue);
+}
+
+void
+note_running(JobTroubles *troubles, int64 queue_id, TupleTableSlot *slot, TimestampTz now)
+{
+	const TimestampTz started_at = slot_int8(slot, message_col_delivered_at);
+	MessageRow row;
+
+	message_row_read(slot, &row);
+	if (row.tag.phase == DeliveryPhase::unstarted || row.tag.phase == DeliveryPhase::given_back)
+		return;
+
+	const TimestampTz overdue_at = Max(started_at, progress_reported_at(&row)) + overdue_after(queue_id, &row);
+
+	if (overdue_at > now)
+		return agenda_foresee(Chore::statistics, overdue_at);
+	add_trouble(&troubles->overdue,
+				{{1, started_at, started_at}, now - started_at, uuid_from_datum(row.values[message_col_id])});
+	troubles->holds_up_flow |= (row.flow & flow_is_needed) != 0;
+}
+
+} // namespace
+
+void
+job_troubles_note(JobTroubles *troubles, int64 queue_id, TupleTableSlot *slot, TimestampTz now)
+{
+	static constinit MemoryContext per_job = nullptr;
+
+	/* a job that is postponed, or waits in a flow, has last done what it was meant to */
+	if (slot_attisnull(slot, message_col_delivered_at + 1))
+		return;
+
+	const bool is_running =
+		!slot_attisnull(slot, message_col_receipt + 1) && slot_int8(slot, message_col_visible_at) > now;
+	const int64 failures = DatumGetInt16(slot_datum(slot, message_col_attempts)) - is_running;
+	const TimestampTz enqueued_at = slot_int8(slot, message_col_enqueued_at);
+	const TimestampTz old_at = slot_int8(slot, message_col_delivered_at) + core::least_overdue;
+
+	if (failures >= many_failures)
+		add_trouble(&troubles->failing,
+					{{1, enqueued_at, enqueued_at}, failures, uuid_from_datum(slot_datum(slot, message_col_id))});
+	if (!is_running)
+		return;
+	if (old_at > now)
+		return agenda_foresee(Chore::statistics, old_at);
+	if (per_job == nullptr)
+		per_job = AllocSetContextCreate(TopMemoryContext, "queen running job", ALLOCSET_SMALL_SIZES);
+	with_row_context(per_job, [&] { note_running(troubles, queue_id, slot, now); });
+}
+
+void
+job_troubles_add(JobTroubles *troubles, const JobTroubles &more)
+{
+	add_trouble(&troubles->failing, more.failing);
+	add_trouble(&troubles->overdue, more.overdue);
+	troubles->holds_up_flow |= more.holds_up_flow;
+}
+
+} // namespace queen

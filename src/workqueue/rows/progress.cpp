@@ -1,0 +1,92 @@
+/*
+ * progress.cpp: see progress.h.
+ *
+ * Raises. No locks. Runs in backends and in the keeper.
+ */
+#include "workqueue/rows/progress.h"
+
+#include "server/calls/json.h"
+#include "server/calls/json_fields.h"
+
+namespace queen
+{
+
+namespace
+{
+
+constexpr const char *progress_header = "queen_progress";
+constexpr int max_progress_characters = 200;
+constexpr double max_progress_number = 1e18;
+constexpr int64 unix_epoch = (int64) (UNIX_EPOCH_JDATE - POSTGRES_EPOCH_JDATE) * USECS_PER_DAY;
+
+/* Negative unless it is a number in the range. */
+double
+progress_number(const JsonbValue *value)
+{
+	if (value == nullptr || value->type != jbvNumeric)
+		return -1;
+
+	const double number =
+		DatumGetFloat8(DirectFunctionCall1(numeric_float8_no_overflow, NumericGetDatum(value->val.numeric)));
+
+	return number <= max_progress_number ? number : -1;
+}
+
+Jsonb *
+headers_of_row(const MessageRow *row)
+{
+	return row->nulls[message_col_headers] ? nullptr : DatumGetJsonbP(row->values[message_col_headers]);
+}
+
+} // namespace
+
+const char *
+progress_checked(Jsonb *reported)
+{
+	constexpr JsonField fields[] = {{"done", JSONBOID}, {"total", JSONBOID}, {"text", TEXTOID}};
+	NullableDatum given[lengthof(fields)];
+	StringInfoData out;
+
+	json_object_read(reported, "progress", fields, given);
+	initStringInfo(&out);
+	appendStringInfo(&out, "{\"at\": %lld", (long long) (GetCurrentTimestamp() - unix_epoch) / 1000);
+	for (const int i : {0, 1})
+	{
+		const double number = progress_number(jsonb_member(reported, fields[i].name));
+
+		if (!given[i].isnull && number < 0)
+			ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+							errmsg("\"%s\" of a progress must be a number from 0 to 1e18", fields[i].name)));
+		if (!given[i].isnull)
+			appendStringInfo(&out, ", \"%s\": %.15g", fields[i].name, number);
+	}
+	if (!given[2].isnull)
+	{
+		char *words = TextDatumGetCString(given[2].value);
+
+		words[pg_mbcharcliplen(words, (int) strlen(words), max_progress_characters)] = '\0';
+		appendStringInfo(&out, ", \"text\": %s", json_string(words));
+	}
+	appendStringInfoChar(&out, '}');
+	return out.data;
+}
+
+void
+progress_set(MessageRow *row, const char *progress)
+{
+	row->values[message_col_headers] = JsonbPGetDatum(jsonb_with(headers_of_row(row), progress_header, progress));
+	row->nulls[message_col_headers] = false;
+}
+
+TimestampTz
+progress_reported_at(const MessageRow *row)
+{
+	JsonbValue *progress = jsonb_member(headers_of_row(row), progress_header);
+	const double at = progress != nullptr ? progress_number(jsonb_member(JsonbValueToJsonb(progress), "at")) : -1;
+
+	/* a sender may have set the header, too */
+	return at < 0 || at * 1000 > (double) (GetCurrentTimestamp() - unix_epoch) ? DT_NOBEGIN
+																			   : (int64) at * 1000 + unix_epoch;
+}
+
+} // namespace queen
