@@ -12,6 +12,7 @@ from ._codec import Codec, set_default_codec
 from ._deliveries import Delivery, Job, Message
 from ._drivers import blocking as _blocking
 from ._flows import StepInfo, wait_job
+from ._progress import Progress
 from ._psycopg2 import keep_psycopg2
 from ._steps import JobResult, Suspended
 from ._verdicts import Fail, Postpone, Retry
@@ -53,6 +54,7 @@ __all__ = [
     "OutcomeUnknown",
     "Outdated",
     "Postpone",
+    "Progress",
     "Retry",
     "StepInfo",
     "Suspended",

@@ -32,6 +32,7 @@ from ._encoding import (
     type_in,
     with_type,
 )
+from ._progress import Progress, progress_in
 from ._tracing import with_trace
 from .errors import EncodeError, warn
 
@@ -141,6 +142,7 @@ class JobInfo:
     application_name: str | None
     producer: str | None
     timer_key: str | None
+    progress: Progress | None = None
 
     @property
     def type(self) -> str | None:
@@ -489,6 +491,7 @@ def _jobs(codec: Codec | None, rows: Rows) -> list[JobInfo]:
         row = with_times(json.loads(text))
         row["id"] = UUID(row["message_id"])
         row["headers"] = row["headers"] or {}
+        row["progress"] = progress_in(row["headers"])
         row["duration"] = None if duration is None else timedelta(seconds=float(duration))
         row["message"], row["result"] = peek(codec, row["message"]), peek(codec, row["result"])
         if payload is not None:

@@ -15,6 +15,7 @@ from ._calls import OnFailure
 from ._codec import Codec
 from ._drivers import Connection, commits_at_once, execute, execute_async
 from ._encoding import Duration, to_name, type_in
+from ._progress import Reading, to_reading
 from ._steps import JobResult, Steps
 from ._threads import run_now
 from ._using import Transaction, Using
@@ -105,6 +106,7 @@ class Job(Delivery[T]):
     """If this attempt fails, the job becomes a dead letter."""
 
     _steps: Steps = field(default_factory=Steps, repr=False)
+    _on_progress: Callable[[Reading], None] | None = field(default=None, repr=False)
 
     @property
     def key(self) -> str | None:
@@ -117,6 +119,12 @@ class Job(Delivery[T]):
     @property
     def receipt(self) -> UUID:
         return UUID(self._token)
+
+    def progress(self, done: float | None, total: float | None = None, text: str | None = None) -> None:
+        """Says how far the job is. It returns at once, in any thread; a heartbeat carries the latest values."""
+        reading = to_reading(done, total, text)
+        if self._on_progress:
+            self._on_progress(reading)
 
     def complete(self, conn: Connection, result: object = None) -> None:
         """Completes the job in the connection's transaction, so that its work takes effect exactly once.

@@ -308,6 +308,23 @@ def make_app(url="queen://", **settings):
         hold(self, token)
         return "all"
 
+    @task("count")
+    def count(self, token):
+        from pg_queen.celery import progress
+
+        if self.request.retries:
+            return "queen_progress" in repr(vars(self.request))
+        for done in range(20_001):
+            progress(done, 20_000, "rows \0")
+        hold(self, token)
+        raise self.retry(countdown=0)
+
+    @task("count_by_state")
+    def count_by_state(self, token):
+        for current in "some", 3:
+            self.update_state(state="PROGRESS", meta={"current": current, "total": 4})
+        hold(self, token)
+
     @task("abortable", base=AbortableTask)
     def abortable(self):
         self.update_state(state="PROGRESS", meta=0)

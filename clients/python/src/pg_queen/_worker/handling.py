@@ -23,6 +23,7 @@ from .._app import Handler
 from .._codec import DEFAULT, defaulting_to, seal, unseal
 from .._deliveries import Delivery, Job, Message
 from .._encoding import to_json
+from .._progress import PROGRESS_HEADER
 from .._running import own_jobs
 from .._steps import Steps, Suspended, supervise
 from .._verdicts import Fail, Postpone, Retry
@@ -130,6 +131,9 @@ def _delivery(lease: Lease, index: int, is_stopping: Callable[[], bool] = bool) 
         steps = lease.steps = Steps(lease.run_step, *place, handler.codec, lease.cancelled, *marks)
         steps.options, steps.test, steps.is_stopping = handler.step_options, lease.test, is_stopping
         job: Job[Any] = Job(**common, _steps=steps, priority=taken["priority"], is_last_attempt="is_last" in taken)
+        job.headers.pop(PROGRESS_HEADER, None)  # a handler may pass its headers on to other jobs
+        if lease.gauge:
+            job._on_progress = lease.gauge.set
         if job.attempt > 1:
             steps.on_reset = partial(_count_anew, lease, job)
         return job
@@ -241,6 +245,8 @@ async def _handle_jobs(task: Task, resolve: Resolve, is_stopping: Callable[[], b
             lease.outcome = UNSTARTED
             continue
         lease.is_started = True
+        if lease.gauge:
+            lease.gauge.start(time.monotonic())
         try:
             jobs.append(_delivery(lease, 0, is_stopping))
             leases.append(lease)

@@ -16,6 +16,7 @@ from .._app import Handler
 from .._steps import RunStep, Steps, Test
 from .._verdicts import Retry
 from ..errors import Lost
+from .gauges import Gauge, Rounds
 from .protocol import OUTCOME_PATIENCE, Answer, Kind, Report, Taken
 
 _LOCKED_INTERVAL = 0.25
@@ -79,6 +80,7 @@ class Lease:
     run_step: RunStep | None = None
     test: Test | None = None
     steps: Steps | None = None
+    gauge: Gauge | None = None
 
     done: int = 0
     """How many messages of a log are done. The outcome is that of the next one."""
@@ -158,6 +160,8 @@ class Lease:
             report["result" if outcome.kind == "complete" else "error"] = outcome.text
         if outcome.delay is not None:
             report["delay"] = round(float(outcome.delay), 6)
+        if self.gauge:
+            self.gauge.add_to(report)
         return report
 
     def __str__(self) -> str:
@@ -169,7 +173,10 @@ class Lease:
 class Leases:
     """Only the loop's thread uses it. Nothing is forgotten until the server has answered."""
 
-    def __init__(self, log: logging.Logger, on_ended: Callable[[Lease], None], on_lost: Callable[[], None]) -> None:
+    def __init__(
+        self, log: logging.Logger, on_ended: Callable[[Lease], None], on_lost: Callable[[], None], rounds: Rounds
+    ) -> None:
+        self.rounds = rounds
         self._log = log
         self._on_ended = on_ended
         self._on_lost = on_lost
@@ -177,6 +184,7 @@ class Leases:
         self._parked: dict[Lease, None] = {}  # prefetched; those with the oldest heartbeat first
         self._exposed: set[Lease] = set()  # parked and fragile, and the server does not know yet that they wait
         self._urgent: set[Lease] = set()  # they need a heartbeat before they can start
+        self._progressed: set[Lease] = set()
         self._ended: dict[Lease, Report] = {}
         self._locked: dict[Lease, Report] = {}
         self._sent: dict[Lease, Report] = {}
@@ -195,13 +203,14 @@ class Leases:
 
     def due_at(self, outcomes_at: float) -> float:
         """When there is something to report, if outcomes can wait until outcomes_at."""
-        if self._urgent or self._exposed:
+        if self._urgent or self._exposed or self._progressed:
             return 0
         return min(
             outcomes_at if self._ended else math.inf,
             self._heartbeat_at if self._held else math.inf,
             self._parked_heartbeat_at if self._parked else math.inf,
             self._unlock_at if self._locked else math.inf,
+            self.rounds.due_at,
         )
 
     def add(self, leases: Sequence[Lease], asked_at: float) -> None:
@@ -241,6 +250,10 @@ class Leases:
         self._urgent.add(lease)
         return False
 
+    def collect_progress(self, now: float) -> None:
+        if self.rounds.due_at <= now:
+            self._progressed.update(self.rounds.make(self._held, now))
+
     def extend_now(self) -> None:
         self._heartbeat_at = 0
 
@@ -254,7 +267,7 @@ class Leases:
         if lease not in self._held and lease not in self._parked:
             return
         self._parked.pop(lease, None)
-        for leases in self._held, self._exposed, self._urgent:
+        for leases in self._held, self._exposed, self._urgent, self._progressed:
             leases.discard(lease)
         if outcome is WAITING:
             self._log.debug("%s is waiting", lease)
@@ -288,7 +301,8 @@ class Leases:
         """Returns those for the next call."""
         self._repeated.update(lease for lease, report in self._sent.items() if report["outcome"] != "extend")
         self._sent_at = monotonic()
-        self._sent, extended = self._outcomes(), self._urgent | self._exposed
+        self._sent, extended = self._outcomes(), self._urgent | self._exposed | self._progressed
+        self._progressed.clear()
         if self._heartbeat_at <= self._sent_at:
             # Those that could wait go along, so that all come to share one call.
             self._heartbeat_at = math.inf
@@ -362,6 +376,8 @@ class Leases:
         if answer["status"] == "held":
             lease.taken["lease_ms"] = answer["lease_ms"]
             lease.extended_at, lease.is_promised = self._sent_at, "started" in report
+            if lease.gauge:
+                lease.gauge.note_held()
             self._hold(lease)
         elif answer["status"] != "locked" or can_go_back:
             lease.is_lost, lease.was_cancelled = True, answer["status"] == "cancelled"

@@ -224,6 +224,7 @@ class Loop:
         now = self._now
         has_room = (self.slots.room > 0 or self.slots.room_ahead > 0) and not self._takes_no_more
         server.pause(self._paused)
+        server.leases.collect_progress(now)
         if server.get_ready(now) and not server.rest(now):
             if has_room and server.sources.ready and server.may_take and (choice := self._choose(server)):
                 server.take(*choice, now)

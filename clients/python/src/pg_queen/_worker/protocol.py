@@ -83,6 +83,7 @@ class Result(TypedDict, total=False):
     declare: bool
     pooled: bool
     needs_witness: bool
+    takes_progress: bool
     done: bool
 
 
@@ -140,6 +141,8 @@ class Session:
         self.witness = Witness(self.worker)
         self.state: Literal["stopping", "stopped"] | None = None
         self.is_declared = False
+        # Reports may have the fields progress and ran_us.
+        self.takes_progress = False
         # When to call declare: a moment of time.monotonic, or infinite.
         self.declare_at = 0.0
         self.unanswered: list[int] = []
@@ -230,6 +233,8 @@ class Session:
         if told := self._calls.pop(conn, (None, []))[1]:
             self.unanswered = [take for take in self.unanswered if take not in told]
         result: Result = json.loads(text)
+        if conn is self._declaring:
+            self.takes_progress = result.get("takes_progress", False)
         self._end_declaration(conn, result.get("done", False))
         if result.get("declare"):
             self.declare_soon()

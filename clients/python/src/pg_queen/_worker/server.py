@@ -18,6 +18,7 @@ from ..errors import Error, NotAllowed, NotInstalled, Outdated, sqlstate
 from .channel import Channel
 from .connection import Connection, NoAnswer
 from .declaration import Problems, Refused, introduce, missing_right
+from .gauges import Gauge, Rounds
 from .health import Logins
 from .inbox import Inbox
 from .leases import Leases
@@ -106,7 +107,7 @@ class Server:
         self.node = node
         self.session = Session(shared.worker)
         self.sources = SourceSet(shared.handlers)
-        self.leases = Leases(shared.log, self.sources.note_end, shared.slots.note_loss)
+        self.leases = Leases(shared.log, self.sources.note_end, shared.slots.note_loss, Rounds(shared.inbox.wake))
         self.channel = Channel(conninfo, self.session, shared.inbox, self._fail)
         self.waiter = Waiter(conninfo, self.session, shared.inbox, self.sources, self._on_waited, self._fail_wait)
         self.trouble = Trouble(shared, self._where, is_essential=node is None)
@@ -307,6 +308,8 @@ class Server:
         leases = [self.sources.source_of(taken).lease_of(taken, self.node) for taken in result["deliveries"]]
         for lease in leases:
             lease.run_step = partial(self._step_pool.run, lease.cancelled)
+            if self.session.takes_progress and lease.handler.group is None:
+                lease.gauge = Gauge(self.leases.rounds)
             self._has_had_needed_job |= "is_needed" in lease.taken
         self.leases.add(leases, asked_at)
         self.waiter.note_take(len(leases), self._rests_in_wait)

@@ -13,7 +13,6 @@ from typing import Any
 
 from celery import current_app, signals, states
 from celery.backends.base import BaseBackend
-from celery.concurrency import get_implementation
 from celery.exceptions import ImproperlyConfigured, TimeoutError
 from celery.result import ResultSet, result_from_tuple
 from kombu.exceptions import OperationalError
@@ -82,6 +81,9 @@ class Backend(BaseBackend):
         ttl = self._failure_expires if state == states.FAILURE else self.expires
         write = {"id": (name := id_of(task_id)), "state": _result_format.state_of(state), "ttl": ttl or None}
         self.results.write({**write, "value": self._value(name, meta)}, request)
+        # A codec is there to keep states from the server.
+        if state == "PROGRESS" and self.results.settings.codec is None:
+            _progress.note_state(task_id, result)
 
     def mark_as_failure(
         self, task_id: str, exc: Any, traceback: Any = None, request: Any = None, store_result: bool = True, **more: Any
@@ -286,8 +288,6 @@ def _prepare_worker(sender: Any, **_: Any) -> None:
         sys.exit(str(error))  # Celery would only log an exception, and go on
     if node := _node.node_of(sender):
         node.results_queue = queue
-        if get_implementation(sender.pool_cls).uses_semaphore:
-            _progress.listen_to_children()
 
 
 @signals.before_task_publish.connect

@@ -15,6 +15,7 @@ from time import monotonic, time
 from typing import Any
 from weakref import WeakValueDictionary
 
+from .._worker.gauges import Gauge, Rounds
 from .._worker.protocol import OUTCOME_PATIENCE, Answer, Kind, Report
 from . import _result_calls
 from ._calls import Job
@@ -39,6 +40,10 @@ _STOPPED = "WorkerLostError: the task was stopped while it ran, and has only one
 
 Batch = list[tuple["Lease", Report]]
 _by_receipt: WeakValueDictionary[str, Lease] = WeakValueDictionary()
+
+
+def receipt_of(request: Any) -> str:
+    return (getattr(request, "properties", None) or {}).get("delivery_tag", "")
 
 
 def lease_of(receipt: str) -> Lease | None:
@@ -85,6 +90,7 @@ class Lease:
         self.leases, self.job = leases, job
         self.extended_at, self.length = taken_at, job.lease
         self.is_starting = False
+        self.gauge = Gauge(leases.rounds) if leases.takes_progress else None
         # They commit with the outcome.
         self.results: list[Write] = []
         _by_receipt[job.receipt] = self
@@ -140,6 +146,8 @@ class Lease:
             fields["error"] = error
         if outcome == "fail" and self.headers_if_dead:
             fields["headers"] = self.headers_if_dead
+        if self.gauge:
+            self.gauge.add_to(fields)
         if self._first.setdefault("outcome", fields) is fields:
             self.leases.settled(self)
             self.release()
@@ -170,6 +178,8 @@ class Lease:
         self.sent_progress = progress = self.progress
         if progress and progress is not self.stored_progress:
             report["results"] = _result_calls.to_json([progress])
+        if self.gauge:
+            self.gauge.add_to(report)
         return report
 
     def verdict(self) -> Report:
@@ -195,6 +205,8 @@ class Leases:
     def __init__(self, wake: Callable[[], None], wake_soon: Callable[[], None]) -> None:
         # The last call has failed.
         self.is_cut_off = False
+        self.takes_progress = False
+        self.rounds = Rounds(wake)
         self._wake, self._wake_soon = wake, wake_soon
         self._held: dict[str, Lease] = {}
         self._settled: dict[Lease, None] = {}
@@ -234,7 +246,9 @@ class Leases:
         self._urgent.add(lease)
         self._wake()
 
-    def started(self, lease: Lease) -> None:
+    def started(self, lease: Lease, at: float) -> None:
+        if lease.gauge:
+            lease.gauge.start(at)
         now = monotonic()
         self._promise_at = now + _PROMISE_AFTER
         if lease.at_most_once:
@@ -341,6 +355,7 @@ class Leases:
         return min(
             self._next_heartbeat,
             self._promise_at,
+            self.rounds.due_at,
             self._to_mark[0][0] if self._to_mark else inf,
             *self._progress_due.copy().values(),
             *(lease.locked_until for lease in self._urgent.copy()),
@@ -356,6 +371,8 @@ class Leases:
             if due <= now:
                 del self._progress_due[lease]
                 self._urgent.add(lease)
+        if now >= self.rounds.due_at:
+            self._urgent.update(self.rounds.make(self.held(), now))
         if now >= self._promise_at:
             self._promise_at = inf
             self._urgent.update([lease for lease in self.held() if lease.is_undecided])
@@ -422,6 +439,8 @@ class Leases:
             if status == "held":
                 if answer.get("sqlstate") != _LOCK_NOT_AVAILABLE:
                     lease.stored_progress = lease.sent_progress
+                    if lease.gauge:
+                        lease.gauge.note_held()
                 self._extended(lease, "started" not in report, sent_at, answer["lease_ms"] / 1000)
             elif status == "locked":
                 lease.locked_until = monotonic() + _LOCKED_INTERVAL

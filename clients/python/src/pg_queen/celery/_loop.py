@@ -351,6 +351,7 @@ class Loop:
         if protocol.is_due_to_declare and self._is_worker():
             was_spoken = protocol.is_spoken
             protocol.declare(self.node, [queue for it in self.mailbox.intakes for queue, _ in it.sources.pairs])
+            self.leases.takes_progress = protocol.session.takes_progress
             if protocol.is_spoken and not was_spoken:
                 self._waiter.end_soon()
 

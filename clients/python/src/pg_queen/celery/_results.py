@@ -11,7 +11,7 @@ from kombu.exceptions import EncodeError, OperationalError
 
 from . import _ending, _progress, _result_calls
 from ._database import ConnectionLost, Database
-from ._leases import lease_of
+from ._leases import lease_of, receipt_of
 from ._result_calls import LARGEST_VALUE, Stored, Write
 from ._settings import Settings
 from ._transactions import UNCHOSEN, chosen_connection, send_in, test_connection, transaction_for
@@ -23,10 +23,6 @@ _HEARTBEAT_PATIENCE = 2.0
 _of_tests: dict[tuple[str, str], Write] = {}
 
 
-def _receipt_of(request: Any) -> str:
-    return (getattr(request, "properties", None) or {}).get("delivery_tag", "")
-
-
 def _as_stored(write: Write) -> Stored | None:
     return None if "forget" in write else Stored(id=write["id"], state=write["state"], value=write["value"])
 
@@ -34,7 +30,7 @@ def _as_stored(write: Write) -> Stored | None:
 def _reporter_of(name: str, ending: _ending.Ending | None) -> _ending.Reporter | None:
     task = get_current_worker_task()
     if ending and task and not ending.reporter and name == task.request.id:
-        ending.reporter = _ending.reporters[name] = _ending.Reporter(name, _receipt_of(task.request), ending)
+        ending.reporter = _ending.reporters[name] = _ending.Reporter(name, receipt_of(task.request), ending)
     return _ending.reporters.get(name)
 
 
@@ -61,7 +57,7 @@ class Results:
             ending.results.append(write)
         elif "state" in write and (reporter := _reporter_of(write["id"], ending)) and not reporter.is_reading:
             self._report(reporter, write)
-        elif (lease := lease_of(_receipt_of(request))) and lease.is_open and not ending:
+        elif (lease := lease_of(receipt_of(request))) and lease.is_open and not ending:
             lease.results.append(write)  # Celery is about to acknowledge a task that it has revoked
         else:
             _of_tests.pop((self.queue, write["id"]), None)

@@ -33,7 +33,7 @@ from ..errors import describe, storable
 from . import _ending, _node
 from ._database import Database
 from ._ending import Ended, Ending
-from ._leases import REVOKED, Lease
+from ._leases import REVOKED, Lease, receipt_of
 from ._log import logger
 from ._pool import was_sent
 from ._pushes import hand_to_lease
@@ -171,7 +171,7 @@ class Watch:
     def on_accepted(self, pid: int, time_accepted: float) -> Any:
         if self._pool.has_threads and (not self.lease.is_open or self._slots.node.is_stopping):
             return self.skip_task()
-        self.lease.leases.started(self.lease)
+        self.lease.leases.started(self.lease, time_accepted)
         return self._original.on_accepted(self._request, pid, time_accepted)
 
     def wrap_tracer(self, trace: Callable[..., Any]) -> Callable[..., Any]:
@@ -429,7 +429,7 @@ class Watch:
 
 
 def watch_of(context: Any) -> Watch | None:
-    return watches.get((getattr(context, "properties", None) or {}).get("delivery_tag", ""))
+    return watches.get(receipt_of(context))
 
 
 @signals.task_received.connect
