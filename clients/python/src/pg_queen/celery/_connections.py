@@ -66,7 +66,8 @@ class Connections:
                 if self._users and not (is_spare or is_stale):
                     break
                 self._idle.pop(0)[0].close()
-            if self._idle and not (self._has_reaper or self.loops or self._idle_timeout == inf or _will_fork_unsafely()):
+            needs_reaper = self._idle and not (self._has_reaper or self.loops or self._idle_timeout == inf)
+            if needs_reaper and not _will_fork_unsafely():
                 self._has_reaper = True
                 with suppress(RuntimeError):  # the interpreter is exiting
                     start_thread("idle", self._reap)
