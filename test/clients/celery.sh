@@ -56,7 +56,7 @@ run_tests() {
 		suite "${newest:-/usr/bin/python3}" test_sending.py test_running.py test_helpers.py test_settings.py test_codec.py test_needed.py &
 		suite "${newest:-/usr/bin/python3}" test_workers.py test_types.py test_internals.py test_defaults.py &
 		suite "${newest:-/usr/bin/python3}" test_connections.py test_transactions.py test_trouble.py test_statements.py &
-		suite "${newest:-/usr/bin/python3}" test_results.py test_django.py test_other_backends.py &
+		suite "${newest:-/usr/bin/python3}" test_results.py test_django.py test_other_backends.py test_progress.py &
 		[ -z "$newest" ] || suite "$oldest" -m 'not any_celery' &
 		wait
 	)

@@ -41,6 +41,9 @@ class RunningWorkerTests(TransactionTestCase):
     def test_the_worker_runs_async_tasks_and_those_of_every_queue(self):
         self.assertEqual(wait_for(tasks.note_async.using(queue_name="mail").enqueue("a")).return_value[0], "a")
 
+    def test_a_task_reports_its_progress(self):
+        self.assertEqual(wait_for(tasks.show_progress.enqueue()).return_value, [1, 2, "half"])
+
     def test_the_worker_imports_tasks_packages_and_the_option_imports(self):
         for path, value in {"shop.tasks.reports.report": "reported", "shop.elsewhere.hidden": "found"}.items():
             job_id = pg_queen.enqueue(connection, "default", {"task": path})

@@ -34,6 +34,15 @@ async def note_async(text):
     return [(await Note.objects.acreate(text=text)).text, str(current_job().id)]
 
 
+@task
+def show_progress():
+    job = current_job()
+    job.progress(1, 2, "half")
+    while not (shown := pg_queen.get_job(connection, job.queue, job.id).progress):
+        job.cancelled.wait(0.02)
+    return [shown.done, shown.total, shown.text]
+
+
 @task(queue_name="mail")
 def follow_up(text):
     note.enqueue(text)
