@@ -133,7 +133,10 @@ function addTabStops(within) {
 
 function enhance(within) {
   showTimes(within);
-  for (const label of all("[data-time]", within)) label.textContent = clock(new Date(1000 * label.dataset.time));
+  for (const label of all("[data-time]", within)) {
+    const date = new Date(1000 * label.dataset.time);
+    label.textContent = "dated" in label.dataset ? localTime(date).slice(0, -3) : clock(date);
+  }
   for (const plot of all(".plot", within)) {
     plot.onpointermove = plot.onpointerdown = (event) => showTooltip(plot, event);
     plot.onpointerleave = () => hideTooltip(plot);

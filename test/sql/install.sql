@@ -49,8 +49,8 @@ WHERE (proparallel <> 'u' OR provolatile <> 'v') AND proname NOT IN ('bucket', '
 SELECT p.oid::regprocedure, a FROM pg_proc p JOIN members m USING (oid), unnest(proargnames) a WHERE quote_ident(a) <> a;
 SELECT proname FROM pg_proc JOIN members USING (oid) GROUP BY proname HAVING count(*) > 1;
 
--- Tables and sequences are dumped with what they hold, but for the counts, which the restore of the messages makes anew.
-SELECT what FROM members WHERE what ~ '^(table|sequence)' AND what !~ '^table queen.queue_priority_(shards|state_shard)$' AND oid <> ALL (SELECT unnest(extconfig) FROM pg_extension WHERE extname = 'queen');
+-- Tables and sequences are dumped with what they hold, but for the history, and the counts, which the restore of the messages makes anew.
+SELECT what FROM members WHERE what ~ '^(table|sequence)' AND what !~ '^table queen.(queue_priority_(shards|state_shard)|history)$' AND oid <> ALL (SELECT unnest(extconfig) FROM pg_extension WHERE extname = 'queen');
 
 -- Only the owner of the database's extension may drop it, and objects of users keep it from going.
 CREATE VIEW watches AS SELECT queue FROM queen.pg_stat_queen_blocked;

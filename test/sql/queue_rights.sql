@@ -37,6 +37,7 @@ CREATE FUNCTION argument(name text, named text) RETURNS text LANGUAGE sql AS $$
 		WHEN 'msg_offset' THEN '0'
 		WHEN 'partition' THEN '''p'''
 		WHEN 'at' THEN 'now()'
+		WHEN 'code' THEN '''paused'''
 		WHEN 'step' THEN '''s'''
 		WHEN 'message_id' THEN 'gen_random_uuid()'
 	END

@@ -233,6 +233,7 @@ CREATE FUNCTION argument(name text, routine text, t tenants) RETURNS text RETURN
 		WHEN 'payload' THEN 'x'
 		WHEN 'jobs' THEN CASE routine WHEN 'enqueue_flow' THEN '[{"queue": "jobs", "message": 1}]' ELSE '[{"message": 1}]' END
 		WHEN 'step' THEN 's'
+		WHEN 'code' THEN 'paused'
 		WHEN 'writes' THEN '[{"queue": "results", "id": "r", "state": "pending"}]'
 		WHEN 'queues' THEN '{jobs}'
 		WHEN 'lines' THEN '{"type": "queue", "format": "queen-export", "version": 1, "export_id": "00000000-0000-7000-8000-000000000000", "queue": "new", "kind": "log"}

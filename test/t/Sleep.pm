@@ -22,6 +22,7 @@ sub start_sleepy_node
 	return ($node, $session);
 }
 
+sub use_session { return $session = $_[0] }
 sub ask { return $session->query_safe($_[0]) }
 
 sub eventually

@@ -59,6 +59,8 @@ definitions()
 		{"skip", plan_skip, "admin", "skip", {"group", "partition", "offset"}},
 		{"retry-blocked", plan_retry_blocked, "admin", "retry_blocked", {"group", "partition"}},
 		{"seek", plan_seek, "admin", "seek", {"group", "partition", "to", "time", "offset"}},
+		{"move-group", plan_move_group, "admin", "seek", {"group", "position"}},
+		{"dismiss", plan_dismiss, "admin", "dismiss_problem", {"code", "group", "subject"}},
 		{"purge", plan_purge, "admin", "purge_queue", {}},
 		{"drop", plan_drop, "admin", "drop_queue", {}},
 		{"pause", plan_pause, "admin", "pause", {"group"}},
@@ -69,6 +71,8 @@ definitions()
 		{"run-timer", plan_run_timer, "admin", "schedule", {"timer"}},
 		{"cancel-timer", plan_cancel_timer, "producer", "cancel", {"timer"}},
 		{"run-cron", plan_run_cron, "admin", "run_job", {"timer", "id"}},
+		{"pause-cron", plan_pause_cron, "producer", "pause_cron", {"timer"}},
+		{"resume-cron", plan_resume_cron, "producer", "resume_cron", {"timer"}},
 		{"remove-cron", plan_remove_cron, "producer", "unschedule_cron", {"timer"}},
 	};
 

@@ -367,13 +367,14 @@ plan_signal(Plan &plan)
 	plan.title = fmt::format("Send {} to the {} in queue {}", signal, job, in_quotes(plan.queue));
 	plan.verb = "Send";
 	plan.effect = "The job goes on as soon as it waits for this signal. This cannot be undone.";
-	plan.statement = plan.call(key ? Sql("signal_by_key") : Sql("signal_job"))
-						 .sql(", ")
-						 .value(target)
-						 .named("step", plan.required("step"))
-						 .named("result", plan.optional("value"))
-						 .named("options", plan.flag("keep") ? OptionalText(R"({"keep": true})") : std::nullopt)
-						 .sql(")");
+	plan.statement =
+		plan.call(key ? Sql("signal_by_key") : Sql("signal_job"))
+			.sql(", ")
+			.value(target)
+			.named("step", plan.required("step"))
+			.named("result", plan.ask({"value", "Value", "", "JSON, which the job gets. It may be blank."}))
+			.named("options", plan.flag("keep") ? OptionalText(R"({"keep": true})") : std::nullopt)
+			.sql(")");
 	plan.judge = [job, signal](const Result &result) {
 		const std::string verdict = result.value().text();
 

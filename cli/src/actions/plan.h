@@ -98,9 +98,11 @@ void plan_resume(Plan &plan);
 void plan_configure(Plan &plan);
 void plan_create_queue(Plan &plan);
 void plan_limit(Plan &plan);
+void plan_dismiss(Plan &plan);
 
 /* sweeping_actions.cpp */
 void plan_seek(Plan &plan);
+void plan_move_group(Plan &plan);
 void plan_purge(Plan &plan);
 void plan_drop(Plan &plan);
 
@@ -108,6 +110,8 @@ void plan_drop(Plan &plan);
 void plan_run_timer(Plan &plan);
 void plan_cancel_timer(Plan &plan);
 void plan_run_cron(Plan &plan);
+void plan_pause_cron(Plan &plan);
+void plan_resume_cron(Plan &plan);
 void plan_remove_cron(Plan &plan);
 
 /* The outcome of queen.run_job for these jobs, whose answers are the last column. */

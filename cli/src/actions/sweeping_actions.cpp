@@ -163,20 +163,9 @@ plan_removal(Plan &plan, Sql function, const char *verb, const char *done)
 	};
 }
 
-} // namespace
-
 void
-plan_seek(Plan &plan)
+plan_move(Plan &plan, Seek seek, const OptionalText &to)
 {
-	Seek seek = {plan.required("group"), plan.optional("partition"), plan.optional("time"), plan.number("offset")};
-	const OptionalText to = plan.optional("to");
-
-	if (to.has_value() + seek.time.has_value() + seek.offset.has_value() != 1 ||
-		(to && to != "beginning" && to != "end"))
-		throw UsageError("one position is needed", "Choose the beginning, the end, a time or an offset.");
-	if (seek.offset && !seek.partition)
-		throw UsageError("an offset needs a partition", "Each partition counts its own offsets.");
-
 	const std::string target = to ? "the " + *to : seek.time ? *seek.time : fmt::format("offset {}", *seek.offset);
 	const std::string move =
 		fmt::format("group {} of queue {} to {}", in_quotes(seek.group), in_quotes(plan.queue), target);
@@ -205,6 +194,40 @@ plan_seek(Plan &plan)
 		return changed(result.value().integer(),
 					   fmt::format("Moved {} in {}.", move, counted(result.value().integer(), "partition")));
 	};
+}
+
+} // namespace
+
+void
+plan_seek(Plan &plan)
+{
+	const Seek seek = {plan.required("group"), plan.optional("partition"), plan.optional("time"),
+					   plan.number("offset")};
+	const OptionalText to = plan.optional("to");
+
+	if (to.has_value() + seek.time.has_value() + seek.offset.has_value() != 1 ||
+		(to && to != "beginning" && to != "end"))
+		throw UsageError("one position is needed", "Choose the beginning, the end, a time or an offset.");
+	if (seek.offset && !seek.partition)
+		throw UsageError("an offset needs a partition", "Each partition counts its own offsets.");
+	plan_move(plan, seek, to);
+}
+
+/* The same for a page, which asks for the position in one field. */
+void
+plan_move_group(Plan &plan)
+{
+	const std::string group = plan.required("group");
+	const OptionalText position =
+		plan.ask({"position", "Move to", "", "beginning, end, or a time such as 2027-01-31 09:00+01"});
+	const bool is_time = position != "beginning" && position != "end";
+
+	plan.title = fmt::format("Move group {} of queue {}", in_quotes(group), in_quotes(plan.queue));
+	plan.verb = "Move the group";
+	plan.effect = "Moving back repeats messages, and moving forward passes over them. This cannot be undone.";
+	plan.destroys = true;
+	if (position)
+		plan_move(plan, {group, {}, is_time ? position : std::nullopt, {}}, is_time ? std::nullopt : position);
 }
 
 void

@@ -1,5 +1,5 @@
 /*
- * timer_actions.cpp: running and cancelling timers and cron rules.
+ * timer_actions.cpp: running, pausing and cancelling timers and cron rules.
  */
 #include <fmt/format.h>
 
@@ -127,6 +127,29 @@ cancel(Plan &plan, bool is_rule)
 	};
 }
 
+void
+switch_rule(Plan &plan, bool pauses)
+{
+	const std::string key = plan.required("timer");
+
+	plan.connection.require_1_4("pausing a cron rule");
+	plan.title = fmt::format("{} a cron rule of queue {}", pauses ? "Pause" : "Resume", in_quotes(plan.queue));
+	plan.verb = pauses ? "Pause the rule" : "Resume the rule";
+	plan.effect = pauses ? "It sends nothing until it is resumed, even if a deployment declares it again."
+						 : "It goes on with its next time. The runs in between are not made up.";
+	if (plan.is_preview)
+		look_at(plan, key, true);
+	plan.statement = plan.call(pauses ? Sql("pause_cron") : Sql("resume_cron")).sql(", ").value(key).sql(")");
+	plan.judge = [=](const Result &result) {
+		if (result.value().view() == "absent")
+			return unchanged(no_rule(key));
+		if (result.value().view() == "kept")
+			return Outcome{true,
+						   fmt::format("The cron rule {} is {} paused.", in_quotes(key), pauses ? "already" : "not")};
+		return changed(1, fmt::format("{} the cron rule {}.", pauses ? "Paused" : "Resumed", in_quotes(key)));
+	};
+}
+
 } // namespace
 
 void
@@ -179,7 +202,9 @@ plan_run_cron(Plan &plan)
 
 	plan.title = "Run a cron rule of queue " + in_quotes(plan.queue) + " now";
 	plan.verb = "Run now";
-	if (rule.empty())
+	if (!rule.empty() && rule[0]["next_at"].is_null())
+		plan.obstacle = "The rule is paused. Resume it first.";
+	if (!plan.obstacle.empty())
 		return;
 	if (is_job(plan, rule[0]["message_id"].text()))
 	{
@@ -202,6 +227,18 @@ plan_run_cron(Plan &plan)
 		return pushed.empty() ? unchanged(no_rule(key))
 							  : changed(1, "The rule's message was sent with the id " + pushed.value().text() + ".");
 	};
+}
+
+void
+plan_pause_cron(Plan &plan)
+{
+	switch_rule(plan, true);
+}
+
+void
+plan_resume_cron(Plan &plan)
+{
+	switch_rule(plan, false);
 }
 
 void

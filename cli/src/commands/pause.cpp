@@ -14,8 +14,10 @@ switch_deliveries(const Arguments &arguments, const char *action)
 {
 	Steering steering(arguments);
 
+	arguments.at_most_one_of({"group", "cron"});
 	steering.take({"group"});
-	return steering.perform(action, true);
+	steering.take_as("cron", "timer");
+	return arguments.has("cron") ? steering.perform(std::string(action) + "-cron") : steering.perform(action, true);
 }
 
 const CommandEntry pause_entry({
@@ -24,9 +26,12 @@ const CommandEntry pause_entry({
 	"QUEUE",
 	1,
 	1,
-	"stop the deliveries of a queue or a group",
+	"stop the deliveries of a queue or a group, or a cron rule",
 	"Stops deliveries until queen resume. Messages are still accepted, and workers can finish those that they have.",
-	{{"group", 'g', "GROUP", "pause only this consumer group of a log queue"}, dry_run_option, format_option},
+	{{"group", 'g', "GROUP", "pause only this consumer group of a log queue"},
+	 {"cron", 0, "KEY", "pause only this cron rule"},
+	 dry_run_option,
+	 format_option},
 	{
 		{"Pause a queue", "queen pause mail"},
 		{"Pause one consumer group", "queen pause orders --group billing"},
@@ -40,9 +45,12 @@ const CommandEntry resume_entry({
 	"QUEUE",
 	1,
 	1,
-	"let a paused queue or group deliver again",
+	"let a paused queue, group or cron rule go on",
 	"Undoes queen pause. A queue and its groups are paused independently, so give the same arguments.",
-	{{"group", 'g', "GROUP", "resume this consumer group of a log queue"}, dry_run_option, format_option},
+	{{"group", 'g', "GROUP", "resume this consumer group of a log queue"},
+	 {"cron", 0, "KEY", "resume this cron rule"},
+	 dry_run_option,
+	 format_option},
 	{
 		{"Resume a queue", "queen resume mail"},
 		{"Resume one consumer group", "queen resume orders --group billing"},

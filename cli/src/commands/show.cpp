@@ -219,13 +219,17 @@ command_for(Remedy remedy, const Row &job)
 }
 
 std::string
-remark_on(const Row &job)
+remark_on(Connection &db, const Row &job)
 {
+	const std::optional<JobProgress> progress = progress_of(db, job);
 	const Explanation explanation = explain_job(job);
 	const std::string command = command_for(explanation.remedy, job);
 
-	return fmt::format("\n{}\n{}{}",
+	return fmt::format("\n{}\n{}{}{}",
 					   coloured(for_terminal(explanation.why), explanation.is_trouble ? Colour::red : Colour::bold),
+					   progress ? fmt::format("Progress {}: {} {}\n", human_age(progress->age), progress->amount,
+											  for_terminal(progress->text))
+								: "",
 					   explanation.advice.empty() ? "" : explanation.advice + "\n",
 					   command.empty() ? "" : "  " + for_terminal(command) + "\n");
 }
@@ -408,7 +412,7 @@ show_message(Connection &db, RowFormat format, const FoundMessage &found)
 				  {"payload"},
 				  {"result"},
 				  {"last_error"}},
-				 is_job ? remark_on(found.row) : "", details);
+				 is_job && format == RowFormat::table ? remark_on(db, found.row) : "", details);
 }
 
 void
@@ -440,6 +444,27 @@ id_at_offset(Connection &db, const Arguments &arguments)
 }
 
 ExitStatus
+show_runs(const Arguments &arguments, RowFormat format)
+{
+	if (arguments.operand(1))
+		throw UsageError("an id and --cron cannot be used together");
+
+	const Result runs = cron_runs(*arguments.connect(), arguments.operands[0], *arguments.text("cron"));
+
+	RowPrinter(format, {{"due_at", Show::age, Keep::always, "due"},
+						{"outcome", Show::state},
+						{"skipped", Show::by_type, Keep::if_used},
+						{"duration"},
+						{"attempts"},
+						{"message_id", Show::id},
+						{"error", Show::error, Keep::if_used}})
+		.print(runs);
+	if (runs.empty() && format == RowFormat::table)
+		note("The rule has not been due yet, or there is no such rule.");
+	return ExitStatus::ok;
+}
+
+ExitStatus
 show(const Arguments &arguments)
 {
 	const RowFormat format = row_format(arguments);
@@ -450,6 +475,10 @@ show(const Arguments &arguments)
 
 	arguments.at_most_one_of({"raw", "format"});
 	arguments.at_most_one_of({"raw", "step"});
+	for (const char *option : {"raw", "step", "only", "offset", "partition"})
+		arguments.at_most_one_of({"cron", option});
+	if (arguments.has("cron"))
+		return show_runs(arguments, format);
 	if (only && (!arguments.has("step") || (only != "unfinished" && only != "dead")))
 		throw UsageError("--only needs --step, and must be unfinished or dead");
 	if (!id && !may_be_id && arguments.has("step"))
@@ -516,6 +545,7 @@ const CommandEntry show_entry({
 	 {"offset", 0, "OFFSET", "the message at this offset, in place of an id"},
 	 {"step", 0, "STEP", "list only the jobs of this step, all of them; that of a job's needs is \"needs\""},
 	 {"only", 0, "WHICH", "with --step: the unfinished or the dead ones"},
+	 {"cron", 0, "KEY", "list the last runs of this cron rule"},
 	 {"raw", 0, nullptr, "print only the content: JSON and a newline, or the very bytes"},
 	 format_option},
 	{{"A queue", "queen show mail"},

@@ -28,7 +28,11 @@ send_signal(const Arguments &arguments)
 	steering.take_as("dedup-key", "dedup_key");
 	steering.parameters["step"] = arguments.operands[name_at];
 	if (const OptionalText value = arguments.operand(name_at + 1))
+	{
+		if (value->find_first_not_of(" \t\r\n") == std::string::npos)
+			throw UsageError("\"value\" must not be empty");
 		steering.parameters["value"] = *value;
+	}
 	if (name_at == 2)
 		steering.parameters["id"] =
 			queries::is_uuid(id) ? id : queries::whole_job_id(steering.connection(), arguments.operands[0], id);

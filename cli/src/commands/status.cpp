@@ -26,18 +26,24 @@ constexpr std::int64_t problems_on_terminal = 20;
 constexpr size_t most_type_commands = 3;
 
 Statement
-problems_of(const std::set<std::string> &queues)
+problems_of(Connection &connection, const std::set<std::string> &queues)
 {
 	Statement statement(
 		"SELECT severity, code, tenant, queue, consumer_group, since, message, detail, hint, tenant <> ");
+	const bool has_subjects = queries::has_stat_problems(connection);
+	const Sql function = has_subjects ? Sql("queen.stat_problems") : Sql("queen.list_problems");
 
-	statement.sql(queries::own_tenant).sql(" AS _is_foreign FROM ");
+	statement.sql(queries::own_tenant)
+		.sql(has_subjects ? Sql(" AS _is_foreign, subject AS _subject, message_id AS _message_id FROM ")
+						  : Sql(" AS _is_foreign, NULL AS _subject, NULL AS _message_id FROM "));
 	if (queues.empty())
-		return statement.sql("queen.list_problems(max_rows => 2147483647)");
+		return statement.sql(function).sql("(max_rows => 2147483647)");
 	/* each call also returns the problems of the database */
 	return statement.sql("unnest(")
 		.array(std::vector(queues.begin(), queues.end()))
-		.sql("::text[]) WITH ORDINALITY q (name, n), queen.list_problems(q.name, 2147483647) WITH ORDINALITY p "
+		.sql("::text[]) WITH ORDINALITY q (name, n), ")
+		.sql(function)
+		.sql("(q.name, 2147483647) WITH ORDINALITY p "
 			 "WHERE p.queue IS NOT NULL OR q.n = 1 "
 			 "ORDER BY array_position('{critical,warning}', severity), q.n, p.ordinality");
 }
@@ -86,7 +92,15 @@ command_for(const Row &problem)
 	/* in this session, the name would mean another queue */
 	if (problem["queue"].is_null() || problem["_is_foreign"].boolean())
 		return "";
-	if (code == "new_dead_letters" || code == "many_dead_letters")
+	if (!problem["_message_id"].is_null() && (code == "long_running" || code.starts_with("cron_")))
+		return shell_command("show", {queue[0], problem["_message_id"].text()});
+	if (!problem["_subject"].is_null() && code.starts_with("cron_"))
+		return shell_command(code == "cron_paused" ? "resume" : "show", queue, {"--cron", problem["_subject"].text()});
+	if (!problem["_subject"].is_null() && code == "slow_jobs")
+		return shell_command("throughput", queue, {"--type", problem["_subject"].text(), "--period", "1d"});
+	if (code == "jobs_keep_failing")
+		return shell_command("retrying", queue);
+	if (code.ends_with("_dead_letters"))
 		return shell_command("dead", queue);
 	if (code == "handler_blocked" || code == "handler_differs")
 		return shell_command("workers", queue, {"--handlers"});
@@ -258,7 +272,8 @@ run_status(const Arguments &arguments)
 		throw Error(std::string("option --") + list->option + " needs a proxy of a cluster, and this database is none");
 	try
 	{
-		problems = find_problems(*connection, problems_of({arguments.operands.begin(), arguments.operands.end()}));
+		problems = find_problems(*connection,
+								 problems_of(*connection, {arguments.operands.begin(), arguments.operands.end()}));
 	}
 	catch (Error &error)
 	{

@@ -19,13 +19,13 @@ namespace
 using namespace std::chrono_literals;
 
 std::int64_t
-minutes_of(const Arguments &arguments, const char *option, std::int64_t otherwise)
+minutes_of(const Arguments &arguments, const char *option, std::int64_t otherwise, std::chrono::days most)
 {
 	const std::chrono::milliseconds time = arguments.duration(option, std::chrono::minutes(otherwise));
 
-	if (time % 1min != 0ms || time < 1min || time > 24h)
+	if (time % 1min != 0ms || time < 1min || time > most)
 		throw UsageError(fmt::format("invalid value \"{}\" for option --{}", *arguments.text(option), option),
-						 "It must be whole minutes, from 1min to 1d.");
+						 fmt::format("It must be whole minutes, from 1min to {}d.", most.count()));
 	return time / 1min;
 }
 
@@ -59,15 +59,59 @@ print_total(const Result &steps)
 							 human_count(sum("dead"))));
 }
 
+/* The table has fixed steps, and what memory lacks: types, times, and more than a day. */
+ExitStatus
+print_history(const Arguments &arguments, std::int64_t period)
+{
+	const RowFormat format = row_format(arguments);
+
+	if (arguments.has("step"))
+		throw UsageError("option --step cannot be used with --type, nor with a period of more than a day",
+						 "The steps are 15 minutes within a day, an hour within a week, and beyond that a day.");
+
+	const auto db = arguments.connect();
+
+	db->require_1_4("the history of a type, or of more than a day");
+
+	const Result steps = queries::run_with_right(
+		*db, "admin",
+		Statement("SELECT *, to_char(start_at, 'YYYY-MM-DD HH24:MI') AS _time FROM queen.stat_history(")
+			.value_or_null(arguments.operand(0))
+			.named("consumer_group", arguments.text("group"))
+			.named("type", arguments.text("type"))
+			.named("period", fmt::format("{} minutes", period))
+			.named("until", time_option(*db, arguments, "until"))
+			.sql(", tenant => ")
+			.sql(queries::own_tenant)
+			.sql(")"));
+
+	RowPrinter(format, {{"_time", Show::whole, Keep::always, "from"},
+						{"added", Show::by_type, Keep::if_used},
+						{"completed"},
+						{"failed"},
+						{"dead"},
+						{"backlog", Show::by_type, Keep::if_used},
+						{"wait_mean", Show::seconds, Keep::if_used, "wait"},
+						{"run_mean", Show::seconds, Keep::if_used, "run"},
+						{"run_max", Show::seconds, Keep::if_used, "longest"}})
+		.print(steps, [&](const Row &row) { return format != RowFormat::table || !row["completed"].is_null(); });
+	if (format == RowFormat::table && steps[steps.size() - 1]["completed"].is_null())
+		note("Nothing is known of this period.");
+	return ExitStatus::ok;
+}
+
 ExitStatus
 throughput(const Arguments &arguments)
 {
 	const RowFormat format = row_format(arguments);
-	const std::int64_t period = minutes_of(arguments, "period", 60);
-	const std::int64_t step = minutes_of(arguments, "step", step_for(period));
+	const std::int64_t period = minutes_of(arguments, "period", 60, std::chrono::days(1000));
+	const std::int64_t step = minutes_of(arguments, "step", step_for(period), std::chrono::days(1));
 
-	if (arguments.has("group") && !arguments.operand(0))
-		throw UsageError("option --group needs a queue");
+	for (const char *option : {"group", "type"})
+		if (arguments.has(option) && !arguments.operand(0))
+			throw UsageError(fmt::format("option --{} needs a queue", option));
+	if (arguments.has("type") || std::chrono::minutes(period) > 24h)
+		return print_history(arguments, period);
 
 	const auto db = arguments.connect();
 
@@ -110,9 +154,10 @@ const CommandEntry throughput_entry({
 	1,
 	"show how many messages came and went in the last hour",
 	"Prints a row for each step of a period, for one queue or for all together. backlog and oldest are the peaks within "
-	"the step. An empty value is unknown, as while the server was down. Up to a day is kept. Needs the reader privilege or "
+	"the step. An empty value is unknown, as while the server was down. Beyond a day, and for a type, the steps are those of queen.stat_history. Needs the reader privilege or "
 	"pg_monitor.",
 	{{"group", 'g', "GROUP", "only this consumer group of a log"},
+	 {"type", 0, "TYPE", "only the jobs of this type, with their times"},
 	 {"period", 0, "DURATION", "how far back (default 1h)"},
 	 {"step", 0, "DURATION", "the length of a step; by default one that gives up to 24 rows"},
 	 {"until", 0, "TIME", "when the period ends; 2h means two hours ago"},

@@ -6,14 +6,41 @@
 namespace queen::cli::queries
 {
 
+bool
+has_stat_problems(Connection &connection)
+{
+	return !connection.is_before_1_4() && !connection.spans_cluster();
+}
+
 Result
 problems(Connection &connection, const OptionalText &queue, std::int64_t max_rows)
 {
-	return connection.run(Statement("SELECT * FROM queen.list_problems(tenant => ")
+	return connection.run(
+		Statement(has_stat_problems(connection)
+					  ? Sql("SELECT * FROM queen.stat_problems(tenant => ")
+					  : Sql("SELECT *, NULL AS subject, NULL AS message_id FROM queen.list_problems(tenant => "))
+			.sql(own_tenant)
+			.named("queue", queue)
+			.named("max_rows", max_rows)
+			.sql(")"));
+}
+
+Result
+dismissed_problems(Connection &connection, const OptionalText &queue)
+{
+	if (!has_stat_problems(connection))
+		return Result();
+	return connection.run(Statement("SELECT * FROM queen.stat_problems(tenant => ")
 							  .sql(own_tenant)
 							  .named("queue", queue)
-							  .named("max_rows", max_rows)
-							  .sql(")"));
+							  .sql(R"(, max_rows => 10000, options => '{"with_dismissed": true}') WHERE dismissed)"));
+}
+
+Result
+cron_runs(Connection &connection, const std::string &queue, const std::string &key)
+{
+	connection.require_1_4("listing the runs of a cron rule");
+	return connection.run(Statement("SELECT * FROM queen.list_cron_runs(").value(queue).sql(", ").value(key).sql(")"));
 }
 
 Result
@@ -73,16 +100,6 @@ count_waiting(Connection &connection, const OptionalText &queue)
 	for (const auto &[name, count] : waiting_jobs(connection))
 		sum += !queue || name == queue ? count : 0;
 	return sum;
-}
-
-Result
-total_throughput(Connection &connection, const std::string &period, const std::string &step)
-{
-	return connection.run(Statement("SELECT * FROM queen.throughput(tenant => ")
-							  .sql(own_tenant)
-							  .named("period", period)
-							  .named("step", step)
-							  .sql(")"));
 }
 
 Result

@@ -15,8 +15,18 @@ namespace queen::cli::queries
 /* The session's tenant as an expression. Without it, members of pg_monitor get all tenants. */
 inline constexpr Sql own_tenant = "coalesce(nullif(current_setting('queen.tenant', true), ''), repeat('0', 32))::uuid";
 
-/* queen.list_problems. Those of the database have a null queue, and are included even if a queue is given. */
+/* It needs version 1.4, and a proxy lacks it. */
+bool has_stat_problems(Connection &connection);
+
+/*
+ * queen.stat_problems, or else queen.list_problems with a null subject and message_id. Those of the database have a null
+ * queue, and are included even if a queue is given.
+ */
 Result problems(Connection &connection, const OptionalText &queue, std::int64_t max_rows);
+Result dismissed_problems(Connection &connection, const OptionalText &queue);
+
+/* queen.list_cron_runs */
+Result cron_runs(Connection &connection, const std::string &queue, const std::string &key);
 
 /* queen.sum_queue_stats */
 Result queue_totals(Connection &connection);
@@ -42,10 +52,6 @@ std::map<std::string, std::int64_t> waiting_jobs(Connection &connection);
 
 /* Those of one queue, or of all. */
 std::int64_t count_waiting(Connection &connection, const OptionalText &queue);
-
-/* queen.throughput of all queues together. */
-Result total_throughput(Connection &connection, const std::string &period = "1 hour",
-						const std::string &step = "1 minute");
 
 /* As pg_stat_queen_groups, the greatest backlog first. Of a cluster, only the columns that the pages show. */
 Result groups_of(Connection &connection, const std::string &queue, std::int64_t max_rows = 100);

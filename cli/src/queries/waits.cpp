@@ -5,6 +5,8 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+#include <cmath>
 #include <map>
 
 #include "output/units.h"
@@ -109,6 +111,41 @@ explain_standing(const Row &standing)
 		return ahead == 0 ? "A consumer is working on it." : "A consumer is working on its partition.";
 	return ahead == 0 ? "It is the next of its partition."
 					  : "It waits for " + counted(ahead, "earlier message") + " of its partition.";
+}
+
+std::optional<JobProgress>
+progress_of(Connection &db, const Row &job)
+{
+	if (job["state"].view() == "completed" || job["headers"].view().find("\"queen_progress\"") == std::string::npos)
+		return std::nullopt;
+
+	/* The row's headers may be masked, and a sender can put anything there. */
+	const Result found = db.run(
+		Statement("SELECT done, total, least(floor(done * 100 / nullif(total, 0)), 100) AS percent, "
+				  "left(p ->> 'text', 200) AS text, extract(epoch FROM now()) - at / 1000 AS age FROM queen.get_job(")
+			.value(job["queue"].text())
+			.sql(", ")
+			.value(job["message_id"].text())
+			.sql(
+				"), jsonb_extract_path(headers, 'queen_progress') p, LATERAL (SELECT max(n) FILTER (WHERE k = 'done'), "
+				"max(n) FILTER (WHERE k = 'total'), max(n) FILTER (WHERE k = 'at') FROM unnest('{done,total,at}'::text[]) k, "
+				"LATERAL (SELECT round(v::numeric, 2) FROM jsonb_path_query(p -> k, "
+				"'strict $ ? (@ >= 0 && @ <= 1e18)') v) x (n)) f (done, total, at) "
+				"WHERE at >= CASE state WHEN 'running' THEN extract(epoch FROM started_at) * 1000 - 1 ELSE 0 END"));
+
+	if (found.empty())
+		return std::nullopt;
+
+	const auto number = [&](const char *column) {
+		const Cell cell = found[0][column];
+
+		return cell.view().ends_with(".00") ? human_count(std::llround(cell.number())) : cell.text();
+	};
+	const bool has_both = !found[0]["done"].is_null() && found[0]["total"].number() > 0;
+
+	return JobProgress{number("done") + (has_both ? " of " + number("total") : ""),
+					   has_both ? found[0]["percent"].text() : "", found[0]["text"].text(),
+					   std::max(0.0, found[0]["age"].number())};
 }
 
 } // namespace queen::cli::queries

@@ -35,6 +35,18 @@ Explanation explain_job(const Row &job);
 /* For a row of standings_of. */
 std::string explain_standing(const Row &standing);
 
+/* What a job has last said of itself. */
+struct JobProgress
+{
+	std::string amount;	 /* "40 of 100", "40" or empty */
+	std::string percent; /* a whole number, or empty without a total */
+	std::string text;
+	double age;
+};
+
+/* Nothing for a job that has completed, or whose running attempt has reported none. */
+std::optional<JobProgress> progress_of(Connection &db, const Row &job);
+
 } // namespace queen::cli::queries
 
 #endif

@@ -22,6 +22,7 @@ namespace
 
 constexpr int most_grid_lines = 4;
 constexpr int most_time_labels = 6;
+constexpr std::int64_t hour = 3600;
 constexpr std::int64_t day = 86400;
 constexpr std::int64_t round_durations[] = {1,	 2,	  5,	10,	  15,	30,	   60,	  120,	 300,
 											600, 900, 1800, 3600, 7200, 10800, 21600, 43200, day};
@@ -154,7 +155,7 @@ marks(const Chart &chart, double top)
 	std::string svg;
 
 	for (size_t at = 0; at < steps; at++)
-		if (!chart.series[0].samples[at])
+		if (!chart.series[0].samples[at] && !chart.is_sparse)
 			unknown += fmt::format("M{} 0h1v100h-1z", at);
 
 	for (const Series &series : chart.series)
@@ -202,10 +203,11 @@ time_axis(const Chart &chart)
 
 	for (std::int64_t time = (chart.start + spacing - 1) / spacing * spacing; time < chart.start + span;
 		 time += spacing)
-		svg += fmt::format(R"(<text class="time" x="{:.1f}%" y="100%" dy="18" data-time="{}">{}</text>)",
+		svg += fmt::format(R"(<text class="time" x="{:.1f}%" y="100%" dy="18"{}>{}</text>)",
 						   100.0 * (static_cast<double>(time - chart.start) + 0.5 * static_cast<double>(chart.step)) /
 							   static_cast<double>(span),
-						   time, utc(time, "%H:%M UTC"));
+						   spacing < day ? fmt::format(R"( data-time="{}")", time) : "",
+						   utc(time, spacing < day ? "%H:%M UTC" : "%b %d"));
 	return svg;
 }
 
@@ -217,17 +219,29 @@ gap_label(const Chart &chart)
 	const auto gap = std::ranges::find_if(samples, is_known) - samples.begin();
 	const double percent = 100.0 * static_cast<double>(gap) / static_cast<double>(samples.size());
 
-	return percent < 25 ? "" : fmt::format(R"(<text class="gap" x="{:.1f}%" y="46%">no data</text>)", percent / 2);
+	return percent < 25 || chart.is_sparse
+			   ? ""
+			   : fmt::format(R"(<text class="gap" x="{:.1f}%" y="46%">no data</text>)", percent / 2);
 }
 
 std::string
 shown(const Chart &chart, const std::optional<double> &sample)
 {
 	if (!sample)
-		return "unknown";
+		return chart.is_sparse ? "none" : "unknown";
 	if (chart.is_duration)
 		return human_duration(*sample);
 	return *sample < 100 ? human_number(*sample) : human_count(std::llround(*sample));
+}
+
+/* The script shows times in the visitor's zone. Days are those of UTC. */
+std::string
+step_label(std::int64_t time, std::int64_t step)
+{
+	if (step >= day)
+		return utc(time, "%Y-%m-%d");
+	return fmt::format(R"(<span data-time="{}"{}>{}</span>)", time, step >= hour ? " data-dated" : "",
+					   utc(time, step >= hour ? "%Y-%m-%d %H:%M UTC" : "%H:%M UTC"));
 }
 
 /* The script takes its tooltips from here. */
@@ -243,7 +257,7 @@ table(const Chart &chart)
 	{
 		const std::int64_t time = chart.start + chart.step * static_cast<std::int64_t>(at);
 
-		html += fmt::format(R"(<tr><td><span data-time="{}">{}</span>{}</td>)", time, utc(time, "%H:%M UTC"),
+		html += fmt::format("<tr><td>{}{}</td>", step_label(time, chart.step),
 							chart.is_growing && at + 1 == steps_of(chart) ? ", so far" : "");
 		for (const Series &series : chart.series)
 			html += "<td>" + shown(chart, series.samples[at]) + "</td>";
@@ -258,9 +272,10 @@ std::string
 chart_html(const Chart &chart)
 {
 	const Chart drawn = without_overlaps(chart);
-	const double peak = std::max(peak_of(drawn), 1.0);
-	const auto spacing =
-		static_cast<double>((chart.is_duration ? round_duration : round_number)(peak / most_grid_lines));
+	const double unit = chart.is_sparse && peak_of(drawn) < 1 ? 0.001 : 1;
+	const double peak = std::max(peak_of(drawn), unit);
+	const double spacing = unit * static_cast<double>((chart.is_duration && unit == 1 ? round_duration : round_number)(
+									  peak / unit / most_grid_lines));
 	const double top = std::ceil(peak / spacing) * spacing;
 	std::string legend;
 

@@ -36,11 +36,12 @@ struct Series
 struct Chart
 {
 	const char *title;
-	std::int64_t start; /* of the first step, in seconds since the epoch */
-	std::int64_t step;	/* in seconds */
+	std::int64_t start = 0; /* of the first step, in seconds since the epoch */
+	std::int64_t step = 0;	/* in seconds */
 	std::vector<Series> series;
 	bool is_duration = false; /* the samples are seconds */
 	bool is_growing = false;  /* the last step is still being counted */
+	bool is_sparse = false;	  /* a step without a sample had nothing to measure, and is not unknown */
 };
 
 /* A figure with a legend, axes, and the same values as a table. All series have the same number of samples, at least one. */

@@ -1,66 +1,21 @@
 /*
- * figures.cpp: the figures, tables and charts that several pages show. See figures.h.
+ * figures.cpp: the figures and tables that several pages show. See figures.h.
  */
 #include "ui/figures.h"
 
 #include <algorithm>
 #include <cmath>
-#include <set>
 
 #include "output/units.h"
 #include "output/values.h"
 #include "ui/chart.h"
 #include "ui/sessions.h"
-#include "ui/type_figures.h"
 
 namespace queen::cli::ui
 {
 
 namespace
 {
-
-constexpr int few_findings = 4;
-constexpr int few_troubled_types = 5;
-constexpr int most_findings = 500;
-
-/* A chart of a server that has just started leaves out the time before, but keeps so many steps. */
-constexpr int fewest_steps = 20;
-
-/* Where a problem of a queue is looked into; others lead to the queue's page. */
-struct Remedy
-{
-	std::string_view code;
-	const char *label;
-	const char *page;
-	const char *ending;
-	const char *advice = nullptr; /* in place of a hint that names the SQL for what that page shows */
-};
-
-constexpr Remedy remedies[] = {
-	{"no_consumer", "Workers", "/queue", "#workers"},
-	{"stalled", "Workers", "/queue", "#workers", "Its workers are stuck, or every attempt fails. See what they hold."},
-	{"handler_blocked", "Handler", "/queue", "#workers"},
-	{"handler_differs", "Handler", "/queue", "#workers"},
-	{"lapsed_messages", "Workers", "/queue", "#workers"},
-	{"old_backlog", "Backlog", "/queue", "#charts"},
-	{"unused_group", "Groups", "/queue", "#groups"},
-	{"at_limit", "Limits", "/queue", "#limits", "More workers will not help. Raise the limit if it is too low."},
-	{"paused", "Queue", "/queue", "", "Resume it when the reason for the pause is gone."},
-	{"blocked_partitions", "Partitions", "/queue", "#blocked",
-	 "Fix the cause of the error and retry the group, or skip the message."},
-	{"expired_jobs", "Options", "/queue", "#options"},
-	{"new_dead_letters", "Causes", "/dead", "", "Fix the cause, then retry them."},
-	{"many_dead_letters", "Causes", "/dead", "", "Retry or discard them."},
-	{"failing_jobs", "Jobs", "/messages", "&state=failed", "Fix the cause, then run or retry the jobs."},
-	{"retrying_jobs", "Jobs", "/messages", "&state=failed", "Fix the cause, then run or retry the jobs."},
-	{"postponed_jobs", "Jobs", "/messages", "&state=scheduled", "See what the jobs wait for."},
-	{"needs_dead_job", "Jobs", "/messages", "&state=waiting", "Retry the dead job, or cancel the one that waits."},
-	{"late_timers", "Schedules", "/schedules", ""},
-	{"failing_timers", "Schedules", "/schedules", "", "Look at their last errors."},
-};
-
-constexpr std::string_view cluster_codes[] = {"node_away",	"node_refused",	  "map_incomplete",
-											  "move_stuck", "outbox_failing", "outbox_slow"};
 
 bool
 is_denied(const Error &error)
@@ -133,12 +88,6 @@ queues_of_1_1(Connection &db, const queries::QueueSelection &selection)
 		selection);
 }
 
-std::optional<double>
-sample_of(const Cell &cell, double divisor = 1)
-{
-	return cell.is_null() || divisor <= 0 ? std::nullopt : std::optional(cell.number() / divisor);
-}
-
 /* What was added to each queue in the whole minutes of the last hour. */
 std::vector<Samples>
 recent_additions(Connection &db, const std::vector<std::string> &names)
@@ -152,48 +101,6 @@ recent_additions(Connection &db, const std::vector<std::string> &names)
 						 "date_trunc('minute', now())) t WHERE t.added IS NOT NULL ORDER BY q.n, t.start_at")))
 		all[row["n"].integer() - 1].push_back(row["added"].number());
 	return all;
-}
-
-void
-add_remedy(Data &finding, Request &request, Row problem)
-{
-	const std::string queue = problem["queue"].text();
-	const Remedy *known = std::ranges::find(remedies, problem["code"].view(), &Remedy::code);
-	const Remedy remedy = known != std::end(remedies) ? *known : Remedy{"", "Queue", "/queue", ""};
-	const Url url(remedy.page, {{remedy.page == std::string_view("/queue") ? "name" : "queue", queue}});
-
-	/* the advice for workers does not suit a handler, nor that for dead jobs a log */
-	if (remedy.advice != nullptr && problem["hint"].view().find(" its handler ") == std::string_view::npos &&
-		problem["hint"].view().find(" with queen.seek") == std::string_view::npos)
-		finding["advice"] = remedy.advice;
-
-	/* A group may be stopped by its own pause, by its queue's, or by both. The queue's page shows which. */
-	if (remedy.code == "paused" && problem["consumer_group"].is_null())
-		finding["resume"] = request.action("resume", {{"queue", queue}});
-	if (url.path != request.url.path || *remedy.ending != '\0')
-		finding["remedy"] = {{"label", remedy.label}, {"url", url.text() + remedy.ending}};
-}
-
-/* Returns the queue and code of a problem for each type that was added. */
-std::multiset<Url::Parameter>
-add_troubled_types(Data &part, Connection &db, const OptionalText &queue)
-{
-	if (db.is_before_1_3())
-		return {};
-
-	const Result types =
-		queries::job_types(db, {.queue = queue, .only_troubled = true, .max_rows = few_troubled_types});
-	std::multiset<Url::Parameter> told;
-
-	for (const Row type : types)
-	{
-		part[type["state"].text() + "_types"].add(type_figures(type));
-		told.emplace(type["queue"].text(), type["state"].text() + "_jobs");
-	}
-	if (const std::int64_t more = types.empty() ? 0 : types[0]["_total"].integer() - types.size(); more > 0)
-		part["more_types"] = {{"count", counted(more, "more type is", "more types are")},
-							  {"url", Url("/types", {{"queue", queue}})}};
-	return told;
 }
 
 } // namespace
@@ -361,100 +268,6 @@ queue_table(Request &request, const Queues &queues, int max_rows, bool (*is_left
 	table["has_rows"] = !names.empty();
 	table["has_stats"] = !queues.handicap;
 	return table;
-}
-
-std::int64_t
-add_findings(Data &part, Request &request, const OptionalText &queue)
-{
-	const bool wants_all = request.text("problems") == "all";
-	const std::multiset<Url::Parameter> told = add_troubled_types(part, request.db(), queue);
-	const Result problems = queries::problems(request.db(), queue, wants_all ? most_findings : few_findings);
-	const std::int64_t more = problems.empty() ? 0 : problems[0]["total"].integer() - problems.size();
-	std::int64_t total = std::ssize(told) + more;
-
-	for (const Row problem : problems)
-	{
-		if (told.contains({problem["queue"].text(), problem["code"].text()}))
-			continue;
-		total++;
-
-		const std::string_view severity = problem["severity"].view();
-		const bool quotes_errors =
-			problem["code"].view() == "failing_jobs" || problem["code"].view() == "postponed_jobs";
-		Data &finding =
-			part["findings"].add({{"severity", severity},
-								  {"tone", severity == "notice" ? "info" : severity},
-								  {"what", problem["message"]},
-								  {"why", request.mask.is_on() && quotes_errors ? Data() : problem["detail"]},
-								  {"advice", problem["hint"]}});
-
-		if (std::ranges::count(cluster_codes, problem["code"].view()) > 0)
-			finding["remedy"] =
-				request.url.path == "/cluster" ? Data() : Data{{"label", "Cluster"}, {"url", Url("/cluster")}};
-		else if (problem["code"].view() == "handlers_off" || problem["code"].view() == "handler_waiting")
-			finding["remedy"] = {{"label", "Handlers"}, {"url", "/workers#handlers"}};
-		else if (!problem["queue"].is_null())
-			add_remedy(finding, request, problem);
-	}
-	part["total"] = total > 0 ? human_count(total) : "";
-	if (more > 0)
-		part["more"] = {{"count", human_count(more)},
-						{"all_url", wants_all ? Data() : Data(request.url.with("problems", "all"))}};
-	return total;
-}
-
-void
-add_charts(Data &part, const Result &throughput, int step_minutes, const std::vector<Result> &left_out)
-{
-	int first = 0;
-
-	while (first < throughput.size() && throughput[first]["added"].is_null())
-		first++;
-	if (first == throughput.size())
-		return;
-	first = std::max(0, std::min(first, throughput.size() - fewest_steps));
-
-	const auto samples = [&](const char *column, bool is_rate) {
-		Samples all;
-
-		for (int at = first; at < throughput.size(); at++)
-			all.push_back(sample_of(throughput[at][column], is_rate ? throughput[at]["minutes"].number() : 1));
-		return all;
-	};
-	const std::int64_t start = std::llround(epoch_of(throughput[first]["start_at"].view()));
-	const std::int64_t step = std::int64_t{60} * step_minutes;
-	const auto net_rates = [&](const char *column) {
-		Samples rates = samples(column, true);
-
-		for (const Result &minutes : left_out)
-			for (const Row minute : minutes)
-			{
-				const std::int64_t offset = std::llround(epoch_of(minute["start_at"].view())) - start;
-				const int at = static_cast<int>(offset / step);
-
-				if (offset >= 0 && at < std::ssize(rates) && rates[at])
-					rates[at] = std::max(0.0, *rates[at] -
-												  minute[column].number() / throughput[first + at]["minutes"].number());
-			}
-		return rates;
-	};
-
-	part["rate_chart"] =
-		Data::html(chart_html({.title = "Messages per minute",
-							   .start = start,
-							   .step = step,
-							   .series = {{"Completed", "completed", Mark::bars, net_rates("completed")},
-										  {"Failed", "failed", Mark::bars, samples("failed", true)},
-										  {"Dead", "dead", Mark::bars, samples("dead", true), true},
-										  {"Added", "added", Mark::line, net_rates("added")}},
-							   .is_growing = true}));
-	part["backlog_chart"] = Data::html(
-		chart_html({"Backlog", start, step, {{"Waiting", "backlog", Mark::area, samples("backlog", false)}}}));
-	part["age_chart"] = Data::html(chart_html({"Age of the oldest ready message",
-											   start,
-											   step,
-											   {{"Age", "age", Mark::area, samples("oldest_age", false)}},
-											   true}));
 }
 
 } // namespace queen::cli::ui

@@ -1,5 +1,5 @@
 /*
- * figures.h: the figures, tables and charts that several pages show.
+ * figures.h: the figures and tables that several pages show.
  */
 #ifndef QUEEN_CLI_UI_FIGURES_H
 #define QUEEN_CLI_UI_FIGURES_H
@@ -50,15 +50,6 @@ Data waiting_counter(const OptionalText &queue, std::int64_t count);
 
 /* For partials/queue_table.html: the first of those rows that are not left out, with sparklines. */
 Data queue_table(Request &request, const Queues &queues, int max_rows, bool (*is_left_out)(Row) = nullptr);
-
-/* For partials/findings.html: the worst problems and job types, or with problems=all in the address all problems. Returns their number. */
-std::int64_t add_findings(Data &part, Request &request, const OptionalText &queue);
-
-/*
- * Add the charts rate, backlog and age of a result of queen.throughput, or none if it knows nothing. What is left out
- * has the columns start_at, added and completed, for single minutes.
- */
-void add_charts(Data &part, const Result &throughput, int step_minutes, const std::vector<Result> &left_out);
 
 } // namespace queen::cli::ui
 

@@ -39,20 +39,6 @@ node_of(const FlowJob &job)
 			{"result", ""}};
 }
 
-Data
-progress_of(const Row &step)
-{
-	const std::int64_t total = step["total"].integer();
-	const std::int64_t ended = step["ended"].integer();
-	const std::int64_t completed = step["completed"].integer();
-
-	return {{"total", total},
-			{"ended", ended},
-			{"completed", completed},
-			{"text", fmt::format("{} of {} completed{}", human_count(completed), counted(total, "job"),
-								 ended > completed ? ", " + human_count(ended - completed) + " ended otherwise" : "")}};
-}
-
 struct FlowCard
 {
 	Request &request;
@@ -118,7 +104,8 @@ FlowCard::add_step(Data &rows, const Row &step, std::set<std::string> &failed) c
 				  : is_late || has_losses || is_failure	   ? "warning"
 														   : "ok"},
 		 {"url", has_jobs ? Data(request.url.with("step", name).with("jobs_after", {})) : Data()},
-		 {"progress", has_jobs ? progress_of(step) : Data()},
+		 {"progress", has_jobs ? progress_of_step(step) : Data()},
+		 {"signal", signal_for_step(request, job.queue, job.id, step)},
 		 {"result", is_failure ? Data() : step["result"]},
 		 {"failure", is_failure ? step["result"] : Data()},
 		 {"forget",
@@ -179,6 +166,33 @@ FlowCard::fill_holdup(Data &holdup) const
 }
 
 } // namespace
+
+Data
+progress_of_step(const Row &step)
+{
+	const std::int64_t total = step["total"].integer();
+	const std::int64_t ended = step["ended"].integer();
+	const std::int64_t completed = step["completed"].integer();
+
+	return {{"total", total},
+			{"ended", ended},
+			{"completed", completed},
+			{"text", fmt::format("{} of {} completed{}", human_count(completed), counted(total, "job"),
+								 ended > completed ? ", " + human_count(ended - completed) + " ended otherwise" : "")}};
+}
+
+Data
+signal_for_step(Request &request, const std::string &queue, const std::string &id, const Row &step)
+{
+	std::string name = step["step"].text();
+
+	if (step["kind"].view() != "signal" || step["state"].view() != "waiting")
+		return {};
+	/* a second wait is listed as NAME#2 */
+	if (const size_t end = name.find_last_not_of("0123456789"); end < name.size() - 1 && name[end] == '#')
+		name.resize(end);
+	return request.action("signal", {{"queue", queue}, {"id", id}, {"step", name}});
+}
 
 void
 add_flow(Data &data, Request &request, const Row &row)

@@ -12,6 +12,10 @@ namespace queen::cli::ui
 /* Fills "flow" and "holdup" of {{>flow}}, for a row of queen.job. Both stay empty for a job without steps and links. */
 void add_flow(Data &data, Request &request, const Row &row);
 
+/* These take a row of queen.list_steps. The first is for partials/step_progress.html; the second is the link, if any. */
+Data progress_of_step(const Row &step);
+Data signal_for_step(Request &request, const std::string &queue, const std::string &id, const Row &step);
+
 } // namespace queen::cli::ui
 
 #endif

@@ -4,6 +4,7 @@
 #include "output/units.h"
 #include "queries/cluster_state.h"
 #include "ui/figures.h"
+#include "ui/findings.h"
 
 namespace queen::cli::ui
 {

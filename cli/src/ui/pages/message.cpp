@@ -214,6 +214,11 @@ fill_job(Request &request, Data &data, const Row &job)
 	data["took"] = duration_of(job["duration"]);
 	fill_timeline(request.db(), data["timeline"], job);
 	data["has_timeline"] = true;
+	if (const std::optional<JobProgress> progress = progress_of(request.db(), job))
+		data["reported"] = {{"amount", progress->amount},
+							{"percent", progress->percent},
+							{"words", request.mask.is_on() ? "" : progress->text},
+							{"age", human_age(progress->age)}};
 	add_flow(data, request, job);
 }
 

@@ -7,6 +7,8 @@
 
 #include "output/units.h"
 #include "ui/figures.h"
+#include "ui/findings.h"
+#include "ui/history.h"
 #include "ui/type_figures.h"
 
 namespace queen::cli::ui
@@ -30,15 +32,6 @@ is_internal(Row queue)
 	const std::string_view name = queue["queue"].view();
 
 	return std::ranges::count(names, name) > 0 || (name.starts_with("celery.exchange.") && name.ends_with(".pidbox"));
-}
-
-Result
-throughput_of(Connection &db, const std::vector<Row> &internal)
-{
-	std::vector<std::string> names(internal.size());
-
-	std::ranges::transform(internal, names.begin(), [](Row queue) { return queue["queue"].text(); });
-	return db.run(Statement("SELECT t.* FROM unnest(").array(names).sql("::text[]) q, queen.throughput(q) t"));
 }
 
 Data
@@ -95,8 +88,14 @@ add_statistics(Data &data, Request &request, const Result &busiest)
 	request.part(data["attention"],
 				 [&](Data &part) { part["is_well"] = add_findings(part, request, std::nullopt) == 0; });
 	request.part(data["throughput"], [&](Data &part) {
+		const Period &period = chosen_period(request);
+		std::vector<Result> left_out = {discarded_jobs(db, {})};
+
+		for (const Row queue : internal)
+			left_out.push_back(history_of(db, period, queue["queue"].text()));
 		part["is_shown"] = true;
-		add_charts(part, queries::total_throughput(db), 1, {throughput_of(db, internal), discarded_jobs(db, {})});
+		add_periods(part, request, period);
+		add_charts(part, history_of(db, period, {}), period, left_out);
 	});
 }
 

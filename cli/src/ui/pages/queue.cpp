@@ -13,6 +13,8 @@
 #include "output/values.h"
 #include "queries/messages.h"
 #include "ui/figures.h"
+#include "ui/findings.h"
+#include "ui/history.h"
 #include "ui/type_figures.h"
 #include "ui/worker_tables.h"
 
@@ -28,15 +30,6 @@ constexpr int most_rows = 1000;
 
 /* With more partitions times groups, queen.list_blocked returns only the worst of each group. */
 constexpr int fully_searched = 1000;
-
-struct Period
-{
-	std::string_view name;
-	const char *label;
-	int step_minutes;
-};
-
-constexpr Period periods[] = {{"1h", "1 hour", 1}, {"6h", "6 hours", 5}, {"1d", "1 day", 15}};
 
 class QueuePage
 {
@@ -120,20 +113,10 @@ QueuePage::add_history(Data &part, const Period &period)
 {
 	const OptionalText group = request_.text("group");
 
-	for (const Period &choice : periods)
-		part["periods"].add({{"label", choice.label},
-							 {"url", request_.url.with("period", std::string(choice.name))},
-							 {"current", &choice == &period}});
+	add_periods(part, request_, period);
 	if (group)
 		part["of_group"] = {{"group", group}, {"url", request_.url.with("group", std::nullopt)}};
-	add_charts(part,
-			   db_.run(Statement("SELECT * FROM queen.throughput(")
-						   .value(name_)
-						   .named("consumer_group", group)
-						   .named("period", period.label)
-						   .named("step", fmt::format("{} minutes", period.step_minutes))
-						   .sql(")")),
-			   period.step_minutes, {is_log_ ? Result() : discarded_jobs(db_, name_)});
+	add_charts(part, history_of(db_, period, name_, group), period, {is_log_ ? Result() : discarded_jobs(db_, name_)});
 }
 
 void
@@ -166,6 +149,8 @@ QueuePage::add_groups(Data &part)
 				{"oldest", age_of(row["oldest_ready_age"])},
 				{"completed", count_of(row["completed"])},
 				{"workers", count_of(row["consumers"])},
+				{"move",
+				 db_.is_before_1_2() ? Data() : request_.action("move-group", {{"queue", name_}, {"group", group}})},
 				/* While the queue is paused, the statistics do not tell whether the group is. */
 				{"toggle", queue_["paused"].boolean() ? Data() : toggle}};
 	});
@@ -343,20 +328,14 @@ Response
 queue_page(Request &request)
 {
 	const std::string name = request.required("name");
-	const std::string period_name = request.text("period").value_or("1h");
-	const Period *period = std::ranges::find(periods, period_name, &Period::name);
-
-	if (period == std::end(periods))
-		throw UsageError(fmt::format("invalid value \"{}\" for parameter \"period\"", period_name),
-						 "It must be 1h, 6h or 1d.");
-
+	const Period &period = chosen_period(request);
 	const Queues found = find_queues(request.db(), {.queue = name, .max_rows = 1});
 
 	if (found.rows.empty())
 		throw NotFound(fmt::format("queue \"{}\" does not exist", name),
 					   "It may have been dropped, belong to another tenant, or be closed to this role.");
 
-	Data data = QueuePage(request, found).data(*period);
+	Data data = QueuePage(request, found).data(period);
 
 	data["handicap"] = found.handicap ? Data{{"problem", *found.handicap}} : Data();
 	return Response::page("queue", name, data);

@@ -1,10 +1,13 @@
 /*
- * schedules.cpp: the page of cron rules and timers, of all queues or of one.
+ * schedules.cpp: the page of cron rules and timers, of all queues or of one, and that of a rule's runs.
  */
 #include "actions/action.h"
+#include "base/text.h"
+#include "output/units.h"
 #include "output/values.h"
 #include "queries/job_types.h"
 #include "queries/managed_queues.h"
+#include "queries/search.h"
 #include "ui/figures.h"
 
 namespace queen::cli::ui
@@ -20,6 +23,18 @@ constexpr int timers_per_queue = 5;
 /* A job that was postponed is scheduled without being a timer. */
 constexpr Sql or_has_postponed_jobs = " OR CASE WHEN kind = 'work' THEN EXISTS "
 									  "(SELECT FROM queen.list_jobs(queue, 'scheduled') WHERE timer_key IS NULL) END";
+
+constexpr Sql last_outcome =
+	", (SELECT outcome FROM queen.list_cron_runs(queue, timer_key, 3) WHERE outcome <> 'paused' LIMIT 1) AS outcome";
+
+/* A class of the stylesheet. */
+std::string_view
+tone_of(std::string_view outcome)
+{
+	if (outcome == "skipped" || outcome == "missed")
+		return "warning";
+	return outcome == "sent" ? "completed" : outcome == "waiting" ? "ready" : outcome;
+}
 
 /* For partials/more_rows.html. */
 void
@@ -40,6 +55,7 @@ find_rules(Request &request, const OptionalText &queue)
 	const auto query = [&](const Statement &queues) {
 		return Statement("SELECT queue, timer_key, cron, timezone, next_at, last_at, last_error, ")
 			.append(queries::brief_content(request.db()))
+			.sql(request.db().is_before_1_4() ? Sql(", NULL AS outcome") : last_outcome)
 			.sql(" FROM (SELECT queue FROM ")
 			.append(queues)
 			.sql(" WHERE queue COLLATE \"C\" >= ")
@@ -73,6 +89,9 @@ add_rules(Data &part, Request &request, const OptionalText &queue)
 		const Row rule = rules[i];
 		const std::string name = rule["queue"].text();
 		const std::string key = rule["timer_key"].text();
+		const bool is_paused = rule["next_at"].is_null();
+		const bool has_runs = !request.db().is_before_1_4();
+		const auto action = [&](const char *what) { return request.action(what, {{"queue", name}, {"timer", key}}); };
 
 		part["rows"].add({{"name", name},
 						  {"url", Url("/schedules", {{"queue", name}})},
@@ -81,11 +100,15 @@ add_rules(Data &part, Request &request, const OptionalText &queue)
 						  {"timezone", rule["cron"].view().starts_with("@every") ? Data() : rule["timezone"]},
 						  {"due", time_of(rule["next_at"])},
 						  {"last", time_of(rule["last_at"])},
+						  {"outcome", rule["outcome"]},
+						  {"tone", tone_of(rule["outcome"].view())},
+						  {"runs_url", has_runs ? Data(Url("/cron", {{"queue", name}, {"key", key}})) : Data()},
 						  {"error", rule["last_error"]},
 						  {"type", rule["type"]},
 						  {"arguments", rule["_arguments"]},
-						  {"run", request.action("run-cron", {{"queue", name}, {"timer", key}})},
-						  {"remove", request.action("remove-cron", {{"queue", name}, {"timer", key}})}});
+						  {"run", is_paused ? Data() : action("run-cron")},
+						  {"toggle", has_runs ? action(is_paused ? "resume-cron" : "pause-cron") : Data()},
+						  {"remove", action("remove-cron")}});
 		if (i + 1 == rows_per_page && rules.size() > rows_per_page)
 			next = request.url.with("rules_queue", name).with("rules_after", key);
 	}
@@ -240,7 +263,30 @@ schedules_page(Request &request)
 	return Response::page("schedules", "Schedules of " + *queue, std::move(data));
 }
 
+Response
+cron_page(Request &request)
+{
+	const std::string queue = request.required("queue");
+	const std::string key = request.required("key");
+	Data data = {{"queue", queue}, {"key", key}, {"rules_url", Url("/schedules", {{"queue", queue}})}};
+
+	for (const Row run : queries::cron_runs(request.db(), queue, key))
+		data["runs"].add(
+			{{"due", time_of(run["due_at"])},
+			 {"outcome", run["outcome"]},
+			 {"tone", tone_of(run["outcome"].view())},
+			 {"skipped", run["skipped"].integer() > 1 ? counted(run["skipped"].integer(), "run") : ""},
+			 {"duration", duration_of(run["duration"])},
+			 {"attempts", count_of(run["attempts"])},
+			 {"error", error_headline(run["error"].view())},
+			 {"short_id", run["message_id"].is_null() ? "" : queries::short_id(run["message_id"].text())},
+			 {"url", Url("/message", {{"queue", queue}, {"id", run["message_id"].optional()}, {"existed", "yes"}})}});
+	data["has_runs"] = !data["runs"].empty();
+	return Response::page("cron", "Runs of " + key, std::move(data));
+}
+
 const PageEntry schedules_entry({"/schedules", schedules_page, "Schedules", 50});
+const PageEntry cron_entry({.path = "/cron", .get = cron_page, .under = "/schedules"});
 
 } // namespace
 

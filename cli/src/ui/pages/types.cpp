@@ -6,6 +6,7 @@
 #include "output/units.h"
 #include "output/values.h"
 #include "ui/figures.h"
+#include "ui/history.h"
 #include "ui/type_figures.h"
 
 namespace queen::cli::ui
@@ -86,11 +87,18 @@ minute_chart(Connection &db, Row type)
 	return Data::html(chart_html(chart));
 }
 
+bool
+counts_for_an_hour(Row type)
+{
+	return type["stats_reset"].is_null() || seconds_since(type["stats_reset"].view()) > 3600;
+}
+
 Response
 type_page(Request &request)
 {
 	const std::string queue = request.required("queue");
 	const std::string name = request.required("name");
+	const Period &period = chosen_period(request);
 	const Result found = queries::job_types(request.db(), {.queue = queue, .type = name});
 	/* a type has jobs before it has statistics */
 	Data data = {{"name", name},
@@ -101,12 +109,24 @@ type_page(Request &request)
 	if (!found.empty())
 	{
 		data = type_figures(found[0]);
-		data["chart"] = minute_chart(request.db(), found[0]);
+		data["has_figures"] = true;
 		data["waits"] = histogram_of(found[0], "wait_buckets");
 		data["runs"] = histogram_of(found[0], "run_buckets");
 		data["completed_at"] = time_of(found[0]["last_completed_at"]);
 		data["reset"] = time_of(found[0]["stats_reset"]);
 	}
+	request.part(data["history"], [&](Data &part) {
+		if (!request.db().is_before_1_4())
+		{
+			add_periods(part, request, period);
+			add_type_charts(part, request.db(), period, queue, name);
+		}
+		/* Memory has the minute under way, too, unless a crash has emptied it. */
+		if (!found.empty() &&
+			(request.db().is_before_1_4() ||
+			 (period.step_minutes == 1 && (part["rate_chart"].empty() || counts_for_an_hour(found[0])))))
+			part["rate_chart"] = minute_chart(request.db(), found[0]);
+	});
 	for (const char *state : {"retrying", due_states, "scheduled", "dead"})
 		add_cause_card(data["cause_cards"], request, {queue, filter_for_type(name), state});
 	return Response::page("type", name, data);

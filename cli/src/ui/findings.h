@@ -1,0 +1,17 @@
+/*
+ * findings.h: the list of what needs attention, on the overview and on the pages of a queue and of the cluster.
+ */
+#ifndef QUEEN_CLI_UI_FINDINGS_H
+#define QUEEN_CLI_UI_FINDINGS_H
+
+#include "ui/page.h"
+
+namespace queen::cli::ui
+{
+
+/* For partials/findings.html: the worst problems and job types, or with problems=all in the address all problems. Returns their number. */
+std::int64_t add_findings(Data &part, Request &request, const OptionalText &queue);
+
+} // namespace queen::cli::ui
+
+#endif
