@@ -100,6 +100,14 @@ export type JobState =
   | 'scheduled' | 'waiting' | 'ready' | 'running' | 'retrying'
   | 'dead' | 'completed' | 'cancelled' | 'expired' | 'replaced';
 
+/** What a job's handler has last reported, and when that arrived. */
+export interface JobProgress {
+  done: number | null;
+  total: number | null;
+  text: string | null;
+  at: Date;
+}
+
 /** A job in any state. The fields are those of the SQL type `queen.job`. */
 export interface JobInfo<T = unknown> {
   id: string;
@@ -116,6 +124,7 @@ export interface JobInfo<T = unknown> {
   waitReason: string | null;
   waitDetail: string | null;
   lastError: string | null;
+  progress: JobProgress | null;
   /** Needs the queue's option `keep_finished`. */
   result: unknown;
   createdAt: Date | null;

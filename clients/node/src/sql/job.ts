@@ -1,5 +1,6 @@
 import type { StepInfo } from '../flow-types';
 import { typeField } from '../job-type';
+import { progressIn } from '../progress';
 import type { JobInfo, MessageHeaders } from '../types';
 import { sql } from './statement';
 
@@ -17,7 +18,7 @@ export function toJobInfo(text: string): JobInfo {
     JSON.parse(text) as Omit<JobInfo, 'headers'> & { payload: string | null; headers: MessageHeaders | null };
   if (payload !== null) job.message = Buffer.from(payload, 'base64');
   for (const name of TIMES) job[name] &&= new Date(job[name]);
-  return { ...job, ...typeField(headers), headers: headers ?? {} };
+  return { ...job, ...typeField(headers), headers: headers ?? {}, progress: progressIn(headers) };
 }
 
 /** The same for a row of queen.list_steps. */

@@ -60,6 +60,8 @@ export function errorOf({ sqlstate: code, error: message, hint }: Problem): Quee
 
 /** Tells one server who the worker is and what it serves, and does so again when that is wanted. */
 export class Declaration {
+  /** Version 1.3 refuses reports with a progress or a run time. */
+  takesProgress = false;
   private isWanted = true;
   private isRepeat = false;
   private earliestAt = 0;
@@ -138,7 +140,8 @@ export class Declaration {
     }
   }
 
-  private note({ problems, removed, done }: Declared): void {
+  private note({ problems, removed, done, takes_progress: takesProgress = false }: Declared): void {
+    this.takesProgress = takesProgress;
     if (done) this.isRepeat = true;
     else this.request();
     this.warn(problems.map((problem) => `${subjectOf(problem)} could not be declared: ${errorOf(problem).message}`));

@@ -8,6 +8,7 @@ import type {
   WaitOptions,
 } from '../flow-types';
 import { typeField } from '../job-type';
+import { checkProgress } from '../progress';
 import type { Database } from '../sql/drivers';
 import type { ClusterNode, MessageHeaders, Priority } from '../types';
 import type { Abort } from './abort';
@@ -171,6 +172,13 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
   /** Returns the states and results of the jobs that this one needs, by their names. */
   needs<Results = Record<string, unknown>>(): Promise<{ [Name in keyof Results]: JobEnd<Results[Name]> }> {
     return this.steps.needs() as Promise<never>;
+  }
+
+  /** Tells the web UI and `getJob` how far the job is. It only takes a note, which a heartbeat sends a second later. */
+  progress(done: number, total?: number | null, text?: string | null): void {
+    const progress = { done, total: total ?? undefined, text: text ?? undefined };
+    checkProgress(progress);
+    this.#hold.noteProgress(progress);
   }
 
   /** Sets the result of a job in a batch. A handler of single jobs can return it instead. */

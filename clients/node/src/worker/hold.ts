@@ -1,11 +1,21 @@
 import { decode } from '../encoding';
 import type { Interruption } from '../errors';
+import { progressJson, type Progress } from '../progress';
 import type { Execute } from '../sql/database';
 import type { MessageHeaders } from '../types';
 import { Abort } from './abort';
 import { encodeReport, type TakenJob, type TakenLease } from './protocol';
 import type { Source } from './source';
 import { COMPLETE, REQUEUE } from './verdicts';
+
+/** After a shorter wait for a slot, the server's own count of the run time is good enough. */
+const NOTABLE_WAIT = 10;
+
+/** How a job's progress gets to its server. */
+export interface Pace {
+  readonly interval: number;
+  hurry(hold: JobHold): void;
+}
 
 /** A job or the lease of a partition, from when it is taken until its outcome is recorded. */
 abstract class AnyHold<Taken> {
@@ -39,6 +49,14 @@ abstract class AnyHold<Taken> {
   abstract heartbeat(started?: false): string;
   abstract outcome(): string;
 
+  start(): void {
+    this.phase = 'running';
+  }
+
+  end(): void {
+    this.phase = 'ended';
+  }
+
   /** Tells the handler that it is no longer its own. */
   lose(reason: Interruption): void {
     this.abort.fire(reason);
@@ -60,10 +78,48 @@ abstract class AnyHold<Taken> {
 export class JobHold extends AnyHold<TakenJob> {
   /** Its handler has unwound in order to wait, so the job may be delivered again at any moment. */
   isWaiting = false;
+  private readonly takenAt = performance.now();
+  /** Only if the server is to be told. */
+  private startedAt?: number;
+  private endedAt?: number;
+  /** The handler's last, the one that heartbeats carry until one is answered, and the one in the last heartbeat. */
+  private progress?: Progress;
+  private dueProgress?: Progress;
+  private sentProgress?: Progress;
+  private progressTimer?: NodeJS.Timeout;
 
-  /** `execute` runs the statements of its steps. */
-  constructor(source: Source, taken: TakenJob, readonly execute: Execute) {
+  /** `execute` runs the statements of its steps. Without `pace`, the server takes neither progress nor run time. */
+  constructor(source: Source, taken: TakenJob, readonly execute: Execute, private readonly pace?: Pace) {
     super(source, taken);
+  }
+
+  override start(): void {
+    super.start();
+    const now = performance.now();
+    if (this.pace && now - this.takenAt >= NOTABLE_WAIT) this.startedAt = now;
+  }
+
+  override end(): void {
+    super.end();
+    clearTimeout(this.progressTimer);
+    if (this.startedAt !== undefined) this.endedAt = performance.now();
+  }
+
+  noteProgress(progress: Progress): void {
+    const { pace, progress: last } = this;
+    if (!pace || this.phase !== 'running') return;
+    if (progress.done === last?.done && progress.total === last.total && progress.text === last.text) return;
+    this.progress = progress;
+    this.progressTimer ??= setTimeout(() => {
+      this.progressTimer = undefined;
+      this.dueProgress = this.progress;
+      pace.hurry(this);
+    }, pace.interval);
+  }
+
+  /** The last heartbeat has arrived. */
+  noteHeld(): void {
+    if (this.dueProgress === this.sentProgress) this.dueProgress = undefined;
   }
 
   message(): unknown {
@@ -71,14 +127,23 @@ export class JobHold extends AnyHold<TakenJob> {
   }
 
   heartbeat(started?: false): string {
-    return encodeReport({ id: this.taken.id, lease: this.taken.lease, outcome: 'extend', started });
+    const { id, lease } = this.taken;
+    this.sentProgress = this.dueProgress;
+    const progress = this.dueProgress && progressJson(this.dueProgress);
+    return encodeReport({ id, lease, outcome: 'extend', started, progress, ran_us: this.runTime });
   }
 
   outcome(): string {
     const { id, lease } = this.taken;
+    const ran = this.runTime;
+    if (this.verdict !== COMPLETE) return encodeReport({ id, lease, ...this.verdict, cause: undefined, ran_us: ran });
     // The usual report has nothing to escape, and this is several times faster.
-    if (this.verdict === COMPLETE) return `{"id":"${id}","lease":"${lease}","outcome":"complete"}`;
-    return encodeReport({ id, lease, ...this.verdict, cause: undefined });
+    return `{"id":"${id}","lease":"${lease}","outcome":"complete"${ran === undefined ? '' : `,"ran_us":${ran}`}}`;
+  }
+
+  /** In microseconds. */
+  private get runTime(): number | undefined {
+    return this.startedAt && Math.round(((this.endedAt ?? performance.now()) - this.startedAt) * 1000);
   }
 }
 

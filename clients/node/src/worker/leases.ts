@@ -18,7 +18,7 @@ export class Leases {
   reportedAt = 0;
   private readonly holds = new Set<Hold>();
   private ended: Hold[] = [];
-  /** Those that need a heartbeat with the next call, because they are parked or about to start. */
+  /** Those that need a heartbeat with the next call, because they are parked, about to start, or have progressed. */
   private readonly urgent = new Set<Hold>();
   private disconnectedAt = -Infinity;
   // This has a timer of its own, because the worker may be waiting for a server that does not answer.
@@ -81,6 +81,13 @@ export class Leases {
     }
   }
 
+  /** Sends its heartbeat with the next call. */
+  hurry(hold: Hold): void {
+    if (hold.isLost || this.urgent.has(hold)) return;
+    this.urgent.add(hold);
+    this.onUrgent();
+  }
+
   /** Are they surely still this worker's, so that they may start? If not, a heartbeat finds out. */
   confirm(holds: Hold[]): boolean {
     const now = performance.now();
@@ -98,7 +105,7 @@ export class Leases {
   /** The handler is done with it, or will not start. */
   end(hold: Hold): void {
     const { outcome, error = '' } = hold.verdict;
-    hold.phase = 'ended';
+    hold.end();
     hold.reportAt = 0;
     this.urgent.delete(hold);
     if (hold.isLost) {
@@ -179,6 +186,7 @@ export class Leases {
     if (answer.status === 'held') {
       hold.taken.lease_ms = answer.lease_ms ?? hold.taken.lease_ms;
       hold.isPromised = isPromise;
+      if (hold instanceof JobHold) hold.noteHeld();
       this.renew(hold, sentAt);
       // It is neither locked nor gone, so the transaction that completed it has rolled back.
       if (hold.completedAt < sentAt) hold.maybeCompleted = false;
@@ -216,12 +224,6 @@ export class Leases {
       if (hold.maybeReported && performance.now() < leaseUsedAt(hold, 1)) return;
       this.log.warn(`${nameOf(hold)} was no longer this worker's when its outcome was recorded, and may run again`);
     }
-  }
-
-  private hurry(hold: Hold): void {
-    if (hold.isLost || this.urgent.has(hold)) return;
-    this.urgent.add(hold);
-    this.onUrgent();
   }
 
   private intervalOf(hold: Hold): number {

@@ -71,6 +71,8 @@ export interface Report extends Omit<Verdict, 'outcome'> {
   id?: string;
   offset?: number;
   started?: false;
+  progress?: string;
+  ran_us?: number;
   cause?: undefined;
 }
 
@@ -94,6 +96,7 @@ export interface Declared {
   problems: Problem[];
   removed: { queue: string; rule: string }[];
   done?: boolean;
+  takes_progress?: boolean;
 }
 
 export interface Result {

@@ -226,7 +226,7 @@ export class Runner {
       if (this.runs.has(run)) this.waiting.add(run);
     } else {
       if (run === this.alone?.run) this.alarm.ringBy(this.alone.endsAt = performance.now() + (run.aloneFor ?? 0));
-      for (const hold of run.holds) hold.phase = 'running';
+      for (const hold of run.holds) hold.start();
       run.onOverdue = () => { this.vacate(run); };
       void run.start().then(() => { this.proceed(run); });
     }

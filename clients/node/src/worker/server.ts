@@ -5,7 +5,7 @@ import { ConsumerCalls } from '../sql/consumer';
 import type { Execute } from '../sql/database';
 import { breaksConnection, Connection, Silence, type Patience } from './connection';
 import type { Declaration } from './declaration';
-import { JobHold, LeaseHold, type Hold } from './hold';
+import { JobHold, LeaseHold, type Hold, type Pace } from './hold';
 import { Leases } from './leases';
 import { keyOf, WorkerCalls, type CallOptions, type Demand, type Result, type SourceName } from './protocol';
 import type { Settings } from './settings';
@@ -52,6 +52,7 @@ export class Server {
   private readonly main: Connection;
   private readonly waiting: Connection;
   private readonly steps: StepPool;
+  private readonly pace: Pace;
   private readonly witness: Witness;
   private readonly calls: Record<'main' | 'assisting' | 'waiting' | 'waitingBriefly', WorkerCalls>;
   private readonly plainCalls: ConsumerCalls;
@@ -70,6 +71,7 @@ export class Server {
     const { log, timing, sources } = settings;
     this.byKey = new Map(sources.map((source) => [keyOf(source), source]));
     this.leases = new Leases(log, timing.heartbeat, () => { context.wake(); });
+    this.pace = { interval: timing.progress, hurry: (hold) => { this.leases.hurry(hold); } };
     this.main = new Connection((member ?? settings).config, log);
     this.waiting = new Connection((member ?? settings).config, log);
     this.steps = new StepPool(() => new Connection((member ?? settings).config, log));
@@ -234,9 +236,10 @@ export class Server {
     try {
       const result = this.note(await this.leases.report(false, (reports) => call(take, reports)));
       if (result.needs_witness) await this.witness.firstCall;
+      const pace = this.declaration.takesProgress ? this.pace : undefined;
       const holds = (result.deliveries ?? []).map((taken) => {
         const source = this.sourceOf(taken);
-        return 'id' in taken ? new JobHold(source, taken, this.steps.execute) : new LeaseHold(source, taken);
+        return 'id' in taken ? new JobHold(source, taken, this.steps.execute, pace) : new LeaseHold(source, taken);
       });
       this.leases.add(holds, sentAt);
       return { ...result, holds };

@@ -22,6 +22,8 @@ export const DEFAULT_TIMING = {
   review: 100,
   /** While deliveries are prefetched, how long outcomes wait for the next take. */
   gather: 50,
+  /** How long a change of a job's progress waits for later ones. So a short job costs no heartbeat. */
+  progress: SECOND,
   /** The delay of a delivery that is given back because it must not run beside another. */
   putOff: 5 * SECOND,
   /** How long a handler that ignores its signal keeps its job's next attempt from starting beside it. */
