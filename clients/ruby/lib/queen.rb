@@ -25,6 +25,7 @@ require "queen/message"
 require "queen/new_job"
 require "queen/notice"
 require "queen/pools"
+require "queen/progress"
 require "queen/result"
 require "queen/step_calls"
 require "queen/step_error"
@@ -74,10 +75,11 @@ module Queen
 
     # Returns the columns of queen.job as a hash, or nil if the queue has no such job. Follows the retries of retry_on.
     # That works within the queue, needs the consumer privilege, and reads the whole queue if the first job is gone.
+    # "progress" is nil, or a hash with "done", "total", "text" and "at".
     # Raises ArgumentError for anything but a provider_job_id, and fails if the queue does not exist.
     def get_job(queue, id)
       job = Transactions.reading { |pool| Successors.latest(Codec.name(queue), Codec.id(id), pool) }
-      job && Envelope.peek_job(job)
+      job && Envelope.peek_job(job).merge("progress" => Progress.read(job["headers"]))
     end
 
     # Returns "cancelled", "cancelling", "finished" or "absent". Finds the job as get_job does.

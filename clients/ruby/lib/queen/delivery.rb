@@ -15,10 +15,10 @@ module Queen
     # The error that discard_on, retry_on or rescue_from has handled.
     attr_accessor :rescued
     # The message with which a continuation goes on, as a field of queen.enqueue_many.
-    attr_accessor :progress
+    attr_accessor :checkpoint # :nodoc:
     # The JSON with which the job is completed, and whether it has asked to keep that.
     attr_accessor :result, :keep_result # :nodoc:
-    attr_writer :steps, :executions # :nodoc:
+    attr_writer :steps, :executions, :meter # :nodoc:
 
     delegate :step, :sleep_for, :sleep_until, :wait_for, :children, :needs, to: :steps
 
@@ -98,6 +98,13 @@ module Queen
     # Whether the work should end soon: it is cancelled, or its worker is stopping.
     def stopping?
       @lease ? @lease.stopping? : false
+    end
+
+    # Tells the web UI and Queen.get_job how far the job is. A heartbeat sends that a second later.
+    def progress(done, total = nil, text = nil)
+      values = Progress.check(done, total, text)
+      @meter&.note(values)
+      nil
     end
 
     # Completes the message in the current transaction, so that the work and its completion commit together.

@@ -78,7 +78,7 @@ module Queen
 
     def queen_keep_progress(wait = nil, state = queen_state) # :nodoc:
       data = @queen_data.merge(state, { "queen_wait" => wait }.compact)
-      @queen.progress = Envelope.seal(Codec.dump_job(data))
+      @queen.checkpoint = Envelope.seal(Codec.dump_job(data))
     end
 
     private

@@ -16,7 +16,7 @@ module Queen
       # Code that returns completes its job, unless it has asked for a retry. A discarded job still counts as failed.
       def of_return(delivery)
         # The server ignores this if the job is waiting already.
-        return new(:requeue, delivery, **revision(delivery.progress || {})) if delivery.awaited
+        return new(:requeue, delivery, **revision(delivery.checkpoint || {})) if delivery.awaited
         return of_retry(delivery, *delivery.successors) if delivery.successors.any?
         return new(:complete, delivery, error: describe(delivery.rescued)) if delivery.rescued
 
@@ -24,7 +24,7 @@ module Queen
       end
 
       def of_error(delivery, error)
-        kept = revision(delivery.progress || {})
+        kept = revision(delivery.checkpoint || {})
         case error
         when TimeLimitExceeded then new(:retry, delivery, error, **kept)
         when Interrupt then new(:interrupt, delivery, error)

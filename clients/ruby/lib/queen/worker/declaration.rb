@@ -33,6 +33,9 @@ module Queen
         @repeat || now > @started_at + PATIENCE
       end
 
+      # Version 1.3 refuses reports with a progress or a run time.
+      def takes_progress? = @takes_progress || false
+
       def declare
         list = @sources.list
         result = send_declaration(list)
@@ -61,7 +64,7 @@ module Queen
                         library: "activejob-queen", version: VERSION, slots: @slots, defaults: "standard",
                         sources: list.map { |source| describe(source) }, cron: @sources.recurring.declaration }
         options = @repeat ? { repeat: true, uptime: (now - @started_at).round(3) } : {}
-        @protocol.declare(declaration.compact, **options)
+        @protocol.declare(declaration.compact, **options).tap { |result| @takes_progress = result["takes_progress"] }
       rescue PG::DataException => e
         raise SetupError, name_setting(e) unless @repeat && list.equal?(served)
 

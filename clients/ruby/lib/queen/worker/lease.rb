@@ -13,6 +13,9 @@ module Queen
       include Clock
       extend Clock
 
+      # After fewer seconds of waiting for a slot, the server's own count of the run time is good enough.
+      NOTABLE_WAIT = 0.01
+
       # Seconds after which a cancellation is noticed at the latest.
       class_attribute :longest_heartbeat, default: 5
 
@@ -78,6 +81,7 @@ module Queen
 
       def finish(outcome)
         @outcome = outcome
+        @finished_at = now
         @state = :finished
       end
 
@@ -88,10 +92,25 @@ module Queen
 
       # In a log it also completes the earlier messages, so that a crash counts against the right one.
       def heartbeat
-        Outcome.new(:extend, current, started: (false if parked?)).report(token)
+        report(Outcome.new(:extend, current, started: (false if parked?), progress: @meter&.unsent))
       end
 
+      def report(outcome = self.outcome)
+        report = outcome.report(token)
+        return report unless @meter && started_at && started_at - taken_at >= NOTABLE_WAIT
+
+        report.merge(ran_us: (((@finished_at || now) - started_at) * 1e6).round)
+      end
+
+      # Lets the reports on a job have its progress and its run time. The mailbox is the loop's.
+      def measure(mailbox)
+        current.meter = @meter = Meter.new(mailbox) unless log?
+      end
+
+      def progress_at = @meter && !gone? ? @meter.due_at : Float::INFINITY
+
       def renewed(asked_at, milliseconds)
+        @meter&.sent
         @renewed_at = asked_at
         @duration = milliseconds / 1000.0
         prolong(asked_at, heartbeat_interval)

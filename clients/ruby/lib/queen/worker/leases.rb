@@ -23,7 +23,8 @@ module Queen
 
       # When the next heartbeat or outcome is to be reported.
       def due_at
-        all.map { |lease| lease.finished? ? lease.report_at : lease.renew_at }.min || Float::INFINITY
+        all.map { |lease| lease.finished? ? lease.report_at : [lease.renew_at, lease.progress_at].min }
+           .min || Float::INFINITY
       end
 
       # Yields the reports that are due, or all of them. The block returns the server's result, and so does this. The
@@ -50,10 +51,10 @@ module Queen
       def each_report(lease, time)
         heartbeat_due = lease.renew_at <= time + (lease.heartbeat_interval / 5)
         if !lease.finished?
-          yield lease.heartbeat if heartbeat_due
+          yield lease.heartbeat if heartbeat_due || lease.progress_at <= time
         elsif lease.report_at <= time
           yield lease.heartbeat if heartbeat_due && !lease.report_at.zero?
-          yield lease.outcome.report(lease.token)
+          yield lease.report
         end
       end
 

@@ -131,6 +131,7 @@ module Queen
         asked_at = now
         result = report_and_take
         taken = result.fetch("deliveries").map { |delivery| Lease.new(delivery, asked_at) }
+        taken.each { |lease| lease.measure(@mailbox) } if @declaration.takes_progress?
         waiter.want(!@taker.expecting?)
         # A job may kill the process at once, and a pooler would hide that unless the worker is waiting.
         waiter.await_wait if result["pooled"] && taken.any?
