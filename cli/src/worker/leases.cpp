@@ -104,6 +104,8 @@ Leases::due(Alarm &alarm, bool all_heartbeats)
 			reports.push_back({&task, Report::verdict});
 		if (std::exchange(task.reported_turn, turn) != turn && turn != Task::may_start)
 			task.heartbeat_at = {};
+		if (task.progress.collect(alarm))
+			task.heartbeat_at = {};
 		/* a heartbeat ends a cancelled job that could still be completed, so a verdict has one only if it is held up */
 		if (!is_held(task) || (task.is_decided && task.report_at == Clock::time_point()))
 			continue;
@@ -170,6 +172,7 @@ Leases::note_heartbeat(const Report &report, const Answer &answer, Clock::time_p
 	else if (is_held(task))
 	{
 		hold(task, sent, answer.lease_time);
+		task.progress.unsent.clear();
 		if (report.kind == Report::heartbeat)
 			task.turn = Task::may_start;
 	}

@@ -502,6 +502,8 @@ Loop::start(std::vector<Delivery> deliveries, Clock::time_point sent)
 
 		taken.push_back(&leases_.add(std::move(delivery), sent));
 		taken.back()->source = index;
+		if (protocol_.takes_progress && taken.back()->delivery.is_job())
+			taken.back()->progress.bell = &account.bell;
 		sources_[index].running++;
 		sources_[index].warning.clear();
 	}

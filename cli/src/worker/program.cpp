@@ -41,6 +41,8 @@ constexpr size_t longest_variable = 64 * 1024;
 constexpr size_t most_output = 10 * 1024 * 1024;
 constexpr size_t chunk_size = 64 * 1024;
 
+constexpr std::string_view progress_prefix = "queen-progress:";
+
 /* What all runs share. */
 struct Program
 {
@@ -146,11 +148,11 @@ file_with(std::initializer_list<std::string_view> parts)
 	return file;
 }
 
-/* A pipe from the program, whose lines are passed on to the worker's standard error. */
+/* A pipe from the program, whose lines are passed on to the worker's standard error, or else to its progress. */
 class Output
 {
   public:
-	Output(Log &log, size_t kept) : log_(log), kept_(kept)
+	Output(Log &log, size_t kept, ProgressRelay *progress = nullptr) : log_(log), kept_(kept), progress_(progress)
 	{
 		int ends[2];
 
@@ -171,16 +173,12 @@ class Output
 			reader.reset();
 		if (size <= 0)
 			return false;
-		tail_.append(chunk, size);
-		if (tail_.size() > 2 * kept_)
-			tail_.erase(0, tail_.size() - kept_);
-		if (total_ <= most_output)
+		if (progress_ == nullptr)
+			add({chunk, static_cast<size_t>(size)});
+		else
 		{
-			total_ += size;
-			unshown_.append(chunk, size);
-			if (total_ > most_output)
-				unshown_ += "\nqueen: warning: the rest of this program's output is left out\n";
-			show(unshown_.size() > chunk_size ? unshown_.size() : unshown_.rfind('\n') + 1);
+			unsorted_.append(chunk, size);
+			sort_lines(false);
 		}
 		return true;
 	}
@@ -191,6 +189,7 @@ class Output
 	{
 		for (int chunks = 0; chunks < 16 && read_some(); chunks++)
 			;
+		sort_lines(true);
 		if (!unshown_.empty())
 			show((unshown_ += '\n').size());
 	}
@@ -212,6 +211,46 @@ class Output
 	Descriptor writer;
 
   private:
+	/* An unfinished line waits for its end, unless it is long. */
+	void
+	sort_lines(bool is_at_end)
+	{
+		std::string_view rest = unsorted_;
+		std::string others;
+
+		while (!rest.empty() && (is_at_end || rest.size() > chunk_size || rest.find('\n') != rest.npos))
+		{
+			const std::string_view line = rest.substr(0, std::min(rest.find('\n'), rest.size()) + 1);
+
+			if (!is_within_line_)
+				is_progress_ = line.starts_with(progress_prefix);
+			if (!is_within_line_ && is_progress_)
+				progress_->note(without_blanks(line.substr(progress_prefix.size())));
+			if (!is_progress_)
+				others += line;
+			is_within_line_ = !line.ends_with('\n');
+			rest.remove_prefix(line.size());
+		}
+		unsorted_.erase(0, unsorted_.size() - rest.size());
+		if (!others.empty())
+			add(others);
+	}
+
+	void
+	add(std::string_view text)
+	{
+		tail_ += text;
+		if (tail_.size() > 2 * kept_)
+			tail_.erase(0, tail_.size() - kept_);
+		if (total_ > most_output)
+			return;
+		total_ += text.size();
+		unshown_ += text;
+		if (total_ > most_output)
+			unshown_ += "\nqueen: warning: the rest of this program's output is left out\n";
+		show(unshown_.size() > chunk_size ? unshown_.size() : unshown_.rfind('\n') + 1);
+	}
+
 	void
 	show(size_t size)
 	{
@@ -221,6 +260,10 @@ class Output
 
 	Log &log_;
 	const size_t kept_;
+	ProgressRelay *const progress_;
+	std::string unsorted_;
+	bool is_within_line_ = false;
+	bool is_progress_ = false; /* that line */
 	std::string tail_;
 	std::string unshown_;
 	size_t total_ = 0;
@@ -300,7 +343,7 @@ class Run
   public:
 	Run(Program &program, const Task &task)
 		: program_(program), task_(task), output_(program.log, task.delivery.wants_result ? longest_result + 1 : 0),
-		  errors_(program.log, searched_error_output)
+		  errors_(program.log, searched_error_output, &task.progress)
 	{
 	}
 

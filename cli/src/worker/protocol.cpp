@@ -5,6 +5,7 @@
 
 #include <fmt/format.h>
 
+#include <charconv>
 #include <climits>
 #include <cstring>
 
@@ -22,6 +23,7 @@ namespace
 using namespace std::chrono_literals;
 
 constexpr size_t longest_name = 255;
+constexpr size_t longest_progress = 200;
 constexpr size_t longest_trace_header = 512;
 constexpr size_t longest_normalized_json = 32000000; /* by a take */
 constexpr size_t longest_needs = size_t{16} << 20;
@@ -211,16 +213,46 @@ outcome_word(Verdict::Kind kind)
 }
 
 std::string
-storable_error(Connection &connection, const Verdict &verdict)
+storable_text(Connection &connection, std::string_view words)
 {
 	const char *encoding = PQparameterStatus(connection.get(), "server_encoding");
-	std::string error = for_terminal(verdict.error, true);
+	std::string text = for_terminal(words, true);
 
 	/* another encoding may lack some of its characters */
 	if (encoding == nullptr || std::strcmp(encoding, "UTF8") != 0)
 		std::replace_if(
-			error.begin(), error.end(), [](char byte) { return (byte & 0x80) != 0; }, '?');
-	return error;
+			text.begin(), text.end(), [](char byte) { return (byte & 0x80) != 0; }, '?');
+	return text;
+}
+
+std::optional<double>
+amount_in(std::string_view word)
+{
+	double amount = -1;
+	const char *end = word.data() + word.size();
+	const bool is_number = std::from_chars(word.data(), end, amount).ptr == end;
+
+	return is_number && amount >= 0 && amount <= 1e18 ? std::optional(amount) : std::nullopt;
+}
+
+/* The words are "DONE/TOTAL TEXT" or "DONE TEXT". Any others are all text. */
+std::string
+json_of_progress(Connection &connection, std::string_view words)
+{
+	const std::string_view first = words.substr(0, words.find_first_of(" \t"));
+	const size_t slash = first.find('/');
+	const std::optional<double> done = amount_in(first.substr(0, slash));
+	const std::optional<double> total = slash == first.npos ? std::nullopt : amount_in(first.substr(slash + 1));
+	std::string members;
+
+	if (done && (total || slash == first.npos))
+	{
+		members = fmt::format(",\"done\":{}", *done) + (total ? fmt::format(",\"total\":{}", *total) : "");
+		words = without_blanks(words.substr(first.size()));
+	}
+	if (!words.empty())
+		members += ",\"text\":" + json_string(first_characters(storable_text(connection, words), longest_progress));
+	return "{" + members.erase(0, 1) + "}";
 }
 
 /* Such a result would kill a needed job whose work is done, or even fail the whole statement. */
@@ -258,8 +290,10 @@ json_of_reports(Connection &connection, const std::vector<Report> &reports)
 							kind == Report::verdict ? outcome_word(verdict.kind) : "extend");
 		if (kind == Report::unstarted)
 			json += ",\"started\":false";
+		if (kind == Report::heartbeat && !task->progress.unsent.empty())
+			json += ",\"progress\":" + json_string(json_of_progress(connection, task->progress.unsent));
 		if (kind == Report::verdict && !verdict.error.empty())
-			json += ",\"error\":" + json_string(storable_error(connection, verdict));
+			json += ",\"error\":" + json_string(storable_text(connection, verdict.error));
 		if (kind == Report::verdict && !verdict.result.empty())
 			drop_unstorable_result(connection, verdict, task->delivery.is_needed);
 		if (kind == Report::verdict && !verdict.result.empty())
@@ -358,9 +392,11 @@ Protocol::declare(Connection &connection)
 													  .named("declaration", declaration)
 													  .named("options", options)
 													  .sql(")"));
+	const JsonParts fields(result.value().view());
 	Reply reply = reply_of(result);
 
-	reply.must_declare = !JsonParts(result.value().view())["done"].is_true();
+	takes_progress = fields["takes_progress"].is_true();
+	reply.must_declare = !fields["done"].is_true();
 	has_declared_ |= !reply.must_declare;
 	return reply;
 }

@@ -92,6 +92,7 @@ class Protocol
 	}
 
 	std::atomic<Stage> stage = working;
+	bool takes_progress = false; /* version 1.3 refuses the field */
 
   private:
 	std::string source(const std::string &queue, bool of_any_kind) const;

@@ -7,6 +7,7 @@
 #include <atomic>
 #include <functional>
 #include <memory>
+#include <mutex>
 
 #include "db/statement.h"
 #include "worker/system.h"
@@ -103,6 +104,47 @@ timed_out(Milliseconds timeout)
 	return {Verdict::failed, "timed out after " + std::to_string(timeout.count()) + " ms"};
 }
 
+/* Passes what a program says of its progress from the handler's thread to the loop. */
+class ProgressRelay
+{
+  public:
+	/* A change waits a second for later ones, so a short job costs no heartbeat. */
+	void
+	note(std::string_view words)
+	{
+		const std::lock_guard lock(mutex_);
+
+		if (bell == nullptr || words == latest_)
+			return;
+		latest_ = words;
+		if (due_at_ != never)
+			return;
+		due_at_ = Clock::now() + std::chrono::seconds(1);
+		bell->ring();
+	}
+
+	/* Moves a change that has waited long enough to unsent, and returns whether there was one. */
+	bool
+	collect(Alarm &alarm)
+	{
+		const std::lock_guard lock(mutex_);
+
+		if (!alarm.is_due(due_at_))
+			return false;
+		due_at_ = never;
+		unsent = latest_;
+		return true;
+	}
+
+	const Bell *bell = nullptr; /* of the loop, if the server takes the progress */
+	std::string unsent;			/* heartbeats carry it until one is answered */
+
+  private:
+	std::mutex mutex_;
+	std::string latest_;
+	Clock::time_point due_at_ = never;
+};
+
 struct Task
 {
 	/* A delivery that must run alone waits for the others to end, and then for the answer to a heartbeat. */
@@ -135,6 +177,7 @@ struct Task
 	/* The handler's thread sets these. */
 	Verdict verdict;
 	Clock::duration duration{};
+	mutable ProgressRelay progress;
 
 	/* The rest belongs to its loop. */
 	size_t source = 0;
