@@ -95,7 +95,7 @@ is(sql(q{SELECT count(*) FROM queen.cron_runs}), 0, 'a dropped queue leaves no r
 # ---- pausing, as a producer
 
 declare_rule('paused');
-sql(q{CREATE ROLE app LOGIN; SELECT queen.grant_producer('app', '{paused}')});
+sql(q{CREATE ROLE app LOGIN; SELECT queen.grant_producer('app', 'paused')});
 is(sql(q{SELECT queen.pause_cron('paused', k) FROM unnest('{rule, rule, none}'::text[]) k}, 'app'), "paused\nkept\nabsent", 'a rule is paused');
 is(declare_rule('paused'), 't', 'and stays so when a deployment declares it');
 next_run() for 1 .. 2;

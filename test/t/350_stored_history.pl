@@ -141,9 +141,8 @@ is(ask("SELECT count(*) $old"), 0, 'and goes with its queue');
 
 # ---- rights
 
-ask(q{SELECT queen.push('mine', '1'), queen.push('tick', '1'); CREATE ROLE ops; SELECT queen.grant_reader('ops', '{mine}')});
+ask(q{SELECT queen.push('mine', '1'), queen.push('tick', '1'); CREATE ROLE ops; SELECT queen.grant_reader('ops', 'mine')});
 minutes_pass(2);
-diag ask(q{SELECT * FROM queen.stat_history('mine') OFFSET 55; select now(); select * from queen.history where minutes=1});
 is(ask(q{SET ROLE ops; SELECT sum(added) FROM queen.stat_history(); RESET ROLE}), 1, 'a sum has only the queues that the role may see');
 
 ask('ALTER SYSTEM SET queen.history_days = 0');
