@@ -10,7 +10,7 @@ cd "$(dirname "$0")"
 [ "$(stat -f -c %T "${TMPDIR:-/tmp}")" != tmpfs ] || printf '**%s is in memory, so no commit below is durable.** Name a disk in TMPDIR.\n\n' "${TMPDIR:-/tmp}"
 
 lives="single_jobs backlog celery results libraries payloads events retention held_snapshot handlers flows steps"
-all="lives hotlist wake idle databases space history timers workqueue finished dead jobs job_types failing_type keys limits rights browse
+all="lives hotlist wake idle databases space history timers workqueue finished dead jobs job_types stored_history failing_type keys limits rights browse
 	retries capture listing send export memory state pages worker idle_workers release founding cluster cluster_faults"
 if [ -n "${PGMQ:-}" ]; then all+=" speed peers"; else all+=" push"; fi
 
@@ -52,6 +52,7 @@ for bench in $chosen; do
 		wide) printf '## Very many partitions\n\n' ;;
 		jobs) printf '## Looking at jobs\n\n' ;;
 		job_types) printf '## Job types\n\n' ;;
+		stored_history) printf '## 90 days of history\n\n' ;;
 		failing_type) printf '## From a failure to the overview and an alert\n\n' ;;
 		keys) printf '## Keys in work queues\n\n' ;;
 		limits) printf '## Limits with many keys\n\n' ;;

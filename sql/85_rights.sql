@@ -300,6 +300,8 @@ LANGUAGE sql VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp AS $
 		array_agg(routine) FILTER (WHERE is_whole AND NOT is_held)
 			|| CASE WHEN bool_or(is_whole AND right_of = 'admin') AND 'drop_handler' <> ALL (routines) THEN '{drop_handler}'::text[] END
 			|| CASE WHEN bool_or(is_whole AND right_of = 'consumer') AND 'list_blocked' <> ALL (routines) THEN '{list_blocked}'::text[] END
+			|| CASE WHEN array_agg(routine) FILTER (WHERE NOT is_held AND routine IN (SELECT queen.list_reader_rights())) = '{list_cron_runs}'
+				THEN '{list_cron_runs}'::text[] END
 	FROM judged
 $$;
 COMMENT ON FUNCTION queen.name_rights(text[]) IS

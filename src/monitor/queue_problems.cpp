@@ -201,13 +201,10 @@ examine_queue(ProblemSearch *search, const PublishedRows &rows, const QueueState
 		add(Severity::warning, Rule::failing_timers, queue.failing_timers);
 	if (const Tally &dead = queue.new_dead; dead.last > rows.now - news_period)
 		add(Severity::warning, Rule::new_dead_letters, {Max(dead.count, 1), Min(dead.first, dead.last), dead.last});
-	else
-	{
-		if (queue.unseen_dead.count > 0)
-			add(Severity::notice, Rule::unseen_dead_letters, queue.unseen_dead);
-		if (queue.total.dead >= many_dead)
-			add(Severity::notice, Rule::many_dead_letters, {queue.total.dead});
-	}
+	else if (queue.total.dead >= many_dead)
+		add(Severity::notice, Rule::many_dead_letters, {queue.total.dead});
+	else if (queue.unseen_dead.count > 0)
+		add(Severity::notice, Rule::unseen_dead_letters, queue.unseen_dead);
 	if (queue.trend.last[trend_expired] > rows.now - news_period)
 		add(Severity::warning, Rule::expired_jobs, {0, DT_NOEND, queue.trend.last[trend_expired]});
 	if (troubles.overdue.jobs.count > 0)

@@ -41,6 +41,8 @@ test('no page has a serious finding of axe-core, or is wider than a phone', asyn
     SELECT queen.create_queue('orders', 'log', '{"retry_delay": "1 hour"}'), queen.push('orders', '{}', 'p');
     SELECT queen.nack(lease, error => 'no such product') FROM queen.pop('orders', 'billing');`);
   await startWorker(t, 'mailer');
+  const running = t.sql(`SELECT message_id FROM queen.enqueue('import', '1', headers => '{"queen_progress": {"at": 1e14, "done": 4, "total": 9, "text": "${LONG}"}}') message_id;
+    DO $$ BEGIN PERFORM queen.dequeue('import'), queen.pause_cron('mail', 'digest'); END $$`);
   await t.connect('script')("SELECT queen.dequeue('mail'); SELECT queen.collect()");
   const id = t.sql("SELECT message_id FROM queen.list_jobs('mail', 'dead') LIMIT 1");
   const flow = [{ name: 'first' }, { name: LONG, needs: ['first'] }, { name: 'sum', needs: [LONG] }, { needs: ['sum'] }];
@@ -52,7 +54,8 @@ test('no page has a serious finding of axe-core, or is wider than a phone', asyn
 
   await page.keyboard.press('p');
   for (const target of [...listed, '/queue?name=mail', '/queue?name=orders', `/type?queue=mail&name=${LONG}`, '/dead?queue=mail',
-    `/message?id=${id}`, `/message?id=${waiting}`, '/action?do=cancel-jobs&queue=mail&state=retrying', '/nowhere']) {
+    `/message?id=${id}`, `/message?id=${waiting}`, '/action?do=cancel-jobs&queue=mail&state=retrying', '/nowhere',
+    `/message?id=${running}`, '/flows?queue=mail', '/cron?queue=mail&key=digest', '/queue?name=mail&period=1w']) {
     assert.equal((await page.goto(target)).ok(), target !== '/nowhere', target);
     found.push(...await findings(page));
   }

@@ -3,10 +3,10 @@
 // tier: more
 'use strict';
 
-const { execFileSync } = require('node:child_process');
 const fs = require('node:fs');
 const path = require('node:path');
-const { assert, main, test, until } = require('./browser');
+const { assert, main, test } = require('./browser');
+const { stopTime } = require('./clocks');
 const { rowsOf, textOf } = require('./looks');
 
 const work = (queues, most) => `DO $$ BEGIN FOR i IN 1..${most} LOOP
@@ -24,39 +24,10 @@ const WORKERS = {
   'analytics': read('page-views', 'analytics'),
 };
 
-// Restarts the server with the clocks of test/t/Clock.pm, stopped. Returns a function that advances them by so many seconds.
-function stopClocks() {
-  const { QUEEN_SERVER_DATA: data, QUEEN_SERVER_LOG: log } = process.env;
-  const [library, file] = ['clock.so', 'clocks'].map((name) => path.join(data, '..', name));
-  let offset = 0;
-
-  execFileSync('cc', ['-O2', '-shared', '-fPIC', '-o', library, 'test/clock.c', '-ldl']);
-  fs.writeFileSync(file, new BigInt64Array(6));
-  fs.chmodSync(file, 0o666);
-  if (/^timing_clock_source\t/m.test(execFileSync('postgres', ['--describe-config'])))
-    fs.appendFileSync(path.join(data, 'postgresql.conf'), 'timing_clock_source = system\n');
-  execFileSync(path.resolve('tools/as_user.sh'),
-    ['env', `CLOCK_FILE=${file}`, `LD_PRELOAD=${library}`, 'pg_ctl', 'restart', '-D', data, '-l', log], { cwd: '/', stdio: 'ignore' });
-
-  const clocks = fs.openSync(file, 'r+');
-
-  return (seconds) => {
-    offset += seconds;
-    for (const position of [0, 24]) fs.writeSync(clocks, BigInt64Array.of(BigInt(offset * 1e6), 1n), 0, 16, position);
-  };
-}
-
 async function playAnHour(t) {
-  const advance = stopClocks();
+  const pass = await stopTime(t);
   const sessions = Object.fromEntries(['storefront', ...Object.keys(WORKERS)].map((name) => [name, t.connect(name)]));
-  // The keeper does not notice that a clock has moved until it is woken.
-  const isSampled = () => t.sql(`SELECT pg_reload_conf() AND last_run > date_trunc('minute', now())
-    FROM queen.pg_stat_queen_workers WHERE task = 'throughput' AND database = current_database()`) === 't';
 
-  t.sql('ALTER SYSTEM SET queen.sleep_after = -1');
-  await until(isSampled);
-  advance(0);
-  advance(Number(t.sql('SELECT 70 - extract(second FROM now())::int')));
   t.sql(fs.readFileSync('demo/live.sql', 'utf8'));
   t.sql(`SELECT queen.configure('orders', '{"retry_delay": "70 minutes"}')`);
   for (const run of Object.values(sessions)) await run('SELECT setseed(0.5)');
@@ -64,8 +35,7 @@ async function playAnHour(t) {
     await sessions.storefront(`SELECT shop.trade(${minute}) FROM generate_series(1, 120)`);
     for (const [name, statement] of Object.entries(WORKERS)) await sessions[name](statement);
     await sessions.storefront('SELECT queen.collect()');
-    advance(60);
-    await until(isSampled);
+    await pass(60);
   }
   await sessions.storefront('SELECT shop.place_order() FROM generate_series(1, 12)');
   await sessions.mailer("SELECT queen.dequeue('mail', 4)");

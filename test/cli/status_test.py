@@ -65,6 +65,28 @@ def exit_status(db):
 
 
 @test
+def cron_rule(db):
+    """a rule's failure leads to its job, and is dismissed; a rule is paused and resumed, and has its runs"""
+    db.sql("SELECT queen.declare_queue('mail', 'work'), queen.schedule_cron('mail', 'digest', '@every 24h', '1')")
+    db.queen("run", "mail", "--cron", "digest")
+    until(lambda: db.value("SELECT count(queen.fail(message_id, receipt, 'no disk')) FROM queen.dequeue('mail')") == 1)
+    run = db.rows("show", "mail", "--cron", "digest")[0]
+    equal((run["outcome"], run["error"]), ("dead", "no disk"))
+    contains(db.queen("status", "--format", "table", status=ATTENTION).stdout.decode(),
+             "See: queen show mail " + run["message_id"])
+    db.queen("dismiss", "mail", "cron_run_failed", "--subject", "digest")
+    contains(db.error("dismiss", "mail", "cron_run_failed"), "no such problem")
+    for _ in range(2):
+        db.queen("pause", "mail", "--cron", "digest")
+    contains(db.error("run", "mail", "--cron", "digest"), "paused")
+    contains(db.queen("status", "--format", "table", "--fail-on", "never").stdout.decode(),
+             "See: queen resume mail --cron digest")
+    db.queen("resume", "mail", "--cron", "digest")
+    equal([code for code in codes(db, "--fail-on", "never", status=0) if code.startswith("cron")], [])
+    contains(db.error("pause", "mail", "--cron", "none"), "no cron rule")
+
+
+@test
 def database_once(db):
     """a problem of the database is shown once for several queues"""
     with_problems(db)

@@ -167,7 +167,7 @@ for (
 	[ 'keyed_work', 'enqueue_array', 0 ],
 	[ 'keyed_work', 'dequeue', 2 ],
 	[ 'keyed_work', 'acknowledge_batch', 0 ],
-	[ 'full_work', 'dequeue', 5 ],
+	[ 'full_work', 'dequeue', 6 ],
 	[ 'full_work', 'acknowledge_batch', 0 ])
 {
 	my ($queue, $call, $each) = @$_;
