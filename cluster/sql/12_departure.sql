@@ -201,6 +201,10 @@ BEGIN
 	-- these wait for timers that are firing, whose messages are then among the segments
 	WITH gone AS (DELETE FROM queen.log_timer_rules r WHERE queen.bucket(r.queue, r.partition) = ANY (moving) RETURNING queen_node.pack(r) AS item)
 	SELECT array_agg(item) INTO parcel FROM gone;
+	-- if a rule came back, its old runs would pass for its last ones
+	IF to_regclass('queen.cron_runs') IS NOT NULL THEN
+		DELETE FROM queen.cron_runs c WHERE NOT EXISTS (SELECT FROM queen.log_timer_rules r WHERE (r.tenant, r.queue, r.timer_key) = (c.tenant, c.queue, c.timer_key));
+	END IF;
 	WITH gone AS (DELETE FROM queen.log_timers t WHERE queen.bucket(t.queue, t.partition) = ANY (moving) RETURNING tenant, queue, message_id, queen_node.pack(t) AS item),
 	-- now, since the cleanup deletes the steps of a job that is not there
 	signals AS (

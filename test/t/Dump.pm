@@ -103,6 +103,7 @@ sub fill_queues
 		SELECT queen.enqueue_flow('[{"queue": "flow", "name": "é", "message": 1}, {"queue": "flow", "needs": ["é"], "message": 2}]')});
 	$sql->(q{SELECT queen.write_results('[{"queue": "results", "id": "é", "state": "completed", "value": {"é": "\u0000"}},
 		{"queue": "results", "id": "g", "send": {"message": {}}}, {"queue": "results", "id": "g", "member": "é", "state": "failed"}]')});
+	$sql->(q{SELECT queen.schedule_cron('flow', 'é', '@daily', '1'), queen.pause_cron('flow', 'é'), queen.dismiss_problem('flow', 'cron_paused')});
 	# a history, and a key that is held
 	$sql->(q{SELECT queen.create_queue('kept', 'work', '{"keep_finished": "20 days", "message_ttl": "20 days"}');
 		SELECT queen.configure_key('kept', 'é', '{"max_in_flight_per_key": 0}');

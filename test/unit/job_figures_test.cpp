@@ -218,5 +218,37 @@ TEST_F(JobType, PercentilesForgetAndHistogramsDoNot)
 	EXPECT_EQ(durations.counts[13], 1U);
 }
 
+TEST_F(JobType, IsSlowAtEightTimesItsPastUntilItIsBelowFour)
+{
+	const auto run = [&](int count, std::int64_t duration) {
+		for (int i = 0; i < count; i++)
+			figures.add({.outcome = completed, .duration = duration}, now += second);
+		return figures.is_slow(patience, now);
+	};
+
+	run(100, second);
+	EXPECT_FALSE(run(100, 20 * second)) << "it has no past yet";
+	figures = {};
+	run(100, second);
+	figures.pace.learn(figures.unrecorded, now);
+	EXPECT_FALSE(run(3, hour));
+	EXPECT_FALSE(run(200, 6 * second));
+	EXPECT_TRUE(run(50, 20 * second));
+	EXPECT_TRUE(run(200, 6 * second));
+	EXPECT_FALSE(run(50, 2 * second));
+}
+
+TEST_F(JobType, ARunIsOverdueByTheLongestOfItsPast)
+{
+	const auto overdue_after = [](std::int64_t runs, std::int64_t longest) {
+		return Pace{.runs = runs, .longest_run = longest}.overdue_after();
+	};
+
+	EXPECT_EQ(overdue_after(1000, second), 2 * minute);
+	EXPECT_EQ(overdue_after(1000, minute), 10 * minute);
+	EXPECT_EQ(overdue_after(1000, 2 * hour), 5 * hour);
+	EXPECT_EQ(overdue_after(3, second), 6 * hour);
+}
+
 } // namespace
 } // namespace queen::test

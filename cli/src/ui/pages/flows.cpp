@@ -78,7 +78,8 @@ flows_page(Request &request)
 	std::map<std::string, std::int64_t> queues;
 	Data data = {{"queue", queue}};
 
-	request.db().require_1_3("listing flows");
+	if (!request.part(data["version"], [&](Data &) { request.db().require_1_3("listing flows"); }))
+		return Response::page("flows", "Flows", std::move(data));
 	if (queue)
 		queues[*queue] = 0;
 	else
