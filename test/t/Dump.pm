@@ -163,8 +163,8 @@ SQL
 
 	$seen->{tables} = $sql->(q{SELECT string_agg(c.oid::regclass::text, ' ' ORDER BY c.oid::regclass::text COLLATE "C") FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
 		WHERE relkind = 'r' AND nspname IN ('queen', 'public')
-			-- counts are made anew: queen.verify compares them with the messages
-			AND relname NOT IN ('queue_priority_shards', 'queue_priority_state_shard')});
+			-- counts are made anew: queen.verify compares them with the messages. The history is not dumped.
+			AND relname NOT IN ('queue_priority_shards', 'queue_priority_state_shard', 'history')});
 	my $sequences = $sql->(q{SELECT string_agg(oid::regclass::text, ' ' ORDER BY relname COLLATE "C") FROM pg_class WHERE relkind = 'S' AND relnamespace = 'queen'::regnamespace});
 	$seen->{contents} = join(' UNION ALL ', map { qq{SELECT '$_', count(*), md5(string_agg(t::text, ' ' ORDER BY t::text COLLATE "C")) FROM $_ t} } split / /, $seen->{tables});
 	$seen->{contents} = qq{SELECT * FROM ($seen->{contents}) t (name) ORDER BY name COLLATE "C"};
