@@ -177,6 +177,30 @@ queen_flow_trouble:
     - queue: { usage: "LABEL", description: "Queue of the jobs that wait" }
     - seconds: { usage: "GAUGE", description: "For how long a job has waited for one that is dead; absent otherwise" }
 
+# Needs version 1.4. The row without a code tells "all is well" from a scrape that has met a lock, or an older version.
+queen_problem:
+  query: |
+    SELECT pg_catalog.current_database() AS datname, CASE WHEN p.tenant <> '00000000-0000-0000-0000-000000000000' THEN p.tenant::text END AS tenant,
+      CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(p.queue, 'SQL_ASCII'), 'escape') ELSE p.queue END AS queue,
+      CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(p.consumer_group, 'SQL_ASCII'), 'escape') ELSE p.consumer_group END AS consumer_group,
+      CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(p.subject, 'SQL_ASCII'), 'escape') ELSE p.subject END AS subject,
+      p.code, p.severity, p.open
+    FROM (SELECT tenant, queue, consumer_group, subject, code, severity, count(*) FILTER (WHERE NOT dismissed) AS open
+      FROM queen.stat_problems(max_rows => 10000, options => '{"with_dismissed": true}') GROUP BY 1, 2, 3, 4, 5, 6
+      UNION ALL SELECT NULL, NULL, NULL, NULL, NULL, NULL, 0) p
+    WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_class c ON c.oid = l.relation JOIN pg_catalog.pg_database d ON d.oid = l.database
+      WHERE l.mode = 'AccessExclusiveLock' AND c.relnamespace = 'queen'::pg_catalog.regnamespace AND d.datname = pg_catalog.current_database())
+    ORDER BY p.severity = 'notice' NULLS FIRST, p.open = 0, p.severity, p.queue NULLS FIRST, p.code, p.consumer_group, p.subject, p.tenant LIMIT 1001
+  metrics:
+    - datname: { usage: "LABEL", description: "Database" }
+    - tenant: { usage: "LABEL", description: "Tenant, if it is not the one of sessions that have none" }
+    - queue: { usage: "LABEL", description: "Queue; none for a problem of the installation" }
+    - consumer_group: { usage: "LABEL", description: "Consumer group" }
+    - subject: { usage: "LABEL", description: "Job type or cron rule" }
+    - code: { usage: "LABEL", description: "As in queen.stat_problems()" }
+    - severity: { usage: "LABEL", description: "critical, warning or notice" }
+    - open: { usage: "GAUGE", description: "Problems of queen.stat_problems(); 0 once they are dismissed, absent when they have ended. The series without a code is always 0" }
+
 queen_consumer:
   query: |
     SELECT pg_catalog.current_database() AS datname, CASE WHEN q.tenant <> '00000000-0000-0000-0000-000000000000' THEN q.tenant::text END AS tenant,
