@@ -52,7 +52,7 @@ tests:
       - alertname: QueenNothingIsCompleted
         eval_time: 41m
         exp_alerts:
-          - exp_labels: {datname: app, queue: orders, consumer_group: billing}
+          - exp_labels: {datname: app, queue: orders, consumer_group: billing, severity: critical}
             exp_annotations:
               summary: Queue orders has messages for group billing, and none was completed for half an hour
               description: Consumers are gone or stuck. pg_stat_queen_blocked names transactions that hold them up.
@@ -255,19 +255,19 @@ tests:
     interval: 1m
     input_series:
       - {series: 'queen_consumer_sessions{datname="app", queue="jobs"}', values: '1x4 0x15'}
-      - {series: 'queen_queue_oldest_ready_age_seconds{datname="app", queue="jobs", priority="low"}', values: '61x20'}
+      - {series: 'queen_queue_oldest_ready_age_seconds{datname="app", queue="jobs", priority="low"}', values: '61+60x20'}
       - {series: 'queen_consumer_sessions{datname="app", queue="orders", consumer_group="billing"}', values: '1x4 0x15'}
-      - {series: 'queen_group_oldest_ready_age_seconds{datname="app", queue="orders", consumer_group="billing"}', values: '61x20'}
+      - {series: 'queen_group_oldest_ready_age_seconds{datname="app", queue="orders", consumer_group="billing"}', values: '61+60x20'}
       - {series: 'queen_consumer_sessions{datname="app", queue="empty"}', values: '0x20'}
       - {series: 'queen_queue_oldest_ready_age_seconds{datname="app", queue="empty", priority="low"}', values: '0x20'}
       - {series: 'queen_consumer_sessions{datname="app", queue="paused"}', values: '0x20'}
-      - {series: 'queen_queue_oldest_ready_age_seconds{datname="app", queue="paused", priority="low"}', values: '61x20'}
+      - {series: 'queen_queue_oldest_ready_age_seconds{datname="app", queue="paused", priority="low"}', values: '61+60x20'}
       - {series: 'queen_queue_paused{datname="app", queue="paused", priority="low"}', values: '1x20'}
       - {series: 'queen_consumer_sessions{datname="app", queue="cron"}', values: '0x20'}
-      - {series: 'queen_queue_oldest_ready_age_seconds{datname="app", queue="cron", priority="low"}', values: '61x20'}
+      - {series: 'queen_queue_oldest_ready_age_seconds{datname="app", queue="cron", priority="low"}', values: '61+60x20'}
       - {series: 'queen_queue_deliveries_total{datname="app", queue="cron", priority="high"}', values: '0+1x20'}
     promql_expr_test:
-      - {expr: *firing, eval_time: 9m, exp_samples: []}
+      - {expr: *firing, eval_time: 8m, exp_samples: []}
       - expr: *firing
         eval_time: 10m
         exp_samples:
@@ -363,10 +363,10 @@ tests:
       - alertname: QueenJobsFail
         eval_time: 4m
         exp_alerts:
-          - exp_labels: {queue: jobs, type: '<b>"}{{.}}'}
+          - exp_labels: {queue: jobs, type: '<b>"}{{.}}', severity: warning}
             exp_annotations:
               summary: 'Jobs of type <b>"}{{.}} fail in queue jobs: no card'
-              description: Most attempts have failed for 3m 15s. queen status and the overview of queen ui lead to the jobs.
+              description: A fifth of the attempts fail, or more. queen.list_job_causes() groups their errors.
 
   - name: a work queue and a group fail for ten minutes; another queue retries one job in a hundred, and one server sees no problem
     interval: 1m
@@ -394,7 +394,7 @@ tests:
       - alertname: QueenMostAttemptsFail
         eval_time: 1m
         exp_alerts:
-          - exp_labels: {queue: jobs}
+          - exp_labels: {queue: jobs, severity: warning}
             exp_annotations:
               summary: 'Most attempts fail in queue jobs: no stock'
               description: queen.list_job_causes() groups the errors of jobs, and pg_stat_queen_blocked has those of a log.
@@ -410,7 +410,7 @@ tests:
       - alertname: QueenJobsAreOnlyPostponed
         eval_time: 11m
         exp_alerts:
-          - exp_labels: {queue: jobs}
+          - exp_labels: {queue: jobs, severity: warning}
             exp_annotations:
               summary: 'Jobs are only ever postponed in queue jobs'
               description: None has succeeded for 11m 0s. Postponing uses up no attempt, so they never become dead letters.
@@ -454,3 +454,122 @@ tests:
       - {expr: *firing, eval_time: 5m, exp_samples: []}
       - {expr: *firing, eval_time: 30m, exp_samples: [{labels: '{alertname="QueenMessagesDie"}', value: 1}, {labels: '{alertname="QueenJobsExpire"}', value: 1}, {labels: '{alertname="QueenTimersFail"}', value: 1}]}
       - {expr: *firing, eval_time: 46m, exp_samples: []}
+
+  # From here on, the server lists its problems. An alert that has fired twice has had two times of beginning.
+  - name: a worker dies, and one scrape meets a lock; its backlog and its cron rule add no alert
+    interval: 1m
+    input_series:
+      - &listed {series: 'queen_problem_open', values: '0x90'}
+      - {series: 'queen_problem_open{queue="jobs", code="no_consumer", severity="critical"}', values: '_ 1x9 stale 1x39 stale'}
+      - {series: 'queen_problem_open{queue="jobs", code="cron_runs_skipped", severity="warning", subject="refresh"}', values: '_ _ 1x49 stale'}
+      - {series: 'queen_consumer_sessions{queue="jobs"}', values: '0x51 1x9'}
+      - {series: 'queen_queue_oldest_ready_age_seconds{queue="jobs", priority="medium"}', values: '0+60x51 0x9'}
+      - {series: 'queen_queue_messages_completed_total{queue="jobs", priority="medium"}', values: '0x51 9x9'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: [{labels: '{alertname="QueenHasNoConsumer"}', value: 1}]}
+      - {expr: *firing, eval_time: 54m, exp_samples: []}
+      - expr: &times_fired sum by (alertname) (1 + changes((ALERTS_FOR_STATE and ignoring (alertstate) ALERTS{alertstate="firing"})[90m:1m]))
+        eval_time: 60m
+        exp_samples: [{labels: '{alertname="QueenHasNoConsumer"}', value: 1}]
+
+  - name: an event consumer always fails, ever more rarely, which is one alert
+    interval: 1m
+    input_series:
+      - *listed
+      - {series: 'queen_problem_open{queue="orders", consumer_group="billing", code="blocked_partitions", severity="warning"}', values: '_x3 1x47 stale'}
+      - {series: 'queen_group_rejections_total{queue="orders", consumer_group="billing"}', values: '0 60 100 120x3 140x7 160x45'}
+      - {series: 'queen_group_messages_completed_total{queue="orders", consumer_group="billing"}', values: '0x50 900x9'}
+      - {series: 'queen_group_blocked_messages{queue="orders", consumer_group="billing"}', values: '9x50 0x9'}
+      - {series: 'queen_group_oldest_ready_age_seconds{queue="orders", consumer_group="billing"}', values: '0+60x50 0x9'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 53m, exp_samples: []}
+      - {expr: *times_fired, eval_time: 60m, exp_samples: [{labels: '{alertname="QueenPartitionIsBlocked"}', value: 1}]}
+
+  - name: a blocked partition does not hide that the others are behind
+    interval: 1m
+    input_series:
+      - *listed
+      - {series: 'queen_problem_open{queue="orders", consumer_group="billing", code="blocked_partitions", severity="warning"}', values: '1x20'}
+      - {series: 'queen_problem_open{queue="orders", consumer_group="billing", code="old_backlog", severity="warning"}', values: '1x20'}
+      - {series: 'queen_group_oldest_ready_age_seconds{queue="orders", consumer_group="billing"}', values: '900x20'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 12m, exp_samples: [{labels: '{alertname="QueenPartitionIsBlocked"}', value: 1}, {labels: '{alertname="QueenConsumersAreBehind"}', value: 1}]}
+
+  - name: most attempts of a group fail, although no partition is stuck
+    interval: 1m
+    input_series:
+      - *listed
+      - {series: 'queen_group_rejections_total{queue="orders", consumer_group="billing"}', values: '0+100x20'}
+      - {series: 'queen_group_messages_completed_total{queue="orders", consumer_group="billing"}', values: '0+50x20'}
+    promql_expr_test:
+      - {expr: *times_fired, eval_time: 20m, exp_samples: [{labels: '{alertname="QueenMostAttemptsFail"}', value: 1}]}
+
+  - name: attempts fail at random, the server says so now and then, and some jobs fail five times
+    interval: 1m
+    input_series:
+      - *listed
+      - {series: 'queen_job_type_failed_total{queue="jobs", type="mail"}', values: '0+16x10 165 170 186+16x17 458x29'}
+      - {series: 'queen_job_type_completed_total{queue="jobs", type="mail"}', values: '0+37x60'}
+      - {series: 'queen_job_type_trouble_seconds{queue="jobs", type="mail", state="failing"}', values: '_x5 15 stale _x9 15 stale'}
+      - {series: 'queen_problem_open{queue="jobs", code="jobs_keep_failing", severity="warning"}', values: '_x6 1x30 stale'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 3m, exp_samples: [{labels: '{alertname="QueenJobsFail"}', value: 1}]}
+      - {expr: *firing, eval_time: 33m, exp_samples: []}
+      - {expr: *times_fired, eval_time: 60m, exp_samples: [{labels: '{alertname="QueenJobsFail"}', value: 1}]}
+
+  - name: no alert for 1 % of retries of jobs or events, the jobs of a killed worker, or notices
+    interval: 1m
+    input_series:
+      - *listed
+      - {series: 'queen_job_type_failed_total{queue="busy"}', values: '0+100x30'}
+      - {series: 'queen_job_type_completed_total{queue="busy"}', values: '0+10000x30'}
+      - {series: 'queen_group_blocked_messages{queue="orders", consumer_group="billing"}', values: '9x30'}
+      - {series: 'queen_job_type_failed_total{queue="killed"}', values: '0x9 100x20'}
+      - {series: 'queen_job_type_completed_total{queue="killed"}', values: '0+37x30'}
+      - {series: 'queen_problem_open{queue="jobs", code="long_running", severity="notice"}', values: '1x30'}
+      - {series: 'queen_problem_open{queue="jobs", code="cron_runs_skipped", severity="notice", subject="refresh"}', values: '1x30'}
+      - {series: 'queen_problem_open{queue="jobs", code="slow_jobs", severity="notice", subject="mail"}', values: '1x30'}
+    promql_expr_test:
+      - {expr: *times_fired, eval_time: 30m, exp_samples: []}
+
+  - name: a hung job holds up a flow; another makes a rule skip its runs, and is one alert even after an hour
+    interval: 1m
+    input_series:
+      - {series: 'queen_problem_open{queue="flow", code="long_running", severity="warning"}', values: '1x70 stale'}
+      - {series: 'queen_problem_open{queue="reports", code="cron_runs_skipped", severity="warning", subject="refresh"}', values: '1x70 stale'}
+      - {series: 'queen_problem_open{queue="reports", code="long_running", severity="warning"}', values: '_x60 1x11 stale'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 74m, exp_samples: []}
+      - {expr: *times_fired, eval_time: 80m, exp_samples: [{labels: '{alertname="QueenWorkHangs"}', value: 1}, {labels: '{alertname="QueenCronRunsAreSkipped"}', value: 1}]}
+    alert_rule_test:
+      - alertname: QueenCronRunsAreSkipped
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {queue: reports, subject: refresh, severity: warning}
+            exp_annotations:
+              summary: Cron rule refresh of queue reports skips its runs
+              description: An earlier run has not finished. queen status names its job.
+
+  - name: alerts end when their problems are dismissed, although the causes remain
+    interval: 1m
+    input_series:
+      - *listed
+      - {series: 'queen_problem_open{queue="a", code="cron_run_failed", severity="warning", subject="nightly"}', values: '1x20 0x20'}
+      - {series: 'queen_problem_open{queue="b", code="jobs_keep_failing", severity="warning"}', values: '1x20 0x20'}
+      - {series: 'queen_problem_open{queue="c", code="failing_jobs", severity="warning", subject="mail"}', values: '1x20 0x20'}
+      - {series: 'queen_job_type_trouble_seconds{queue="c", type="mail", state="failing"}', values: '15+60x40'}
+      - {series: 'queen_problem_open{queue="d", code="old_backlog", severity="warning"}', values: '1x20 0x20'}
+      - {series: 'queen_queue_oldest_ready_age_seconds{queue="d", priority="low"}', values: '900x40'}
+      - {series: 'queen_problem_open{queue="e", code="new_dead_letters", severity="warning"}', values: '_x16 1x4 stale'}
+      - {series: 'queen_queue_messages_dead_lettered_total{queue="e", priority="low"}', values: '0x15 1x25'}
+      - {series: 'queen_queue_dead_letters{queue="e", priority="low"}', values: '0x15 1x25'}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="QueenCronRunFailed"}', value: 1}
+          - {labels: '{alertname="QueenJobsKeepFailing"}', value: 1}
+          - {labels: '{alertname="QueenJobsFail"}', value: 1}
+          - {labels: '{alertname="QueenConsumersAreBehind"}', value: 1}
+          - {labels: '{alertname="QueenMessagesDie"}', value: 1}
+      - {expr: *firing, eval_time: 24m, exp_samples: []}

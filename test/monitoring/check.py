@@ -37,7 +37,9 @@ expressions = " ".join(queries) + re.sub(r"(summary|description): .*", "", alert
 for name in sorted(set(re.findall(r"\bqueen_\w+_\w+", expressions)) - known):
     print(f"no such metric: {name}")
 tests = open("test/monitoring/alerts.yaml", encoding="utf-8").read()
-for name in re.findall(r"- alert: (\w+)", alerts):
+for name, rule in re.findall(r"- alert: (\w+)(.*?)annotations:", alerts, re.S):
+    if not re.search(r"labels: {severity: (critical|warning)}", rule):
+        print(f"{name} has no severity")
     if f'alertname="{name}"' not in tests:
         print(f"no test sets off {name}")
 with tempfile.NamedTemporaryFile("w", suffix=".yaml") as rules:

@@ -3,6 +3,7 @@
 queues are busy and healthy, then with dead consumers, a misspelt group, a poisoned partition and an open transaction.
 Inside tools/with_server.sh; prints "ok …" and "not ok …".
 """
+import contextlib
 import json
 import re
 import sys
@@ -14,6 +15,8 @@ from typing import Any
 import psycopg2
 
 from prometheus import MONITORING, PATIENCE, RULES, ask, running_prometheus
+from harness import Database, until
+from scrapes import series
 
 # Seconds in place of minutes, and fewer transactions. alerts.yaml tests the real thresholds.
 QUICKER = {r"for: \d+m": "for: 1s", r"> 600\b": "> 3", r"> 1e6": "> 100", r"\[1[05]m\]": "[6s]",
@@ -30,9 +33,10 @@ ALERTS = {
 # by the metric in a query of the dashboard: whose lines are above zero then
 QUEUES = {"orders", "jobs", "mails"}
 PANELS = {
+    "queen_problem_open": {"jobs", "mails", "orders/audit"},
     "queen_queue_ready_messages": {"orders", "mails"},
     "queen_group_ready_messages": {"orders/shipping", "orders/biling"},
-    "queen_group_oldest_ready_age_seconds": {"orders/shipping", "orders/biling"},
+    "queen_group_oldest_ready_age_seconds": {"orders/shipping", "orders/biling", "orders/audit"},
     "queen_queue_oldest_ready_age_seconds": {"mails"},
     "queen_queue_messages_added_total": QUEUES,
     "queen_queue_messages_completed_total": QUEUES,
@@ -78,13 +82,13 @@ def connect() -> Any:
     return conn
 
 
-def subject(series: Any) -> str:
-    labels = series["metric"]
+def subject(found: Any) -> str:
+    labels = found["metric"]
     return "/".join(labels[name] for name in ("queue", "consumer_group", "worker", "holder") if name in labels)
 
 
 def above_zero(port: int, query: str) -> set[str]:
-    return {subject(series) for series in ask(port, f"({query}) > 0")}
+    return {subject(found) for found in ask(port, f"({query}) > 0")}
 
 
 def firing(port: int) -> set[str]:
@@ -147,7 +151,7 @@ def watch(port: int, sql: Sql, other_session: Sql) -> None:
            lambda: above_zero(port, "count_over_time(queen_queue_ready_messages[5m]) > 7"), QUEUES)
     expect("healthy: no alert fires", lambda: firing(port), set())
     for title, metric, query in dashboard():
-        has_data = "trouble" not in metric
+        has_data = not re.search("trouble|problem", metric)
         expect(f"healthy: {title}: {metric} has {'' if has_data else 'no '}data",
                lambda: bool(ask(port, query)), has_data)
     break_things(sql, other_session)
@@ -158,6 +162,30 @@ def watch(port: int, sql: Sql, other_session: Sql) -> None:
                lambda: above_zero(port, query), PANELS[metric])
 
 
+def scraped_problems(db: Database) -> dict[str, float]:
+    """By code and subject. The scrape must succeed."""
+    found = series(db.queen("metrics", "-U", "watcher").stdout.decode())
+    return {"/".join(dict(labels).get(it, "") for it in ("code", "subject")): value
+            for (name, labels), value in found.items() if name == "queen_problem_open"}
+
+
+def check_problem_metric() -> None:
+    check(scraped_problems(Database("1.3")) == {}, "version 1.3 is scraped without problems, and without an error")
+    db = Database()
+    db.sql("SELECT queen.create_queue('reports', 'work'), queen.declare_cron('reports', 'nightly', '@every 1s', '1')")
+    assert until(lambda: db.sql("SELECT queen.fail(message_id, receipt) FROM queen.dequeue('reports')"))
+    check(until(lambda: scraped_problems(db).get("cron_run_failed/nightly") == 1), "a problem names its cron rule")
+    db.sql("SELECT queen.dismiss_problem('reports', 'cron_run_failed')")
+    check(until(lambda: scraped_problems(db).get("cron_run_failed/nightly") == 0), "a dismissed problem counts 0")
+    with contextlib.closing(psycopg2.connect(dbname=db.name)) as locker:
+        locker.cursor().execute("LOCK queen.queues")
+        check(scraped_problems(db) == {}, "a scrape leaves the problems out instead of waiting for a lock")
+    db.sql("SELECT queen.pause(n::text) FROM generate_series(1, 1100) n, queen.enqueue(n::text, '1')")
+    check(until(lambda: db.queen("metrics").stdout.count(b"\nqueen_problem_open") == 1001)
+          and scraped_problems(db).keys() >= {"/", "cron_run_failed/nightly"},
+          "the series are bounded, and notices displace no warning")
+
+
 def main() -> None:
     sql, other_session = connect().cursor().execute, connect().cursor().execute
     prepare(sql)
@@ -166,7 +194,8 @@ def main() -> None:
         rules = re.sub(slow, quick, rules)
     with running_prometheus("user=watcher dbname=postgres", rules, "1s") as port:
         watch(port, sql, other_session)
-        sys.exit(failed > 0)
+    check_problem_metric()
+    sys.exit(failed > 0)
 
 
 main()
