@@ -10,6 +10,7 @@
 #   packages         the packages, upgrades, the archive, git and the Dockerfile (test/package/run.sh)
 #   cross            ARM and macOS (tools/cross.sh)
 #   readme           README.md typed on a fresh system (test/docs/typed.sh)
+#   on_call          incidents and their alerts, in real minutes (test/monitoring/on_call.py)
 #
 # The output is that of tools/parts.sh. A part that cannot run here has failed.
 . "$(dirname "$0")/env.sh"
@@ -18,7 +19,7 @@ cd "$TOP"
 . tools/beside.sh
 . tools/check/suites.sh
 
-versions="15 16 17 18 19" others="assert packages cross readme states tidy repeats"
+versions="15 16 17 18 19" others="assert packages cross readme states tidy repeats on_call"
 known="$versions $others"
 for name in ${PARTS:-}; do [[ " $known " == *" $name "* ]] || die "no such part: $name; there are: $known"; done
 chosen=${PARTS:-$known}
@@ -57,6 +58,7 @@ run_chosen() {
 			packages) part "packages, upgrades, source, image" test/package/run.sh all ;;
 			cross) part "ARM and macOS" tools/cross.sh ;;
 			readme) part "the README, typed" test/docs/typed.sh ;;
+			on_call) part "incidents and their alerts" tools/with_program.sh tools/with_server.sh test/monitoring/on_call.py ;;
 			*) part "PostgreSQL $name" on_version "$name" ;;
 		esac
 	done
