@@ -77,7 +77,7 @@ COMMENT ON FUNCTION queen.declare_cron(text, text, text, jsonb, text, text, text
 'Creates or replaces a cron rule, and returns when it is next due. The verdict is "scheduled" for a new rule and "rescheduled" for an existing one, or too_late if that one is firing, in which case try again. If "cron" and "timezone" are unchanged, the rule keeps its next time, and remembers its previous job.
 
 Arguments:
-  queue: a queue of either kind. A missing one becomes a log, with a WARNING, unless you pass "key" or "options"
+  queue: a queue of either kind. A missing one becomes a log, with a WARNING, unless you pass "key" or some option
   timer_key: the name of the rule
   cron: the schedule, which must be valid and match some time (22023)
   message: any JSON value

@@ -41,6 +41,7 @@ CREATE TABLE queen.dismissals (
 	queue_id        bigint      NOT NULL,
 	problem         bigint      NOT NULL,               -- a hash of its code, and of the names that it is about
 	seen_at         timestamptz NOT NULL,
+	weight          bigint      NOT NULL,               -- it comes back if it becomes more severe, or concerns more
 	code            text        NOT NULL COLLATE "C",
 	role_name       text        NOT NULL COLLATE "C",
 	PRIMARY KEY (queue_id, problem)
@@ -52,9 +53,9 @@ CREATE FUNCTION queen.stat_problems(queue text DEFAULT NULL, max_rows integer DE
 	OUT message text, OUT detail text, OUT hint text, OUT total bigint, OUT subject text, OUT message_id uuid, OUT dismissed boolean)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_problems';
 COMMENT ON FUNCTION queen.stat_problems(text, integer, uuid, jsonb) IS
-'Like queen.list_problems. "subject" is the job type or cron rule that a problem is about, and message_id a job that shows its cause. Set the option with_dismissed to true to include the problems that are "dismissed".';
+'Like queen.list_problems. "subject" is the job type or cron rule that a problem is about, and message_id a job that shows its cause. Set the option with_dismissed to true to include the problems that are "dismissed", except those of dead letters.';
 
 CREATE FUNCTION queen.dismiss_problem(queue text, code text, consumer_group text DEFAULT NULL, subject text DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS integer LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_dismiss_problem';
 COMMENT ON FUNCTION queen.dismiss_problem(text, text, text, text, jsonb) IS
-'Hides the current problems of a queue that have this code, and this group and subject if they are given, and returns their number. A problem comes back when it has a new cause, such as another dead letter. One without a known beginning comes back after a day.';
+'Hides the current problems of a queue that have this code, and this group and subject if they are given, and returns their number. A problem comes back when it becomes more severe or has a new cause, such as another dead letter. One without a known beginning comes back after a day.';

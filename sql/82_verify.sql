@@ -291,7 +291,7 @@ SELECT 'table', format('column %s.%s', c.relname, a.attname), 'is not the extens
 FROM (VALUES ('queues', 24), ('log_partitions', 4), ('log_starts', 3), ('log_dropped', 7), ('log_segments', 5), ('log_txns', 4), ('log_groups', 9),
 		('log_retired_groups', 4), ('log_consumers', 3), ('log_cursors', 15), ('dead_letters', 19), ('log_timers', 17), ('log_timer_rules', 14),
 		('messages', 17), ('job_keys', 4), ('recent_deliveries', 7), ('finished_jobs', 16), ('job_attempts', 11), ('key_limits', 7), ('handlers', 14),
-		('job_steps', 13), ('job_links', 9), ('job_news', 8), ('results', 13), ('cron_runs', 12), ('history', 20), ('dismissals', 5),
+		('job_steps', 13), ('job_links', 9), ('job_news', 8), ('results', 13), ('cron_runs', 12), ('history', 20), ('dismissals', 6),
 		('queue_priority_shards', 4), ('queue_priority_state_shard', 7)) k (name, columns)
 	JOIN pg_class c ON c.relname = k.name AND c.relnamespace = 'queen'::regnamespace
 	JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > k.columns AND NOT a.attisdropped

@@ -48,6 +48,9 @@ BEGIN
 		END IF;
 		PERFORM queen_node.insert_row(rule);
 	END LOOP;
+	IF to_regclass('queen.cron_runs') IS NOT NULL THEN
+		INSERT INTO queen.cron_runs SELECT * FROM queen_node.unpack(parcel, NULL::queen.cron_runs) ON CONFLICT DO NOTHING;
+	END IF;
 	FOR timer IN SELECT * FROM queen_node.unpack(parcel, NULL::queen.log_timers) LOOP
 		IF starts_with(timer.timer_key, chr(1)) THEN
 			-- an occurrence goes with its rule
@@ -201,9 +204,12 @@ BEGIN
 	-- these wait for timers that are firing, whose messages are then among the segments
 	WITH gone AS (DELETE FROM queen.log_timer_rules r WHERE queen.bucket(r.queue, r.partition) = ANY (moving) RETURNING queen_node.pack(r) AS item)
 	SELECT array_agg(item) INTO parcel FROM gone;
-	-- if a rule came back, its old runs would pass for its last ones
 	IF to_regclass('queen.cron_runs') IS NOT NULL THEN
-		DELETE FROM queen.cron_runs c WHERE NOT EXISTS (SELECT FROM queen.log_timer_rules r WHERE (r.tenant, r.queue, r.timer_key) = (c.tenant, c.queue, c.timer_key));
+		WITH gone AS (
+			DELETE FROM queen.cron_runs c
+			WHERE NOT EXISTS (SELECT FROM queen.log_timer_rules r WHERE (r.tenant, r.queue, r.timer_key) = (c.tenant, c.queue, c.timer_key))
+			RETURNING queen_node.pack(c) AS item)
+		SELECT parcel || array_agg(item) INTO parcel FROM gone;
 	END IF;
 	WITH gone AS (DELETE FROM queen.log_timers t WHERE queen.bucket(t.queue, t.partition) = ANY (moving) RETURNING tenant, queue, message_id, queen_node.pack(t) AS item),
 	-- now, since the cleanup deletes the steps of a job that is not there

@@ -34,6 +34,12 @@ constexpr std::int64_t longest_retry = one_minute * 60 * 24;
 /* A job that is postponed once, however long, is as good as a scheduled one. */
 constexpr std::int64_t after_first_postponement = 2 * one_minute;
 
+/* A failure outweighs nine completions. Between the two leads, chance can neither begin nor end the stretch. */
+constexpr std::uint32_t share_of_failure = 9;
+constexpr std::uint32_t confirming_share = 75;
+constexpr std::uint32_t max_share = 150;
+constexpr std::uint32_t confirming_late = 4;
+
 /* A type is slow from eight times its usual time on, until it is below four times. */
 constexpr float slow_steps = 12;
 constexpr float recovered_steps = 8;
@@ -106,6 +112,31 @@ withdraw(Streak &streak, const JobSample &sample, std::int64_t now)
 	streak.withdrawn += static_cast<std::uint64_t>(sample.times);
 	if (streak.withdrawn * 2 >= streak.lead)
 		relieve(streak, after_relief, now);
+}
+
+/* At 16 times the mean gap between its failures, one in ten million pauses is chance. */
+bool
+lasts(const FailureShare &share, std::int64_t now)
+{
+	return share.lead > 0 &&
+		   now - share.last <= std::clamp((share.last - share.since) / static_cast<std::int64_t>(share.failed) * 16,
+										  after_relief, after_retry);
+}
+
+void
+worsen(FailureShare &share, std::int64_t now)
+{
+	if (share.lead == 0 || (share.is_confirmed ? !lasts(share, now) : now - share.last > after_retry))
+		share = {now, now, now + 2 * mishap, 0, 0, 0, 0, false};
+	share.last = now;
+	share.failed++;
+	share.lead = std::min(share.lead + share_of_failure, max_share);
+	if (now >= share.next_late && share.late < confirming_late)
+	{
+		share.late++;
+		share.next_late = now + 2 * one_second;
+	}
+	share.is_confirmed |= share.lead >= confirming_share && share.late == confirming_late;
 }
 
 JobMinute &
@@ -203,7 +234,8 @@ void
 Pace::learn(const JobTotals &past, std::int64_t now) noexcept
 {
 	runs = std::max(runs, past.runs);
-	longest_run = std::max(longest_run, past.longest_run);
+	if (past.longest_run > 0)
+		longest_run = past.longest_run;
 	if (past.runs < runs_for_pace)
 		return;
 	usual = std::max(static_cast<float>(past.run_steps) / static_cast<float>(past.runs), 1.0F);
@@ -234,6 +266,11 @@ JobFigures::add(const JobSample &sample, std::int64_t now) noexcept
 			if (sample.duration != unknown_duration)
 				pace.add(sample.duration, now);
 			postponements.lead = 0;
+			if (share.lead > 0 && sample.times <= 1)
+			{
+				share.lead--;
+				share.completed++;
+			}
 			if (failures.lead > 0)
 				improve(failures, sample, now);
 			break;
@@ -243,6 +280,9 @@ JobFigures::add(const JobSample &sample, std::int64_t now) noexcept
 			failed++;
 			current_minute(*this, now).failed++;
 			worsen(failures, sample, now);
+			/* retries would count one bad job many times, and timeouts come in batches */
+			if (sample.outcome == JobOutcome::failed && sample.times <= 1)
+				worsen(share, now);
 			failures.is_confirmed = failures.is_confirmed || confirms(*this, sample, now);
 			break;
 		case JobOutcome::postponed:
@@ -255,6 +295,8 @@ JobFigures::add(const JobSample &sample, std::int64_t now) noexcept
 		case JobOutcome::withdrawn:
 			withdraw(failures, sample, now);
 			withdraw(postponements, sample, now);
+			if (failures.withdrawn * 2 >= share.failed)
+				share = {};
 			break;
 	}
 }
@@ -276,6 +318,12 @@ JobFigures::health(std::int64_t patience, std::int64_t now) const noexcept
 	if (lasts(postponements, now) && postponements.lead >= postponed_lead && now - postponements.since >= 3 * patience)
 		return JobHealth::postponed;
 	return JobHealth::ok;
+}
+
+bool
+JobFigures::fails_often(std::int64_t now) const noexcept
+{
+	return share.is_confirmed && lasts(share, now);
 }
 
 bool

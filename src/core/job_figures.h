@@ -50,6 +50,19 @@ struct Streak
 	bool is_relieved;		 /* since the last bad outcome, a job was completed, or most were withdrawn */
 };
 
+/* A stretch of time in which more than a tenth of the first attempts have failed. */
+struct FailureShare
+{
+	std::int64_t since;
+	std::int64_t last;		/* failure */
+	std::int64_t next_late; /* a failure from then on is not of the same mishap as those before */
+	std::uint64_t failed;
+	std::uint64_t completed;
+	std::uint32_t lead; /* 0: there is no such stretch */
+	std::uint32_t late; /* such failures */
+	bool is_confirmed;
+};
+
 struct JobMinute
 {
 	std::uint32_t completed;
@@ -92,7 +105,7 @@ struct Pace
 	std::int64_t overdue_after() const noexcept;
 };
 
-/* The least and the usual result of overdue_after. */
+/* The least results of overdue_after, for a type with enough runs and for another. */
 inline constexpr std::int64_t least_overdue = 120'000'000;
 inline constexpr std::int64_t unknown_overdue = 21'600'000'000;
 
@@ -115,6 +128,7 @@ struct JobFigures
 	std::int64_t last_completed_at;
 	Streak failures;
 	Streak postponements;
+	FailureShare share;
 	Durations waits;
 	Durations runs;
 	std::int64_t last_minute;
@@ -130,6 +144,9 @@ struct JobFigures
 
 	/* patience is how long failures must have led. */
 	JobHealth health(std::int64_t patience, std::int64_t now) const noexcept;
+
+	/* Do too many fail, even if most succeed? */
+	bool fails_often(std::int64_t now) const noexcept;
 
 	/* Have its jobs been taking far longer than they used to, for that long? */
 	bool is_slow(std::int64_t patience, std::int64_t now) const noexcept;

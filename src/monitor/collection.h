@@ -110,7 +110,7 @@ struct Tally
 	}
 };
 
-/* So many failed attempts of one message are no chance. */
+/* So many failed attempts of one message are no accident. */
 inline constexpr int32 many_failures = 5;
 
 struct JobTrouble

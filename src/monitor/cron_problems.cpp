@@ -5,8 +5,6 @@
  */
 #include "monitor/cron_problems.h"
 
-#include <algorithm>
-
 #include "message/dead_letters.h"
 #include "server/calls/json.h"
 #include "server/calls/uuids.h"
@@ -26,13 +24,14 @@ constexpr int max_examined_rules = 1000;
 /* A run that now and then lasts into the next is what skip_while is for. More than that is a warning. */
 constexpr int64 many_skipped = 3;
 constexpr int64 skipping_for_long = USECS_PER_MINUTE;
-constexpr int64 unfinished_for_long = USECS_PER_HOUR;
+constexpr int64 unfinished_for_long = 3 * USECS_PER_HOUR;
 
 struct RuleCase
 {
 	JobFinder *finder;
 	TimerName name;
 	int64 queue_id; /* 0: it does not exist */
+	bool is_log;
 	LocalArray<CronRun> runs;
 	LocalArray<Problem> *problems;
 
@@ -72,9 +71,9 @@ add_failed_runs(const RuleCase &rule)
 
 	for (const CronRun &run : rule.runs)
 	{
-		if (run.outcome == RunOutcome::completed)
+		if (run.outcome == (rule.is_log ? RunOutcome::sent : RunOutcome::completed))
 			break;
-		if (run.outcome != RunOutcome::dead && run.outcome != RunOutcome::expired)
+		if (run.outcome < RunOutcome::dead || run.outcome >= RunOutcome::skipped)
 			continue;
 		if (count++ == 0)
 			last = &run;
@@ -89,7 +88,10 @@ add_failed_runs(const RuleCase &rule)
 	problem->renewed_at = last->finished_at;
 	problem->message_id = has_letter ? last->message_id : core::Uuid{};
 	problem->detail =
-		psprintf("Its last run %s %s ago%s.%s", last->outcome == RunOutcome::dead ? "died" : "expired",
+		psprintf("Its last run %s %s ago%s.%s",
+				 last->outcome == RunOutcome::dead		? "died"
+				 : last->outcome == RunOutcome::expired ? "expired"
+														: "was discarded after an error",
 				 duration_in_words(GetCurrentTimestamp() - last->finished_at),
 				 count > 1 ? psprintf(", like %s before it", counted(count - 1, "run")) : "",
 				 error_remark(has_letter ? slot_cstring(rule.finder->letters.slot, dead_col_error) : nullptr));
@@ -101,9 +103,11 @@ add_failed_runs(const RuleCase &rule)
 void
 add_skipped_runs(const RuleCase &rule, const CronRun &skipped, const RuleRow *row)
 {
-	const CronRun *sent =
-		std::ranges::find_if(rule.runs, [](const CronRun &run) { return run.message_id != core::Uuid{}; });
-	const bool is_held_up = sent != rule.runs.end() && rule.is_queued(*sent);
+	/* as in the fire: the job may be older than the runs */
+	const CronRun sent = {.due_at = row->nulls[rule_col_last_at] ? skipped.due_at
+																 : DatumGetTimestampTz(row->values[rule_col_last_at]),
+						  .message_id = uuid_or_nil(row->values, row->nulls, rule_col_last_id)};
+	const bool is_held_up = rule.is_queued(sent);
 	const bool has_dedup_key = !row->nulls[rule_col_options] &&
 							   jsonb_member(DatumGetJsonbP(row->values[rule_col_options]), "dedup_key") != nullptr;
 	const bool is_frequent =
@@ -113,15 +117,24 @@ add_skipped_runs(const RuleCase &rule, const CronRun &skipped, const RuleRow *ro
 	if (!is_held_up && !(has_dedup_key && is_frequent))
 		return;
 
-	const int64 age = is_held_up ? GetCurrentTimestamp() - sent->due_at : 0;
+	const int64 age = is_held_up ? GetCurrentTimestamp() - sent.due_at : 0;
+	int64 longest = 0;
+
+	/* some rules are due far more often than their job can finish */
+	for (const CronRun &run : rule.runs)
+		if (run.outcome == RunOutcome::completed && run.started_at != 0)
+			longest = Max(longest, run.finished_at - run.started_at);
+	if (is_held_up && age <= 2 * longest)
+		return;
+
 	Problem *problem =
 		rule.add(is_held_up && (is_frequent || age >= unfinished_for_long) ? Severity::warning : Severity::notice,
 				 "cron_runs_skipped", psprintf("has skipped %s", counted(skipped.skipped, "run")), skipped.due_at);
 
-	problem->message_id = is_held_up ? sent->message_id : core::Uuid{};
-	problem->detail = is_held_up ? psprintf("Its job %s has not finished for %s.", uuid_text(sent->message_id),
-											duration_in_words(age))
-								 : "Another job has its dedup_key.";
+	problem->message_id = is_held_up ? sent.message_id : core::Uuid{};
+	problem->detail =
+		is_held_up ? psprintf("Its job %s has not finished for %s.", uuid_text(sent.message_id), duration_in_words(age))
+				   : "Another job has its dedup_key.";
 	problem->hint = is_held_up ? "If that job hangs, cancel it or restart its worker. If it waits, start a worker."
 							   : "queen.list_jobs finds that job by the key.";
 }
@@ -176,7 +189,8 @@ cron_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, const char 
 		if (!may_use_queue(fcinfo, Right::admin, name.queue) || !keyed_row_find(&rules, &name, finder.snapshot, &row))
 			continue;
 		(void) queue_find(name.tenant, name.queue, &of);
-		if (const RuleCase rule = {&finder, name, of.queue_id, cron_runs_read(name, finder.snapshot), problems};
+		if (const RuleCase rule = {&finder, name, of.queue_id, of.kind == QueueKind::log,
+								   cron_runs_read(name, finder.snapshot), problems};
 			rule.runs.count > 0)
 			examine_rule(rule, &row);
 	}

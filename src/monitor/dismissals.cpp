@@ -22,6 +22,7 @@ enum DismissalColumn : int
 	dismissal_col_queue_id,
 	dismissal_col_problem,
 	dismissal_col_seen_at,
+	dismissal_col_weight,
 	dismissal_col_code,
 	dismissal_col_role_name,
 	dismissal_cols,
@@ -33,17 +34,27 @@ constexpr int64 hidden_without_beginning = USECS_PER_DAY;
 int64
 hash_of_problem(const Problem &problem)
 {
+	/* these have a subject only while they concern a single type */
+	const bool is_of_types = strcmp(problem.code, "failing_jobs") == 0 || strcmp(problem.code, "postponed_jobs") == 0;
 	StringInfoData name;
 
 	initStringInfo(&name);
 	appendBinaryStringInfo(&name, (const char *) problem.tenant->data, UUID_LEN);
-	for (const char *part : {problem.queue, dismissal_code(problem.code), problem.group, problem.subject})
+	for (const char *part :
+		 {problem.queue, dismissal_code(problem.code), problem.group, is_of_types ? nullptr : problem.subject})
 		appendBinaryStringInfo(&name, part != nullptr ? part : "", part != nullptr ? (int) strlen(part) + 1 : 1);
 
 	const core::Uuid hash = core::key_hash({(const uint8 *) name.data, (Size) name.len});
 
 	pfree(name.data);
 	return (int64) core::load_le<uint64>(hash.bytes);
+}
+
+/* It grows when the problem becomes more severe, or concerns more. */
+int64
+weight_of(const Problem &problem)
+{
+	return problem.extent + (int) Severity::notice - (int) problem.severity;
 }
 
 void
@@ -75,7 +86,8 @@ Dismissals::hide(const Problem &problem) const
 	const TimestampTz began = Max(problem.since, problem.renewed_at);
 	const TimestampTz seen = seen_at(problem);
 
-	return seen != DT_NOBEGIN && seen >= (began != 0 ? began : GetCurrentTimestamp() - hidden_without_beginning);
+	return seen != DT_NOBEGIN && seen >= (began != 0 ? began : GetCurrentTimestamp() - hidden_without_beginning) &&
+		   weight_of(problem) <= entries.find(hash_of_problem(problem))->weight;
 }
 
 Dismissals
@@ -94,7 +106,8 @@ dismissals_read()
 
 		Dismissals::Entry *entry = found.entries.enter(slot_int8(scan.slot, dismissal_col_problem));
 
-		entry->seen_at = Max(entry->seen_at, slot_int8(scan.slot, dismissal_col_seen_at));
+		if (const TimestampTz seen_at = slot_int8(scan.slot, dismissal_col_seen_at); seen_at > entry->seen_at)
+			*entry = {entry->problem, seen_at, slot_int8(scan.slot, dismissal_col_weight)};
 	}
 	index_scan_close(&scan);
 	return found;
@@ -105,9 +118,12 @@ dismissal_store(int64 queue_id, const Problem &problem)
 {
 	const int64 hash = hash_of_problem(problem);
 	const Datum values[dismissal_cols] = {
-		Int64GetDatum(queue_id), Int64GetDatum(hash),
+		Int64GetDatum(queue_id),
+		Int64GetDatum(hash),
 		TimestampTzGetDatum(problem.seen_at != 0 ? problem.seen_at : GetCurrentTimestamp()),
-		CStringGetTextDatum(problem.code), CStringGetTextDatum(GetUserNameFromId(GetUserId(), false))};
+		Int64GetDatum(weight_of(problem)),
+		CStringGetTextDatum(problem.code),
+		CStringGetTextDatum(GetUserNameFromId(GetUserId(), false))};
 	const bool nulls[dismissal_cols] = {};
 	ItemPointerData tid;
 	IndexScan scan;

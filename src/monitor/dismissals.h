@@ -17,6 +17,7 @@ struct Dismissals
 	{
 		int64 problem;
 		TimestampTz seen_at;
+		int64 weight;
 	};
 
 	LocalHash<Entry> entries; /* not created if there are none */

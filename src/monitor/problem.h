@@ -33,6 +33,7 @@ struct Problem
 	core::Uuid message_id;	/* of a job that shows the cause; nil: none */
 	TimestampTz renewed_at; /* when its latest cause arose, if that was after since */
 	TimestampTz seen_at;	/* as of when it is described; 0: now */
+	int64 extent;			/* the number of its causes, if their times do not tell new ones */
 };
 
 /* "1 job", "12,345 jobs" */

@@ -35,12 +35,17 @@ add_symptom(ProblemSearch *search, const QueueState &queue, const GroupState *gr
 {
 	symptom.queue_id = queue.queue_id;
 	symptom.group_id = group != nullptr ? group->group_id : 0;
-	if (!search->dismissals->hide({.code = rule_codes[(int) symptom.rule],
+	/* workers may have come and gone while the oldest message has stayed */
+	if (symptom.rule == Rule::no_consumer)
+		symptom.renewed_at = Max((group != nullptr ? group->trend : queue.trend).last[trend_delivered], 0);
+	if (!search->dismissals->hide({.severity = symptom.severity,
+								   .code = rule_codes[(int) symptom.rule],
 								   .since = symptom.since == DT_NOEND ? 0 : symptom.since,
 								   .tenant = &queue.tenant,
 								   .queue = queue.name,
 								   .group = group != nullptr ? group->name : nullptr,
-								   .renewed_at = symptom.renewed_at}))
+								   .renewed_at = symptom.renewed_at,
+								   .extent = extent_of(symptom)}))
 		search->symptoms.append(symptom);
 }
 
@@ -202,7 +207,7 @@ examine_queue(ProblemSearch *search, const PublishedRows &rows, const QueueState
 	if (const Tally &dead = queue.new_dead; dead.last > rows.now - news_period)
 		add(Severity::warning, Rule::new_dead_letters, {Max(dead.count, 1), Min(dead.first, dead.last), dead.last});
 	else if (queue.total.dead >= many_dead)
-		add(Severity::notice, Rule::many_dead_letters, {queue.total.dead});
+		add(Severity::notice, Rule::many_dead_letters, {queue.total.dead, DT_NOEND, queue.unseen_dead.last});
 	else if (queue.unseen_dead.count > 0)
 		add(Severity::notice, Rule::unseen_dead_letters, queue.unseen_dead);
 	if (queue.trend.last[trend_expired] > rows.now - news_period)

@@ -25,6 +25,9 @@ namespace
 /* A type is compared with so much of its past, and is listed again after a crash if it has run since. */
 constexpr int64 recent_past = 7 * USECS_PER_DAY;
 
+/* Its longest run counts for this long, so that one at the end of each month is expected. */
+constexpr int64 remembered_past = 35 * USECS_PER_DAY;
+
 /* Rows, in one minute. */
 constexpr int64 max_deleted = 50000;
 
@@ -111,15 +114,22 @@ take_type_minute(TypeStats *stats, void *arg)
 void
 learn_pace(IndexScan *scan, const TypeKey &key, int64 series)
 {
+	const TimestampTz now = GetCurrentTimestamp();
 	HistoryRow sum = {};
+	int64 longest_run = 0;
 
-	index_scan_start(scan, {key.queue_id, series, {key_from, GetCurrentTimestamp() - recent_past}});
+	index_scan_start(scan, {key.queue_id, series, {key_from, now - remembered_past}});
 	while (index_scan_next(scan))
-		sum.add(history_read(scan->slot));
+	{
+		const HistoryRow row = history_read(scan->slot);
 
-	core::JobTotals past = {.runs = sum.amounts[history_runs],
-							.run_steps = sum.amounts[history_run_steps],
-							.longest_run = sum.amounts[history_longest_run]};
+		longest_run = Max(longest_run, row.amounts[history_longest_run]);
+		if (row.key.start_at >= now - recent_past)
+			sum.add(row);
+	}
+
+	core::JobTotals past = {
+		.runs = sum.amounts[history_runs], .run_steps = sum.amounts[history_run_steps], .longest_run = longest_run};
 
 	type_table_change(
 		key,
@@ -261,7 +271,14 @@ history_record(const Sample &sample, bool is_first)
 	static constinit bool has_failed = false;
 
 	/* a subscriber gets the publisher's rows, and the last of a disk is for the consumers */
-	if (!OidIsValid(table_oid(Table::history)) || tables_are_subscribed() || disk_space(InvalidOid).is_low())
+	const bool may_write =
+		OidIsValid(table_oid(Table::history)) && !tables_are_subscribed() && !disk_space(InvalidOid).is_low();
+
+	/* or the next minute that is recorded would get all of it */
+	if (!may_write || setting_history_days == 0)
+		type_table_change(
+			sample.mark.install_id, [](TypeStats *stats, void *) { stats->figures.unrecorded = {}; }, nullptr);
+	if (!may_write)
 		return;
 
 	const ErrorData *error = try_without_waiting([&] {

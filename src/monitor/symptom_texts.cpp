@@ -160,7 +160,8 @@ put_into_words(const ProblemSearch *search, const Case &it)
 					   nullptr,
 					   {},
 					   symptom.renewed_at,
-					   it.collected_at};
+					   it.collected_at,
+					   extent_of(symptom)};
 	};
 
 	switch (symptom.rule)

@@ -74,6 +74,13 @@ struct Symptom
 	}
 };
 
+/* Their times are those of messages, which may have begun to fail much later. */
+inline int64
+extent_of(const Symptom &symptom)
+{
+	return symptom.rule == Rule::blocked_partitions || symptom.rule == Rule::jobs_keep_failing ? symptom.count : 0;
+}
+
 struct ProblemSearch
 {
 	FunctionCallInfo fcinfo;

@@ -57,7 +57,12 @@ examine(QueueTypes *queue, const TypeStats &stats, TimestampTz now)
 		*queue = {
 			.queue_id = queue->queue_id, .tenant = stats.name.tenant, .name = pstrdup(stats.name.queue), .error = ""};
 	queue->failures.add(stats.figures, now);
-	if (health == core::JobHealth::failing)
+	/* near one half, streaks come and go within one stretch of frequent failures */
+	if (const core::FailureShare &share = stats.figures.share;
+		stats.figures.fails_often(now) && now - share.since >= setting_failing_after * USECS_PER_SEC &&
+		(health != core::JobHealth::failing || share.since < stats.figures.failures.since))
+		add(&queue->failing, {.since = share.since, .bad = share.failed, .completed = share.completed});
+	else if (health == core::JobHealth::failing)
 		add(&queue->failing, stats.figures.failures);
 	else if (health == core::JobHealth::postponed)
 		add(&queue->postponed, stats.figures.postponements);

@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "message/job_type.h"
+#include "message/redriven.h"
 #include "server/calls/json.h"
 #include "server/calls/uuids.h"
 
@@ -36,7 +37,7 @@ enum RunColumn : int
 };
 
 constexpr const char *run_outcome_names[] = {"sent",	"completed", "cancelled", "replaced", "dead",
-											 "expired", "skipped",	 "missed",	  "paused"};
+											 "expired", "discarded", "skipped",	  "missed",	  "paused"};
 
 bool
 open_runs(IndexScan *scan, const TimerName &rule, LOCKMODE mode, Snapshot snapshot = nullptr)
@@ -141,15 +142,6 @@ run_outcome_name(RunOutcome outcome)
 	return run_outcome_names[(int) outcome];
 }
 
-const char *
-cron_time_json(TimestampTz at)
-{
-	char buffer[MAXDATELEN + 1];
-	const int utc = 0;
-
-	return json_string(JsonEncodeDateTime(buffer, TimestampTzGetDatum(at), TIMESTAMPTZOID, &utc));
-}
-
 void
 cron_run_add(const TimerName &rule, CronRun run)
 {
@@ -193,7 +185,7 @@ cron_runs_delete(const TimerName &rule)
 	CommandCounterIncrement();
 }
 
-/* The header finds the run, since a job that is retried from the dead letters may have a new id. */
+/* The header alone does not tell, since a job may pass it on to its children. A redriven job has a new id. */
 void
 cron_run_end(const pg_uuid_t *tenant, const char *queue, Datum headers, const CronRun &end)
 {
@@ -203,16 +195,16 @@ cron_run_end(const pg_uuid_t *tenant, const char *queue, Datum headers, const Cr
 	Jsonb *object = DatumGetJsonbP(headers);
 	const JsonbValue *header = jsonb_member(object, cron_header);
 	const TimerName rule = {tenant, name_from_cstring(queue), cron_header_field(header, "timer_key")};
-	const Name at = cron_header_field(header, "at");
 	IndexScan scan;
 
-	if (rule.key.size > 0 && rule.key.size <= max_name_bytes && at.size > 0 && open_runs(&scan, rule, RowExclusiveLock))
+	if (rule.key.size > 0 && rule.key.size <= max_name_bytes && open_runs(&scan, rule, RowExclusiveLock))
 	{
-		const char *due_at = json_string(name_to_cstring(at));
+		const EarlierIds earlier = earlier_ids(end.message_id, JsonbPGetDatum(object));
 		bool is_found = false;
 
 		for (CronRun run; next_older_run(&scan, &run);)
-			if (!is_found && run.outcome < RunOutcome::skipped && strcmp(cron_time_json(run.due_at), due_at) == 0)
+			if (!is_found && (run.message_id == end.message_id || run.message_id == earlier.previous ||
+							  run.message_id == earlier.first))
 			{
 				is_found = true;
 				write_run(&scan, rule,
@@ -249,6 +241,7 @@ cron_rules_with_open_runs(const pg_uuid_t *tenant, const char *queue, int most, 
 	Relation index = open_partial_index(table, {run_col_tenant + 1, run_col_queue + 1, run_col_timer_key + 1},
 										{.tests = {{run_col_is_open + 1, IS_NOT_NULL}}}, AccessShareLock);
 	LocalArray<TimerName> rules = {};
+	int paused = 0;
 	IndexScan scan;
 
 	index_scan_open_own(&scan, table, index, AccessShareLock, snapshot);
@@ -257,8 +250,14 @@ cron_rules_with_open_runs(const pg_uuid_t *tenant, const char *queue, int most, 
 		index_scan_add_key(&scan, tenant);
 	if (queue != nullptr)
 		index_scan_add_key(&scan, name_from_cstring(queue));
-	for (index_scan_start(&scan); rules.count < most && index_scan_next(&scan);)
+	for (index_scan_start(&scan); rules.count - paused < most && index_scan_next(&scan);)
 	{
+		const bool is_paused =
+			strcmp(slot_cstring(scan.slot, run_col_outcome), run_outcome_name(RunOutcome::paused)) == 0;
+
+		if (is_paused && paused == most)
+			continue;
+
 		const TimerName rule = {DatumGetUUIDP(datumCopy(slot_datum(scan.slot, run_col_tenant), false, UUID_LEN)),
 								name_from_cstring(slot_cstring(scan.slot, run_col_queue)),
 								name_from_cstring(slot_cstring(scan.slot, run_col_timer_key))};
@@ -266,7 +265,10 @@ cron_rules_with_open_runs(const pg_uuid_t *tenant, const char *queue, int most, 
 
 		if (last == nullptr || memcmp(last->tenant, rule.tenant, UUID_LEN) != 0 ||
 			strcmp(last->queue.data, rule.queue.data) != 0 || strcmp(last->key.data, rule.key.data) != 0)
+		{
 			rules.append(rule);
+			paused += is_paused;
+		}
 	}
 	index_scan_close(&scan);
 	table_close(table, NoLock);

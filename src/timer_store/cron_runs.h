@@ -1,7 +1,7 @@
 /*
  * cron_runs.h: rows of queen.cron_runs, the last runs of each cron rule. See src/timers/README.md.
  *
- * All functions raise, and wait for no row. Before version 1.4 there is no such table, and they do nothing.
+ * All functions raise, and wait for no row. Before version 1.4 there is no such table, and those of one rule do nothing.
  */
 #ifndef QUEEN_TIMER_STORE_CRON_RUNS_H
 #define QUEEN_TIMER_STORE_CRON_RUNS_H
@@ -23,7 +23,8 @@ enum class RunOutcome
 	replaced,
 	dead, /* this and the following ones may be a problem */
 	expired,
-	skipped, /* this and the following ones have sent nothing, and last only until the next run */
+	discarded, /* by its framework, after an error */
+	skipped,   /* this and the following ones have sent nothing, and last only until the next run */
 	missed,
 	paused,
 };
@@ -43,9 +44,6 @@ struct CronRun
 	bool is_open; /* no later run has made up for it */
 };
 
-/* As the header has it: a JSON string, in UTC. */
-const char *cron_time_json(TimestampTz at);
-
 /* The caller has locked the rule. Only the first three members of the run count. */
 void cron_run_add(const TimerName &rule, CronRun run);
 void cron_runs_delete(const TimerName &rule);
@@ -56,7 +54,7 @@ void cron_run_end(const pg_uuid_t *tenant, const char *queue, Datum headers, con
 /* A rule's runs, the newest first. */
 LocalArray<CronRun> cron_runs_read(const TimerName &rule, Snapshot snapshot);
 
-/* The first so many rules that have an open run, in a tenant and its queue unless those are null. */
+/* The first so many rules that have an open run, and as many paused ones, in a tenant and its queue unless those are null. */
 LocalArray<TimerName> cron_rules_with_open_runs(const pg_uuid_t *tenant, const char *queue, int most,
 												Snapshot snapshot);
 

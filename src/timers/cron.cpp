@@ -238,6 +238,9 @@ pair_write(CronRows *pair, RuleRow *row, bool exists, TimestampTz next)
 	}
 	else if (!keyed_row_insert(&pair->rules, row))
 		return false;
+	else
+		/* the deletion of an earlier rule has passed over a run that was just ending */
+		cron_runs_delete(rule_name_of(row));
 	if (next == DT_NOEND)
 	{
 		if (pair->has_timer)

@@ -25,6 +25,16 @@ namespace
 /* An occurrence counts as missed after a minute, the resolution of cron. */
 constexpr int64 missed_after = USECS_PER_MINUTE;
 
+/* In UTC, whatever the server's time zone. */
+const char *
+json_time(TimestampTz at)
+{
+	char buffer[MAXDATELEN + 1];
+	const int utc = 0;
+
+	return json_string(JsonEncodeDateTime(buffer, TimestampTzGetDatum(at), TIMESTAMPTZOID, &utc));
+}
+
 bool
 is_missed(const Occurrence *occurrence, TimestampTz now)
 {
@@ -90,13 +100,6 @@ claim_key(const DueTimer *timer, const TimerMessage *message, TimestampTz *next)
 	return OccurrenceEnd::held;
 }
 
-TimerName
-rule_name_of(const RuleRow *rule)
-{
-	return {DatumGetUUIDP(rule->values[rule_col_tenant]), stored_name(rule->values[rule_col_queue]),
-			stored_name(rule->values[rule_col_key])};
-}
-
 RuleState
 open_rule(Occurrence *occurrence, const TimerName *timer, TimestampTz at, RowWait wait)
 {
@@ -121,6 +124,13 @@ open_rule(Occurrence *occurrence, const TimerName *timer, TimestampTz at, RowWai
 }
 
 } // namespace
+
+TimerName
+rule_name_of(const RuleRow *rule)
+{
+	return {DatumGetUUIDP(rule->values[rule_col_tenant]), stored_name(rule->values[rule_col_queue]),
+			stored_name(rule->values[rule_col_key])};
+}
 
 void
 raise_unreadable_rule()
@@ -170,8 +180,8 @@ occurrence_headers(const RuleRow *rule, TimestampTz at, TimestampTz next)
 	const char *key = json_string(TextDatumGetCString(rule->values[rule_col_key]));
 
 	return jsonb_with(headers_with_max_attempts(headers, rule_options_of(rule).max_attempts), cron_header,
-					  psprintf("{\"timer_key\": %s, \"at\": %s, \"next\": %s}", key, cron_time_json(at),
-							   next == DT_NOEND ? "null" : cron_time_json(next)));
+					  psprintf("{\"timer_key\": %s, \"at\": %s, \"next\": %s}", key, json_time(at),
+							   next == DT_NOEND ? "null" : json_time(next)));
 }
 
 void

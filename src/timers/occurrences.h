@@ -28,6 +28,8 @@ enum class RuleState
 	ready, /* occurrence_close must follow */
 };
 
+TimerName rule_name_of(const RuleRow *rule);
+
 [[noreturn]] void raise_unreadable_rule();
 
 /* Lock the rule of an occurrence, without waiting. */

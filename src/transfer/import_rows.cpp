@@ -489,6 +489,8 @@ import_cron(Import *in, Line *line)
 	/* applications declare their rules when they start */
 	if (!is_new)
 		ereport(WARNING, (errmsg("queue \"%s\" keeps its own cron rule \"%s\"", in->queue.name, key)));
+	else if (!line->has(rule_col_next_at))
+		cron_run_add(rule_name_of(&rule), {GetCurrentTimestamp(), RunOutcome::paused});
 	if (!is_new || !line->has(rule_col_next_at))
 		return;
 	occurrence_fill(&rule, line->int8(rule_col_next_at), &timer);

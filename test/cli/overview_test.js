@@ -57,7 +57,7 @@ test('a problem says what, why and what to do, and leads there', async (t) => {
   for (const sentence of t.sql("SELECT message, hint FROM queen.list_problems() WHERE code = 'no_consumer'").split('|'))
     assert.ok((await finding.innerText()).includes(sentence), sentence);
   assert.deepEqual(await names(page, '#unattended'), ['invoices']);
-  await finding.getByRole('link').click();
+  await finding.getByRole('link', { name: 'Workers' }).click();
   assert.match(await textOf(page, ':target'), /No worker is connected.*queen work invoices -- PROGRAM/);
 });
 

@@ -37,7 +37,8 @@ def errors(db):
     """an error has all output but the lines of progress"""
     create(db, attempts=1)
     send(db, 1)
-    program = r"printf 'no queen-progress: 1\nqueen-progress: 1/2 failed\nqueen-progress\nqueen-progress: 2' >&2; exit 1"
+    lines = r"no queen-progress: 1\nqueen-progress: 1/2 failed\nqueen-progress\nqueen-progress: 2"
+    program = f"printf '{lines}' >&2; exit 1"
     with Worker(db, "jobs", "log", "-n", "2", "--", "sh", "-c", program) as worker:
         worker.end()
     for *_, error in dead(db):

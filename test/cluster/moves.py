@@ -10,6 +10,7 @@ STATE = """
     UNION ALL SELECT md5(m::text) FROM generate_series(1, 20) n, queen_cluster.peek('q', n::text) m
     UNION ALL SELECT t::text FROM generate_series(1, 20) n, queen_cluster.peek_timer('q', n::text) t
     UNION ALL SELECT c::text FROM queen_cluster.list_crons('q') c
+    UNION ALL SELECT r::text FROM generate_series(1, 20) n, queen_cluster.list_cron_runs('q', n::text) r
     UNION ALL SELECT (to_jsonb(d) - 'dead_id')::text FROM queen_cluster.list_dead('q') d
     UNION ALL SELECT queen_cluster.push('q', 'null', n::text, dedup_key => 'd')::text FROM generate_series(1, 20) n
     UNION ALL SELECT queen_cluster.push_many('q', '{1, 2, 3, 4}', dedup_keys => '{w, x, y, z}',
@@ -27,6 +28,7 @@ def fill(p: Session) -> None:
             queen_cluster.schedule('q', k, 'null', delay => '1 day', partition => k),
             queen_cluster.schedule_cron('q', k, '@every 100h', '{}', partition => k)
         FROM generate_series(1, 20) n, concat(n) k;
+        SELECT queen_cluster.pause_cron('q', n::text) FROM generate_series(1, 20, 2) n;
         SELECT queen_cluster.create_queue('slow', 'work', '{"max_in_flight": 1}');
         SELECT queen_cluster.configure_key('slow', k, '{"max_in_flight_per_key": 0}') FROM unnest('{a, b}'::text[]) k;
         SELECT queen_cluster.subscribe('q', 'late', 'latest');

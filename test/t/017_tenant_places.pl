@@ -201,6 +201,7 @@ BEGIN
 		PERFORM queen.push('shared', to_jsonb(t.mark)), queen.enqueue('jobs', to_jsonb(t.mark)) FROM generate_series(1, 5 + t.n);
 		PERFORM queen.schedule('shared', 'key' || i, to_jsonb(t.mark), now() - t.n * interval '1 h') FROM generate_series(1, t.n) i;
 		PERFORM queen.schedule_cron('shared', 'key1', '@hourly', to_jsonb(t.mark));
+		PERFORM queen.schedule_cron('paused', 'key1', '@hourly', '1'), queen.pause_cron('paused', 'key1');
 		PERFORM queen.declare_handler('paused', 'jsonb_typeof(jsonb)');
 		PERFORM queen.configure_key('jobs', t.mark, '{"max_in_flight_per_key": 1}');
 		COMMIT;
@@ -225,7 +226,7 @@ $$;
 CREATE FUNCTION argument(name text, routine text, t tenants) RETURNS text RETURN
 	CASE name
 		WHEN 'queue' THEN CASE WHEN routine ~ '^(enqueue|dequeue|count_messages)|_(jobs?|key|key_limits|causes|steps|failure)$|(search|retry|delete)_dead' THEN 'jobs' WHEN routine ~ '^push' THEN 'pushed'
-			WHEN routine ~ 'resume|_handler$' THEN 'paused' WHEN routine IN ('create_queue', 'declare_queue', 'import_queue') THEN 'new' ELSE 'shared' END
+			WHEN routine ~ 'resume|_handler$|_runs$|^dismiss' THEN 'paused' WHEN routine IN ('create_queue', 'declare_queue', 'import_queue') THEN 'new' ELSE 'shared' END
 		WHEN 'consumer_group' THEN CASE routine WHEN 'subscribe' THEN 'new' WHEN 'skip' THEN 'default' WHEN 'retry_blocked' THEN 'blocked' ELSE 'g' END
 		WHEN 'partition' THEN 'Default'
 		WHEN 'message' THEN '1'
@@ -233,7 +234,7 @@ CREATE FUNCTION argument(name text, routine text, t tenants) RETURNS text RETURN
 		WHEN 'payload' THEN 'x'
 		WHEN 'jobs' THEN CASE routine WHEN 'enqueue_flow' THEN '[{"queue": "jobs", "message": 1}]' ELSE '[{"message": 1}]' END
 		WHEN 'step' THEN 's'
-		WHEN 'code' THEN 'paused'
+		WHEN 'code' THEN 'cron_paused'
 		WHEN 'writes' THEN '[{"queue": "results", "id": "r", "state": "pending"}]'
 		WHEN 'queues' THEN '{jobs}'
 		WHEN 'lines' THEN '{"type": "queue", "format": "queen-export", "version": 1, "export_id": "00000000-0000-7000-8000-000000000000", "queue": "new", "kind": "log"}
@@ -284,7 +285,7 @@ DECLARE
 	c record;
 	result text;
 BEGIN
-	FOR c IN SELECT * FROM tenants, calls WHERE routine IN ('count_messages', 'count_jobs', 'count_timers', 'list_timers', 'list_options', 'next_timer', 'notify_channel') LOOP
+	FOR c IN SELECT * FROM tenants, calls WHERE routine IN ('count_messages', 'count_jobs', 'count_timers', 'list_timers', 'list_options', 'list_cron_runs', 'next_timer', 'notify_channel') LOOP
 		PERFORM set_config('queen.tenant', c.tenant::text, false);
 		EXECUTE c.call INTO result;
 		INSERT INTO results VALUES (c.name, c.call, result);
@@ -303,6 +304,7 @@ BEGIN
 		UNION ALL SELECT q.tenant, m.ctid FROM queen.messages m JOIN queen.queues q USING (log_id)
 		UNION ALL SELECT q.tenant, k.ctid FROM queen.key_limits k JOIN queen.queues q USING (queue_id)
 		UNION ALL SELECT q.tenant, s.ctid FROM queen.job_steps s JOIN queen.queues q USING (queue_id)
+		UNION ALL SELECT q.tenant, d.ctid FROM queen.dismissals d JOIN queen.queues q USING (queue_id)
 		UNION ALL SELECT tenant, ctid FROM queen.handlers
 		UNION ALL SELECT tenant, ctid FROM queen.results
 		UNION ALL SELECT tenant, ctid FROM queen.dead_letters

@@ -122,7 +122,9 @@ sub check_update
 			SELECT queen.enqueue('old jobs', '1'), queen.push_batch('old log', '[1, 2]');
 			SELECT count(*) FROM queen.pop('old log', 'g', auto_ack => true);
 			CREATE TABLE taken AS SELECT * FROM queen.dequeue('jobs', 1, '1 h');
+			SET client_min_messages = error;
 			SELECT queen.schedule('timed', 'later', '7', delay => '1 h'), queen.schedule_cron('rules', 'yearly', '0 0 1 1 *', '8');
+			RESET client_min_messages;
 			SELECT queen.schedule('timed', 'now', '6', delay => '0')});
 		is(wait_until(sub { $node->safe_psql($database, q{SELECT message FROM queen.pop('timed', 'g', auto_ack => true)}) }, 'the timer to fire'),
 			'6', "$what: the library and its workers serve the tables before the update");

@@ -134,7 +134,7 @@ foreach my $line (split /\n/, slurp_file($file))
 	else { $usage{"${block}_$1"} = lc $2; $block_of{"${block}_$1"} = $block; }
 }
 cmp_ok(scalar keys %usage, '>=', 50, 'the file has metrics');
-my %bound = map { $_ => 1 } qw(datname tenant queue priority consumer_group worker task relname holder type);
+my %bound = map { $_ => 1 } qw(datname tenant queue priority consumer_group worker task relname holder type code severity subject);
 is(join(' ', sort grep { !$bound{$_} } map { keys %$_ } values %labels), '', 'no label but those whose values are bounded');
 is(join(' ', sort grep { !$usage{$_} } grep { /^queen_/ } keys %{ $s->{series} }), '', 'nothing comes that the file does not name');
 is(join(' ', sort grep { !$s->{series}{$_} } keys %usage), '', 'all comes that it names');

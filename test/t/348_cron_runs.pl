@@ -72,6 +72,18 @@ is(problems('jobs'), '', 'a retry of the job ends it');
 end_job('jobs', 'complete(message_id, receipt)');
 is(runs('jobs') . '|' . problems('jobs'), 'completed, dead, completed|', 'and counts for its run');
 
+next_run();
+sql(q{SELECT queen.enqueue('jobs', '"child"', headers => headers), queen.fail(message_id, receipt, 'no') FROM queen.dequeue('jobs')});
+end_job('jobs', 'complete(message_id, receipt)');
+is(problems('jobs'), 'warning cron_run_failed rule', 'a child that has the headers of a run is not that run');
+sql(q{SELECT queen.redrive('jobs', dead_ids => ARRAY[dead_id]) FROM queen.list_dead('jobs') JOIN queen.list_cron_runs('jobs', 'rule', 1) USING (message_id)});
+end_job('jobs', 'complete(message_id, receipt)');
+is(problems('jobs'), '', 'but its copy with a new id is');
+next_run();
+sql(q{SELECT queen.worker_report(gen_random_uuid(), json_build_array(json_build_object('id', message_id, 'lease', receipt, 'outcome', 'complete', 'error', 'gone')))
+	FROM queen.dequeue('jobs')});
+like(runs('jobs') . problems('jobs'), qr/^discarded, .*cron_run_failed/, 'a run that its framework discards has failed');
+
 for (1 .. 55) { next_run() }
 is(sql(q{SELECT count(*) FROM queen.cron_runs}), 50, 'a rule keeps 50 runs');
 sql(q{SELECT queen.unschedule_cron('jobs', 'rule')});
@@ -82,13 +94,23 @@ is(sql(q{SELECT count(*) FROM queen.cron_runs}), 0, 'which go with it');
 declare_rule('hung', '{"skip_while": "unfinished"}');
 next_run();
 sql(q{INSERT INTO held SELECT message_id, receipt FROM queen.dequeue('hung', visibility => '6 h')});
+sql('DELETE FROM queen.cron_runs');    # as after an update
 next_run();
 is(problems('hung'), 'notice cron_runs_skipped rule', 'one skipped run is a notice');
+sql(q{SELECT queen.dismiss_problem('hung', 'cron_runs_skipped')});
 next_run() for 1 .. 2;
-is(runs('hung', 'outcome, skipped'), 'skipped 3, running', 'skipped runs share a row');
-is(problems('hung', 'severity, message_id = (SELECT message_id FROM held)'), 'warning t', 'more are a warning, which names the job');
+is(runs('hung', 'outcome, skipped'), 'skipped 3', 'skipped runs share a row');
+is(problems('hung', 'severity, message_id = (SELECT message_id FROM held)'), 'warning t', 'more are a warning that names the job, although the notice was dismissed');
 sql('SELECT queen.complete(message_id, receipt) FROM held');
 is(problems('hung'), '', 'until that ends');
+next_run();
+sql(q{TRUNCATE held; INSERT INTO held SELECT message_id, receipt FROM queen.dequeue('hung', visibility => '6 h')});
+next_run(2400);
+sql('SELECT queen.complete(message_id, receipt) FROM held');
+next_run() for 1 .. 5;
+is(problems('hung'), '', 'skipping is no problem for as long as its jobs have taken before');
+next_run() for 1 .. 5;
+is(problems('hung'), 'warning cron_runs_skipped rule', 'but for twice as long');
 sql(q{SELECT queen.drop_queue('hung')});
 is(sql(q{SELECT count(*) FROM queen.cron_runs}), 0, 'a dropped queue leaves no runs');
 
@@ -100,6 +122,9 @@ is(sql(q{SELECT queen.pause_cron('paused', k) FROM unnest('{rule, rule, none}'::
 is(declare_rule('paused'), 't', 'and stays so when a deployment declares it');
 next_run() for 1 .. 2;
 is(sql(q{SELECT count(*) FROM queen.list_jobs('paused')}) . ' ' . problems('paused'), '0 notice cron_paused rule', 'it sends nothing, and is not forgotten');
+sql(q{CREATE TABLE lines AS SELECT * FROM queen.export_queue('paused') WITH ORDINALITY e (line, n);
+	SELECT queen.import_queue('copy', string_agg(line, E'\n' ORDER BY n)) FROM lines});
+is(problems('copy'), 'notice cron_paused rule', 'not even after an import');
 is(sql('SELECT count(*) FROM queen.verify()'), 0, 'nor is it taken for damage');
 is(sql(q{SELECT queen.resume_cron('paused', k) FROM unnest('{rule, rule, none}'::text[]) k}, 'app'), "resumed\nkept\nabsent", 'it is resumed');
 next_run(0);
@@ -115,6 +140,13 @@ like(($node->psql('postgres', q{SELECT queen.declare_cron('new', 'rule', '@every
 	'a rule warns before it makes a log');
 next_run();
 is(runs('new'), 'sent', 'whose runs are sent');
+
+sql(q{UPDATE queen.cron_runs SET outcome = 'dead', is_open = true, finished_at = now() WHERE queue = 'new'});
+is(problems('new'), 'warning cron_run_failed rule', 'one that could not be delivered is a problem');
+sql(q{SELECT queen.declare_cron('jobs', n::text, '@daily', '1'), queen.pause_cron('jobs', n::text) FROM generate_series(1, 1001) n});
+is(sql(q{SELECT queue FROM queen.list_problems() WHERE code = 'cron_run_failed'}), 'new', 'however many rules are paused');
+next_run();
+is(problems('new'), '', 'until the next is sent');
 
 resume_clock();
 check_log($node);

@@ -65,18 +65,27 @@ is(problems('mail'), '', 'deleting them ends it, too');
 
 # ---- a group that fails
 
-sql(q{SELECT queen.create_queue('orders', 'log', '{"max_deliveries": 100}'), queen.subscribe('orders', 'books'), queen.push('orders', '1', 'ann')});
-for my $delay (('1 s') x 4, '1 h')
+sub block
 {
-	advance_clock(2);
-	sql(qq{SELECT queen.nack(lease, delay => '$delay', error => 'no such column') FROM queen.pop('orders', 'books')});
+	for my $delay (('1 s') x 4, '1 h')
+	{
+		advance_clock(2);
+		sql(qq{SELECT queen.nack(lease, delay => '$delay', error => 'no such column') FROM queen.pop('orders', 'books', partition => '$_[0]')});
+	}
 }
+
+sql(q{SELECT queen.create_queue('orders', 'log', '{"max_deliveries": 100}'), queen.subscribe('orders', 'books');
+	SELECT queen.push('orders', '1', p) FROM unnest('{ann, bob}'::text[]) p});
+block('ann');
 like(problems('orders', 'code, consumer_group, detail'), qr/^blocked_partitions books .*"ann".*no such column/, 'a failing group is named with its error');
+is(sql(q{SELECT queen.dismiss_problem('orders', 'blocked_partitions', 'books')}) . problems('orders'), '1', 'it is dismissed');
+block('bob');
+is(problems('orders'), 'warning blocked_partitions', 'until another partition blocks, even on an older event');
 advance_clock(600);
 is(sql(q{SELECT FROM queen.collect(); SELECT round(oldest_ready_age / 60) FROM queen.pg_stat_queen_groups}) =~ s/\n//r, 10, 'its age includes the blocked event');
 sql(q{SELECT queen.retry_blocked('orders', 'books')});
 like(problems('orders'), qr/blocked_partitions/, 'the problem stays while a retry is due');
-sql(q{SELECT queen.ack(lease) FROM queen.pop('orders', 'books')});
+sql(q{SELECT queen.ack(lease) FROM queen.pop('orders', 'books')}) for 1 .. 2;
 is(problems('orders'), '', 'and ends when it succeeds');
 
 # ---- a job that hangs, and one that says how far it is
@@ -91,10 +100,10 @@ keep_running(100);
 is(problems('import'), '', 'a job may take longer than usual');
 keep_running(40);
 is(problems('import', "severity, code, message_id = '$job->{id}'"), 'notice long_running t', 'but is named if it takes far longer');
-keep_running(140, progress => '{"done": 40, "total": 100, "text": "<b>\u00e9"}');
+keep_running(140, progress => '{"done": 40, "total": 100, "text": "<b>"}');
 is(problems('import'), '', 'unless it reports its progress');
-is(sql(q{SELECT p ->> 'done', p ->> 'total', length(p ->> 'text') FROM queen.list_jobs('import'), jsonb_extract_path(headers, 'queen_progress') p}) =~ s/5$/4/r,
-	'40|100|4', 'which its sender can read');
+is(sql(q{SELECT p ->> 'done', p ->> 'total', p ->> 'text' FROM queen.list_jobs('import'), jsonb_extract_path(headers, 'queen_progress') p}),
+	'40|100|<b>', 'which its sender can read');
 heartbeat($worker, $job, progress => '{"text": "' . 'x' x 5000 . '"}');
 is(progress_of('import'), '{"text": "' . 'x' x 200 . '"}', 'a text is cut');
 for my $bad ('{"done": -1}', '{"done": "1"}', '{"total": 1e400}', '{"text": "\u0000"}', '[]', '{')
@@ -127,6 +136,15 @@ like(problems('import', 'severity, code, detail'), qr/^critical no_consumer .*ha
 is(problems('scaled'), '', 'unlike one that has said goodbye');
 new_worker({ sources => [ { queue => 'import' } ] });
 is(problems('import'), '', 'a new worker ends the problem');
+
+sql(q{SELECT queen.enqueue_batch('twice', '[1, 2]')});
+advance_clock(120);
+is(problems('twice') . sql(q{SELECT queen.dismiss_problem('twice', 'no_consumer')}) . problems('twice'), 'critical no_consumer1', 'an outage is dismissed');
+advance_clock(20);
+sql(q{SELECT queen.complete(message_id, receipt) FROM queen.dequeue('twice')});
+problems('twice');
+advance_clock(600);
+is(problems('twice'), 'critical no_consumer', 'but not the next, although the same job waits');
 
 resume_clock();
 check_log($node);

@@ -93,8 +93,6 @@ $node->stop('immediate');
 with_clock(sub { $node->start });
 reconnect();
 check_totals('1 day', 'after a crash');
-minutes_pass(2);
-is(ask(q{SELECT string_agg(type, ' ' ORDER BY type) FROM queen.stat_job_types('jobs')}), 'Mail Other', 'and the types are listed again');
 
 $node->backup('base');
 my $standby = PostgreSQL::Test::Cluster->new('stored_history_standby');
@@ -109,6 +107,7 @@ $node->promote;
 reconnect();
 minutes_pass(2);
 check_totals('1 day', 'after a failover');
+is(ask(q{SELECT string_agg(type, ' ' ORDER BY type) FROM queen.stat_job_types('jobs')}), 'Mail Other', 'and the types are listed again');
 
 # ---- age
 
@@ -136,8 +135,7 @@ work('Mail', 1);
 minutes_pass(2);
 is(ask("SELECT count(*) > 0 $old"), 't', 'a type begins again');
 ask(q{SELECT queen.drop_queue('jobs')});
-minutes_pass(2);
-is(ask("SELECT count(*) $old"), 0, 'and goes with its queue');
+ok(wait_until(sub { ask(q{SELECT queen.push('tick', '1')}); minutes_pass(1); ask("SELECT count(*) $old") == 0 }, 'its rows to go'), 'and goes with its queue');
 
 # ---- rights
 
@@ -150,6 +148,14 @@ $node->reload;
 ask(q{SELECT queen.push('tick', '1')});
 wait_until(sub { minutes_pass(1); ask('SELECT count(*) FROM queen.history') == 0 }, 'the history to go');
 pass('it can be turned off');
+work('Mail', 5);
+minutes_pass(2);
+ask('ALTER SYSTEM RESET queen.history_days');
+$node->reload;
+minutes_pass(2);
+work('Mail', 1);
+minutes_pass(2);
+is(totals(q{'jobs', type => 'Mail'}), '1 0', 'and has nothing of that time when it is on again');
 
 $session->quit;
 check_log($node);

@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <cmath>
 #include <random>
+#include <utility>
 #include <vector>
 
 #include <gtest/gtest.h>
@@ -218,6 +219,42 @@ TEST_F(JobType, PercentilesForgetAndHistogramsDoNot)
 	EXPECT_EQ(durations.counts[13], 1U);
 }
 
+TEST_F(JobType, FailsOftenOnceAndSteadilyAtAShareOfFailures)
+{
+	for (const std::int64_t apart : {minute / 37, second / 100})
+		for (const unsigned percent : {1U, 5U, 30U, 45U})
+		{
+			const std::int64_t began = now;
+			std::int64_t named_after = 0;
+			int changes = 0;
+
+			figures = {};
+			for (bool was = false; now < began + hour;)
+			{
+				happen(1, random() % 100 < percent ? failed : completed, apart);
+				changes += std::exchange(was, figures.fails_often(now)) != figures.fails_often(now);
+				if (changes == 1 && named_after == 0)
+					named_after = now - began;
+			}
+			EXPECT_EQ(changes, percent >= 30) << percent << " %, every " << apart;
+			EXPECT_LT(named_after, 2 * minute);
+			happen(static_cast<int>(2 * minute / apart), completed, apart);
+			EXPECT_FALSE(figures.fails_often(now));
+		}
+}
+
+TEST_F(JobType, DoesNotFailOftenForAShortOutageOrOneBadJob)
+{
+	happen(50, failed, second / 5);
+	happen(20, completed, second);
+	happen(1, failed, second);
+	EXPECT_FALSE(figures.fails_often(now));
+	figures = {};
+	for (int times = 1; times <= 20; times++)
+		figures.add({.outcome = failed, .times = times}, now += 10 * second);
+	EXPECT_FALSE(figures.fails_often(now));
+}
+
 TEST_F(JobType, IsSlowAtEightTimesItsPastUntilItIsBelowFour)
 {
 	const auto run = [&](int count, std::int64_t duration) {
@@ -241,7 +278,7 @@ TEST_F(JobType, IsSlowAtEightTimesItsPastUntilItIsBelowFour)
 TEST_F(JobType, ARunIsOverdueByTheLongestOfItsPast)
 {
 	const auto overdue_after = [](std::int64_t runs, std::int64_t longest) {
-		return Pace{.runs = runs, .longest_run = longest}.overdue_after();
+		return Pace{0, 0, 0, 0, runs, longest}.overdue_after();
 	};
 
 	EXPECT_EQ(overdue_after(1000, second), 2 * minute);

@@ -50,6 +50,7 @@ CREATE TABLE queen.dismissals (
 	queue_id        bigint      NOT NULL,
 	problem         bigint      NOT NULL,
 	seen_at         timestamptz NOT NULL,
+	weight          bigint      NOT NULL,
 	code            text        NOT NULL COLLATE "C",
 	role_name       text        NOT NULL COLLATE "C",
 	PRIMARY KEY (queue_id, problem)

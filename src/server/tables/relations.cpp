@@ -62,7 +62,7 @@ constexpr const char *const names[name_count] = {
 
 /* the columns of version 1.2, in the order of enum class Table; more may follow, see check_columns */
 constexpr int known_columns[table_count] = {24, 4, 3, 7,  5,  5, 9,	 4,	 3, 15, 19, 17, 20, 20, 4,
-											7,	4, 7, 16, 11, 7, 14, 13, 9, 8,	13, 12, 20, 5};
+											7,	4, 7, 16, 11, 7, 14, 13, 9, 8,	13, 12, 20, 6};
 
 /* version 1.3, or 1.4 for the last, has added columns to these, from the named one on */
 constexpr struct

@@ -277,7 +277,8 @@ job_was_rolled_back(const MessageRow *row)
 }
 
 void
-job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *row, JobEnd end, int32 deliveries)
+job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *row, JobEnd end, int32 deliveries,
+		bool is_discarded)
 {
 	const core::Uuid id = uuid_from_datum(row->values[message_col_id]);
 	const auto count = [&](Event event) {
@@ -293,7 +294,7 @@ job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *r
 	if (!row->nulls[message_col_headers])
 		cron_run_end(
 			&queue->tenant, queue->name, row->values[message_col_headers],
-			{0, run_outcome_of(end), id,
+			{0, is_discarded ? RunOutcome::discarded : run_outcome_of(end), id,
 			 row->nulls[message_col_delivered_at] ? 0 : DatumGetTimestampTz(row->values[message_col_delivered_at]), 0,
 			 deliveries});
 	if (end == JobEnd::erased)

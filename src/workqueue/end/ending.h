@@ -89,7 +89,8 @@ bool job_was_rolled_back(const MessageRow *row);
  * Record the end of a job whose row the caller has just deleted. A receipt that is still in the row stands for an attempt
  * that timed out. For a completed job, the caller writes the history and notes the attempt.
  */
-void job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *row, JobEnd end, int32 deliveries);
+void job_end(const MessageTable *messages, const QueueRow *queue, const MessageRow *row, JobEnd end, int32 deliveries,
+			 bool is_discarded = false);
 
 /* Have the results in a job's header fail, or be cancelled. headers is a jsonb, and error a text; each may be 0. */
 void job_results_end(const pg_uuid_t *tenant, const JobRef &job, Datum headers, JobEnd end, Datum error = 0);

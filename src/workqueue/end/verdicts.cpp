@@ -84,7 +84,8 @@ complete(ReceiptReader *reader, const JobVerdict *verdict, CompletedJobs *comple
 		event_note_work(messages->install_id, reader->queue.queue_id, reader->row.priority, Event::rejected, 1);
 	type_note_attempt(&reader->queue, &reader->row,
 					  verdict->handled_error != 0 ? JobOutcome::failed : JobOutcome::completed, verdict->handled_error);
-	job_end(messages, &reader->queue, &reader->row, JobEnd::completed, reader->row.attempts);
+	job_end(messages, &reader->queue, &reader->row, JobEnd::completed, reader->row.attempts,
+			verdict->handled_error != 0);
 	return true;
 }
 

@@ -402,7 +402,10 @@ type_table_forget(Oid install_id, int64 queue_id, Forget what)
 		if (what == Forget::errors)
 			slot.stats.error = {};
 		else if (what == Forget::streaks)
+		{
 			slot.stats.figures.failures = slot.stats.figures.postponements = {};
+			slot.stats.figures.share = {};
+		}
 		else
 			release(&slot);
 	}

@@ -31,7 +31,7 @@ constexpr Sql last_outcome =
 std::string_view
 tone_of(std::string_view outcome)
 {
-	if (outcome == "skipped" || outcome == "missed")
+	if (outcome == "skipped" || outcome == "missed" || outcome == "discarded")
 		return "warning";
 	return outcome == "sent" ? "completed" : outcome == "waiting" ? "ready" : outcome;
 }
