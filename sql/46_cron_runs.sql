@@ -25,7 +25,7 @@ RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 50 AS 'MODULE_PATH
 COMMENT ON FUNCTION queen.list_cron_runs(text, text, integer, jsonb) IS
 'Returns the last 50 runs of a cron rule, the newest first. "outcome" is one of these:
 
-- waiting, running or retrying: the job has not ended.
+- waiting, running or retrying: the job has not ended. "error" is its last one.
 - completed, dead, expired, discarded (by its framework, after an error), cancelled or replaced: how it has ended. started_at and "duration" are those of its last attempt, and "error" is that of its dead letter.
 - sent: the message went to a log, or its job was purged.
 - skipped: skip_while or dedup_key prevented so many runs in a row, from due_at to finished_at.

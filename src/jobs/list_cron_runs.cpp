@@ -21,7 +21,7 @@ namespace
 
 /* The row of a run learns only of its job's end. Until then, and when a dead job runs again, the job itself tells. */
 const char *
-outcome_by_job(JobFinder *finder, int64 queue_id, CronRun *run)
+outcome_by_job(JobFinder *finder, int64 queue_id, CronRun *run, const char **error)
 {
 	const TimestampTz now = GetCurrentTimestamp();
 	MessageRow row;
@@ -29,6 +29,7 @@ outcome_by_job(JobFinder *finder, int64 queue_id, CronRun *run)
 	if (run->message_id == core::Uuid{} || !job_is_queued(finder, {queue_id, run->message_id}))
 		return run_outcome_name(run->outcome);
 	message_row_read(finder->messages.slot, &row);
+	*error = slot_cstring(finder->messages.slot, message_col_last_error);
 	run->attempts = row.attempts;
 	run->finished_at = 0;
 	run->started_at = message_is_leased(&row, now) ? DatumGetTimestampTz(row.values[message_col_delivered_at]) : 0;
@@ -55,7 +56,8 @@ queen_list_cron_runs(PG_FUNCTION_ARGS)
 	job_finder_open(&finder);
 	for (CronRun &run : cron_runs_read(rule, finder.snapshot))
 	{
-		const char *outcome = outcome_by_job(&finder, queue.queue_id, &run);
+		const char *error = nullptr;
+		const char *outcome = outcome_by_job(&finder, queue.queue_id, &run, &error);
 		const bool is_dead = run.message_id != core::Uuid{} && job_is_dead(&finder, {queue.queue_id, run.message_id});
 		const Interval duration = {(run.finished_at != 0 ? run.finished_at : GetCurrentTimestamp()) - run.started_at};
 
@@ -65,7 +67,7 @@ queen_list_cron_runs(PG_FUNCTION_ARGS)
 						 time_cell(run.started_at), time_cell(run.finished_at),
 						 datum_cell(IntervalPGetDatum(&duration), run.started_at == 0), run.attempts,
 						 null_if(run.skipped == 0, run.skipped),
-						 is_dead ? slot_cell(finder.letters.slot, dead_col_error) : nullptr});
+						 is_dead ? slot_cstring(finder.letters.slot, dead_col_error) : error});
 	}
 	job_finder_close(&finder);
 	return (Datum) 0;

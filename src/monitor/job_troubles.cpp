@@ -8,6 +8,7 @@
 #include "server/calls/uuids.h"
 #include "server/memory/row_context.h"
 #include "server/processes/agenda.h"
+#include "timer_store/cron_runs.h"
 #include "workqueue/rows/progress.h"
 #include "workqueue/stats/type_notes.h"
 
@@ -28,17 +29,22 @@ add_trouble(JobTrouble *trouble, const JobTrouble &more)
 	}
 }
 
-/* Jobs without a type need have nothing in common. */
+/* Jobs without a type need have nothing in common. Those of a cron rule pile up if they outlast several of its periods. */
 int64
 overdue_after(int64 queue_id, const MessageRow *row)
 {
 	const Name type = type_of_row(row);
-	int64 limit = core::unknown_overdue;
+	const int64 period =
+		row->nulls[message_col_headers] ? 0 : cron_period_of(DatumGetJsonbP(row->values[message_col_headers]));
+	core::Pace pace = {};
 
 	type_table_change(
 		type_key(own_install_id(), queue_id, type),
-		[](TypeStats *stats, void *arg) { *(int64 *) arg = stats->figures.pace.overdue_after(); }, &limit);
-	return type.data != nullptr ? limit : Max(limit, core::unknown_overdue);
+		[](TypeStats *stats, void *arg) { *(core::Pace *) arg = stats->figures.pace; }, &pace);
+
+	const int64 limit = type.data != nullptr ? pace.overdue_after() : Max(pace.overdue_after(), core::unknown_overdue);
+
+	return period == 0 ? limit : Min(limit, Max(Max(3 * period, 2 * pace.longest_run), core::least_overdue));
 }
 
 void

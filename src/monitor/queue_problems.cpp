@@ -25,6 +25,7 @@ constexpr int64 stalled_after = 15 * USECS_PER_MINUTE;
 constexpr int64 many_lapsed = 100;
 constexpr int64 many_retrying = 10;
 constexpr int64 many_dead = 1000;
+constexpr int64 many_overdue = 3;
 constexpr int64 running_for_long = USECS_PER_HOUR;
 
 /* A worker that was killed has this long to be restarted. */
@@ -79,7 +80,7 @@ find_lost_worker(const ProblemSearch *search, const QueueState &queue, const Gro
 	const TimestampTz now = GetCurrentTimestamp();
 	const RosterEntry *last = nullptr;
 
-	if (search->workers.count == 0 || (group != nullptr ? group->has_handler : queue.has_handler) ||
+	if (!search->has_lost_workers || (group != nullptr ? group->has_handler : queue.has_handler) ||
 		search->attendance.none != 0)
 		return nullptr;
 	/* other workers of a log may be those of other groups, so their sessions must tell */
@@ -98,6 +99,16 @@ find_lost_worker(const ProblemSearch *search, const QueueState &queue, const Gro
 			}))
 			return nullptr;
 	return last;
+}
+
+/* One whose slots are all taken asks for nothing, so after a restart none of its sessions is a consumer. */
+bool
+has_living_worker(const ProblemSearch *search, const QueueState &queue)
+{
+	return std::ranges::any_of(search->workers, [&](const RosterEntry &worker) {
+		return worker.stage == WorkerStage::working && worker.is_alive(GetCurrentTimestamp()) &&
+			   has_declared(worker, queue);
+	});
 }
 
 /* Of a work queue, or of a group. */
@@ -146,7 +157,8 @@ examine_backlog(ProblemSearch *search, const PublishedRows &rows, const QueueSta
 	const int64 consumers =
 		group != nullptr ? search->attendance.of_group(queue, *group) : search->attendance.of_queue(rows, queue);
 	/* deliveries show consumers that connect for each call */
-	const bool is_abandoned = consumers == 0 && trend.last[trend_delivered] <= rows.now - consumer_patience;
+	const bool is_abandoned = consumers == 0 && trend.last[trend_delivered] <= rows.now - consumer_patience &&
+							  !(group == nullptr && gauges.in_flight > 0 && has_living_worker(search, queue));
 	const bool is_old = has_lasted(trend.waiting_since, old_after);
 
 	if (group != nullptr && group->unused && !group->has_handler && (is_abandoned || is_old))
@@ -213,7 +225,10 @@ examine_queue(ProblemSearch *search, const PublishedRows &rows, const QueueState
 	if (queue.trend.last[trend_expired] > rows.now - news_period)
 		add(Severity::warning, Rule::expired_jobs, {0, DT_NOEND, queue.trend.last[trend_expired]});
 	if (troubles.overdue.jobs.count > 0)
-		add(troubles.holds_up_flow || troubles.overdue.worst >= running_for_long ? Severity::warning : Severity::notice,
+		add(troubles.holds_up_flow || troubles.overdue.jobs.count >= many_overdue ||
+					troubles.overdue.worst >= running_for_long
+				? Severity::warning
+				: Severity::notice,
 			Rule::long_running, troubles.overdue.jobs);
 	if ((troubles.failing.jobs.count == 0 && !has_unnoticed_retries(queue)) || has_failing_types(search, queue))
 		return;
@@ -275,8 +290,8 @@ queue_problems_find(FunctionCallInfo fcinfo, const pg_uuid_t *tenant, int64 queu
 	LocalArray<Symptom> &symptoms = search.symptoms;
 
 	/* most of the time, this spares each backlog the search */
-	if (std::ranges::none_of(search.workers, [](const RosterEntry &it) { return is_lost(it, GetCurrentTimestamp()); }))
-		search.workers.count = 0;
+	search.has_lost_workers =
+		std::ranges::any_of(search.workers, [](const RosterEntry &it) { return is_lost(it, GetCurrentTimestamp()); });
 
 	PublishedRows rows = published_open(own_install_id());
 	int64 added = 0;

@@ -90,6 +90,7 @@ struct ProblemSearch
 	const LocalArray<Problem> *others;
 	const Dismissals *dismissals;
 	LocalArray<RosterEntry> workers;
+	bool has_lost_workers;
 	LocalArray<Symptom> symptoms;
 
 	bool

@@ -142,6 +142,27 @@ run_outcome_name(RunOutcome outcome)
 	return run_outcome_names[(int) outcome];
 }
 
+int64
+cron_period_of(Jsonb *headers)
+{
+	const JsonbValue *header = jsonb_member(headers, cron_header);
+	int64 seconds[2];
+
+	/* a sender may have set it, so the server's parser, which raises, will not do */
+	for (int i = 0; const char *name : {"at", "next"})
+	{
+		const Name text = cron_header_field(header, name);
+		pg_tm time = {};
+
+		if (text.data == nullptr || sscanf(name_to_cstring(text), "%4d-%2d-%2dT%2d:%2d:%2d", &time.tm_year,
+										   &time.tm_mon, &time.tm_mday, &time.tm_hour, &time.tm_min, &time.tm_sec) != 6)
+			return 0;
+		seconds[i++] = (int64) date2j(time.tm_year, time.tm_mon, time.tm_mday) * SECS_PER_DAY +
+					   time.tm_hour * SECS_PER_HOUR + time.tm_min * SECS_PER_MINUTE + time.tm_sec;
+	}
+	return Max(seconds[1] - seconds[0], 0) * USECS_PER_SEC;
+}
+
 void
 cron_run_add(const TimerName &rule, CronRun run)
 {

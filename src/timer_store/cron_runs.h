@@ -44,6 +44,9 @@ struct CronRun
 	bool is_open; /* no later run has made up for it */
 };
 
+/* The time from a job's run to its rule's next, or 0. headers may be null. */
+int64 cron_period_of(Jsonb *headers);
+
 /* The caller has locked the rule. Only the first three members of the run count. */
 void cron_run_add(const TimerName &rule, CronRun run);
 void cron_runs_delete(const TimerName &rule);

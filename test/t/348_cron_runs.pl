@@ -50,7 +50,7 @@ is(runs('jobs', q{outcome, date_trunc('second', duration), attempts}), 'complete
 
 next_run();
 end_job('jobs', q{retry(message_id, receipt, '1 s', 'soon')});
-is(runs('jobs') . '|' . problems('jobs'), 'retrying, completed|', 'a retry is no problem');
+is(runs('jobs', 'outcome, error') . '|' . problems('jobs'), 'retrying soon, completed|', 'a retry is no problem');
 advance_clock(2);
 end_job('jobs', q{fail(message_id, receipt, 'disk is full')});
 is(runs('jobs', 'outcome, attempts, error'), 'dead 2 disk is full, completed 1', 'a dead run has its error');

@@ -121,6 +121,31 @@ keep_running(20);
 report($worker, [ map { +{ %$_, ran_us => 2_000_000 } } on('complete', $job) ]);
 is(sql(q{SELECT round(run_total) FROM queen.stat_job_types('import') WHERE type = 'Buffered'}), 2, 'the time in a buffer is no run time');
 
+# ---- the jobs of a cron rule that fill a worker
+
+my $full = new_worker({ sources => [ { queue => 'reports' } ] });
+my @hung;
+sub hang { for (1 .. $_[0] / 20) { advance_clock(20); report($full, [ on('extend', @hung) ]); report($worker, []) } }
+
+sql(q{SELECT queen.declare_cron('reports', 'rule', '@every 1m', '1', options => '{"type": "Report"}')});
+for (1 .. 3)
+{
+	hang(60);
+	wait_until(sub { sql('SELECT queen.fire_timers()'); push @hung, take($full, 'reports', 1); @hung == $_ }, 'the rule to fire');
+}
+sql(q{SELECT queen.unschedule_cron('reports', 'rule')});
+is(problems('reports'), '', 'the runs of a rule may overlap');
+hang(80);
+is(problems('reports'), 'notice long_running', 'but not for three periods, even without a past');
+hang(120);
+is(problems('reports'), 'warning long_running', 'three such jobs are a warning');
+sql(q{SELECT queen.enqueue('reports', '2')});
+restart('immediate');
+declare($full, { sources => [ { queue => 'reports' } ] });
+declare($worker, { sources => [ { queue => 'import' } ] });
+hang(360);
+unlike(problems('reports'), qr/no_consumer/, 'a worker without a free slot is not missed after a crash');
+
 # ---- the last worker
 
 my $wait = start_wait($worker);

@@ -278,7 +278,8 @@ run_status(const Arguments &arguments)
 	catch (Error &error)
 	{
 		if (error.sqlstate == "42501" && error.hint.empty())
-			error.hint = "It needs the admin right (queen.grant_admin), or membership in pg_monitor.";
+			error.hint =
+				"It needs the reader right (queen.grant_reader), the admin right (queen.grant_admin), or membership in pg_monitor.";
 		throw;
 	}
 	for (int i = 0; i < problems.size() && i < limit; i++)

@@ -1,7 +1,7 @@
 """A backend for Django's tasks framework, django.tasks. It needs Django 6."""
 
 from ._backend import QueenBackend
-from ._flows import enqueue_flow, list_steps, new_job, signal_by_key, signal_job, wait_job
+from ._flows import enqueue_flow, get_progress, list_steps, new_job, signal_by_key, signal_job, wait_job
 from ._results import Cancelled, Expired, WorkerLost
 from ._runner import current_job
 from ._task import QueenTask, cron, exactly_once, options
@@ -16,6 +16,7 @@ __all__ = [
     "current_job",
     "enqueue_flow",
     "exactly_once",
+    "get_progress",
     "list_steps",
     "new_job",
     "options",

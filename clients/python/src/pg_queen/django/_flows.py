@@ -99,6 +99,11 @@ def list_steps(result_id: str, *, backend: str = DEFAULT_TASK_BACKEND_ALIAS, **o
     return [dataclasses.replace(it, result=decode_result(it.result)) if it.kind == "job" else it for it in steps]
 
 
+def get_progress(result_id: str, *, backend: str = DEFAULT_TASK_BACKEND_ALIAS) -> pg_queen.Progress | None:
+    """Returns what a task has last reported with current_job().progress, or None."""
+    return queen_backend(backend)._find_job(_checked(result_id)).progress
+
+
 def wait_job(result_id: str, timeout: Duration = 30, *, backend: str = DEFAULT_TASK_BACKEND_ALIAS) -> TaskResult:
     """Returns a task's result once it is finished, or after the timeout. It cannot wait in a transaction."""
     found = queen_backend(backend)

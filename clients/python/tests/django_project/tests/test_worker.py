@@ -42,7 +42,9 @@ class RunningWorkerTests(TransactionTestCase):
         self.assertEqual(wait_for(tasks.note_async.using(queue_name="mail").enqueue("a")).return_value[0], "a")
 
     def test_a_task_reports_its_progress(self):
-        self.assertEqual(wait_for(tasks.show_progress.enqueue()).return_value, [1, 2, "half"])
+        result = wait_for(tasks.show_progress.enqueue())
+        self.assertEqual(result.return_value, [1, 2, "half"])
+        self.assertEqual(pg_queen.django.get_progress(result.id).text, "half")
 
     def test_the_worker_imports_tasks_packages_and_the_option_imports(self):
         for path, value in {"shop.tasks.reports.report": "reported", "shop.elsewhere.hidden": "found"}.items():
