@@ -6,7 +6,7 @@
 # shellcheck disable=SC2154 # common.sh sets them
 . "$(dirname "$0")/common.sh"
 
-export QUEEN_UI_TOKEN=$RANDOM-$RANDOM-$RANDOM-of-the-benchmark PGOPTIONS='-c synchronous_commit=off'
+export PGOPTIONS='-c synchronous_commit=off'
 use_stock_server
 cc -O2 -shared -fPIC -o "$dir/clock.so" "$top/test/clock.c" -ldl
 head -c 48 /dev/zero >"$dir/clocks" && chmod 666 "$dir/clocks"
