@@ -20,6 +20,8 @@ namespace queen
 namespace
 {
 
+using core::ledger::Refusal;
+
 constexpr int64 old_after = 10 * USECS_PER_MINUTE;
 constexpr int64 stalled_after = 15 * USECS_PER_MINUTE;
 constexpr int64 many_lapsed = 100;

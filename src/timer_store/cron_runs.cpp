@@ -146,7 +146,7 @@ int64
 cron_period_of(Jsonb *headers)
 {
 	const JsonbValue *header = jsonb_member(headers, cron_header);
-	int64 seconds[2];
+	int64 seconds[2] = {};
 
 	/* a sender may have set it, so the server's parser, which raises, will not do */
 	for (int i = 0; const char *name : {"at", "next"})

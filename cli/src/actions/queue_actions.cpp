@@ -5,6 +5,7 @@
 
 #include "actions/plan.h"
 #include "base/text.h"
+#include "output/units.h"
 
 namespace queen::cli
 {

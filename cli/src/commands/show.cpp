@@ -9,6 +9,7 @@
 #include "looking/listing.h"
 #include "output/shell.h"
 #include "output/terminal.h"
+#include "output/units.h"
 #include "output/values.h"
 #include "queries/flows.h"
 #include "queries/statistics.h"

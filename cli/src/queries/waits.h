@@ -4,7 +4,7 @@
 #ifndef QUEEN_CLI_QUERIES_WAITS_H
 #define QUEEN_CLI_QUERIES_WAITS_H
 
-#include "db/result.h"
+#include "db/connection.h"
 
 namespace queen::cli::queries
 {

@@ -3,6 +3,7 @@
  */
 #include "output/units.h"
 #include "queries/job_types.h"
+#include "queries/queue_list.h"
 #include "queries/search.h"
 #include "ui/figures.h"
 #include "ui/flow_card.h"
@@ -84,8 +85,9 @@ flows_page(Request &request)
 		queues[*queue] = 0;
 	else
 		queues = queries::waiting_jobs(request.db());
-	for (size_t count = 0; const auto &[name, waiting] : queues)
+	for (size_t count = 0; const auto &entry : queues)
 	{
+		const std::string &name = entry.first;
 		const Data card = {{"name", name}, {"all_url", Url("/flows", {{"queue", name}})}};
 
 		if (count++ >= most_queues)
