@@ -3,7 +3,7 @@
 'use strict';
 
 const path = require('node:path');
-const { assert, main, test } = require('./browser');
+const { assert, main, test, until } = require('./browser');
 const { stopTime } = require('./clocks');
 const { rowsOf, textOf } = require('./looks');
 
@@ -22,8 +22,8 @@ async function playAWeek(t) {
     const count = Math.round(60 - 45 * Math.cos((2 * Math.PI * hour) / 24));
     const seconds = hour < 130 ? 0.2 + (hour % 5) / 50 : 4 + (hour % 3);
 
-    await run(`SELECT queen.enqueue('billing', '1', headers => '{"queen_type": "Invoice"}') FROM generate_series(1, ${count});
-      SELECT queen.fire_timers()`);
+    await run(`SELECT queen.enqueue('billing', '1', headers => '{"queen_type": "Invoice"}') FROM generate_series(1, ${count})`);
+    if (hour % 24 === 0) await until(() => t.sql("SELECT queen.fire_timers() >= 0 AND next_at > now() FROM queen.list_cron_rules('reports')") === 't');
     await pass(0.05 + (hour % 7) / 100, false);
     await run("INSERT INTO held SELECT q, message_id, receipt FROM unnest('{billing,reports}'::text[]) q, queen.dequeue(q, 200)");
     await pass(seconds, false);

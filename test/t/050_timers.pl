@@ -16,7 +16,7 @@ turn_off(qw(sleep));    # it counts the runs of one pulse; 246_sleep_deadlines h
 
 # Without queen.flush_timeout, only the pulse's own limit ends its waits for locks. Autovacuum would use transaction ids.
 my $node = with_clock(sub {
-	new_node('timers', streaming => 1, settings => clock_settings() . "restart_after_crash = on\nqueen.max_workers = 8\nautovacuum = off\nqueen.flush_timeout = 0\nqueen.wait_poll_interval = 1h\n");
+	new_node('timers', streaming => 1, settings => clock_settings() . "restart_after_crash = on\nqueen.max_workers = 8\nautovacuum = off\nqueen.history_days = 0\nqueen.flush_timeout = 0\nqueen.wait_poll_interval = 1h\n");
 });
 my $sql = sub { return $node->safe_psql('postgres', $_[0]) };
 my $gone = sub { my ($queue, $what) = @_; wait_for_sql($node, "SELECT queen.count_timers('$queue') = 0", $what) };
