@@ -326,15 +326,15 @@ def make_app(url="queen://", **settings):
         hold(self, token)
 
     @task("abortable", base=AbortableTask)
-    def abortable(self):
+    def abortable(self, token):
         self.update_state(state="PROGRESS", meta=0)
         thread = threading.Thread(target=self.update_state, args=[self.request.id, "PROGRESS", 1])
         thread.start()
         thread.join()
-        seen = self.AsyncResult(self.request.id).info
+        note(token, self.AsyncResult(self.request.id).info)
         while not self.is_aborted():
             time.sleep(0.05)
-        return seen
+        return "aborted"
 
     @task("extend_chord")
     def extend_chord(self):

@@ -98,10 +98,10 @@ def test_the_last_state_of_a_task_that_is_ignored_stays(shop):
 
 
 def test_a_task_sees_the_states_of_its_threads_and_of_others(shop):
-    result = shop.abortable.delay()
-    until(lambda: result.info == 1)
+    result = shop.abortable.delay(token := unique())
+    assert until(lambda: runs(token)) == [1] and result.info == 1
     result.abort()
-    assert result.get(PATIENCE) == 1
+    assert result.get(PATIENCE) == "aborted"
 
 
 @any_celery
