@@ -67,7 +67,9 @@ def without_node_1():
         yield
     finally:
         nodes[1].start()
-        # the listener hears of its return a moment after a session does
+        # until the listener has had an answer, it may still declare the node away
+        assert until(lambda: Member(nodes[1]).sql("SELECT 1 FROM pg_stat_activity WHERE application_name ~ 'listener' "
+                                                  "AND state = 'idle' AND query ~ 'queen_node.ping[(]'"))
         assert until(lambda: states(proxy) == ["up", "up"] and not proxy.value("SELECT queen_proxy.is_away(1)"))
 
 
