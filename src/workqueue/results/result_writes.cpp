@@ -160,7 +160,8 @@ put_result(ResultRow row, MayReplace may_replace)
 {
 	ResultRow old;
 
-	while (!result_lock(row.key, row.member, &old))
+	/* the insertion itself notices another */
+	for (bool has_rival = false; !result_lock(row.key, row.member, &old, has_rival); has_rival = true)
 		if (result_insert(row))
 			return true;
 	row.tid = old.tid;
