@@ -34,9 +34,10 @@ REPLY_CHANNEL = (
     " AND EXISTS (SELECT FROM pg_settings WHERE name ^@ 'queen.' AND context = 'postmaster')"
 )
 # Equal on two connections if they see the same queues, whatever poolers and host names are in between.
+# Each send in using() computes it, and as one text it would add a sixth to the server's work.
 _IDENTITY = (
-    "concat_ws(' ', extract(epoch FROM pg_postmaster_start_time()), current_database(),"
-    " nullif(current_setting('queen.tenant', true), ''))"
+    "(date_part('epoch', pg_postmaster_start_time()) * 1e6)::bigint, current_database()::text,"
+    " current_setting('queen.tenant', true)"
 )
 # Asks for no flush at the commit, as a broker does not for transient messages.
 TRANSIENT = "set_config('synchronous_commit', 'off', true)"
@@ -115,14 +116,25 @@ def _column(rows: Sequence[Sequence[Any]]) -> list[Any]:
     return [row[0] for row in rows]
 
 
-def identity() -> Call[list[Any]]:
-    return Call(f"SELECT {_IDENTITY}", [], _column)
+class Identity(NamedTuple):
+    server: int
+    database: str
+    tenant: str
 
 
-def with_identity(send: Call[Any], notice: Callable[[str, str], None]) -> Call[None]:
-    """Passes on the identity and name of the database that a send has gone to, without another round trip."""
-    sql = f"SELECT {_IDENTITY}, current_database()::text, count(sent) FROM ({send.sql}) sent"
-    return Call(sql, send.params, lambda rows: notice(rows[0][0], rows[0][1]))
+def _identity(rows: Sequence[Sequence[Any]]) -> Identity:
+    server, database, tenant = rows[0]
+    return Identity(server, database, tenant or "")
+
+
+def identity() -> Call[Identity]:
+    return Call(f"SELECT {_IDENTITY}", [], _identity)
+
+
+def with_identity(send: Call[Any], notice: Callable[[Identity], None]) -> Call[None]:
+    """Passes on where a send has gone to, without another round trip."""
+    sql = f"SELECT {_IDENTITY} FROM ({send.sql}) sent"
+    return Call(sql, send.params, lambda rows: notice(_identity(rows)) if rows else None)
 
 
 def has_written() -> Call[bool]:

@@ -26,7 +26,7 @@ chosen_connection: ContextVar[Any] = ContextVar("pg_queen.celery.connection", de
 # The connection of the test that is running tasks. Not even a retry may outlive its transaction.
 test_connection: ContextVar[Any] = ContextVar("pg_queen.celery.test_connection", default=None)
 _is_broker: dict[tuple[object, ...], bool] = {}
-_compared: set[tuple[Database, str]] = set()
+_compared: set[tuple[Database, _calls.Identity]] = set()
 
 
 def using(conn: _drivers.Connection | None) -> _Block:
@@ -89,12 +89,13 @@ def send_in(conn: Any, database: Database, call: Call[Any]) -> None:
         _drivers.execute(conn, call)
 
 
-def _warn_if_elsewhere(database: Database, identity: str, name: str) -> None:
+def _warn_if_elsewhere(database: Database, identity: _calls.Identity) -> None:
     """Tests keep their tasks from the workers in this way, so it cannot be refused."""
+    name = identity.database
     if (database, identity) in _compared or name.startswith("test_") or name.endswith("_test"):
         return
     with suppress(ConnectionLost):
-        if database.execute(_calls.identity()) != [identity]:
+        if database.execute(_calls.identity()) != identity:
             database.warn_once(
                 f"The broker's workers do not get the tasks that using() sends to database {name!r}",
                 "broker_url names another server, database or tenant",
@@ -154,10 +155,9 @@ def _reaches_broker(conn: Any, database: Database) -> bool:
         return False
     key = (database, conn.alias, *(conn.settings_dict[name] for name in ("HOST", "PORT", "NAME")))
     if key not in _is_broker:
-        [own] = _drivers.execute(conn, identity := _calls.identity())
-        has_tenant = not own.endswith(f" {conn.connection.info.dbname}")
+        own = _drivers.execute(conn, identity := _calls.identity())
         has_default_host = conn.get_connection_params().keys().isdisjoint(("host", "hostaddr", "service"))
-        if not has_tenant and database.is_at(conn.connection.info, has_default_host):
+        if not own.tenant and database.is_at(conn.connection.info, has_default_host):
             _is_broker[key] = True
         else:
             # Twice, because a restart between the two statements would make one server look like two.
