@@ -62,7 +62,7 @@ ROLLBACK;
 
 -- a group counts each member once, also those that end before its size is known, and sends its job once
 SELECT put('[{"id": "g", "send": {"message": {"task": "g"}}}, {"id": "g", "member": "late", "position": 1, "state": "failed", "value": 1}]');
-SELECT put('[{"id": "g", "send": {"message": {"task": "again"}}}, {"id": "g", "size": 2}]');
+SELECT put('[{"id": "g", "send": {"message": {"task": "again"}}}, {"id": "g", "size": 2}, {"id": "g", "size": 1}]');
 SELECT put('[{"id": "g", "member": "late", "position": 1, "state": "completed", "value": 2}]'), show('g');
 SELECT put('[{"id": "g", "member": "first", "position": 0, "state": "completed", "value": 3}, {"id": "g", "grow": 1}]');
 SELECT sent('r.joins');

@@ -205,8 +205,8 @@ change_group(ResultWriter *writer, ResultRow row, const NullableDatum *fields)
 	}
 	if (pg_sub_s32_overflow(group.counted, added, &group.counted))
 		raise_bad_write("the group has grown too large");
-	if (size >= 0)
-		group.number = size;
+	/* Celery 5.2 sets it again for a nested group, to that group's own size */
+	group.number = Max(group.number, size);
 	result_update(group);
 	if (group.number >= 0 && group.counted >= group.number)
 		writer->full_groups.append(group.key);

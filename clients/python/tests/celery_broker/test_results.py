@@ -151,7 +151,7 @@ def test_chords_keep_their_order_and_shape(shop):
     assert chord([add.s(it, 0) for it in range(20)])(shop.show.s()).get(PATIENCE) == ascii(((list(range(20)),), {}))
     header = [add.s(1, 1) | add.s(1), chord([add.s(2, 2), add.s(3, 3)], total.s()), shop.fan_out.s(4)]
     assert chord(header)(shop.show.s()).get(PATIENCE) == ascii((([3, 10, 6],), {}))
-    header = [add.s(1, 1), add.s(1, 1) | group(add.s(1), add.s(2))]
+    header = [add.s(1, 1).set(countdown=2), add.s(1, 1) | group(add.s(1), add.s(2))]
     assert chord(header)(shop.show.s()).get(PATIENCE) == ascii((([2, [3, 4]],), {}))
     assert (chord([shop.extend_chord.s()], total.s()) | add.s(100))().get(PATIENCE) == 121
 
