@@ -165,7 +165,7 @@ result_write_json(JsonWriter *out, std::string_view id, const ResultRow &row)
 }
 
 bool
-result_lock(const core::Uuid &key, const char *member, ResultRow *row, bool awaits_inserter)
+result_lock(const core::Uuid &key, const char *member, ResultRow *row)
 {
 	for (;;)
 	{
@@ -184,7 +184,7 @@ result_lock(const core::Uuid &key, const char *member, ResultRow *row, bool awai
 			if (row->value != 0)
 				row->value = datumCopy(row->value, false, -1);
 		}
-		else if (awaits_inserter)
+		else
 		{
 			IndexScan dirty;
 

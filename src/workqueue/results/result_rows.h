@@ -56,8 +56,8 @@ ResultRow result_read(TupleTableSlot *slot);
 /* As an element of an array. The value comes as a string, which any parser and jsonb can take. */
 void result_write_json(JsonWriter *out, std::string_view id, const ResultRow &row);
 
-/* Find a row, expired or not, and wait for its lock. Looking for a transaction that is inserting it takes a second search. */
-bool result_lock(const core::Uuid &key, const char *member, ResultRow *row, bool awaits_inserter = true);
+/* Find a row, expired or not, and wait for its lock. Also waits for a transaction that is inserting it. */
+bool result_lock(const core::Uuid &key, const char *member, ResultRow *row);
 
 /* These two wake those who wait for it, after the commit. The first returns false at once if the row exists. */
 bool result_insert(ResultRow row);

@@ -160,8 +160,7 @@ put_result(ResultRow row, MayReplace may_replace)
 {
 	ResultRow old;
 
-	/* the insertion itself notices another */
-	for (bool has_rival = false; !result_lock(row.key, row.member, &old, has_rival); has_rival = true)
+	while (!result_lock(row.key, row.member, &old))
 		if (result_insert(row))
 			return true;
 	row.tid = old.tid;
