@@ -385,6 +385,8 @@ class History:
             job.revivals.append(call)
             if job.put.dedup_key is not None:
                 self.reclaim(job, call, was_dead or job.attempts > 0 or call.via == "retry_dead")
+        elif job.tenures and not (job.tenures[-1].is_certain and job.tenures[-1].end is None):
+            self.reclaim(job, call, False)  # it may have run without its key, and gets another chance
         job.attempts, job.failed = min(job.attempts, call.attempt), None
         job.run_at = min(job.run_at, call.began)
         job.runs.append(call)

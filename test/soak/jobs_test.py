@@ -186,6 +186,11 @@ case("duplicate added", "a revived job leaves a key that is free again", *DIED, 
      **DONE)
 case(None, "a revived job runs without a key that is taken", *DIED, keyed("b"), REVIVE, keyed("b"), take("b"),
      ack("b"), keyed("c"), take(), **DONE)
+KEYLESS = (*DIED, keyed("b"), REVIVE, take(), reject(delay=9))
+case(None, "a job without its key takes it when it is run early", *KEYLESS, take("b"), ack("b"), run(), keyed(), **DONE)
+case("duplicate dropped", "a job without its key takes it unasked", *KEYLESS, take("b"), ack("b"),
+     keyed("c"), take("c"), ack("c"), keyed(), **DONE)
+case("duplicate added", "a job that is run early takes another's key", *KEYLESS, run(), keyed(), take("b"), **DONE)
 case("duplicate added", "a revived job takes another's key", *DIED, keyed("b"), REVIVE, keyed(), take("b"), **DONE)
 case("duplicate added", "added beside a job that is revived later", keyed(), keyed("b"), take(), fail(), REVIVE, **DONE)
 case("duplicate dropped", "dropped for a dead job that is revived later", *DIED, keyed(), REVIVE, **DONE)

@@ -188,6 +188,13 @@ SELECT queen.run_job('sj ended', id('exhausted')), queen.run_job('sj ended', id(
 COMMIT;
 SELECT grab('sj ended'), rest('sj ended');
 
+-- One that has had to run without its key takes it back when it is run early, if the key is free by then.
+SELECT count(queen.create_queue('sj keyless', 'work', '{"dedup_until": "done"}'));
+SELECT put('sj keyless', 'keyless', dedup_key => 'k'), grab('sj keyless');
+SELECT queen.fail(message_id, receipt, 'no'), put('sj keyless', 'holder', '1 h', 'k'), queen.run_job('sj keyless', message_id, '1 min') FROM held;
+SELECT queen.cancel_job('sj keyless', id('holder')), queen.run_job('sj keyless', id('keyless'));
+SELECT queen.enqueue('sj keyless', '2', dedup_key => 'k') = id('keyless');
+
 -- A delivery that rolled back delays the next, unless the job is run.
 SELECT count(queen.create_queue('sj rollback', 'work', '{"retry_delay": "1 h"}')), put('sj rollback', 'undone');
 BEGIN;
