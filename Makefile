@@ -202,7 +202,7 @@ sources := $(patsubst $(here)/src/%,%,$(wildcard $(here)/src/*.cpp $(here)/src/*
 # Each folder is compiled as one file, which takes half the time. Left out are the files at the top of the core, which have
 # few headers in common, and those whose objects queen_cluster shares.
 UNITY = 1
-shared_sources = server/calls/call_site.cpp server/calls/errors.cpp server/processes/client.cpp server/catalog_version.cpp
+shared_sources = server/calls/call_site.cpp server/calls/errors.cpp server/processes/client.cpp server/processes/slow_log.cpp server/catalog_version.cpp
 single_sources := module.cpp $(shared_sources) $(patsubst $(here)/src/%,%,$(wildcard $(here)/src/core/*.cpp))
 united := $(if $(filter-out 0,$(UNITY)),$(filter-out $(single_sources),$(sources)))
 unities := $(patsubst %/,build/obj/%.unity.cpp,$(sort $(dir $(united))))

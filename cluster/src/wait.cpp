@@ -339,10 +339,7 @@ queen_cluster_wait_job(PG_FUNCTION_ARGS)
 		SPI_freetuptable(SPI_tuptable);
 		SPI_commit();
 		transaction_clock_stop();
-		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, Min(nap, left), PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
-		CHECK_FOR_INTERRUPTS();
-		client_check();
+		client_sleep(Min(nap, left), PG_WAIT_EXTENSION);
 		transaction_clock_start();
 	}
 

@@ -5,6 +5,9 @@
  */
 #include "server/processes/client.h"
 
+#include "server/clock.h"
+#include "server/processes/slow_log.h"
+
 /* Declared here because libpq/libpq.h needs the headers of the server's encryption libraries. */
 extern "C"
 {
@@ -49,6 +52,8 @@ client_check()
 void
 client_sleep(long timeout_ms, uint32 wait_event)
 {
+	const int64 began = monotonic_now();
+
 	if (can_tell())
 	{
 		WaitEvent events[set_size];
@@ -67,6 +72,7 @@ client_sleep(long timeout_ms, uint32 wait_event)
 	}
 	else
 		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, timeout_ms, wait_event);
+	slow_log_excuse(monotonic_now() - began);
 	ResetLatch(MyLatch);
 	CHECK_FOR_INTERRUPTS();
 }
