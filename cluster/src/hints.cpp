@@ -88,6 +88,9 @@ hints_sleep(int channel, uint32 count, long timeout_ms)
 		ConditionVariablePrepareToSleep(&channels[channel].sleepers);
 	if (hints_count(channel) == count)
 		client_sleep(timeout_ms, named_wait_event("QueenClusterWait", &event));
+	/* Before PostgreSQL 16, a process that leaves after a signal passes it on, so waiters would wake each other forever. */
+	if (channels != nullptr)
+		(void) ConditionVariableTimedSleep(&channels[channel].sleepers, 0, PG_WAIT_EXTENSION);
 	ConditionVariableCancelSleep();
 	return hints_count(channel) != count;
 }

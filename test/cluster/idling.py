@@ -1,4 +1,6 @@
 """Consumers that wait on a proxy leave the nodes alone, and still learn of work that sends no hint."""
+from pathlib import Path
+
 from servers import PROXY, Background, Session, Site, check, join, run_test, until
 
 CALLS = "SELECT application_name, query_start FROM pg_stat_activity WHERE application_name ~ '^w '"
@@ -37,6 +39,10 @@ def test(site: Site) -> None:
         await_pings(n, 4)
         return before == set(n.rows(CALLS)) and len(before) == len(WAITS) and all(w.is_alive() for w in waits.values())
 
+    def wake_ups() -> int:
+        pids = p.column("SELECT pid FROM pg_stat_activity WHERE application_name ~ '^w '")
+        return sum(int(Path(f"/proc/{pid}/schedstat").read_text().split()[2]) for pid in pids)
+
     node, proxy = site.server("queen.node = 0"), site.server(PROXY)
     n, p = node.session(), proxy.proxy()
     join(p, [node])
@@ -50,6 +56,10 @@ def test(site: Site) -> None:
     p.rows("SELECT enqueue('paused', '1'), pause('paused')")
     waits: dict[str, Background] = {}
     until("no waiter calls the node for two polling intervals", is_at_rest)
+
+    before = wake_ups()
+    await_pings(n, 4)
+    check("the waiters do not wake each other", wake_ups() - before < 50 * len(WAITS))
 
     n.rows("SELECT queen.release(%s), queen.resume('paused'), queen.seek_to_time('log', 'g', '2000-01-01')", lease)
     n.rows("SELECT queen.retry(%s, %s, delay => '1s')", *jobs["retry"])
