@@ -4,7 +4,7 @@
 #   build        compiler, server, its headers, libzstd, xxhash, libpq
 #   cli          compiler and the libraries of the program
 #   npm, browser Node and npm; those and Chromium
-#   test         build + cli + Google Test, TAP, Python with psycopg 2 and 3, node-postgres, pgbouncer, Prometheus' exporter, and PL/Proxy, pg_repack and pg_cron where Debian has them
+#   test         build + cli + Google Test, TAP, Python with psycopg 2 and 3, node-postgres, pgbouncer, Prometheus' exporter, and PL/Proxy, pg_repack, pg_cron and pgaudit where Debian has them
 #   sanitizers   build + Google Test, clang with its sanitizers and fuzzer
 #   lint         build + cli + clang, clang-format, clang-tidy, perl, binutils, git, shellcheck, flake8, mypy, promtool
 #   all          test, sanitizers, lint, network, and PL/Perl
@@ -36,7 +36,7 @@ usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|
 
 build=(make compiler server client headers zstd xxhash libpq)
 cli=(make compiler pkg-config libpq-pc curl ssl archive zlib bz2 lzma zstd expat1 uchardet simdjson cpp-httplib fmt csv kainjow-mustache xxhash)
-test=("${cli[@]}" gtest tap psycopg2 psycopg3 node-pg pgbouncer exporter plproxy repack cron)
+test=("${cli[@]}" gtest tap psycopg2 psycopg3 node-pg pgbouncer exporter plproxy repack cron pgaudit)
 sanitizers=(gtest clang)
 lint=("${cli[@]}" clang clang-format clang-tidy perl binutils git shellcheck flake8 mypy psycopg3 promtool)
 parts=()
@@ -125,6 +125,7 @@ works() {
 		libpq) includes libpq-fe.h -idirafter "$(pg --includedir)" && links -L"$(pg --libdir)" -lpq ;;
 		# Debian has it for its own servers of these versions; elsewhere the cluster's tests are skipped
 		repack | cron) [[ $PG_CONFIG != /usr/lib/postgresql/* ]] || [ -e "$(pg --sharedir)/extension/pg_$1.control" ] ;;
+		pgaudit) [[ $PG_CONFIG != /usr/lib/postgresql/* ]] || [ -e "$(pg --sharedir)/extension/pgaudit.control" ] ;;
 		plproxy) [[ ! $PG_CONFIG =~ ^/usr/lib/postgresql/(15|17|18)/ ]] || [ -e "$(pg --sharedir)/extension/plproxy.control" ] ;;
 		plperl) [[ $PG_CONFIG != /usr/lib/postgresql/* ]] || [ -e "$(pg --sharedir)/extension/plperl.control" ] ;;
 		pgq3) [[ $PG_CONFIG != /usr/lib/postgresql/* ]] || [ -e "$(pg --sharedir)/extension/pgq.control" ] ;;
@@ -253,7 +254,7 @@ for part in "${missing[@]}"; do
 		libpq | libpq-pc) packages+=(libpq-dev) ;;
 		cpp-httplib) packages+=(libcpp-httplib-dev libbrotli-dev zlib1g-dev) ;;
 		curl) installed libcurl4-gnutls-dev || installed libcurl4-nss-dev || packages+=(libcurl4-openssl-dev) ;; # they exclude each other
-		plproxy | pgq3 | repack | cron | plperl)
+		plproxy | pgq3 | repack | cron | pgaudit | plperl)
 			name=$server-$part
 			[ "$part" != plperl ] || name=postgresql-plperl-$PG_MAJOR
 			if [ -n "$can_install" ] && package=$(fitting "$name"); then
@@ -368,6 +369,6 @@ if [ ${#downloads[@]} -gt 0 ]; then
 fi
 
 for part in "${missing[@]}"; do
-	[[ $part =~ ^(plproxy|pgq3|repack|cron|plperl|go)$ ]] || works "$part" || { cat "$log" >&2; die "failed: $part still doesn't work, see above"; }
+	[[ $part =~ ^(plproxy|pgq3|repack|cron|pgaudit|plperl|go)$ ]] || works "$part" || { cat "$log" >&2; die "failed: $part still doesn't work, see above"; }
 done
 say "need.sh: done in $((SECONDS - start)) s"

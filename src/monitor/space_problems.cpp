@@ -31,22 +31,21 @@ advice_for(SpaceObstacle obstacle)
 	{
 		case SpaceObstacle::none:
 			break;
-		case SpaceObstacle::standby:
+		case SpaceObstacle::standby_query:
 			return {"Shrinking it could cancel a query on a standby.",
 					"The space is returned after that query has ended. pg_stat_queen_storage names the standby."};
-		case SpaceObstacle::no_feedback:
-			return {
-				"Shrinking it could stall the queries of a standby, which does not report them.",
-				"Set hot_standby_feedback = on there. If no standby runs long queries on queen's tables, you can set "
-				"queen.reclaim_space = always instead."};
+		case SpaceObstacle::standby:
+			return {"It is not shrunk automatically, because that would cancel the transactions that have read it on a "
+					"standby. If no standby reads queen's tables, set queen.reclaim_space = always.",
+					nullptr};
 		case SpaceObstacle::snapshot:
 			return {"A long transaction keeps it from being shrunk.",
 					"The space is returned after that transaction has ended. pg_stat_queen_storage names it."};
 		case SpaceObstacle::lock:
 			return {"It could not be shrunk, because transactions were using it all the time.", nullptr};
 		case SpaceObstacle::fixed_rows:
-			return {"The rows at its end are not moved, because the table is published or altered, or they are too "
-					"large, too many, or dated in the future.",
+			return {"The rows at its end are not moved, because the table is published, decoded or altered, or they "
+					"are too large, too many, or dated in the future.",
 					nullptr};
 		case SpaceObstacle::error:
 			return {"The last attempt to shrink it failed; the server's log says why.", nullptr};

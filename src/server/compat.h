@@ -365,6 +365,13 @@ all_settings()
 #endif
 }
 
+/* 19 renamed it */
+#if PG_VERSION_NUM >= 190000
+inline constexpr int checkpoint_fast = CHECKPOINT_FAST;
+#else
+inline constexpr int checkpoint_fast = CHECKPOINT_IMMEDIATE;
+#endif
+
 /* What pg_b64_encode reads. */
 #if PG_VERSION_NUM >= 180000
 using Base64Byte = uint8;

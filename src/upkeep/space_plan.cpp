@@ -128,7 +128,7 @@ space_init()
 {
 	DefineCustomEnumVariable("queen.reclaim_space", "Returns unused space of queen's tables to the operating system.",
 							 "A background worker truncates tables and rebuilds indexes that are mostly empty. "
-							 "With \"always\", it also does so beside a standby without hot_standby_feedback.",
+							 "With \"always\", it also does so beside a standby, where that may cancel transactions.",
 							 &setting_reclaim_space, reclaim_on, reclaim_options, PGC_SIGHUP, 0, nullptr, nullptr,
 							 nullptr);
 	Watches::init("queen space");

@@ -22,7 +22,7 @@ enum class SpaceObstacle : uint8
 {
 	none,
 	standby,
-	no_feedback,
+	standby_query,
 	snapshot,
 	lock,
 	fixed_rows,
@@ -60,7 +60,7 @@ void space_work_ended(Table table, SpaceWork work, SpaceObstacle obstacle);
 /* Do the settings allow it? */
 bool space_is_reclaimed();
 
-/* Also beside a standby that does not report its queries? */
+/* Also beside a standby? */
 bool space_is_always_reclaimed();
 
 } // namespace queen

@@ -54,7 +54,7 @@ in_transaction(Fn fn)
 	XLogFlush(XactLastCommitEnd);
 }
 
-/* SPI cannot run commands that commit. */
+/* Like autovacuum, and unlike a user's command, this passes no hook of another extension and no event trigger. */
 void
 run_command(const char *command, const char *object)
 {
@@ -62,11 +62,14 @@ run_command(const char *command, const char *object)
 
 	pgstat_report_activity(STATE_RUNNING, text);
 	in_transaction([&] {
-		PlannedStmt *statement = makeNode(PlannedStmt);
+		Node *statement = linitial_node(RawStmt, pg_parse_query(text))->stmt;
 
-		statement->commandType = CMD_UTILITY;
-		statement->utilityStmt = linitial_node(RawStmt, pg_parse_query(text))->stmt;
-		ProcessUtility(statement, text, false, PROCESS_UTILITY_TOPLEVEL, nullptr, nullptr, None_Receiver, nullptr);
+		if (IsA(statement, VacuumStmt))
+			ExecVacuum(make_parsestate(nullptr), castNode(VacuumStmt, statement), true);
+		else if (IsA(statement, ReindexStmt))
+			ExecReindex(make_parsestate(nullptr), castNode(ReindexStmt, statement), true);
+		else
+			RemoveRelations(castNode(DropStmt, statement));
 	});
 }
 
@@ -106,15 +109,9 @@ mark_the_present()
 	return mark;
 }
 
-/* Is there no standby for which the condition holds? Other receivers of WAL replay nothing, or have a logical slot. */
 bool
-no_standby(const char *condition)
+has_no_rows(const char *query)
 {
-	const char *query = psprintf(
-		"SELECT FROM pg_stat_replication r LEFT JOIN pg_replication_slots s ON s.active_pid = r.pid, "
-		"coalesce(r.backend_xmin, s.xmin) AS reported WHERE r.replay_lsn IS NOT NULL AND s.plugin IS NULL AND %s",
-		condition);
-
 	(void) SPI_connect();
 
 	const bool none = SPI_execute(query, true, 1) == SPI_OK_SELECT && SPI_processed == 0;
@@ -123,13 +120,22 @@ no_standby(const char *condition)
 	return none;
 }
 
-/* Without feedback, any lock may hit a query. On a full disk, that is the lesser harm. */
+/* Other receivers of WAL replay nothing, or have a logical slot. */
+constexpr const char *standbys_query =
+	"SELECT FROM pg_stat_replication r LEFT JOIN pg_replication_slots s ON s.active_pid = r.pid, "
+	"coalesce(r.backend_xmin, s.xmin) AS reported WHERE r.replay_lsn IS NOT NULL AND s.plugin IS NULL";
+
+/* No feedback tells which locks a standby's sessions hold. On a full disk, cancelling one is the lesser harm. */
 bool
 may_lock_on_standbys(const TableUsage &usage)
 {
 	bool may = space_is_always_reclaimed() || usage.disk.is_low();
 
-	in_transaction([&] { may = may || no_standby("reported IS NULL"); });
+	in_transaction([&] {
+		may = may || (has_no_rows(standbys_query) &&
+					  has_no_rows("SELECT FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT active "
+								  "AND restart_lsn IS NOT NULL"));
+	});
 	return may;
 }
 
@@ -139,7 +145,8 @@ await_standbys()
 {
 	const TransactionId mark = mark_the_present();
 
-	return keep_trying(100, [&] { return no_standby(psprintf("age(reported) >= age('%u'::xid)", mark)); });
+	return keep_trying(
+		100, [&] { return has_no_rows(psprintf("%s AND age(reported) >= age('%u'::xid)", standbys_query, mark)); });
 }
 
 /* Wait until VACUUM can remove all rows that are deleted now. That includes the wait for standbys. */
@@ -245,7 +252,7 @@ truncate_file(const FileUsage &file)
 	while (last == ShrinkStep::more)
 	{
 		if (!await_standbys())
-			return SpaceObstacle::standby;
+			return SpaceObstacle::standby_query;
 		last = take_steps(file.id, [&] { return truncation_step(&truncation); });
 	}
 	return last == ShrinkStep::done ? SpaceObstacle::none : SpaceObstacle::lock;
@@ -308,7 +315,10 @@ work_on(Table table, SpaceWork work)
 	if (!measure(table, &before))
 		return SpaceObstacle::lock;
 	if (work == SpaceWork::shrink && !may_lock_on_standbys(before))
-		return SpaceObstacle::no_feedback;
+		return SpaceObstacle::standby;
+	/* at autovacuum's pace, so that checkpoints keep up with its WAL */
+	SetConfigOption("vacuum_cost_delay", disk_watch_wal() != WalRoom::ample ? "2ms" : nullptr, PGC_SUSET,
+					PGC_S_SESSION);
 	/* VACUUM may have to extend the free space and visibility maps */
 	disk_reserve_rescue();
 	run_command(plain_vacuum, before.heap.name);
@@ -318,7 +328,7 @@ work_on(Table table, SpaceWork work)
 		obstacle = truncate_table(table, before);
 
 	/* after the truncation, because a rebuild reads the whole table twice */
-	if (obstacle != SpaceObstacle::standby && obstacle != SpaceObstacle::snapshot && measure(table, &usage) &&
+	if (obstacle != SpaceObstacle::standby_query && obstacle != SpaceObstacle::snapshot && measure(table, &usage) &&
 		!rebuild_indexes(table, usage))
 		obstacle = SpaceObstacle::snapshot;
 	if (!measure(table, &usage))
@@ -382,7 +392,7 @@ space_reclaim()
 	/* commands that commit keep their state there */
 	PortalContext = AllocSetContextCreate(TopMemoryContext, "queen compactor", ALLOCSET_DEFAULT_SIZES);
 	MemoryContextSwitchTo(PortalContext);
-	for (int i = 0; i < (int) Table::count; i++)
+	for (int i = 0; i < (int) Table::count && disk_watch_wal() != WalRoom::none; i++)
 	{
 		const auto table = (Table) i;
 		SpaceWork work = SpaceWork::none;

@@ -27,14 +27,14 @@ sub bloat
 	sql(q{SELECT queen.enqueue_array('backlog', array_fill(to_json(repeat('x', 1700))::text, ARRAY[1000])) IS NULL FROM generate_series(1, 12);}
 		  . "$_[0]; SELECT queen.drop_queue('backlog')");
 	wait_for_sql($node, 'SELECT count(*) = 0 FROM queen.log_dropped', 'the clean-up');
-	wait_for_sql($node, 'SELECT ' . bloat_says('reclaim_space'), 'bloat');
+	wait_for_sql($node, 'SELECT ' . bloat_says('needs preloading'), 'bloat');
 }
 
 sub is_kept
 {
-	my ($reason, $what) = @_;
+	my ($reason, $what, $setting) = @_;
 
-	reclaim('on');
+	reclaim($setting // 'on');
 	wait_for_sql($node, "$is_small OR " . bloat_says($reason), $what);
 	is(sql($is_small), 'f', $what);
 }
@@ -47,10 +47,17 @@ $standby->init_from_backup($node, 'backup', has_streaming => 1);
 $standby->start;
 $node->wait_for_catchup($standby);
 
+# such a transaction has locks, but no snapshot that feedback could report
 my $report = background($standby);
+$report->query_safe('BEGIN; SELECT count(*) FROM queen.messages');
+is_kept('not shrunk automatically', 'nothing is shrunk beside a standby');
+like(sql(q{SELECT hint FROM queen.list_problems() WHERE code = 'bloat'}), qr/VACUUM \(TRUNCATE\) queen.messages/, '... and the problem has the command');
+$node->wait_for_catchup($standby);
+is($report->query_safe('SELECT count(*) FROM queen.messages; COMMIT'), '0', '... so its transactions go on');
+
 $report->query_safe('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM queen.messages');
 wait_for_sql($node, 'SELECT backend_xmin IS NOT NULL FROM pg_stat_replication', 'feedback');
-is_kept('standby', 'a table is not truncated under a query of a standby');
+is_kept('could cancel a query', 'with "always", a table is still not truncated under a query that the standby reports', 'always');
 $node->wait_for_catchup($standby);
 is($report->query_safe('SELECT count(*) FROM queen.messages'), '0', '... which goes on, as does replay');
 $report->quit;
@@ -58,13 +65,12 @@ wait_for_sql($node, $is_small, 'the truncation');
 $node->wait_for_catchup($standby);
 is($standby->safe_psql('postgres', $is_small), 't', 'after the query, both servers get the space back');
 
-$standby->safe_psql('postgres', 'ALTER SYSTEM SET hot_standby_feedback = off; SELECT pg_reload_conf()');
-wait_for_sql($node, 'SELECT backend_xmin IS NULL FROM pg_stat_replication', 'the end of the feedback');
-bloat('');
-is_kept('does not report', 'nothing is truncated beside a standby without feedback');
-reclaim('always');
-ok($node->poll_query_until('postgres', $is_small), '... unless the setting allows it');
 $standby->stop;
+sql(q{SELECT pg_create_physical_replication_slot('away', true)});
+bloat('');
+is_kept('not shrunk automatically', 'nor is anything shrunk while a standby that has a slot is away');
+sql(q{SELECT pg_drop_replication_slot('away')});
+wait_for_sql($node, $is_small, 'the truncation');
 
 bloat(q{SELECT queen.enqueue('last', '1')});
 sql('CREATE PUBLICATION jobs FOR TABLE queen.messages');

@@ -10,6 +10,7 @@
 #include "server/memory/shared_cache.h"
 #include "server/object_changes.h"
 #include "server/processes/agenda.h"
+#include "server/tables/wal_room.h"
 
 namespace queen
 {
@@ -29,6 +30,9 @@ constexpr int64 min_queue_bytes = 128 * kilobyte;
 
 /* No disk fills faster. */
 constexpr int64 max_bytes_per_microsecond = 4000;
+
+/* How long a writer waits for a checkpoint to make room for WAL. */
+constexpr int64 checkpoint_patience = 2 * USECS_PER_SEC;
 
 struct Alarm
 {
@@ -102,6 +106,48 @@ sound_alarm()
 	quiet_until = now + USECS_PER_SEC;
 	Alarms::insert({}, [](Alarms::Entry &, uint64) {});
 	agenda_request(WorkerKind::keeper);
+}
+
+/* The server stops if it cannot write WAL. So wait for room, take it from the file, or refuse to write. */
+void
+await_wal_room()
+{
+	static constinit XLogRecPtr has_room_until = InvalidXLogRecPtr;
+	static constinit int64 refused_at = 0;
+	const auto has_room = [] { return disk_watch_wal() != WalRoom::none; };
+
+	/* our own last record tells how far WAL has got, without a lock */
+	if (ProcLastRecPtr < has_room_until || !INTERRUPTS_CAN_BE_PROCESSED())
+		return;
+
+	const WalRoom room = disk_watch_wal();
+
+	if (room != WalRoom::ample)
+		agenda_wake_launcher();
+	if (room != WalRoom::none)
+	{
+		has_room_until = GetXLogInsertRecPtr() + (uint64) wal_segment_size / (room == WalRoom::tight ? 64 : 8);
+		return;
+	}
+	/* a caller that is refused may try again at once */
+	if (const int64 began = monotonic_now(); began - refused_at >= checkpoint_patience)
+		while (!has_room() && monotonic_now() - began < checkpoint_patience)
+		{
+			(void) WaitLatch(nullptr, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, 10, PG_WAIT_EXTENSION);
+			CHECK_FOR_INTERRUPTS();
+		}
+	if (const ReserveFile file;
+		has_room() || (file.shrink_to(Max(file.size - wal_segment_size - left_by_rows, last_part)) && has_room()))
+		return;
+	refused_at = monotonic_now();
+	on_refused_growth();
+	ereport(
+		ERROR,
+		(errcode(ERRCODE_DISK_FULL), errmsg("could not reserve space for WAL: %s", strerror(ENOSPC)),
+		 errdetail("No checkpoint has freed a file in pg_wal yet."),
+		 errhint(
+			 "Try again. If that does not help, see whether pg_replication_slots, pg_stat_archiver or wal_keep_size "
+			 "shows what retains WAL, or add disk space.")));
 }
 
 /* By a sample of the free space map: has VACUUM freed a quarter of the file, or as much as the reserve? */
@@ -210,6 +256,7 @@ disk_before_write(Relation table)
 {
 	DiskSpace space;
 
+	await_wal_room();
 	if (!is_low(table->rd_rel->reltablespace, &space))
 		return;
 	/* in steps, since whatever has filled the disk may take it, too */
@@ -240,6 +287,17 @@ disk_before_growth(Relation table)
 				 errmsg("could not extend table \"%s\": %s", RelationGetRelationName(table), strerror(ENOSPC)),
 				 errhint("Try again after a vacuum has freed the space of completed messages, or add disk space.")));
 	}
+}
+
+WalRoom
+disk_watch_wal()
+{
+	const DiskSpace space = measure(XLOGDIR);
+
+	/* a small disk's reserve is less than a segment */
+	if (space.reserve == 0 || space.free >= Max(space.reserve, 2 * (int64) wal_segment_size))
+		return WalRoom::ample;
+	return wal_room_keep(space.free) ? WalRoom::tight : WalRoom::none;
 }
 
 bool

@@ -34,11 +34,24 @@ DiskSpace disk_space(Oid tablespace);
 /* Call before accepting new messages for a table. Raises 53100 if they would use up the reserve. */
 void disk_admit(Table table);
 
-/* Call before each change of a table. On a full disk, this frees some of the file and wakes the keeper. */
+/*
+ * Call before each change of a table. On a full disk, this frees some of the file, wakes the keeper, and may wait for a
+ * checkpoint. Raises 53100 if there is no room for WAL even then.
+ */
 void disk_before_write(Relation table);
 
 /* Call before adding a row version. Raises 53100 if a large table would take the very last of the disk. */
 void disk_before_growth(Relation table);
+
+enum class WalRoom : uint8
+{
+	ample,
+	tight, /* it depends on checkpoints */
+	none,  /* for another segment */
+};
+
+/* For writers that do not ask, such as VACUUM. Requests a checkpoint if one is needed. Never raises. */
+WalRoom disk_watch_wal();
 
 /* Has a process of this database met a full disk since the last call? Never raises. */
 bool disk_take_alarm();
@@ -54,7 +67,7 @@ const char *size_in_words(int64 bytes);
 
 using DiskRefusalHook = void (*)();
 
-/* Defines queen.disk_reserve. disk_before_growth calls on_refusal just before it raises. */
+/* Defines queen.disk_reserve. on_refusal is called just before a write is refused. */
 void disk_reserve_init(DiskRefusalHook on_refusal);
 
 } // namespace queen

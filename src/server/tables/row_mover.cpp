@@ -11,11 +11,31 @@
 namespace queen
 {
 
+/* Other plugins than pgoutput send all tables, whatever is published. */
+static bool
+all_tables_are_decoded()
+{
+	bool found = false;
+
+	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
+	for (int i = 0; i < max_replication_slots; i++)
+	{
+		const ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];
+
+		found |= slot->in_use && slot->data.database == MyDatabaseId &&
+				 strncmp(NameStr(slot->data.plugin), "pgoutput", NAMEDATALEN) != 0;
+	}
+	LWLockRelease(ReplicationSlotControlLock);
+	return found;
+}
+
 bool
 table_allows_moves(Relation table)
 {
 	PublicationDesc published = {};
 
+	if (XLogLogicalInfoActive() && all_tables_are_decoded())
+		return false;
 	if (XLogLogicalInfoActive())
 		RelationBuildPublicationDesc(table, &published);
 	return !table_is_altered(table) && !published.pubactions.pubinsert && !published.pubactions.pubupdate &&

@@ -1,0 +1,23 @@
+/*
+ * wal_room.h: keeping WAL within the files that it has, while its disk is full. See src/upkeep/space.README.md.
+ */
+#ifndef QUEEN_SERVER_TABLES_WAL_ROOM_H
+#define QUEEN_SERVER_TABLES_WAL_ROOM_H
+
+#include "server/pg.h"
+
+namespace queen
+{
+
+/*
+ * Is there room for another segment of WAL, if its disk has so many free bytes? Requests a checkpoint once half of the
+ * room is used, without waiting for it. Not for standbys.
+ */
+bool wal_room_keep(int64 free);
+
+/* Request a checkpoint even if no WAL was written since the last: a slot or the archiver may have let go of some. */
+void wal_room_recycle();
+
+} // namespace queen
+
+#endif
