@@ -10,8 +10,8 @@ cd "$(dirname "$0")"
 [ "$(stat -f -c %T "${TMPDIR:-/tmp}")" != tmpfs ] || printf '**%s is in memory, so no commit below is durable.** Name a disk in TMPDIR.\n\n' "${TMPDIR:-/tmp}"
 
 lives="single_jobs backlog celery results libraries payloads events retention held_snapshot handlers flows steps"
-all="lives hotlist wake idle databases space history timers workqueue finished dead jobs job_types stored_history failing_type keys limits rights browse
-	retries capture listing send export memory state pages worker idle_workers release founding cluster cluster_faults"
+all="lives hotlist wake idle idle_partitions databases space history timers workqueue finished dead jobs job_types stored_history failing_type keys limits rights browse
+	retries capture listing send export memory state pages worker idle_workers release founding cluster idle_proxy cluster_faults"
 if [ -n "${PGMQ:-}" ]; then all+=" speed peers"; else all+=" push"; fi
 
 declare -A aliases=([lives]=$lives [node_peers]="single_jobs backlog" [enqueue]=payloads [activity]=pages)
@@ -36,6 +36,8 @@ for bench in $chosen; do
 		hotlist) printf '## A pop of any partition, by the number of partitions\n\n' ;;
 		wake) printf '## From a push to a waiting consumer\n\n' ;;
 		idle) printf '## Nothing happens, and %s consumers wait\n\n' "${WAITERS:-100}" ;;
+		idle_partitions) printf '## Idle partitions\n\n' ;;
+		idle_proxy) printf '## Idle consumers on a proxy\n\n' ;;
 		databases) printf '## Many databases, on stock settings\n\n' ;;
 		full_pool) printf '## More pending partitions than the hot-list holds\n\n' ;;
 		space) printf '## Disk space after a backlog, on stock settings\n\n' ;;

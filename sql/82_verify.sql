@@ -14,9 +14,22 @@ CREATE FUNCTION queen.verify_mend_rule(tenant uuid, queue text, timer_key text)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_verify_mend_rule';
 COMMENT ON FUNCTION queen.verify_mend_rule(uuid, text, text) IS 'Part of queen.verify(): one repair of a rule of a recurring timer.';
 
+CREATE FUNCTION queen.verify_pages(options jsonb DEFAULT NULL, OUT table_name text, OUT relation text, OUT block bigint, OUT error text, OUT repair text)
+RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_verify_pages';
+COMMENT ON FUNCTION queen.verify_pages(jsonb) IS
+'Returns the pages of the tables and their indexes that cannot be read, up to 100 of each, and the commands that repair them. The rows of such a page are lost.';
+
 CREATE FUNCTION queen.verify(repair boolean DEFAULT false, OUT item text, OUT object text, OUT problem text, OUT repaired boolean)
-RETURNS SETOF record LANGUAGE SQL VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
-WITH
+RETURNS SETOF record LANGUAGE plpgsql VOLATILE PARALLEL UNSAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+#variable_conflict use_column
+BEGIN
+RETURN QUERY SELECT 'page', format('block %s of %s', p.block, p.relation), format('cannot be read (%s). To repair it, run: %s', p.error, p.repair), false
+	FROM queen.verify_pages() p;
+-- even planning the other checks could read such a page
+IF FOUND THEN
+	RETURN;
+END IF;
+RETURN QUERY WITH
 -- logs and partitions that are in use; what a filing in log_dropped names is being deleted in pieces, and may be half there
 live_logs AS (
 	SELECT log_id, queue_id FROM queen.queues),
@@ -160,7 +173,7 @@ problems (item, object, problem, mend, first_id, second_id) AS (
 			WHEN c.batch_end NOT BETWEEN c.committed + 1 AND e.last_offset OR c.batch_count NOT BETWEEN 1 AND c.batch_end - c.committed
 				THEN format('has a lease of %s messages up to %s, stands at %s, and the log ends at %s', c.batch_count, c.batch_end, c.committed, e.last_offset)
 			ELSE format('has counted %s deliveries', c.attempts)
-		END, NULL, NULL, NULL
+		END, CASE WHEN c.committed > e.last_offset OR c.batch_end > e.last_offset THEN 'position' END, c.partition_id, c.group_id
 	FROM queen.log_cursors c JOIN ends e USING (partition_id)
 	WHERE c.era <> c.changes / 16 OR c.committed NOT BETWEEN -1 AND e.last_offset
 		OR num_nulls(c.batch_end, c.batch_count, c.lease, c.lease_until) NOT IN (0, 4)
@@ -368,7 +381,8 @@ FROM (
 	UNION ALL
 	-- each value stands for 65536 orders
 	SELECT 'message_orders', last_value, is_called, (SELECT max(enqueue_order % (1::bigint << 62)) FROM queen.messages) - 65535 * is_called::int FROM queen.message_orders) s
-WHERE s.used > s.last_value - (NOT s.is_called)::int
+WHERE s.used > s.last_value - (NOT s.is_called)::int;
+END
 $$;
 COMMENT ON FUNCTION queen.verify(boolean) IS
-'Reads all messages of all tenants, and returns a row for each inconsistency, with the object''s internal id. With "repair", it corrects what it can without losing a message.';
+'Reads all messages of all tenants, and returns a row for each inconsistency, with the object''s internal id. With "repair", it corrects what it can without losing a message. If pages cannot be read, it returns only those.';

@@ -4,9 +4,11 @@
  * Raises. A repair takes the locks of the protocol that it follows. Without repairs it works on a standby.
  */
 #include "core/uuid7.h"
+#include "hotlist/xact_notes.h"
 #include "log/catalog/groups.h"
 #include "log/segments/cursors.h"
 #include "log/segments/log_reader.h"
+#include "log/segments/positions.h"
 #include "log/segments/segment_rows.h"
 #include "message/printable.h"
 #include "queue/queues.h"
@@ -106,6 +108,43 @@ repair_cursor(int64 partition_id, int64 group_id)
 	return repaired;
 }
 
+/* The end of the partition is lost. New messages may get its offsets, and a cursor beyond it would skip them. */
+bool
+repair_position(int64 partition_id, int64 group_id)
+{
+	Snapshot snapshot = register_latest_snapshot();
+	SegmentTable segments;
+	LogPositions positions;
+	PartitionEnds ends;
+	EraHandle cursors;
+	GroupRow group;
+	Cursor cursor;
+
+	segment_table_open(&segments);
+	era_open(&cursors, &cursor_table);
+	log_positions_open(&positions, &segments, &cursors);
+	log_ends(&positions, partition_id, snapshot, &ends);
+
+	const bool is_locked = group_find_by_id(group_id, &group) &&
+						   era_seek(&cursors, {partition_id, group_id}, snapshot) == EraSeek::found &&
+						   era_lock(&cursors, false) == EraLock::ok;
+
+	if (is_locked)
+	{
+		cursor_read(&cursors, &cursor);
+		cursor_move(&cursor, Min(cursor.committed, ends.last));
+		cursor_store(&cursors, &cursor);
+		era_update(&cursors);
+		xact_notes_pending(own_install_id(), group.queue_id, group_id, partition_id);
+	}
+	log_positions_close(&positions);
+	era_close(&cursors);
+	segment_table_close(&segments);
+	UnregisterSnapshot(snapshot);
+	CommandCounterIncrement();
+	return is_locked;
+}
+
 /* Delete the groups of a missing queue. */
 bool
 repair_groups(int64 queue_id)
@@ -191,6 +230,8 @@ queen_verify_mend(PG_FUNCTION_ARGS)
 		repaired = retired_group_file(second, first); /* as if the group had been unsubscribed now */
 	else if (strcmp(what, "cursor") == 0)
 		repaired = repair_cursor(first, second);
+	else if (strcmp(what, "position") == 0)
+		repaired = repair_position(first, second);
 	return BoolGetDatum(repaired);
 }
 

@@ -3,6 +3,8 @@
  *
  * Raises in tasks. Locks: see the files that the tasks call. Runs in keepers.
  */
+#include <utility>
+
 #include "bgworker/process.h"
 #include "consumer/roster.h"
 #include "consumer/work_notify.h"
@@ -18,6 +20,7 @@
 #include "queue/queues.h"
 #include "server/clock.h"
 #include "server/settings.h"
+#include "server/tables/damage.h"
 #include "server/tables/expired_rows.h"
 #include "timer_store/timer_wakeup.h"
 #include "upkeep/clock_steps.h"
@@ -60,6 +63,7 @@ struct Passes
 	int share; /* looking in vain takes at most 1/share of the time; 0: no limit */
 	MaintainPass pass;
 	bool under_way;
+	bool has_failed;   /* its last step */
 	core::Micros took; /* the pass so far, in vain */
 	core::Micros due;
 };
@@ -85,7 +89,11 @@ step(Passes *passes, core::Micros now)
 		passes->due = now + interval;
 	}
 	swept_rows = {};
-	passes->under_way = maintain_step(&passes->pass);
+	if (std::exchange(passes->has_failed, true) && damage_is_recent())
+		passes->under_way = maintain_pass_over(&passes->pass);
+	else
+		passes->under_way = maintain_step(&passes->pass);
+	passes->has_failed = false;
 
 	/* If deleting lengthened the pause, each pass would find more to delete than the last, and the table would grow. */
 	const core::Micros took = monotonic_now() - now;

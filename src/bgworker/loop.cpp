@@ -11,7 +11,9 @@
 #include "server/clock.h"
 #include "server/processes/loading.h"
 #include "server/settings.h"
+#include "server/tables/damage.h"
 #include "server/tables/relations.h"
+#include "upkeep/partition_watch.h"
 #include "workqueue/flows/fan_in.h"
 
 namespace queen
@@ -25,6 +27,9 @@ constexpr core::Micros busy_retry = USECS_PER_SEC;
 
 /* a pulse whose next task is closer does not count as resting */
 constexpr core::Micros pulse_rest = 10 * 1000;
+
+/* reading so many costs several times as much as starting a process */
+constexpr int64 many_partitions = 5000;
 
 struct Loop
 {
@@ -225,6 +230,9 @@ run_task(uint32 number)
 		agenda_here()->used_at = Max(loop.scheduled[number].due, agenda_here()->used_at.load());
 	}
 	pgstat_report_stat(false);
+	/* a new process would only meet the same page */
+	if (outcome == TaskOutcome::failed && damage_note(result.sqlstate))
+		return;
 	if (outcome == TaskOutcome::failed && loop.tasks[number].ends)
 	{
 		ereport(LOG, (errmsg("queen %s is exiting after an error in task \"%s\"", worker_name(loop.kind),
@@ -318,6 +326,8 @@ report_pace()
 {
 	const bool busy = is_busy();
 
+	if (loop.kind == WorkerKind::keeper && !busy)
+		agenda_here()->is_large = partition_watch_state().partitions >= many_partitions;
 	registry_set_busy(busy);
 	if (busy || loop.has_rested)
 		return;

@@ -117,6 +117,8 @@ void registry_set_starved(bool starved);
 void registry_end_turn(int index, WorkerKind kind);
 /* Cancel the task of a worker that does not leave. */
 void registry_hurry(int index, WorkerKind kind, core::Micros now);
+/* End its turn, and cancel its task at once. */
+void registry_interrupt(int index, WorkerKind kind);
 /* For these two, the caller holds the lock of evict.h. The second begins a launch, and returns its number. */
 void registry_end_eviction(int index);
 uint64 registry_launch(int index, WorkerKind kind);

@@ -29,7 +29,7 @@ constexpr core::Micros slow_step = 250 * 1000;
 constexpr core::Micros leave_time = 10 * USECS_PER_SEC;
 constexpr core::Micros leave_time_at_lock = 200 * 1000;
 
-/* A large database stays awake for this many times what it costs to start its keeper again. */
+/* A database stays awake for this many times what it costs to start its keeper again. */
 constexpr int64 awake_share = 30;
 
 bool
@@ -67,6 +67,16 @@ next_timer(const Agenda &agenda)
 	return setting_timers ? std::min<TimestampTz>(agenda.timer_told, agenda.timer_next) : DT_NOEND;
 }
 
+/* After a change. A keeper that stays for an hour costs about as much as one that reads all partitions again. */
+core::Micros
+time_awake(const Agenda &agenda)
+{
+	if (setting_sleep_after < 0)
+		return core::never / 2;
+	return std::max<int64>(
+		{setting_sleep_after * USECS_PER_SEC, agenda.round_cost * awake_share, agenda.is_large ? longest_sleep : 0});
+}
+
 /* Returns when more work falls due. */
 core::Micros
 survey(int index, core::TurnDatabase *database, TimestampTz wall, core::Micros now)
@@ -89,10 +99,7 @@ survey(int index, core::TurnDatabase *database, TimestampTz wall, core::Micros n
 		(is_in_long_step || (keeper.state == WorkerState::starting && now - keeper.changed > slow_step)) &&
 		is_at_lock(&keeper);
 	/* the last change may be a second later than used_at */
-	database->used_until = setting_sleep_after < 0 ? agenda.used_at + core::never / 2
-												   : agenda.used_at + USECS_PER_SEC +
-														 std::max<int64>(setting_sleep_after * USECS_PER_SEC,
-																		 agenda.round_cost * awake_share);
+	database->used_until = agenda.used_at + USECS_PER_SEC + time_awake(agenda);
 	for (int kind = 0; kind < kinds_of_database; kind++)
 	{
 		ProcessRecord &process = entry.processes[kind];
@@ -179,6 +186,21 @@ registry_end_turn(int index, WorkerKind kind)
 	process->turn_is_over = true;
 	process->changed = monotonic_now();
 	registry_ring(process);
+	LWLockRelease(&registry->lock.lock);
+}
+
+void
+registry_interrupt(int index, WorkerKind kind)
+{
+	ProcessRecord *process = &registry->entries[index].processes[(int) kind];
+
+	LWLockAcquire(&registry->lock.lock, LW_EXCLUSIVE);
+	if (process->state == WorkerState::running && process->pid != 0)
+	{
+		process->turn_is_over = true;
+		registry_ring(process);
+		(void) kill(process->pid, SIGINT);
+	}
 	LWLockRelease(&registry->lock.lock);
 }
 

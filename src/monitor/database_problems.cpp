@@ -7,6 +7,7 @@
 
 #include "admin/publications.h"
 #include "server/settings.h"
+#include "server/tables/damage.h"
 #include "timers/outage.h"
 
 namespace queen
@@ -41,6 +42,11 @@ database_problems_find(LocalArray<Problem> *problems, bool sees_errors)
 	TimerOutage outage;
 
 	find_connection_shortage(problems);
+	if (damage_is_recent())
+		problems->append({Severity::critical, "damaged_table", "A table of queen is damaged",
+						  "A background worker could not read some of it. Calls that need those rows fail, and "
+						  "statistics may be incomplete.",
+						  "As a superuser, run SELECT * FROM queen.verify(), which names the table and its repair."});
 	if (setting_timers && timer_outage_find(&outage))
 		problems->append({Severity::critical, "timers_stopped", "Timers keep failing",
 						  psprintf("Delayed messages and cron rules wait. The last %lld attempts failed%s.",

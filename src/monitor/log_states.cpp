@@ -1,8 +1,8 @@
 /*
  * log_states.cpp: the state of log queues and their groups. See log_states.h.
  *
- * It costs a pass over all cursors, a pass over all partitions in memory, and a seek for each cursor that has moved
- * and is in the middle of its partition.
+ * It costs a pass over all partitions in memory, and a read of the cursors of those that a group has yet to complete:
+ * by seeks if they are few, and else by a pass over all cursors.
  *
  * Raises. Locks: AccessShareLock on tables. Runs in the keeper and in backends, also on a standby.
  */
@@ -14,6 +14,7 @@
 #include "log/catalog/push_feed.h"
 #include "log/segments/cursors.h"
 #include "log/segments/positions.h"
+#include "server/clock.h"
 #include "server/processes/agenda.h"
 #include "upkeep/partition_watch.h"
 
@@ -28,6 +29,12 @@ constexpr int64 walk_share = 20;
 /* A message that will be this old at its retry holds up its partition, unless that is a first retry after a moment. */
 constexpr int64 long_block = 5 * USECS_PER_MINUTE;
 constexpr int64 short_retry = USECS_PER_MINUTE;
+
+/* A seek costs as much as so many cursors in a pass over their table. */
+constexpr int64 cursors_per_seek = 16;
+
+/* Nothing reports the commit of a prepared seek. */
+constexpr int64 full_pass_interval = 15 * USECS_PER_MINUTE;
 
 struct CachedSeeksKey
 {
@@ -50,6 +57,7 @@ struct CachedSeeks
 struct Inputs
 {
 	uint64 cursors; /* cursor_changes() */
+	uint64 seeks;	/* cursor_seeks() */
 	uint64 ends;	/* the version of the partitions' ends */
 	uint64 names;	/* a hash of all queues and groups, and of where the groups start */
 
@@ -72,7 +80,9 @@ struct Cache
 {
 	MemoryContext context;
 	LocalHash<CachedSeeks, CachedSeeksKey> pairs;
-	uint64 cursor_changes; /* before the snapshot */
+	uint64 cursor_changes; /* before the snapshot, as is the next */
+	uint64 cursor_seeks;
+	int64 full_pass_due; /* by monotonic_now() */
 	/* of the last pass */
 	uint32 pass;
 	Inputs inputs;
@@ -105,6 +115,7 @@ struct LogStatePass
 	Snapshot snapshot;
 	TimestampTz now;
 	TimestampTz valid_until;
+	bool is_full; /* it reads all cursors */
 	const LocalHash<WatchedPartition> *partitions;
 	LocalHash<Log> logs;
 	LocalHash<Group> groups;
@@ -175,7 +186,7 @@ add_block(Blocks *blocks, BlockedPartition added)
 }
 
 void
-add_lag(LogStatePass *pass, const Group *group, const WatchedPartition *ends, const Cursor *cursor)
+add_lag(LogStatePass *pass, const Group *group, WatchedPartition *ends, const Cursor *cursor)
 {
 	Gauges *gauges = &group->state->gauges;
 	/* messages that retention deleted before the group reached them do not count */
@@ -186,6 +197,8 @@ add_lag(LogStatePass *pass, const Group *group, const WatchedPartition *ends, co
 		!leased && cursor->blocked && cursor->blocked_until > pass->now && cursor->attempt_offset >= ends->first;
 	TimestampTz oldest = time_after(pass, group, ends, committed);
 
+	ends->is_completed &= lag == 0 && !cursor->leased && !cursor->blocked;
+	group->state->unused &= !cursor->has_last_lease;
 	add_if_stuck(pass, group, ends, cursor, committed, leased, is_blocked);
 	if (is_blocked)
 	{
@@ -231,6 +244,15 @@ start_in(LogStatePass *pass, const Group *group, const WatchedPartition *ends)
 /* ---- the pass ---- */
 
 void
+begin_partition(WatchedPartition *ends)
+{
+	if (std::exchange(ends->pass, cache.pass) == cache.pass)
+		return;
+	ends->groups = 0;
+	ends->is_completed = true;
+}
+
+void
 add_cursor(const Datum *values, const bool *nulls, void *arg)
 {
 	LogStatePass *pass = (LogStatePass *) arg;
@@ -245,58 +267,79 @@ add_cursor(const Datum *values, const bool *nulls, void *arg)
 	/* it awaits cleanup, or the feed has not named its partition yet */
 	if (ends == nullptr || group == nullptr || group->log_id != ends->log_id)
 		return;
-	if (ends->pass != cache.pass)
-		ends->groups = 0;
-	ends->pass = cache.pass;
+	begin_partition(ends);
 	ends->groups |= group->bit;
-	group->state->unused &= !cursor.has_last_lease;
 	add_lag(pass, group, ends, &cursor);
 }
 
+/* Add the group's cursor unless the pass over their table has done so. Returns false if there is none. */
 bool
-has_cursor(LogStatePass *pass, const Group *group, const WatchedPartition *ends)
+add_cursor_of(LogStatePass *pass, const Group *group, WatchedPartition *ends)
 {
-	bool found;
+	if (pass->is_full && group->bit != 0)
+		return (ends->groups & group->bit) != 0;
 
-	if (group->bit != 0)
-		return ends->pass == cache.pass && (ends->groups & group->bit) != 0;
-	found = era_seek(&pass->cursors, {ends->partition_id, group->group_id}, pass->snapshot) == EraSeek::found;
+	const bool found =
+		era_seek(&pass->cursors, {ends->partition_id, group->group_id}, pass->snapshot) == EraSeek::found;
+	Cursor cursor;
+
+	if (found && !pass->is_full)
+	{
+		cursor_read(&pass->cursors, &cursor);
+		add_lag(pass, group, ends, &cursor);
+	}
 	era_release_snapshot(&pass->cursors);
 	return found;
 }
 
-/* Count a partition's messages for its queue, and for the groups that have no cursor in it. */
+/* Count a partition's messages for its queue, and for the groups that the pass has not counted yet. */
 void
-add_partition(LogStatePass *pass, const WatchedPartition *ends)
+add_partition(LogStatePass *pass, WatchedPartition *ends)
 {
 	const Log *log = pass->logs.find(ends->log_id);
-	const int64 messages = ends->last - ends->first + 1;
-	QueueGauges *gauges;
+	const int64 messages = Max(ends->last - ends->first + 1, 0);
 
 	CHECK_FOR_INTERRUPTS();
 	if (log == nullptr)
 		return;
+
+	QueueGauges *gauges = &log->state->gauges[0];
+
 	log->state->partitions++;
-	if (messages <= 0)
-		return;
-	gauges = &log->state->gauges[0];
 	gauges->messages += messages;
 	log->state->bytes += ends->bytes_per_message * (double) messages;
-	if (log->groups == nullptr)
+	if (log->groups == nullptr && messages > 0)
 	{
 		gauges->ready += messages;
 		if (ends->first_at != 0)
 			gauges->oldest_ready = Min(gauges->oldest_ready, ends->first_at);
 	}
-	for (const Group *group = log->groups; group != nullptr; group = group->next)
+	if (ends->is_completed && !pass->is_full)
+		return;
+	begin_partition(ends);
+	for (const Group *group = log->groups; group != nullptr && (messages > 0 || !pass->is_full); group = group->next)
 	{
 		Cursor cursor;
 
-		if (has_cursor(pass, group, ends))
+		if (add_cursor_of(pass, group, ends) || messages == 0)
 			continue;
 		cursor.committed = start_in(pass, group, ends);
 		add_lag(pass, group, ends, &cursor);
 	}
+}
+
+/* A partition stays completed until its end moves, a group appears or starts earlier, or a cursor is put back. */
+bool
+needs_full_pass(const LogStatePass *pass, const Inputs &inputs)
+{
+	int64 balance = 0;
+
+	if (!push_feed_exists() || inputs.names != cache.inputs.names || inputs.seeks != cache.inputs.seeks ||
+		cache.valid_until == DT_NOBEGIN || monotonic_now() >= cache.full_pass_due || tables_are_subscribed())
+		return true;
+	pass->partitions->each(
+		[&](const WatchedPartition *ends) { balance += ends->is_completed ? -1 : cursors_per_seek; });
+	return balance > 0;
 }
 
 void
@@ -317,11 +360,21 @@ run_pass(LogStatePass *pass, Collection *collection)
 	SegmentTable segments;
 
 	cache.pass++;
+	/* in case of an error, which leaves is_completed wrong */
+	cache.valid_until = DT_NOBEGIN;
 	segment_table_open(&segments);
 	era_open_to_read(&pass->cursors, &cursor_table);
 	log_positions_open(&pass->positions, &segments, &pass->cursors);
-	era_each(&pass->cursors, pass->snapshot, add_cursor, pass);
-	pass->partitions->each([&](const WatchedPartition *ends) { add_partition(pass, ends); });
+	if (pass->is_full)
+	{
+		cache.full_pass_due = monotonic_now() + full_pass_interval;
+		era_each(&pass->cursors, pass->snapshot, add_cursor, pass);
+	}
+	else
+		for (const Result &saved : cache.groups)
+			if (const Group *group = pass->groups.find(saved.id))
+				group->state->unused = saved.unused;
+	pass->partitions->each([&](WatchedPartition *ends) { add_partition(pass, ends); });
 	log_positions_close(&pass->positions);
 	era_close(&pass->cursors);
 	segment_table_close(&segments);
@@ -383,8 +436,6 @@ list_groups(LogStatePass *pass, Collection *collection)
 void
 save_results(const LogStatePass *pass, const Collection *collection, Inputs inputs)
 {
-	/* in case of an error on the way */
-	cache.valid_until = DT_NOBEGIN;
 	cache.logs.count = cache.groups.count = 0;
 	pass->logs.each([](const Log *log) {
 		cache.logs.append({log->log_id, log->state->gauges[0], log->state->bytes, log->state->partitions});
@@ -420,7 +471,10 @@ int64
 log_states_read()
 {
 	if (push_feed_exists())
+	{
 		cache.cursor_changes = cursor_changes();
+		cache.cursor_seeks = cursor_seeks();
+	}
 	partition_watch_start();
 	return partition_watch_read_feed();
 }
@@ -435,7 +489,7 @@ void
 log_states_collect(Collection *collection, Snapshot snapshot)
 {
 	LogStatePass pass = {snapshot, collection->now, DT_NOEND};
-	Inputs inputs = {cache.cursor_changes};
+	Inputs inputs = {cache.cursor_changes, cache.cursor_seeks};
 
 	if (cache.pairs.table == nullptr)
 	{
@@ -452,6 +506,7 @@ log_states_collect(Collection *collection, Snapshot snapshot)
 		restore_results(&pass);
 	else
 	{
+		pass.is_full = needs_full_pass(&pass, inputs);
 		run_pass(&pass, collection);
 		save_results(&pass, collection, inputs);
 	}

@@ -8,6 +8,7 @@
 #include "message/dead_letters.h"
 #include "monitor/dismissals.h"
 #include "server/processes/agenda.h"
+#include "server/tables/damage.h"
 #include "server/tables/relations.h"
 #include "timer_store/timer_rows.h"
 
@@ -142,7 +143,8 @@ count_blocks(Counter *counter, Relation table, Snapshot snapshot, BlockNumber st
 
 	ItemPointerSet(&first, counter->next, FirstOffsetNumber);
 	ItemPointerSet(&last, stop - 1, MaxOffsetNumber);
-	counter->next = stop;
+	/* so that a damaged page is passed over */
+	counter->next++;
 	counter->dismissals = counter->table == Table::dead_letters ? dismissals_read() : Dismissals{};
 	scan = table_beginscan_tidrange(table, snapshot, &first, &last, SO_NONE);
 	for (int64 rows = 0; table_scan_getnextslot_tidrange(scan, ForwardScanDirection, slot); rows++)
@@ -153,12 +155,14 @@ count_blocks(Counter *counter, Relation table, Snapshot snapshot, BlockNumber st
 		/* stop between two blocks, so that nothing is counted twice */
 		if (rows >= limit && block != previous)
 		{
-			counter->next = block;
+			stop = block;
 			break;
 		}
 		previous = block;
+		counter->next = block + 1;
 		count_row(counter, slot);
 	}
+	counter->next = stop;
 	table_endscan(scan);
 	ExecDropSingleTupleTableSlot(slot);
 }
@@ -175,9 +179,12 @@ advance(Counter *counter, Snapshot snapshot, bool whole)
 		counter->next = 0;
 		counter->counting_from = GetCurrentTimestamp();
 	}
-	if (counter->next < end)
-		count_blocks(counter, table, snapshot, whole ? end : Min(end, counter->next + max_blocks),
-					 whole ? PG_INT64_MAX : max_rows);
+
+	const BlockNumber stop = whole ? end : Min(end, counter->next + max_blocks);
+
+	while (counter->next < stop &&
+		   !unless_damaged([&] { count_blocks(counter, table, snapshot, stop, whole ? PG_INT64_MAX : max_rows); }))
+		CHECK_FOR_INTERRUPTS();
 	if (counter->next >= end)
 	{
 		counter->counted.destroy();

@@ -11,6 +11,7 @@
 
 #include "monitor/job_troubles.h"
 #include "server/processes/agenda.h"
+#include "server/tables/damage.h"
 #include "workqueue/counts/repair_requests.h"
 #include "workqueue/counts/shard_rows.h"
 #include "workqueue/end/ending.h"
@@ -525,6 +526,17 @@ scan_table(const WorkStatePass *pass)
 	});
 }
 
+void
+scan_messages(WorkStatePass *pass)
+{
+	message_table_open(&pass->messages, AccessShareLock);
+	if (table_is_cheaper(pass))
+		scan_table(pass);
+	else
+		scan_indexes(pass);
+	message_table_close(&pass->messages);
+}
+
 /* ---- the stored counts ---- */
 
 void
@@ -536,6 +548,16 @@ add_shard(const ShardCounts *counts, void *pass)
 		lane->in_flight.stored += counts->in_flight;
 		lane->gauges->messages += counts->ready + counts->in_flight;
 	}
+}
+
+/* Without what time has done to them, and without ages. */
+void
+show_stored_counts(PriorityTally *lane)
+{
+	*lane->gauges = {};
+	lane->gauges->ready = lane->ready.stored;
+	lane->gauges->in_flight = lane->in_flight.stored;
+	lane->gauges->messages = lane->ready.stored + lane->in_flight.stored;
 }
 
 /* A wrong count is never clamped: the views would be wrong, and nobody would know. */
@@ -574,12 +596,8 @@ work_states_collect(Collection *collection, Snapshot snapshot, bool afresh)
 		return;
 	pass.queues.sort_by(&WorkQueue::log_id);
 	shard_rows_each(snapshot, add_shard, &pass);
-	message_table_open(&pass.messages, AccessShareLock);
-	if (table_is_cheaper(&pass))
-		scan_table(&pass);
-	else
-		scan_indexes(&pass);
-	message_table_close(&pass.messages);
+	if (!unless_damaged([&] { scan_messages(&pass); }))
+		return each_lane(&pass, show_stored_counts);
 	each_lane(&pass, [](const PriorityTally *lane) {
 		check_tally(lane, lane->ready, "ready");
 		check_tally(lane, lane->in_flight, "in-flight");

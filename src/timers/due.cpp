@@ -9,6 +9,7 @@
 
 #include "server/clock.h"
 #include "server/memory/containers.h"
+#include "server/tables/damage.h"
 #include "timers/clock_steps.h"
 #include "timers/locked_queues.h"
 #include "timers/timers.h"
@@ -116,12 +117,16 @@ marked_scan_start(DueScan *marked, const TimerMark *mark)
 bool
 marked_scan_next(DueScan *marked)
 {
-	if (index_scan_next(&marked->scan))
+	const auto next = [scan = &marked->scan] {
+		return scan->entries ? index_scan_next_entry(scan, ForwardScanDirection) : index_scan_next(scan);
+	};
+
+	if (next())
 		return true;
 	if (!marked->in_instant)
 		return false;
 	start_later(marked);
-	return index_scan_next(&marked->scan);
+	return next();
 }
 
 Name
@@ -242,18 +247,17 @@ below(TimestampTz at)
 
 /*
  * Collect the oldest timers, except those of held queues. Raises the low mark to just below the first due row, so that
- * later scans skip the dead entries before it. Returns the new low mark: the last due row, if the scan saw them all.
+ * later scans skip the dead entries before it. *low, where it begins, follows the due rows that it has seen.
  */
-TimerMark
-collect_oldest(Collector *collector)
+void
+collect_oldest(Collector *collector, TimerMark *low)
 {
-	TimerMark low = known_timers.low;
-	bool any = false;
+	bool any = collector->batch->count > 0;
 	int skipped = 0;
 	DueScan marked = {};
 
 	index_scan_open(&marked.scan, collector->timers->table, collector->timers->by_time, collector->snapshot);
-	marked_scan_start(&marked, &known_timers.low);
+	marked_scan_start(&marked, low);
 	while (marked_scan_next(&marked))
 	{
 		const TimerMark mark = mark_of(marked.scan.slot);
@@ -267,7 +271,6 @@ collect_oldest(Collector *collector)
 		if (is_full(collector) || skipped == collector->rows)
 		{
 			collector->batch->more = true;
-			low = known_timers.low;
 			break;
 		}
 		if (!any)
@@ -280,10 +283,30 @@ collect_oldest(Collector *collector)
 		}
 		if (!add(collector, marked.scan.slot, &mark))
 			skipped++;
-		low = mark;
+		*low = mark;
 	}
 	index_scan_close(&marked.scan);
-	return low;
+}
+
+/* Move *low past the next index entry, whose row may be on a damaged page. Returns false if that is not due. */
+bool
+pass_over_entry(Collector *collector, TimerMark *low)
+{
+	DueScan marked = {};
+	TimerMark mark = {DT_NOEND};
+
+	index_scan_open(&marked.scan, collector->timers->table, collector->timers->by_time, collector->snapshot);
+	marked.scan.entries = true;
+	marked_scan_start(&marked, low);
+	if (marked_scan_next(&marked))
+		mark = {DatumGetTimestampTz(index_scan_entry(&marked.scan, 1)),
+				*DatumGetUUIDP(index_scan_entry(&marked.scan, 2))};
+	index_scan_close(&marked.scan);
+	if (mark.at > collector->now)
+		collector->batch->next = mark.at;
+	else
+		*low = mark;
+	return mark.at <= collector->now;
 }
 
 /* ---- by turns ---- */
@@ -564,14 +587,22 @@ due_collect(TimerTable *timers, Snapshot snapshot, TimestampTz now, int rows, Si
 		known_timers.low = bottom;
 		forget_queues();
 	}
-	turns = known_timers.backlog && known_timers.was_full;
+	/* turns cannot pass over a damaged page */
+	const bool is_damaged = damage_is_recent();
+
+	turns = known_timers.backlog && known_timers.was_full && !is_damaged;
 	if (!turns)
 	{
-		const TimerMark low = collect_oldest(&collector);
+		TimerMark low = known_timers.low;
 
+		if (!is_damaged)
+			collect_oldest(&collector, &low);
+		else
+			while (!unless_damaged([&] { collect_oldest(&collector, &low); }) && pass_over_entry(&collector, &low))
+				CHECK_FOR_INTERRUPTS();
 		if (!batch->more)
 			known_timers.low = low;
-		else if (!known_timers.backlog)
+		else if (!known_timers.backlog && !is_damaged)
 		{
 			known_timers.next = DT_NOEND;
 			known_timers.in_round = false;

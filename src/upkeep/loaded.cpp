@@ -129,7 +129,7 @@ queen_loaded(PG_FUNCTION_ARGS)
 		return (Datum) 0;
 	}
 	xact_notes_owe_all(own_install_id());
-	cursor_change_note();
+	cursor_seek_note();
 	if (is_on("log_groups") || is_on("log_cursors"))
 		return (Datum) 0;
 	if (RelationGetRelid(trigger->tg_relation) == own_install_id())

@@ -11,6 +11,7 @@
 #include "server/processes/loading.h"
 #include "server/rights/guards.h"
 #include "server/settings.h"
+#include "server/tables/expired_rows.h"
 #include "upkeep/dropped.h"
 #include "upkeep/retention.h"
 #include "upkeep/retired_groups.h"
@@ -218,6 +219,21 @@ maintain_step(MaintainPass *pass)
 			return false;
 	}
 	return more || next_phase(pass);
+}
+
+bool
+maintain_pass_over(MaintainPass *pass)
+{
+	/* if the index is damaged, each attempt fails */
+	constexpr int max_passed_over = 8;
+
+	if (++pass->passed_over > max_passed_over)
+		return next_phase(pass);
+	/* each phase goes by one of these */
+	pass->id += pass->phase == MaintainPhase::results ? USECS_PER_MINUTE : 1;
+	pass->block += sweep_blocks;
+	pass->history = {pass->history.queue_id + 1};
+	return true;
 }
 
 QUEEN_FUNCTION(queen_maintain)

@@ -51,6 +51,7 @@ struct MaintainPass
 	int64 round_end;		/* dead letters: the last queue of this round; 0 in the first round, which visits all */
 	int64 first_unfinished; /* the range of queues for the next round; 0: none */
 	int64 last_unfinished;
+	int passed_over;
 	HistoryPosition history;
 	BurialPosition burial;
 };
@@ -62,6 +63,9 @@ void maintain_begin(MaintainPass *pass, uint32 phases);
  * pass is over. Raises. Waits only for a partition's locks, at most queen.flush_timeout.
  */
 bool maintain_step(MaintainPass *pass);
+
+/* In place of a step that has met a damaged page: go on with the next queue, blocks or phase. Never raises. */
+bool maintain_pass_over(MaintainPass *pass);
 
 } // namespace queen
 

@@ -12,6 +12,7 @@
 #include "log/segments/tail_loader.h"
 #include "queue/queues.h"
 #include "server/clock.h"
+#include "server/tables/damage.h"
 
 namespace queen
 {
@@ -90,6 +91,7 @@ void
 set_ends(WatchedPartition *entry, const PageEnds *ends)
 {
 	changes += ends->first != entry->first || ends->last != entry->last;
+	entry->is_completed &= ends->last == entry->last;
 	entry->stale = false;
 	entry->first = ends->first;
 	entry->first_at = ends->first_at;
@@ -155,11 +157,10 @@ end_round()
 	begin_round();
 }
 
-/* Visit the round's next page of partitions. */
+/* Visit so many of the round's next partitions. */
 void
-read_page(EndsWalk *walk, NamingPermit permit)
+read_next(EndsWalk *walk, int left, NamingPermit permit)
 {
-	int left = page_size;
 	IndexScan queues;
 
 	index_scan_open(&queues, Table::queues, {queue_col_id + 1}, AccessShareLock, walk->snapshot);
@@ -185,6 +186,36 @@ read_page(EndsWalk *walk, NamingPermit permit)
 	index_scan_close(&queues);
 	if (left > 0)
 		end_round();
+}
+
+/* After damage, the page's partitions are read one by one, and those that need the damaged rows are left out. */
+void
+read_page(Snapshot snapshot, NamingPermit permit)
+{
+	const uint32 round = own_watch.round;
+	Tables tables;
+	const auto read = [&](int count) {
+		tables.walk.log_id = 0;
+		return unless_damaged([&] {
+			tables_open(&tables, snapshot);
+			read_next(&tables.walk, count, permit);
+			tables_close(&tables);
+		});
+	};
+
+	if (read(page_size))
+		return;
+	for (int i = 0; i < page_size && own_watch.round == round; i++)
+	{
+		if (read(1))
+			continue;
+		/* it has not even got to a queue */
+		if (tables.walk.log_id == 0)
+			return end_round();
+		/* without a list of the queue's partitions, all are left out */
+		own_watch.next_queue += tables.walk.next == own_watch.next_partition;
+		own_watch.next_partition = tables.walk.next == own_watch.next_partition ? 0 : tables.walk.next;
+	}
 }
 
 /* Read those of these partitions that are still stale. There are at most a page of ids, in ascending order. */
@@ -313,7 +344,6 @@ partition_watch_walk()
 	const bool may_fill = own_watch.listener != nullptr && (own_watch.fills || !own_watch.walking);
 	const NamingPermit permit = may_fill ? tail_naming_permit() : NamingPermit{};
 	Snapshot snapshot = register_latest_snapshot();
-	Tables tables;
 
 	if (!own_watch.walking)
 	{
@@ -326,9 +356,7 @@ partition_watch_walk()
 		own_watch.filled = permit;
 		begin_round();
 	}
-	tables_open(&tables, snapshot);
-	read_page(&tables.walk, own_watch.fills ? permit : NamingPermit{});
-	tables_close(&tables);
+	read_page(snapshot, own_watch.fills ? permit : NamingPermit{});
 	UnregisterSnapshot(snapshot);
 	return own_watch.walking;
 }
@@ -337,22 +365,32 @@ const LocalHash<WatchedPartition> *
 partition_watch_refresh(Snapshot snapshot, uint64 *version)
 {
 	LocalArray<int64> *ids = &own_watch.stale_ids;
-	Tables tables;
+	const auto read = [&](std::span<const int64> page) {
+		return unless_damaged([&] {
+			Tables tables;
 
-	tables_open(&tables, snapshot);
+			tables_open(&tables, snapshot);
+			read_stale(&tables.walk, page);
+			tables_close(&tables);
+		});
+	};
+
 	std::sort(ids->begin(), ids->end());
 	ids->count = (int) (std::unique(ids->begin(), ids->end()) - ids->begin());
 	while (ids->count > 0)
 	{
 		const int count = Min(ids->count, ends_walk_page_size);
+		const std::span<const int64> page(ids->end() - count, (Size) count);
 
 		CHECK_FOR_INTERRUPTS();
-		read_stale(&tables.walk, {ids->end() - count, (Size) count});
+		if (!read(page))
+			for (const int64 &id : page)
+				if (WatchedPartition *entry = read({&id, 1}) ? nullptr : own_watch.partitions.find(id))
+					partition_watch_remove(entry);
 		ids->count -= count;
 	}
 	if (!own_watch.walking)
-		read_page(&tables.walk, {});
-	tables_close(&tables);
+		read_page(snapshot, {});
 	*version = changes;
 	return &own_watch.partitions;
 }

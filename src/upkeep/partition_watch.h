@@ -43,6 +43,7 @@ struct WatchedPartition
 	/* for log_states.cpp: a bit for each group that has a cursor here, valid in the pass of that number */
 	uint64 groups;
 	uint32 pass;
+	bool is_completed; /* by all groups, when it had these ends */
 };
 
 /* Is told what the watch learns, whoever has asked it to. */

@@ -6,5 +6,6 @@ ALTER TABLE queen.handlers ADD step_options jsonb;
 -- as installed: step_key
 -- as installed: signal_by_key
 -- as installed: forget_failure
+-- as installed: verify_pages
 -- as installed: verify
 

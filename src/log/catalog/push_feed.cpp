@@ -25,6 +25,7 @@ struct PushFeedHeader
 		pg_atomic_uint64 cursor_changes;
 		char line[PG_CACHE_LINE_SIZE];
 	};
+	pg_atomic_uint64 cursor_seeks;
 	int64 epoch;
 	/* the time of the epoch's first change: a standby may have replayed segments until then */
 	TimestampTz began;
@@ -38,6 +39,7 @@ constexpr int64 max_read_interval = 10 * USECS_PER_SEC;
 
 constinit PushFeedHeader *head = nullptr;
 constinit bool cursor_written = false; /* by this transaction */
+constinit bool cursor_sought = false;
 constinit bool unlisted_written = false;
 
 core::Feed *
@@ -53,6 +55,7 @@ lay_out_feed(void *memory)
 
 	LWLockInitialize(&h->lock.lock, LWLockNewTrancheId("queen_changes"));
 	pg_atomic_init_u64(&h->cursor_changes, 0);
+	pg_atomic_init_u64(&h->cursor_seeks, 0);
 	h->epoch = GetCurrentTimestamp();
 	h->began = DT_NOEND;
 	(void) core::feed_lay_out(feed_of(h), capacity);
@@ -67,9 +70,11 @@ attach(void *memory)
 void
 ended(bool committed)
 {
+	if (cursor_sought && committed && head != nullptr)
+		(void) pg_atomic_fetch_add_u64(&head->cursor_seeks, 1);
 	if (cursor_written && committed && head != nullptr)
 		(void) pg_atomic_fetch_add_u64(&head->cursor_changes, 1);
-	cursor_written = false;
+	cursor_written = cursor_sought = false;
 	/* also unless it has committed, since it may have been prepared */
 	if (unlisted_written && head != nullptr)
 	{
@@ -266,6 +271,18 @@ void
 cursor_change_note()
 {
 	cursor_written = true;
+}
+
+uint64
+cursor_seeks()
+{
+	return pg_atomic_read_u64(&head->cursor_seeks);
+}
+
+void
+cursor_seek_note()
+{
+	cursor_written = cursor_sought = true;
 }
 
 } // namespace queen

@@ -70,6 +70,10 @@ uint64 cursor_changes();
 /* This transaction writes a cursor. Never raises. */
 void cursor_change_note();
 
+/* The same two, for changes that may put a cursor back. */
+uint64 cursor_seeks();
+void cursor_seek_note();
+
 extern const TransactionParticipant cursor_changes_participant;
 
 } // namespace queen

@@ -117,6 +117,9 @@ ring_floor_step()
 	/* that keeper leaves at its first pause, so it must not pause before those walks are done */
 	const bool is_last_visit = is_first && MyBgworkerEntry != nullptr && began >= last_visit;
 
+	/* a database that is awake only because of its size needs no more walks than one that sleeps */
+	if (due.count > 0 && due.items[0].at > last_visit && agenda_is_idle())
+		return interval / 10;
 	/* a ring created from now on is due no sooner than one interval from now */
 	if (due.count == 0)
 		return next == hot::never ? interval : Min(next - began, interval);

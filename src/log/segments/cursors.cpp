@@ -202,6 +202,7 @@ cursor_walk_close(CursorWalk *walk)
 void
 cursor_move(Cursor *cursor, int64 offset)
 {
+	cursor_seek_note();
 	core::completions_move(&cursor->completions, cursor->committed, offset, GetCurrentTimestamp());
 	/* last_lease stays, so that a repeated ack is still recognized */
 	*cursor = {.committed = offset,

@@ -114,6 +114,15 @@ agenda_is_served()
 }
 
 bool
+agenda_is_idle()
+{
+	const Agenda *agenda = agenda_here();
+
+	return agenda != nullptr && agenda->is_large && setting_sleep_after >= 0 &&
+		   monotonic_now() - agenda->used_at > setting_sleep_after * USECS_PER_SEC;
+}
+
+bool
 agenda_lacks_slot()
 {
 	return shared != nullptr && !agenda_is_served() && worker_slots_taken() >= max_worker_processes;

@@ -39,6 +39,8 @@ struct Agenda
 	std::atomic<bool> is_served; /* its workers run, or will start when they are due */
 	std::atomic<bool> changed;	 /* the tables were written since the last keeper started */
 	std::atomic<bool> notifies;	 /* there is a handler or the option notify, so each change needs the pulse */
+	std::atomic<bool> has_handlers;
+	std::atomic<bool> is_large; /* it has so many partitions that a new keeper is costly */
 	std::atomic<bool> clock_was_set;
 	std::atomic<bool> standing_in; /* the keeper is in a task of the pulse */
 	std::atomic<int32> keeper;
@@ -71,6 +73,9 @@ struct Agenda
 	std::atomic<bool> handler_has_died;
 	std::atomic<bool> handlers_were_swept; /* since the server started */
 
+	/* for server/tables/damage: when a worker last met a damaged page; 0: never */
+	std::atomic<core::Micros> damage_met_at;
+
 	/* for src/monitor */
 	std::atomic<TimestampTz> quiet_until; /* the last collection stays true until then */
 	std::atomic<int32> quiet_minute;	  /* the open minute of the throughput, if it has no events; else 0 */
@@ -85,6 +90,9 @@ Agenda *agenda_here();
 
 /* Do background workers look after this database? If so, backends leave shared chores to them. */
 bool agenda_is_served();
+
+/* Is this a large database, which would be asleep otherwise? */
+bool agenda_is_idle();
 
 /* Is queen preloaded, but this database is not served because max_worker_processes is reached? */
 bool agenda_lacks_slot();

@@ -18,10 +18,12 @@ struct SweptRows
 
 inline constinit SweptRows swept_rows = {};
 
+inline constexpr BlockNumber sweep_blocks = 256;
+
 /* Delete the rows for which is_expired(slot) is true in the blocks from *next on. Returns false at the table's end. */
 template <typename IsExpired>
 bool
-sweep_step(Table which, BlockNumber *next, IsExpired is_expired, BlockNumber blocks = 256)
+sweep_step(Table which, BlockNumber *next, IsExpired is_expired, BlockNumber blocks = sweep_blocks)
 {
 	Relation table = open_table(which, RowExclusiveLock);
 	const BlockNumber end = RelationGetNumberOfBlocks(table);
