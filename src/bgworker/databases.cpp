@@ -8,6 +8,7 @@
 #include <algorithm>
 
 #include "bgworker/evict.h"
+#include "bgworker/recovery.h"
 #include "bgworker/registry.h"
 #include "bgworker/timer_file.h"
 #include "monitor/published.h"
@@ -57,9 +58,8 @@ is_named(const List *names, const char *name)
 }
 
 DatabaseSet
-wanted_databases()
+wanted_databases(const List *names)
 {
-	List *names = named_databases();
 	Relation rel = table_open(DatabaseRelationId, AccessShareLock);
 	TableScanDesc scan = table_beginscan_catalog(rel, 0, nullptr);
 	DatabaseSet wanted = {};
@@ -155,7 +155,11 @@ databases_scan(core::Micros now)
 	take_pokes();
 	follow_settings();
 
-	DatabaseSet wanted = wanted_databases();
+	/* before any worker starts, and also where the setting holds them */
+	if (recovery_take_news())
+		wanted_databases(NIL).each([](const Database *database) { recovery_log_overdue(database->oid); });
+
+	DatabaseSet wanted = wanted_databases(named_databases());
 
 	/* the oid may be reused */
 	without_extension.each([&](const Database *database) {

@@ -8,6 +8,7 @@
 #include <algorithm>
 #include <tuple>
 
+#include "bgworker/placeholders.h"
 #include "bgworker/registry.h"
 #include "core/handler_turns.h"
 #include "server/processes/handler_slots.h"
@@ -206,10 +207,8 @@ handler_launch(const HandlerPlan &plan, BackgroundWorker worker)
 		return true;
 	memcpy(worker.bgw_extra, &child.key, sizeof(child.key));
 
-	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
-	const bool registered = RegisterDynamicBackgroundWorker(&worker, &child.handle);
+	const bool registered = placeholders_register(&worker, &child.handle);
 
-	MemoryContextSwitchTo(caller);
 	if (registered)
 		handler_children.append(child);
 	else

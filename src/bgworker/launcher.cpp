@@ -11,11 +11,15 @@
 #include "bgworker/databases.h"
 #include "bgworker/evict.h"
 #include "bgworker/handler_launch.h"
+#include "bgworker/placeholders.h"
 #include "bgworker/process.h"
+#include "bgworker/recovery.h"
 #include "bgworker/timer_file.h"
 #include "server/memory/containers.h"
 #include "server/processes/clock_history.h"
 #include "server/processes/worker_budget.h"
+#include "server/tables/disk_reserve.h"
+#include "server/tables/wal_room.h"
 
 namespace queen
 {
@@ -31,6 +35,8 @@ constexpr core::Micros slot_retry_interval = 100 * 1000;
 constexpr core::Micros slot_hold_time = 25 * USECS_PER_HOUR;
 /* while a worker is leaving */
 constexpr core::Micros hurry_interval = 100 * 1000;
+/* on a full disk; autovacuum writes a quarter of a segment in that time */
+constexpr core::Micros wal_look_interval = 100 * 1000;
 
 /* A launch whose worker slot the postmaster has not freed yet. */
 struct Child
@@ -50,28 +56,12 @@ constinit struct
 	bool is_logged;
 } refusal = {};
 
-/* The fields that all kinds of process share. */
-BackgroundWorker
-describe_worker(const char *kind)
-{
-	BackgroundWorker worker = {};
-
-	(void) snprintf(worker.bgw_type, sizeof(worker.bgw_type), "queen %s", kind);
-	(void) snprintf(worker.bgw_function_name, sizeof(worker.bgw_function_name), "queen_%s_main", kind);
-	strlcpy(worker.bgw_library_name, "queen", sizeof(worker.bgw_library_name));
-	worker.bgw_flags = BGWORKER_SHMEM_ACCESS | BGWORKER_BACKEND_DATABASE_CONNECTION;
-	worker.bgw_start_time = BgWorkerStart_RecoveryFinished;
-	return worker;
-}
-
 BackgroundWorker
 describe_child(const char *kind, const char *database)
 {
-	BackgroundWorker worker = describe_worker(kind);
+	BackgroundWorker worker = launcher_describe(kind);
 
 	(void) snprintf(worker.bgw_name, sizeof(worker.bgw_name), "queen %s: %s", kind, database);
-	/* the launcher restarts it if it is still wanted */
-	worker.bgw_restart_time = BGW_NEVER_RESTART;
 	worker.bgw_notify_pid = MyProcPid;
 	return worker;
 }
@@ -84,13 +74,11 @@ register_worker(const char *name, int index, WorkerKind kind)
 
 	Child child = {{agendas()[index].database, index, kind, registry_launch(index, kind)}};
 	BackgroundWorker worker = describe_child(worker_name(kind), name);
-	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
 
 	memcpy(worker.bgw_extra, &child.launch, sizeof(Launch));
 
-	const bool registered = RegisterDynamicBackgroundWorker(&worker, &child.handle);
+	const bool registered = placeholders_register(&worker, &child.handle);
 
-	MemoryContextSwitchTo(caller);
 	if (registered)
 		children.append(child);
 	else
@@ -178,6 +166,19 @@ watch_worker(int index, WorkerKind kind, core::Micros now)
 	return process.turn_is_over ? now + hurry_interval : process.pid == 0 ? now + USECS_PER_SEC : core::never;
 }
 
+/* The slots that must be ours at any time, so that whatever falls due can start. */
+int
+slots_to_keep(std::span<const core::TurnDatabase> databases)
+{
+	const bool allows_handlers = setting_handlers && worker_budget_allows_handlers();
+	int slots = 0;
+
+	for (Size i = 0; i < databases.size(); i++)
+		if (databases[i].is_known)
+			slots = Max(slots, allows_handlers && agendas()[i].has_handlers ? max_placeholders : 1);
+	return slots;
+}
+
 /* Start or stop one worker. */
 core::Micros
 take_turns(core::Micros now)
@@ -227,6 +228,9 @@ take_turns(core::Micros now)
 		registry_set_starved(false);
 		return 0;
 	}
+	if (move.action == core::TurnMove::none && handlers.next == nullptr &&
+		!placeholders_keep(slots_to_keep(databases) - taken))
+		next = Min(next, now + slot_retry_interval);
 	if (move.action == core::TurnMove::none)
 		return room == 0 ? next : Min(next, move.again);
 	if (move.action == core::TurnMove::start)
@@ -242,6 +246,28 @@ watch_clock(core::Micros now)
 {
 	(void) clock_history_update();
 	return now + clock_look_interval;
+}
+
+/* Writers that find WAL short of room wake us. A compactor cannot look for itself during a VACUUM. */
+core::Micros
+watch_wal(core::Micros now)
+{
+	static constinit uint32 recyclings = 0;
+	static constinit core::Micros recycled_at = 0;
+	const WalRoom room = disk_watch_wal();
+
+	/* ever more rarely, because each checkpoint makes all writers log whole pages again */
+	if (room != WalRoom::none)
+		recyclings = 0;
+	else if (now >= recycled_at + core::back_off(recyclings))
+	{
+		wal_room_recycle();
+		recyclings++;
+		recycled_at = now;
+	}
+	for (int index = 0; room == WalRoom::none && index < std::ssize(agendas()); index++)
+		registry_interrupt(index, WorkerKind::compactor);
+	return now + (room == WalRoom::ample ? clock_look_interval : wal_look_interval);
 }
 
 /* Runs after each wakeup, but writes at most once a second. */
@@ -262,20 +288,36 @@ constexpr Task launcher_tasks[] = {
 	{"turns", TaskNeeds::nothing, false, [] { return true; }, take_turns},
 	{"system clock", TaskNeeds::nothing, false, nullptr, watch_clock},
 	{"timer file", TaskNeeds::nothing, false, [] { return true; }, save_timers},
+	{"WAL", TaskNeeds::nothing, false, [] { return true; }, watch_wal},
 };
 
 } // namespace
 
+BackgroundWorker
+launcher_describe(const char *kind)
+{
+	BackgroundWorker worker = {};
+
+	(void) snprintf(worker.bgw_type, sizeof(worker.bgw_type), "queen %s", kind);
+	(void) snprintf(worker.bgw_function_name, sizeof(worker.bgw_function_name), "queen_%s_main", kind);
+	strlcpy(worker.bgw_name, worker.bgw_type, sizeof(worker.bgw_name));
+	strlcpy(worker.bgw_library_name, "queen", sizeof(worker.bgw_library_name));
+	worker.bgw_flags = BGWORKER_SHMEM_ACCESS | BGWORKER_BACKEND_DATABASE_CONNECTION;
+	worker.bgw_start_time = BgWorkerStart_RecoveryFinished;
+	worker.bgw_restart_time = BGW_NEVER_RESTART;
+	return worker;
+}
+
 void
 launcher_init()
 {
-	BackgroundWorker worker = describe_worker(worker_name(WorkerKind::launcher));
+	BackgroundWorker worker = launcher_describe(worker_name(WorkerKind::launcher));
 
 	if (!process_shared_preload_libraries_in_progress || IsBinaryUpgrade)
 		return;
-	strlcpy(worker.bgw_name, "queen launcher", sizeof(worker.bgw_name));
 	worker.bgw_restart_time = 1;
 	RegisterBackgroundWorker(&worker);
+	recovery_init();
 }
 
 } // namespace queen

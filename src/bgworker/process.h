@@ -29,6 +29,9 @@ extern PGDLLEXPORT void queen_launcher_main(Datum arg);
 extern PGDLLEXPORT void queen_keeper_main(Datum arg);
 extern PGDLLEXPORT void queen_pulse_main(Datum arg);
 extern PGDLLEXPORT void queen_compactor_main(Datum arg);
+extern PGDLLEXPORT void queen_placeholder_main(Datum arg);
+extern PGDLLEXPORT void queen_recovery_main(Datum arg);
+extern PGDLLEXPORT void queen_overdue_main(Datum arg);
 }
 
 #endif

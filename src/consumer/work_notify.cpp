@@ -73,6 +73,7 @@ read_queues(hot::Micros began, const SetGuest *guest)
 	Snapshot snapshot = register_latest_snapshot();
 
 	guest->add_members(set);
+	agenda_here()->has_handlers = set->members.count > 0;
 	queues_each(snapshot, add_if_notified, set);
 	UnregisterSnapshot(snapshot);
 	(void) queue_set_check_install(set);

@@ -74,9 +74,12 @@ open_gate();
 await_effects('crowded', 1);
 $free_slots->();
 
-restart_with('queen.sleep_after = 0');
+# No slot is kept for a database that is left out.
+restart_with("queen.sleep_after = 0\nqueen.databases = none");
 await(q{count(*) = 0 FROM pg_stat_activity WHERE backend_type IN ('queen handler', 'queen pulse', 'queen keeper')});
 $free_slots = take_slots(6);
+$node->append_conf('postgresql.conf', "queen.databases = ''");
+$node->reload;
 send_to('crowded', 2);
 ok(handler_is('crowded', q{state = 'off' AND wait_reason = 'all background worker slots are taken'}), 'with none, the view says so');
 $free_slots->();

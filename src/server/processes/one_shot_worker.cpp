@@ -9,7 +9,7 @@ namespace queen
 {
 
 bool
-one_shot_run(const char *type, const char *name, const char *function, const void *request, Size size)
+one_shot_run(const char *type, const char *name, const char *function, const void *request, Size size, Oid database)
 {
 	BackgroundWorkerHandle *handle;
 	BackgroundWorker worker = {};
@@ -22,7 +22,7 @@ one_shot_run(const char *type, const char *name, const char *function, const voi
 	worker.bgw_flags = BGWORKER_SHMEM_ACCESS | BGWORKER_BACKEND_DATABASE_CONNECTION;
 	worker.bgw_start_time = BgWorkerStart_RecoveryFinished;
 	worker.bgw_restart_time = BGW_NEVER_RESTART;
-	worker.bgw_main_arg = ObjectIdGetDatum(MyDatabaseId);
+	worker.bgw_main_arg = ObjectIdGetDatum(database);
 	worker.bgw_notify_pid = MyProcPid;
 	memcpy(worker.bgw_extra, request, size);
 	if (!RegisterDynamicBackgroundWorker(&worker, &handle))

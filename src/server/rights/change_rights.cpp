@@ -1,5 +1,5 @@
 /*
- * change_rights.cpp: the parts of granting and revoking that SQL cannot do. The rest is in sql/85_rights.sql.
+ * change_rights.cpp: the parts of granting and revoking that SQL cannot do. See sql/86_change_rights.sql.
  *
  * Raises. Locks: queen.lock_grants() takes ShareRowExclusiveLock on queen.queue_grants. Runs in backends.
  */
