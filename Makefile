@@ -187,6 +187,7 @@ SQL_FILES = sql/00_header.sql \
 	sql/80_maintain.sql \
 	sql/82_verify.sql \
 	sql/85_rights.sql \
+	sql/86_change_rights.sql \
 	sql/88_all_tables.sql \
 	sql/90_grants.sql
 

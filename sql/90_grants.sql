@@ -30,6 +30,10 @@ BEGIN
 	END LOOP;
 	PERFORM queen.change_statistics_right(r.oid, true) FROM pg_roles r
 	WHERE r.rolname IN (SELECT g.role FROM queen.held_grants(NULL) g WHERE g.right_of IN ('admin', 'reader'));
+	-- only pg_dump has a use for this table
+	PERFORM queen.grant_backup(r.rolname) FROM pg_class c, aclexplode(c.relacl) a JOIN pg_roles r ON r.oid = a.grantee
+	WHERE c.oid = 'queen.queue_grants'::regclass AND a.grantee <> c.relowner AND a.privilege_type = 'SELECT'
+		AND has_table_privilege(r.oid, 'queen.messages', 'SELECT') AND has_table_privilege(r.oid, 'queen.log_segments', 'SELECT');
 END
 $$;
 COMMENT ON FUNCTION queen.update_grants() IS
@@ -134,3 +138,16 @@ SELECT queen.run_outside_extension('GRANT USAGE ON SCHEMA queen TO pg_database_o
 	GRANT SELECT ON queen.queue_ids, queen.partition_ids, queen.group_ids, queen.dead_ids, queen.dropped_ids, queen.message_orders, queen.channel_secret
 	TO pg_database_owner');
 DROP FUNCTION queen.run_outside_extension(text);
+
+DO $$
+DECLARE
+	owner name := (
+		SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = current_database() AND NOT pg_has_role(datdba, 'pg_read_all_data', 'USAGE'));
+BEGIN
+	IF owner IS NOT NULL THEN
+		RAISE WARNING 'role "%" can no longer dump its database', owner
+			USING DETAIL = 'pg_dump reads the messages of all tenants, which owning the database does not allow.',
+				HINT = format('If it makes backups, run SELECT queen.grant_backup(%L).', owner);
+	END IF;
+END
+$$;

@@ -144,4 +144,6 @@ GRANT SELECT (id, role, tenant, queue, partition, created_at, retry_at, last_err
 -- For the owner's dump of the schema, as in queen's 90_grants.sql. Updates run this, too.
 CREATE FUNCTION queen_proxy.run_outside_extension(statement text) RETURNS void LANGUAGE C STRICT AS '$libdir/queen', 'queen_run_outside_extension';
 SELECT queen_proxy.run_outside_extension('GRANT USAGE ON SCHEMA queen_cluster TO pg_database_owner; GRANT SELECT ON queen_cluster.outbox_id_seq TO pg_database_owner');
+-- those who may dump queen's tables get ours
+SELECT queen_proxy.run_outside_extension('SELECT queen.update_grants()');
 DROP FUNCTION queen_proxy.run_outside_extension(text);

@@ -5,6 +5,9 @@
 -- as installed: name_rights
 -- as installed: change_statistics_right
 -- as installed: change_rights
+-- as installed: grant_backup
+-- as installed: revoke_backup
+-- as installed: update_grants
 
 -- All that this script has created belongs to the owner of the extension, not to the superuser that updates it, and is neither for PUBLIC
 -- nor for the roles that ALTER DEFAULT PRIVILEGES names. pg_monitor keeps the statistics.
