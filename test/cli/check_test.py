@@ -9,7 +9,7 @@ server = Postgres()
 os.environ["PGPORT"] = str(server.port)
 
 ATTENTION = 4
-STEPS = ["memory", "not_preloaded", "not_installed"]
+STEPS = ["memory", "waits_in_statistics", "not_preloaded", "not_installed"]
 
 
 def restart(*settings: str) -> None:
@@ -33,7 +33,7 @@ def findings(db: Database, *arguments: str, status: int = 0) -> dict[str, str]:
 def steps(db: Database) -> None:
     """its steps install queen, and keep the other libraries"""
     uninstall(db, "shared_buffers=128MB", "max_connections=100")
-    contains(db.queen("check", "--format", "table").stdout.decode(), "Nothing stands in the way", "about 60 MB")
+    contains(db.queen("check", "--format", "table").stdout.decode(), "Nothing stands in the way", "MB of shared memory")
     found = findings(db, "--fail-on", "notice", status=ATTENTION)
     equal(list(found), STEPS)
     db.sql(re.findall("ALTER SYSTEM.*;", found["not_preloaded"])[0])
@@ -53,7 +53,7 @@ def obstacles(db: Database) -> None:
     db.sql(f"CREATE ROLE app LOGIN; ALTER DATABASE {db.name} OWNER TO app; CREATE SCHEMA queen AUTHORIZATION app;"
            'CREATE PUBLICATION "all\033" FOR ALL TABLES')
     expected = ["no_worker_slots", "schema_taken", "published_tables", "decoded_tables", "autovacuum_off", "memory",
-                "standbys", "not_preloaded", "not_installed", "owner_dump"]
+                "standbys", "no_shrinking", "retained_wal", "not_preloaded", "not_installed", "owner_dump"]
     found = findings(db, status=ATTENTION)
     equal(list(found), expected)
     contains(found["no_worker_slots"], "is 2, of which others use 1", "standbys first")
@@ -63,6 +63,34 @@ def obstacles(db: Database) -> None:
     contains(found["not_preloaded"], "Add queen to the libraries")
     contains(db.queen("check", "--format", "table", status=ATTENTION).stdout.decode(), r'"all\x1b"')
     db.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")
+
+
+@test
+def memory(db: Database) -> None:
+    """its figure for memory is what the library takes, or a little more"""
+    size = "SELECT setting::int FROM pg_settings WHERE name = 'shared_memory_size'"
+    uninstall(db)
+    for buffers, connections in ("32MB", 20), ("128MB", 100), ("512MB", 1000), ("1100MB", 100):
+        settings = f"shared_buffers={buffers}", f"max_connections={connections}"
+        restart(*settings, "shared_preload_libraries=")
+        said, without = int(re.findall(r"about (\d+) MB", findings(db)["memory"])[0]), int(db.value(size))
+        restart(*settings, "shared_preload_libraries=queen")
+        taken = int(db.value(size)) - without
+        assert taken <= said <= taken * 1.03 + 2, f"with {settings}, queen takes {taken} MB, and the check says {said}"
+
+
+@test
+def dumps_and_slots(db: Database) -> None:
+    """it names the call that lets the owner dump, and a slot that may retain WAL, until that is settled"""
+    restart("shared_preload_libraries=queen")
+    db.sql(f"CREATE ROLE \"Ann\"; ALTER DATABASE {db.name} OWNER TO \"Ann\"")
+    db.sql("SELECT pg_create_logical_replication_slot('copy', 'pgoutput')")
+    found = findings(db)
+    equal(list(found), ["retained_wal", "owner_dump"])
+    db.sql(re.findall(r"SELECT queen.grant_backup\(.*?\)", found["owner_dump"])[0])
+    restart("shared_preload_libraries=queen", "max_slot_wal_keep_size=1GB")
+    equal(findings(db), {})
+    db.sql("SELECT pg_drop_replication_slot('copy')")
 
 
 @test

@@ -31,6 +31,8 @@ constexpr Sql server_facts = R"sql(
 				AND backend_type NOT IN ('archiver', 'background writer', 'checkpointer', 'startup', 'io worker', 'slotsync worker')),
 			(SELECT count(pid) FROM pg_stat_subscription) + least(current_setting('max_logical_replication_workers')::int, 1,
 				current_setting('max_worker_processes')::int)) AS used_slots,
+		EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'physical')
+			OR EXISTS (SELECT pid FROM pg_stat_replication EXCEPT SELECT active_pid FROM pg_replication_slots) AS has_standbys,
 		libraries, ARRAY(SELECT btrim(l, E' \t"') FROM string_to_table(libraries, ',') l WHERE btrim(l, E' \t"') <> '') AS library_list
 	FROM configured)sql";
 
@@ -51,7 +53,8 @@ constexpr Sql readiness_rules[] = {
 	FROM server WHERE available IN ('1.0', '1.1', '1.2'))sql",
 
 	R"sql('critical', 'no_worker_slots', 'Too few background worker slots are free',
-		format('max_worker_processes is %s, of which others use %s. queen needs 2, or no timer fires and nothing is cleaned up.', slots, used_slots),
+		format('max_worker_processes is %s, of which others use %s. queen needs 2, or no timer fires and nothing is cleaned up, and 3 for handlers.',
+			slots, used_slots),
 		format('Raise max_worker_processes to %s and restart, on the standbys first: with a lower value than the primary''s, their replay pauses.',
 			greatest(8, 2 * used_slots + 4))
 	FROM server WHERE slots - used_slots < 2)sql",
@@ -97,7 +100,8 @@ constexpr Sql readiness_rules[] = {
 		AND (prqual IS NOT NULL AND relreplident <> 'f' OR prattrs IS NOT NULL))sql",
 
 	R"sql('warning', 'decoded_tables', format('Replication slot "%s" may receive the tables of queen', slot_name),
-		format('Its plugin %s uses no publication, so its reader may get every message.', plugin), 'Make the reader leave out the schema queen.'
+		format('Its plugin %s uses no publication, so its reader may get every message, and tables may not shrink.', plugin),
+		'Make the reader leave out the schema queen.'
 	FROM pg_replication_slots WHERE database = current_database() AND plugin <> 'pgoutput')sql",
 
 	R"sql('warning', 'autovacuum_off', 'Autovacuum does not run', 'Each completed message leaves dead rows, so the tables would keep growing.',
@@ -115,10 +119,10 @@ constexpr Sql readiness_rules[] = {
 		WHERE datname = current_database() AND backend_type = 'client backend' AND num_nonnulls(backend_xid, backend_xmin) > 0
 			AND xact_start < now() - interval '1 hour') h (holder, remedy))sql",
 
-	/* by the figures of docs/reference/memory.md */
+	/* test/cli/check_test.py compares this with what the library takes */
 	R"sql(CASE WHEN is_strict THEN 'warning' ELSE 'notice' END, 'memory',
 		format('queen will reserve about %s MB of shared memory',
-			round(greatest(55, 5 + 375 * least(buffers_mb, 1024) / 1024) + 0.03 * (current_setting('max_connections')::int - 100), -1)),
+			ceil(63 + 365 * (least(greatest(buffers_mb, 128), 1024) - 128) / 896.0 + 0.03 * (current_setting('max_connections')::int - 100))),
 		format('That follows from shared_buffers (%s). The server has %s now.', current_setting('shared_buffers'), current_setting('shared_memory_size')),
 		CASE WHEN is_strict THEN 'huge_pages is on: raise vm.nr_hugepages first, or the server may not start.' END
 	FROM server, (SELECT current_setting('huge_pages') = 'on') h (is_strict) WHERE NOT is_preloaded)sql",
@@ -126,8 +130,27 @@ constexpr Sql readiness_rules[] = {
 	R"sql('notice', 'standbys', 'The standbys need queen, too',
 		'Without it they replay the queues, but cannot serve them after a failover. One that gets the setting without the files does not start.',
 		'On each, install the package first, and then add queen to shared_preload_libraries. "queen check" works there, too.'
-	WHERE EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'physical')
-		OR EXISTS (SELECT pid FROM pg_stat_replication EXCEPT SELECT active_pid FROM pg_replication_slots))sql",
+	FROM server WHERE has_standbys)sql",
+
+	R"sql('notice', 'no_shrinking', 'Beside a standby, queen does not shrink its tables after a backlog',
+		'That would cancel transactions that have read them there. The space is reused, and the problem "bloat" gives the commands to return it.',
+		'If no standby reads the tables of queen, set queen.reclaim_space = always.'
+	FROM server WHERE has_standbys AND coalesce(current_setting('queen.reclaim_space', true), 'on') NOT IN ('always', 'off'))sql",
+
+	R"sql('notice', 'retained_wal', 'A replication slot can keep a full disk from being drained',
+		'Consumers write WAL, too. If pg_wal shares the disk, they go on only as long as checkpoints can recycle it.',
+		'Set max_slot_wal_keep_size, or give pg_wal a disk of its own.'
+	WHERE current_setting('max_slot_wal_keep_size') = '-1' AND EXISTS (SELECT FROM pg_replication_slots WHERE restart_lsn IS NOT NULL))sql",
+
+	R"sql('warning', 'recovery_target', 'Timers, cron rules and handlers will run as soon as this recovery ends',
+		'They may repeat what the recovery has undone.', 'To hold them, run ALTER SYSTEM SET queen.databases = none, and reload, first.'
+	FROM server WHERE is_preloaded AND pg_is_in_recovery() AND (SELECT setting FROM pg_settings WHERE name = 'queen.databases') <> 'none'
+		AND EXISTS (SELECT FROM pg_settings WHERE name ~ '^recovery_target(_(lsn|name|time|xid))?$' AND setting <> ''))sql",
+
+	R"sql('notice', 'waits_in_statistics', 'pg_stat_statements will count the time that consumers wait for messages',
+		'Those statements will lead by total time, although they use no processor.',
+		'Rank statements by shared_blks_hit + shared_blks_read, or leave out those that call queen with a wait.'
+	FROM server WHERE installed IS NULL AND libraries ~ 'pg_stat_statements')sql",
 
 	/* ALTER SYSTEM takes one literal for each library: a single one with commas keeps the server from starting */
 	R"sql(CASE WHEN installed IS NULL THEN 'notice' ELSE 'warning' END, 'not_preloaded', 'queen must be preloaded, which takes a restart',
@@ -155,8 +178,10 @@ constexpr Sql readiness_rules[] = {
 
 	R"sql('notice', 'owner_dump', format('With queen, role %s can dump the schema, but not all data', datdba::regrole),
 		'The owner of the database may not read the messages of all tenants, so its full pg_dump fails.',
-		'Grant pg_read_all_data to the role that makes backups, or leave the messages out with --exclude-table-data=''queen*.*''.'
-	FROM pg_database WHERE datname = current_database() AND NOT pg_has_role(datdba, 'pg_read_all_data', 'USAGE'))sql",
+		format('If it makes backups, run SELECT queen.grant_backup(%L) once version 1.4 or later is installed.', pg_get_userbyid(datdba))
+	FROM pg_database WHERE datname = current_database() AND NOT pg_has_role(datdba, 'pg_read_all_data', 'USAGE')
+		AND NOT EXISTS (SELECT FROM pg_class WHERE (relnamespace, relname) = (to_regnamespace('queen'), 'queue_grants')
+			AND has_table_privilege(datdba, oid, 'SELECT')))sql",
 
 	R"sql('notice', 'partly_checked', 'Not everything could be checked',
 		format('Role "%s" may not see the preloaded libraries, or the processes of other roles.', current_user),
