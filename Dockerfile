@@ -12,8 +12,10 @@ COPY --from=build /queen/build/deb/postgresql-*-queen_*.deb /queen/build/deb/que
 RUN apt-get update && \
 	DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends /tmp/queen/*.deb && \
 	rm -rf /var/lib/apt/lists/* /tmp/queen
-# The name sorts before the user's scripts, which may create queues.
-RUN echo 'CREATE EXTENSION queen;' >/docker-entrypoint-initdb.d/000-queen.sql
-# A new volume preloads queen whatever the command is; CMD is for a volume that another image has created.
+COPY tools/image/postgres /usr/local/bin/
+COPY tools/image/entrypoint.sh /usr/local/lib/queen/
+# The folder of init scripts stays the user's, who may mount another over it. The last lines of the entrypoint call its functions.
+RUN sed -i 's|^if ! _is_sourced; then$|. /usr/local/lib/queen/entrypoint.sh\n&|' /usr/local/bin/docker-entrypoint.sh && \
+	grep -q lib/queen/entrypoint.sh /usr/local/bin/docker-entrypoint.sh
+# Also for a server that pg_ctl starts.
 RUN echo "shared_preload_libraries = 'queen'" >>"/usr/share/postgresql/$PG_MAJOR/postgresql.conf.sample"
-CMD ["postgres", "-c", "shared_preload_libraries=queen"]

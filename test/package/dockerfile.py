@@ -47,7 +47,8 @@ def copy(words: list[str], stages: dict[str, Path], files: Path) -> str:
             shutil.copytree(source, folder, symlinks=True, dirs_exist_ok=True)
         else:
             subprocess.run(["cp", "-t", folder, *source.glob(pattern.lstrip("/"))], check=True)
-    return f"mv -T /srv/{folder.name} {shlex.quote(words[-1])}"
+    target = shlex.quote(words[-1])
+    return f"mkdir -p {target}; find /srv/{folder.name} -mindepth 1 -maxdepth 1 -exec mv -t {target} {{}} +"
 
 
 def main() -> None:
