@@ -22,6 +22,7 @@ exec {running}<"$run" && flock --shared "$running"
 say "==== $suite: ${suite_about[$suite]}"
 limit=0 rc=0
 ! has_servers "$suite" || limit=${SUITE_TIMEOUT:-3300}
+[ "$suite" != mixed_hour ] || limit=${SUITE_TIMEOUT:-4500}
 
 : >"$log"
 set -m # otherwise the tests would inherit an ignored SIGINT

@@ -28,6 +28,7 @@ define tidy               long  lines   lint       "clang-tidy"
 
 # They start in this order: the longest come first, so that none of them is left alone at the end.
 servers=yes libraries=test,python,celery,gem,npm
+define mixed_hour         long  lines   test       "an hour of mixed load on stock settings, with pgaudit, a standby, parallel reports and dumps"
 define conformance_all    long  lines   $libraries,examples "all workers in all scenarios"
 define conformance_pooled long  lines   $libraries,examples "the same, through a pooler"
 define bad_day            long  lines   $libraries,examples "workers with default settings, through deployments, outages and a failover"
@@ -64,7 +65,7 @@ define conformance        quick lines   docs       "queen work and Python's work
 define compatibility      quick lines   test       "commands, output, addresses and exports of the released program"
 
 # These only repeat other suites in another setting, so CI leaves them to "make check-release".
-repeated_suites="clang asan tsan regress isolation conformance_all conformance_pooled bad_day troubles celery_day upgrade_day orders_pooled compatibility_all"
+repeated_suites="clang asan tsan regress isolation conformance_all conformance_pooled bad_day troubles celery_day mixed_hour upgrade_day orders_pooled compatibility_all"
 
 has_servers() { [ "${suite_servers[$1]}" = yes ]; }
 list_suites() { for suite in "${all_suites[@]}"; do printf '%-20s %-6s %s\n' "$suite" "${suite_tier[$suite]}" "${suite_about[$suite]}"; done; }
@@ -126,6 +127,7 @@ suite_conformance_pooled() { served test/conformance/run.py --pooled; }
 suite_bad_day() { served test/bad_day/run.py --keep "$out/bad_day"; }
 suite_troubles() { served test/bad_day/troubles.py; }
 suite_celery_day() { tools/with_server.sh test/celery_day/run.py; }
+suite_mixed_hour() { tools/with_server.sh test/mixed_hour/run.py; }
 suite_short_day() { served test/bad_day/run.py --short --jobs 500 --keep "$out/short_day"; }
 suite_upgrade_day() { served test/bad_day/run.py --upgrade --jobs 4000 --keep "$out/upgrade_day"; }
 suite_slips() { served test/steps/run.py; }
