@@ -254,14 +254,19 @@ watch_wal(core::Micros now)
 {
 	static constinit uint32 recyclings = 0;
 	static constinit core::Micros recycled_at = 0;
+	const bool is_full = !disk_allows_checkpoint();
 	const WalRoom room = disk_watch_wal();
 
-	/* ever more rarely, because each checkpoint makes all writers log whole pages again */
-	if (room != WalRoom::none)
+	/* ever more rarely: a checkpoint makes writers log whole pages again, and what has filled the disk may take each piece */
+	if (room != WalRoom::none && !is_full)
 		recyclings = 0;
 	else if (now >= recycled_at + core::back_off(recyclings))
 	{
-		wal_room_recycle();
+		if (is_full)
+			(void) std::ranges::any_of(agendas(),
+									   [](const Agenda &of) { return disk_reserve_give_piece(of.database); });
+		else
+			wal_room_recycle();
 		recyclings++;
 		recycled_at = now;
 	}
@@ -318,6 +323,7 @@ launcher_init()
 	worker.bgw_restart_time = 1;
 	RegisterBackgroundWorker(&worker);
 	recovery_init();
+	placeholders_init();
 }
 
 } // namespace queen

@@ -1,7 +1,7 @@
 /*
  * placeholders.cpp: keeping worker slots. See placeholders.h.
  *
- * The server has no way to reserve a slot but a process. Raises. No locks. Runs in the launcher and in placeholders.
+ * The server has no way to reserve a slot but a process. Raises. No locks. Runs in the postmaster, the launcher and placeholders.
  */
 #include "bgworker/placeholders.h"
 
@@ -9,6 +9,7 @@
 
 #include "bgworker/launcher.h"
 #include "bgworker/process.h"
+#include "server/processes/worker_budget.h"
 
 namespace queen
 {
@@ -51,6 +52,20 @@ terminate_placeholders(int, Datum)
 
 } // namespace
 
+/* A worker that is to start after the recovery has its slot meanwhile. These exit at once. */
+void
+placeholders_init()
+{
+	BackgroundWorker worker = launcher_describe("placeholder");
+
+	if (access(STANDBY_SIGNAL_FILE, F_OK) != 0)
+		return;
+	worker.bgw_flags = BGWORKER_SHMEM_ACCESS;
+	worker.bgw_main_arg = BoolGetDatum(true);
+	for (int i = 0; i < Min(max_placeholders, worker_budget() - 1); i++)
+		RegisterBackgroundWorker(&worker);
+}
+
 bool
 placeholders_keep(int wanted)
 {
@@ -85,8 +100,10 @@ placeholders_register(BackgroundWorker *worker, BackgroundWorkerHandle **handle)
 } // namespace queen
 
 void
-queen_placeholder_main(Datum)
+queen_placeholder_main(Datum is_of_standby)
 {
+	if (DatumGetBool(is_of_standby))
+		return;
 	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
 	BackgroundWorkerUnblockSignals();
 	for (; !ShutdownRequestPending; ResetLatch(MyLatch))

@@ -1,5 +1,5 @@
 /*
- * placeholders.h: processes that do nothing but keep worker slots for sleeping databases. For the launcher; all raise.
+ * placeholders.h: processes that do nothing but keep worker slots for sleeping databases. All functions raise.
  */
 #ifndef QUEEN_BGWORKER_PLACEHOLDERS_H
 #define QUEEN_BGWORKER_PLACEHOLDERS_H
@@ -11,6 +11,9 @@ namespace queen
 
 /* One for timers, and one for handlers. */
 inline constexpr int max_placeholders = 2;
+
+/* Called once by launcher_init. Keeps the slots on a standby, for its promotion. */
+void placeholders_init();
 
 /* Start or stop placeholders. Returns false if slots are lacking for that many. */
 bool placeholders_keep(int wanted);

@@ -305,6 +305,21 @@ rebuild_indexes(Table table, const TableUsage &usage)
 	return true;
 }
 
+/* Otherwise the first VACUUM that empties an index page would need space, perhaps when none is left. */
+void
+extend_free_space_maps(const TableUsage &usage)
+{
+	for (const FileUsage &file : usage.indexes)
+		if (Relation index = file.size >= megabyte / 8 ? try_open_to_measure(file.id) : nullptr)
+		{
+			const BlockNumber last = RelationGetNumberOfBlocks(index) - 1;
+
+			if (get_index_isvalid(file.id))
+				RecordPageWithFreeSpace(index, last, GetRecordedFreeSpace(index, last));
+			relation_close(index, AccessShareLock);
+		}
+}
+
 SpaceObstacle
 work_on(Table table, SpaceWork work)
 {
@@ -321,6 +336,8 @@ work_on(Table table, SpaceWork work)
 					PGC_S_SESSION);
 	/* VACUUM may have to extend the free space and visibility maps */
 	disk_reserve_rescue();
+	if (before.disk.is_low() && before.disk.free >= megabyte / 4)
+		in_transaction([&] { extend_free_space_maps(before); });
 	run_command(plain_vacuum, before.heap.name);
 	if (work == SpaceWork::vacuum)
 		return obstacle;

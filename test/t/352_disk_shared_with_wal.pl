@@ -60,6 +60,8 @@ sub drains
 
 sql(q{CREATE EXTENSION queen; SELECT queen.create_queue('jobs', 'work', '{"max_delivery_attempts": 1}')});
 like(fill(), qr/ERROR: +53100/, 'a producer is refused before the disk is full');
+unlink(glob("$disk/tables/*/*/*queen_reserve"));
+ok(wait_until(sub { -s ((glob("$disk/tables/*/*/*queen_reserve"))[0] // '') }, 'the reserve'), 'VACUUM still gets a reserve, if the keeper has come too late');
 drains('workers drain the backlog');
 
 wait_until(sub { sql(q{SELECT pg_relation_size('queen.messages') < 20e6}) eq 't' }, 'the space to come back');
@@ -71,5 +73,30 @@ drains('... until the slot is dropped');
 
 $node->stop;
 system_or_bail('umount', $disk);
+check_log($node);
+
+# The whole server is on the small disk, and something else fills that.
+$node = new_node('whole_disk', no_extension => 1, streaming => 1,
+	settings => "queen.maintain_interval = 1\ndefault_toast_compression = pglz\nmax_wal_size = 1GB\n");
+my $data = $node->data_dir;
+
+$node->stop;
+system_or_bail('sh', '-ec', "mv $data $data.old; mkdir $data; mount -t tmpfs -o size=200m,mode=700 tmpfs $data; cp -a $data.old/. $data");
+$node->start;
+$node->safe_psql('postgres', 'CREATE DATABASE app STRATEGY file_copy');
+sql(q{CREATE EXTENSION queen; SELECT FROM queen.enqueue_array('jobs', array_fill(to_json(repeat('x', 1500))::text, ARRAY[10000]))});
+wait_until(sub { (-s ((glob("$data/base/*/*queen_reserve"))[0] // '') || 0) > 12e6 }, 'the reserve');
+
+my $from = -s $node->logfile;
+
+open(my $filler, '>', "$data/filler") or die $!;
+1 while syswrite($filler, 'x' x 4096);
+close($filler);
+wait_until(sub { slurp_file($node->logfile, $from) =~ /checkpoint complete|PANIC/ }, 'a checkpoint');
+unlike(slurp_file($node->logfile, $from), qr/PANIC/, 'no checkpoint is requested until it has room for its files');
+drains('... and workers drain the backlog');
+
+$node->stop;
+system_or_bail('umount', $data);
 check_log($node);
 done_testing;

@@ -57,6 +57,19 @@ ok(await(q{NOT EXISTS (TABLE queen.log_timers)}), '... also during a long call o
 is(sql("SELECT count(*) $parallel"), 4, 'the report has all other slots');
 open_gate();
 
+await_effects('jobs', 2);
+$node->stop;
+$report->{run}->kill_kill;
+
+$node->set_standby_mode;
+$node->start;
+$report = background($node);
+$report->query_until(qr/begun/, "SET max_parallel_workers_per_gather = 8;\n\\echo begun\nSELECT sum(slow(i)) FROM sales;\n");
+await("count(*) >= 4 $parallel");
+$node->promote;
+send_to('jobs', 3);
+is(await_effects('jobs', 3), '1 2 3', 'a standby that serves a report has kept them for its promotion');
+
 $node->stop;
 $report->{run}->kill_kill;
 check_log($node);

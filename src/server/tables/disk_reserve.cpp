@@ -25,6 +25,10 @@ constexpr int64 piece = 256 * kilobyte;
 /* If rows took this, too, VACUUM could not make room for more, nor an index split a page. */
 constexpr int64 left_by_rows = 2 * piece;
 
+/* The server stops if a checkpoint cannot write its few small files. */
+constexpr int64 checkpoint_room = piece / 4;
+constexpr int64 left_by_indexes = 2 * checkpoint_room;
+
 /* Smaller queues have no file, so that many little databases cost nothing. */
 constexpr int64 min_queue_bytes = 128 * kilobyte;
 
@@ -49,11 +53,11 @@ struct ReserveFile
 	char path[MAXPGPATH];
 	int64 size;
 
-	ReserveFile()
+	explicit ReserveFile(const char *directory = DatabasePath)
 	{
 		struct stat status;
 
-		(void) snprintf(path, sizeof(path), "%s/pgsql_tmp.queen_reserve", DatabasePath);
+		(void) snprintf(path, sizeof(path), "%s/pgsql_tmp.queen_reserve", directory);
 		size = stat(path, &status) == 0 ? status.st_size : 0;
 	}
 
@@ -277,9 +281,11 @@ disk_before_growth(Relation table)
 	if (!is_low(table->rd_rel->reltablespace, &space) || space.free >= left_by_rows)
 		return;
 	disk_before_write(table);
-	if (disk_space(table->rd_rel->reltablespace).free < left_by_rows &&
-		RelationGetNumberOfBlocks(table) >= megabyte / BLCKSZ &&
-		GetPageWithFreeSpace(table, BLCKSZ / 4) == InvalidBlockNumber)
+	space = disk_space(table->rd_rel->reltablespace);
+	/* a row that fits in still makes the indexes grow, until a VACUUM that the end of the file pays for */
+	if (space.free < left_by_rows && RelationGetNumberOfBlocks(table) >= megabyte / BLCKSZ &&
+		((space.free < left_by_indexes && ReserveFile().size > 0) ||
+		 GetPageWithFreeSpace(table, BLCKSZ / 4) == InvalidBlockNumber))
 	{
 		on_refused_growth();
 		ereport(ERROR,
@@ -297,7 +303,27 @@ disk_watch_wal()
 	/* a small disk's reserve is less than a segment */
 	if (space.reserve == 0 || space.free >= Max(space.reserve, 2 * (int64) wal_segment_size))
 		return WalRoom::ample;
-	return wal_room_keep(space.free) ? WalRoom::tight : WalRoom::none;
+	return wal_room_keep(space.free, disk_allows_checkpoint()) ? WalRoom::tight : WalRoom::none;
+}
+
+bool
+disk_allows_checkpoint()
+{
+	const DiskSpace space = measure(".");
+
+	return space.reserve == 0 || space.free >= checkpoint_room;
+}
+
+bool
+disk_reserve_give_piece(Oid database)
+{
+	char directory[MAXPGPATH];
+
+	(void) snprintf(directory, sizeof(directory), "base/%u", database);
+
+	const ReserveFile file(directory);
+
+	return file.shrink_to(file.size - piece);
 }
 
 bool
@@ -319,6 +345,8 @@ disk_reserve_fit(int64 queue_bytes)
 		(void) file.shrink_to(wanted);
 	else if (space.free - (wanted - file.size) >= 2 * space.reserve)
 		grow(file, wanted);
+	else if (file.size < last_part && space.free >= 3 * last_part)
+		grow(file, last_part); /* the disk has filled before the file was written */
 }
 
 void

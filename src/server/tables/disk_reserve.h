@@ -53,6 +53,12 @@ enum class WalRoom : uint8
 /* For writers that do not ask, such as VACUUM. Requests a checkpoint if one is needed. Never raises. */
 WalRoom disk_watch_wal();
 
+/* Would a checkpoint find room for its files? If not, it would stop the server. Never raises. */
+bool disk_allows_checkpoint();
+
+/* For the launcher: free a piece of a database's file in the data directory. Returns false if it has none. */
+bool disk_reserve_give_piece(Oid database);
+
 /* Has a process of this database met a full disk since the last call? Never raises. */
 bool disk_take_alarm();
 

@@ -30,7 +30,7 @@ count_recycled(XLogRecPtr position, int64 enough)
 } // namespace
 
 bool
-wal_room_keep(int64 free)
+wal_room_keep(int64 free, bool may_checkpoint)
 {
 	const XLogRecPtr position = GetXLogInsertRecPtr();
 	/* the next checkpoint can recycle these */
@@ -38,7 +38,7 @@ wal_room_keep(int64 free)
 	const int64 fitting = free / wal_segment_size;
 	const int64 room = fitting + count_recycled(position, used + 1 - fitting);
 
-	if (used > 0 && room <= used)
+	if (may_checkpoint && used > 0 && room <= used)
 		RequestCheckpoint(checkpoint_fast);
 	return room > 0;
 }

@@ -13,7 +13,7 @@ namespace queen
  * Is there room for another segment of WAL, if its disk has so many free bytes? Requests a checkpoint once half of the
  * room is used, without waiting for it. Not for standbys.
  */
-bool wal_room_keep(int64 free);
+bool wal_room_keep(int64 free, bool may_checkpoint);
 
 /* Request a checkpoint even if no WAL was written since the last: a slot or the archiver may have let go of some. */
 void wal_room_recycle();
