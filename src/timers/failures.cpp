@@ -7,6 +7,7 @@
 
 #include "message/dead_letters.h"
 #include "server/calls/uuids.h"
+#include "server/tables/damage.h"
 #include "timers/occurrences.h"
 #include "workqueue/end/ending.h"
 
@@ -19,6 +20,7 @@ namespace
 constexpr int max_attempts = 5;
 constexpr int64 first_delay = USECS_PER_SEC;
 constexpr int64 max_delay = 60 * USECS_PER_SEC;
+constexpr int64 repair_delay = 10 * USECS_PER_SEC;
 
 /* Write the dead letter. An occurrence takes its message from of_rule. */
 void
@@ -133,11 +135,12 @@ timer_queue(const DueTimer *timer)
 bool
 timer_failed(TimerTable *timers, const DueTimer *timer, const ErrorData *error)
 {
-	const bool permanent = failure_of(error->sqlerrcode) == Failure::permanent;
+	const bool awaits_repair = damage_is_repairable(error) && damage_note(error->sqlerrcode);
+	const bool permanent = !awaits_repair && failure_of(error->sqlerrcode) == Failure::permanent;
 	const TimerName name = {&timer->tenant, timer->queue, timer->key};
 	const char *sqlstate = unpack_sql_state(error->sqlerrcode);
 	TimestampTz now = GetCurrentTimestamp();
-	int64 delay = first_delay;
+	int64 delay = awaits_repair ? repair_delay : first_delay;
 	TimerRow row;
 	int attempts;
 

@@ -18,7 +18,7 @@
 #include "server/processes/loading.h"
 #include "server/rights/guards.h"
 #include "server/settings.h"
-#include "server/transactions/subtransaction.h"
+#include "server/tables/damage.h"
 #include "timer_store/timer_wakeup.h"
 #include "timers/counts.h"
 #include "timers/due.h"
@@ -27,6 +27,7 @@
 #include "timers/occurrences.h"
 #include "timers/outage.h"
 #include "wakeup/gates.h"
+#include "workqueue/counts/rollup.h"
 #include "workqueue/end/ending.h"
 #include "workqueue/flows/fan_in.h"
 #include "workqueue/put/moves.h"
@@ -225,6 +226,9 @@ deliver(Firing *firing, TimerSpan part)
 	ExecDropSingleTupleTableSlot(slot);
 	leave_queue(&delivery);
 	flush_pushes();
+	/* at the commit, a damaged page of counts would fail the timers of all queues */
+	if (damage_is_recent())
+		rollup_probe();
 	Assert(fired + dropped <= part.count);
 	timer_counts_note(taken, fired, TimerEnd::fired);
 	timer_counts_note(taken + part.count - dropped, dropped, TimerEnd::dropped);

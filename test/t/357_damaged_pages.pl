@@ -32,14 +32,10 @@ $node->safe_psql('sound', q{
 	SELECT queen.create_queue('clicks', 'log', '{"retention": "1s"}'), queen.create_queue('mail', 'work', '{"dead_retention": "1s"}');
 	VACUUM ANALYZE});
 
-# timers first, before those that are due have fired
-foreach my $relation (qw(log_timers dead_letters messages log_segments log_cursors finished_jobs toast log_segments_pkey))
+# Overwrite the header of a page. Returns where the log of the restarted server begins.
+sub damage
 {
-	$node->safe_psql('postgres', "CREATE DATABASE $relation TEMPLATE sound");
-	$database = $relation;
-
-	my $block = $relation =~ /pkey/ ? 1 : 0;
-	my $name = $relation eq 'toast' ? sql(q{SELECT reltoastrelid::regclass FROM pg_class WHERE oid = 'queen.messages'::regclass}) : "queen.$relation";
+	my ($name, $block) = @_;
 	my $path = $node->data_dir . '/' . sql("SELECT pg_relation_filepath('$name')");
 
 	$node->stop;
@@ -54,6 +50,21 @@ foreach my $relation (qw(log_timers dead_letters messages log_segments log_curso
 
 	$node->adjust_conf('postgresql.conf', 'queen.timers', 'on');
 	$node->start;
+	return $from;
+}
+
+sub repair { sql(sql('SELECT repair FROM queen.verify_pages() LIMIT 1') . '; SELECT queen.verify(true)') }
+
+# timers first, before those that are due have fired
+foreach my $relation (qw(log_timers dead_letters messages log_segments log_cursors finished_jobs toast log_segments_pkey))
+{
+	$node->safe_psql('postgres', "CREATE DATABASE $relation TEMPLATE sound");
+	$database = $relation;
+
+	my $block = $relation =~ /pkey/ ? 1 : 0;
+	my $name = $relation eq 'toast' ? sql(q{SELECT reltoastrelid::regclass FROM pg_class WHERE oid = 'queen.messages'::regclass}) : "queen.$relation";
+	my $from = damage($name, $block);
+
 	soon(q{EXISTS (SELECT FROM queen.list_problems() WHERE code = 'damaged_table')}, 'the damage is a problem') if $relation ne 'toast';
 	unless ($block)
 	{
@@ -77,6 +88,20 @@ foreach my $relation (qw(log_timers dead_letters messages log_segments log_curso
 	is(sql('SELECT * FROM queen.verify()'), '', "$database: it finds nothing after the repair");
 	sql(q{SELECT queen.push('old_events', '"new"', 'p1')});
 	like(sql(q{SELECT message FROM queen.pop('old_events', 'g', 10, partition => 'p1')}), qr/"new"/, "$database: no later event is skipped");
+	$node->safe_psql('postgres', "DROP DATABASE $database");
+}
+
+foreach my $case ([ 'messages_ready_idx', 1 ], [ 'queue_priority_state_shard', 0 ])
+{
+	$node->safe_psql('postgres', 'CREATE DATABASE ' . ($database = $case->[0]));
+	sql(q{CREATE EXTENSION queen; SELECT queen.enqueue('mail', '1'), queen.subscribe('events', 'g')});
+	damage("queen.$database", $case->[1]);
+	sql(q{SELECT queen.enqueue('mail', '2', delay => '1s'), queen.push('events', '1', delay => '2s')});
+	soon(q{count(*) = 1 FROM queen.list_messages('events')}, "a log's timer fires beside a job's that cannot");
+	soon(q{bool_and(last_error ~ '^XX001') FROM queen.log_timers}, '... which says why');
+	is(sql('SELECT attempts FROM queen.log_timers'), 0, "$database: ... uses no attempt");
+	repair();
+	soon(q{count(*) = 2 FROM queen.list_jobs('mail', 'ready')}, '... and fires after the repair');
 	$node->safe_psql('postgres', "DROP DATABASE $database");
 }
 

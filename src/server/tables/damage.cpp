@@ -19,6 +19,14 @@ is_damage(int sqlstate)
 }
 
 bool
+damage_is_repairable(const ErrorData *error)
+{
+	return error->sqlerrcode == ERRCODE_INDEX_CORRUPTED ||
+		   (error->sqlerrcode == ERRCODE_DATA_CORRUPTED && error->filename != nullptr &&
+			strcmp(error->filename, "bufmgr.c") == 0);
+}
+
+bool
 damage_note(int sqlstate)
 {
 	Agenda *agenda = agenda_here();

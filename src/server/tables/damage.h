@@ -12,7 +12,10 @@ namespace queen
 /* Is this the error of a damaged table or index? */
 bool is_damage(int sqlstate);
 
-/* The same. If so, it counts for damage_is_recent. Never raises. */
+/* Is it an unreadable page or a broken index, rather than a value that will stay corrupt? */
+bool damage_is_repairable(const ErrorData *error);
+
+/* As is_damage. If so, it counts for damage_is_recent. Never raises. */
 bool damage_note(int sqlstate);
 
 /* Has a worker of this database met damage at its last attempts? Never raises. */

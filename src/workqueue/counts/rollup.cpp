@@ -182,6 +182,14 @@ rollup_settle()
 }
 
 void
+rollup_probe()
+{
+	for (const RollupNote &note : std::span(notes.items, notes.count))
+		if (note.sub == GetCurrentSubTransactionId())
+			shard_row_probe(note.change);
+}
+
+void
 rollup_each(Oid install_id, Snapshot snapshot, void (*fn)(const ShardCounts *counts, void *arg), void *arg)
 {
 	LocalArray<ShardCounts> pending = {};

@@ -42,6 +42,9 @@ void rollup_note(Oid install_id, const ShardCounts &change);
 /* Call after noting: writes the notes at once if this transaction has already flushed. Raises as a commit does. */
 void rollup_settle();
 
+/* Read the counts that this subtransaction has noted changes of, to meet damage now rather than at the commit. Raises. */
+void rollup_probe();
+
 /*
  * Call fn for this transaction's unwritten notes and for the stored counts. Together they describe the messages that
  * the snapshot sees. fn may add notes. Raises.

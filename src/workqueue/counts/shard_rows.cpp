@@ -278,6 +278,16 @@ shard_writer_apply(ShardWriter *writer, const ShardCounts *change, int64 ready_l
 }
 
 void
+shard_row_probe(const ShardCounts &shard)
+{
+	EraHandle rows;
+
+	era_open(&rows, &shard_table);
+	(void) seek_latest(&rows, shard.log_id, shard.priority, shard.shard);
+	era_close(&rows);
+}
+
+void
 shard_rows_each(Snapshot snapshot, void (*fn)(const ShardCounts *counts, void *arg), void *arg)
 {
 	Visitor visitor = {fn, arg};

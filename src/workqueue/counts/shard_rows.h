@@ -32,6 +32,9 @@ void shard_writer_close(ShardWriter *writer);
  */
 void shard_writer_apply(ShardWriter *writer, const ShardCounts *change, int64 ready_later);
 
+/* Read a shard's rows, for the error that this may raise. */
+void shard_row_probe(const ShardCounts &shard);
+
 /* Call fn with the counts of every shard, as a snapshot sees them. */
 void shard_rows_each(Snapshot snapshot, void (*fn)(const ShardCounts *counts, void *arg), void *arg);
 
