@@ -30,6 +30,14 @@ is(logged($_), '', "$_ is not logged")
 is(logged(q{SELECT count(*), pg_sleep(1.6) FROM queen.dequeue('jobs', wait => '0.1s')}), 'plan statement', 'a statement that is slow besides its wait is');
 is(logged(q{CALL queen.wait('jobs', timeout => '1s'); SELECT pg_sleep(1.6)}), 'plan statement', '... as is the next one');
 is(logged(q{CALL queen.wait('jobs', timeout => '1s')}, 'SET log_min_duration_statement = 0;'), 'statement', '... and each, if all are to be');
+is(logged(q{CALL queen.wait('jobs', timeout => '1.6s')}, 'SET log_min_duration_sample = 0; SET log_statement_sample_rate = 0;'), '', 'a sample of none has no wait');
+
+my $from = -s $node->logfile;
+
+append_to_file($node->basedir . '/script', "BEGIN;\nSELECT FROM queen.dequeue('jobs', wait => '1.6s');\nSELECT pg_sleep(1.6);\nCOMMIT;\n");
+local $ENV{PGOPTIONS} = '-c auto_explain.log_min_duration=1500';
+system_or_bail('pgbench', '-nt1', '-Mextended', '-f', $node->basedir . '/script', $node->connstr('postgres'));
+is(join(' ', slurp_file($node->logfile, $from) =~ /Query Text: SELECT (\w+)/g), 'pg_sleep', 'so it is with the extended protocol in a transaction');
 
 $node->stop;
 check_log($node);

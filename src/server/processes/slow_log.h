@@ -9,7 +9,7 @@
 namespace queen
 {
 
-/* The current statement has slept for so many microseconds. Never raises. */
+/* The current statement has slept for so many microseconds. Raises for memory only. */
 void slow_log_excuse(int64 slept);
 
 } // namespace queen
