@@ -109,6 +109,10 @@ queen_overdue_main(Datum)
 	append_names(&list, "log_timers", "Timers and delayed messages that are due",
 				 "SELECT format('%s for queue %s', count(*), to_json(queue)) FROM queen.log_timers "
 				 "WHERE visible_at <= now() AND NOT starts_with(timer_key, chr(1)) GROUP BY queue");
+	append_names(&list, "queue_priority_state_shard", "Unfinished jobs, which cron rules may have sent already",
+				 "SELECT format('%s in queue %s', sum(ready_count + in_flight_count), to_json(q.name)) "
+				 "FROM queen.queue_priority_state_shard JOIN queen.queues q USING (log_id) "
+				 "GROUP BY q.name HAVING sum(ready_count + in_flight_count) > 0");
 	append_names(&list, "handlers", "Handlers, which get all messages that were waiting",
 				 "SELECT format('%s of queue %s', to_json(function_schema || '.' || function_name), to_json(queue)) "
 				 "FROM queen.handlers");

@@ -24,7 +24,8 @@ $node->safe_psql('other', q{SET ROLE app; CREATE SCHEMA queen;
 $node->backup('backup');
 sql(q{ALTER SYSTEM SET queen.timers = off; SELECT pg_reload_conf()});
 await(q{EXISTS (SELECT FROM queen.list_problems() WHERE code = 'timers_off')});
-sql(q{SELECT queen.declare_cron('tidy', 'nightly', '@every 1s', '{}'), queen.enqueue('mail', '1', delay => '1s')});
+sql(q{SELECT queen.declare_cron('tidy', 'nightly', '@every 1s', '{}'), queen.enqueue('mail', '1', delay => '1s');
+	SELECT queen.enqueue('purge', '1'); SELECT FROM queen.dequeue('purge')});
 await(q{bool_and(visible_at < now()) FROM queen.log_timers});
 sql(q{SELECT pg_create_restore_point('before_damage'); SELECT pg_switch_wal()});
 
@@ -60,13 +61,13 @@ unlike(slurp_file($copy->logfile), qr/stranger/, 'a view that only has the name 
 $copy->stop;
 
 $copy = recovered('held', $hold =~ s/recovery_target_time = .*/recovery_target_name = 'before_damage'/r);
-promote($copy);
 like(log_of($copy, 'about to run in recovered database "postgres"'),
-	qr/due: "nightly" of queue "tidy"\.\s+Timers.*: 1 for queue "mail"\.\s+Handlers.*"public\.tidy" of queue "tidy"/, 'with it, the log lists what waits');
+	qr/due: "nightly" of queue "tidy"\.\s+Timers.*: 1 for queue "mail"\.\s+Unfinished.*: 1 in queue "purge"\.\s+Handlers.*"public\.tidy" of queue "tidy"/, 'with it, the log lists what waits');
 wait_for_sql($copy, q{SELECT runs > 0 FROM queen.pg_stat_queen_workers WHERE task = 'turns'}, 'the launcher');
 is($copy->safe_psql('postgres', "SELECT ($orders), count(*) FROM queen.pg_stat_queen_workers WHERE worker <> 'launcher'"), '1000|0', '... and nothing runs');
-$copy->safe_psql('postgres', "SELECT queen.pause_cron('tidy', 'nightly'); $release");
-wait_for_sql($copy, q{SELECT count(*) = 1 FROM queen.messages}, 'the delayed job');
+$copy->safe_psql('postgres', "SELECT queen.pause_cron('tidy', 'nightly'); " . $release =~ s/recovery_target_time/recovery_target_name/r);
+unlike(slurp_file($copy->data_dir . '/postgresql.auto.conf'), qr/recovery_target/, 'no target is left for a later standby');
+wait_for_sql($copy, q{SELECT count(*) = 1 FROM queen.list_jobs('mail', 'ready')}, 'the delayed job');
 is($copy->safe_psql('postgres', $orders), 1000, 'after the release, all but the paused rule goes on');
 $copy->restart;
 wait_for_sql($copy, q{SELECT bool_or(pid IS NOT NULL) FROM queen.pg_stat_queen_workers WHERE worker = 'keeper'}, 'a keeper');
