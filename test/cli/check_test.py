@@ -97,7 +97,7 @@ def dumps_and_slots(db: Database) -> None:
 def few_slots(db: Database) -> None:
     """it warns if no worker slot would be left, and foresees what CREATE EXTENSION refuses"""
     uninstall(db, "max_worker_processes=3")
-    equal(list(findings(db, "--fail-on", "critical")), ["few_worker_slots", *STEPS])
+    equal(list(findings(db, "--fail-on", "critical")), ["few_worker_slots", "no_handlers", *STEPS])
     db.sql("ALTER DEFAULT PRIVILEGES GRANT CREATE ON SCHEMAS TO PUBLIC; DROP EXTENSION plpgsql;"
            "CREATE SCHEMA queen_roles CREATE TABLE t ()")
     equal(list(findings(db, status=ATTENTION))[:3], ["schema_taken", "default_privileges", "no_plpgsql"])

@@ -25,7 +25,7 @@ list_processes(Connection &db, RowFormat format, const OptionalText &queue)
 	if (queue)
 		query.sql(" AND (queue_count > cardinality(queues) OR ").value(*queue).sql(" = ANY (queues))");
 
-	const Result rows = queries::run_with_right(db, "admin", query.sql(" ORDER BY host, pid"));
+	const Result rows = queries::run_with_right(db, "reader", query.sql(" ORDER BY host, pid"));
 
 	print_rows(format, rows,
 			   {{"host"},
@@ -88,7 +88,7 @@ workers(const Arguments &arguments)
 
 	if (arguments.has("handlers"))
 	{
-		queries::needing_right("admin", [&] { list_handlers(*db, format, queue); });
+		queries::needing_right("reader", [&] { list_handlers(*db, format, queue); });
 		return ExitStatus::ok;
 	}
 	if (arguments.has("processes"))
@@ -99,7 +99,7 @@ workers(const Arguments &arguments)
 	db->require_1_2("listing workers");
 
 	const Result rows = queries::run_with_right(
-		*db, "admin", queries::select_workers(*db, queue).sql(" ORDER BY queue, consumer_group, pid"));
+		*db, "reader", queries::select_workers(*db, queue).sql(" ORDER BY queue, consumer_group, pid"));
 
 	if (rows.empty() && queue && queries::queue_stats(*db, {queue}).empty())
 		throw queries::no_such_queue(*queue);

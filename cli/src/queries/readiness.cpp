@@ -66,6 +66,11 @@ constexpr Sql readiness_rules[] = {
 			|| ' max_worker_processes, on the standbys first.'
 	FROM server WHERE slots - used_slots BETWEEN 2 AND budget)sql",
 
+	R"sql('notice', 'no_handlers', 'Handlers in SQL will not run',
+		format('queen may use %s background processes, and needs a third for them.', least(budget, slots - used_slots)),
+		'If you use them, raise max_worker_processes to 8 or more, and queen.max_workers if it is set.'
+	FROM server WHERE least(budget, slots - used_slots) = 2)sql",
+
 	R"sql('critical', 'schema_taken', format('Schema "%s" is in the way', n.nspname),
 		'CREATE EXTENSION would fail, because it holds objects or another role controls it.', 'Rename or drop the schema.'
 	FROM server, pg_namespace n WHERE installed IS NULL AND CASE n.nspname
