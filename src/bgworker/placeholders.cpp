@@ -62,7 +62,10 @@ placeholders_init()
 		return;
 	worker.bgw_flags = BGWORKER_SHMEM_ACCESS;
 	worker.bgw_main_arg = BoolGetDatum(true);
-	for (int i = 0; i < Min(max_placeholders, worker_budget() - 1); i++)
+	/* or the postmaster would forget them after a crash */
+	worker.bgw_restart_time = 1;
+	/* on a server with few slots, later libraries may need them for workers of their own */
+	for (int i = 0; i < Min(max_placeholders, worker_budget() - 2); i++)
 		RegisterBackgroundWorker(&worker);
 }
 

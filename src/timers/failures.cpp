@@ -5,6 +5,8 @@
  */
 #include "timers/failures.h"
 
+#include <algorithm>
+
 #include "message/dead_letters.h"
 #include "server/calls/uuids.h"
 #include "server/tables/damage.h"
@@ -20,7 +22,8 @@ namespace
 constexpr int max_attempts = 5;
 constexpr int64 first_delay = USECS_PER_SEC;
 constexpr int64 max_delay = 60 * USECS_PER_SEC;
-constexpr int64 repair_delay = 10 * USECS_PER_SEC;
+constexpr int64 min_repair_delay = 10 * USECS_PER_SEC;
+constexpr int64 max_repair_delay = 10 * USECS_PER_MINUTE;
 
 /* Write the dead letter. An occurrence takes its message from of_rule. */
 void
@@ -135,12 +138,12 @@ timer_queue(const DueTimer *timer)
 bool
 timer_failed(TimerTable *timers, const DueTimer *timer, const ErrorData *error)
 {
-	const bool awaits_repair = damage_is_repairable(error) && damage_note(error->sqlerrcode);
+	const bool awaits_repair = damage_is_repairable(error);
 	const bool permanent = !awaits_repair && failure_of(error->sqlerrcode) == Failure::permanent;
 	const TimerName name = {&timer->tenant, timer->queue, timer->key};
 	const char *sqlstate = unpack_sql_state(error->sqlerrcode);
 	TimestampTz now = GetCurrentTimestamp();
-	int64 delay = awaits_repair ? repair_delay : first_delay;
+	int64 delay = first_delay;
 	TimerRow row;
 	int attempts;
 
@@ -166,6 +169,12 @@ timer_failed(TimerTable *timers, const DueTimer *timer, const ErrorData *error)
 						  errhint("It will be tried again. queen.declare_cron() replaces the rule.")));
 	if (permanent)
 		delay = Min(first_delay << Min(attempts - 1, 6), max_delay);
+	/* ever more rarely, since each of perhaps a million timers fails by itself */
+	if (awaits_repair)
+	{
+		(void) damage_note(error->sqlerrcode);
+		delay = std::clamp((now - timer->deliver_at) / 2, min_repair_delay, max_repair_delay);
+	}
 	keyed_row_put(&row, timer_col_retry_at, TimestampTzGetDatum(now + delay));
 	timer_update(timers, &row);
 	return false;

@@ -314,7 +314,7 @@ extend_free_space_maps(const TableUsage &usage)
 		{
 			const BlockNumber last = RelationGetNumberOfBlocks(index) - 1;
 
-			if (get_index_isvalid(file.id))
+			if (get_index_isvalid(file.id) && disk_space(index->rd_rel->reltablespace).free >= megabyte / 4)
 				RecordPageWithFreeSpace(index, last, GetRecordedFreeSpace(index, last));
 			relation_close(index, AccessShareLock);
 		}
@@ -334,10 +334,10 @@ work_on(Table table, SpaceWork work)
 	/* at autovacuum's pace, so that checkpoints keep up with its WAL */
 	SetConfigOption("vacuum_cost_delay", disk_watch_wal() != WalRoom::ample ? "2ms" : nullptr, PGC_SUSET,
 					PGC_S_SESSION);
+	if (before.disk.is_low())
+		in_transaction([&] { extend_free_space_maps(before); });
 	/* VACUUM may have to extend the free space and visibility maps */
 	disk_reserve_rescue();
-	if (before.disk.is_low() && before.disk.free >= megabyte / 4)
-		in_transaction([&] { extend_free_space_maps(before); });
 	run_command(plain_vacuum, before.heap.name);
 	if (work == SpaceWork::vacuum)
 		return obstacle;

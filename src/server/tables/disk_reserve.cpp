@@ -38,6 +38,9 @@ constexpr int64 max_bytes_per_microsecond = 4000;
 /* How long a writer waits for a checkpoint to make room for WAL. */
 constexpr int64 checkpoint_patience = 2 * USECS_PER_SEC;
 
+/* How long consumers are refused for the sake of a VACUUM, which may never come. */
+constexpr int64 vacuum_patience = 20 * USECS_PER_SEC;
+
 struct Alarm
 {
 };
@@ -284,7 +287,7 @@ disk_before_growth(Relation table)
 	space = disk_space(table->rd_rel->reltablespace);
 	/* a row that fits in still makes the indexes grow, until a VACUUM that the end of the file pays for */
 	if (space.free < left_by_rows && RelationGetNumberOfBlocks(table) >= megabyte / BLCKSZ &&
-		((space.free < left_by_indexes && ReserveFile().size > 0) ||
+		((space.free < left_by_indexes && !OidIsValid(table->rd_rel->reltablespace) && ReserveFile().size > 0) ||
 		 GetPageWithFreeSpace(table, BLCKSZ / 4) == InvalidBlockNumber))
 	{
 		on_refused_growth();
@@ -335,13 +338,18 @@ disk_take_alarm()
 void
 disk_reserve_fit(int64 queue_bytes)
 {
+	static constinit int64 has_room_at = 0;
 	const DiskSpace space = measure(DatabasePath);
 	const ReserveFile file;
 	const int64 wanted = space.reserve == 0 || queue_bytes < min_queue_bytes
 							 ? 0
 							 : last_part + (Min(queue_bytes, space.reserve) + piece - 1) / piece * piece;
 
-	if (file.size >= wanted)
+	if (space.free >= left_by_indexes || has_room_at == 0)
+		has_room_at = monotonic_now();
+	if (monotonic_now() - has_room_at > vacuum_patience)
+		(void) file.shrink_to(file.size - piece);
+	else if (file.size >= wanted)
 		(void) file.shrink_to(wanted);
 	else if (space.free - (wanted - file.size) >= 2 * space.reserve)
 		grow(file, wanted);
