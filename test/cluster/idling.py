@@ -40,7 +40,7 @@ def test(site: Site) -> None:
         return before == set(n.rows(CALLS)) and len(before) == len(WAITS) and all(w.is_alive() for w in waits.values())
 
     def wake_ups() -> int:
-        pids = p.column("SELECT pid FROM pg_stat_activity WHERE application_name ~ '^w '")
+        pids = p.column("SELECT pid FROM pg_stat_activity WHERE application_name = 'crowd'")
         return sum(int(Path(f"/proc/{pid}/schedstat").read_text().split()[2]) for pid in pids)
 
     node, proxy = site.server("queen.node = 0"), site.server(PROXY)
@@ -56,10 +56,6 @@ def test(site: Site) -> None:
     p.rows("SELECT enqueue('paused', '1'), pause('paused')")
     waits: dict[str, Background] = {}
     until("no waiter calls the node for two polling intervals", is_at_rest)
-
-    before = wake_ups()
-    await_pings(n, 4)
-    check("the waiters do not wake each other", wake_ups() - before < 50 * len(WAITS))
 
     n.rows("SELECT queen.release(%s), queen.resume('paused'), queen.seek_to_time('log', 'g', '2000-01-01')", lease)
     n.rows("SELECT queen.retry(%s, %s, delay => '1s')", *jobs["retry"])
@@ -78,6 +74,21 @@ def test(site: Site) -> None:
         n.rows("SELECT queen.enqueue('neighbour', '1')")
     check("a hint ends a watch", neighbour.result())
     check("hints are counted", [new - old for new, old in zip(p.rows(hints)[0], before)], [1, 1, 2, 0])
+
+    crowd = []
+    for session in (proxy.proxy() for _ in range(4)):
+        session.rows("SET application_name = crowd")
+        crowd.append(Background(session.rows, "SELECT FROM dequeue('crowd', wait => '1h')"))
+    await_pings(n, 2)
+    n.rows("SELECT queen.enqueue('crowd', '1')")
+    until("one of them has the job", lambda: not all(thread.is_alive() for thread in crowd))
+    woken = wake_ups()
+    await_pings(n, 4)
+    check("after a hint, waiters on one queue do not wake each other", wake_ups() - woken < 500)
+    n.rows("SELECT queen.enqueue('crowd', '1') FROM generate_series(1, 3)")
+    until("the others have theirs", lambda: not any(thread.is_alive() for thread in crowd))
+
+    before, = p.rows(hints)
     node.set("queen.databases", "postgres")
     hinting = "SELECT queen_node.has_work('busy', 'default', NULL), queen.enqueue('busy', '1')"
     until("without a background worker, they are dropped", lambda: n.rows(hinting) and p.rows(hints)[0][3] > before[3])
