@@ -352,7 +352,7 @@ def rights(db):
         equal(len(db.rows("ls", "orders", *arguments, PGUSER=consumer)), len(db.rows("ls", "orders", *arguments)))
     contains(on_terminal(db, "show", "orders", PGUSER=consumer), "retry_delay", "This needs the admin right.")
     for arguments in ["workers"], ["throughput"], ["limit", "orders"]:
-        contains(db.error(*arguments, PGUSER=consumer), "admin right")
+        contains(db.error(*arguments, PGUSER=consumer), "reader right")
     contains(db.error("ls", "mail", PGUSER=consumer), "permission denied")
     contains(db.error("ls", "mail", PGUSER=producer), "consumer right")
     equal(db.rows("show", "mail", ids[4711], PGUSER=producer)[0]["state"], "dead")

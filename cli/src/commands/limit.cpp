@@ -59,7 +59,7 @@ limit(const Arguments &arguments)
 	if (steering.parameters.size() == 1)
 	{
 		steering.refuse({"dry-run"}, "without a limit to set");
-		needing_right("admin", [&] { show_limits(steering, key); });
+		needing_right("reader", [&] { show_limits(steering, key); });
 		return ExitStatus::ok;
 	}
 	if (key.value_or("").empty())

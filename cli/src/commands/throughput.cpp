@@ -74,7 +74,7 @@ print_history(const Arguments &arguments, std::int64_t period)
 	db->require_1_4("the history of a type, or of more than a day");
 
 	const Result steps = queries::run_with_right(
-		*db, "admin",
+		*db, "reader",
 		Statement("SELECT *, to_char(start_at, 'YYYY-MM-DD HH24:MI') AS _time FROM queen.stat_history(")
 			.value_or_null(arguments.operand(0))
 			.named("consumer_group", arguments.text("group"))
@@ -118,7 +118,7 @@ throughput(const Arguments &arguments)
 	db->require_1_2("throughput");
 
 	const Result steps =
-		queries::run_with_right(*db, "admin",
+		queries::run_with_right(*db, "reader",
 								Statement("SELECT *, to_char(start_at, 'HH24:MI') AS _time FROM queen.throughput(")
 									.value_or_null(arguments.operand(0))
 									.named("consumer_group", arguments.text("group"))
