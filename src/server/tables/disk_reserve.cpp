@@ -144,7 +144,8 @@ await_wal_room()
 			CHECK_FOR_INTERRUPTS();
 		}
 	if (const ReserveFile file;
-		has_room() || (file.shrink_to(Max(file.size - wal_segment_size - left_by_rows, last_part)) && has_room()))
+		has_room() ||
+		(file.shrink_to(Max(file.size - wal_segment_size - 2 * wal_room_margin, last_part)) && has_room()))
 		return;
 	refused_at = monotonic_now();
 	on_refused_growth();
@@ -304,7 +305,7 @@ disk_watch_wal()
 	const DiskSpace space = measure(XLOGDIR);
 
 	/* a small disk's reserve is less than a segment */
-	if (space.reserve == 0 || space.free >= Max(space.reserve, 2 * (int64) wal_segment_size))
+	if (space.reserve == 0 || space.free >= Max(space.reserve, 2 * (int64) wal_segment_size + wal_room_margin))
 		return WalRoom::ample;
 	return wal_room_keep(space.free, disk_allows_checkpoint()) ? WalRoom::tight : WalRoom::none;
 }

@@ -10,6 +10,12 @@ namespace queen
 {
 
 /*
+ * A segment that has no file yet must fit with so much to spare. Tables grow into that space too, so writers stop while
+ * it still fits: the current one may be nearly full, and even readers write WAL.
+ */
+inline constexpr int64 wal_room_margin = 2 * 1024 * 1024;
+
+/*
  * Is there room for another segment of WAL, if its disk has so many free bytes? Requests a checkpoint once half of the
  * room is used, without waiting for it. Not for standbys.
  */
