@@ -501,8 +501,9 @@ def rights(db):
            "queen.grant_admin('shop', queue_prefix => 'shop.'), queen.grant_consumer('shop', 'mail')")
     for role in ("sender", "shop"):
         for words in (["run", "mail", waiting], ["pause", "mail"], ["dead", "mail", "--retry", "--all"],
-                      ["limit", "mail"], ["cancel", "mail", "--all", "-y"]):
+                      ["cancel", "mail", "--all", "-y"]):
             contains(db.error(*words, PGUSER=role), "admin")
+        contains(db.error("limit", "mail", PGUSER=role), "reader")
     db.queen("cancel", "mail", waiting, PGUSER="sender")
     db.queen("cancel", "mail", "--timer", "t", PGUSER="sender")
     db.error("dead", "mail", PGUSER="sender")
