@@ -18,7 +18,7 @@ sub logged
 	my $from = -s $node->logfile;
 
 	$node->safe_psql('postgres', 'SET log_min_duration_statement = 1500; SET auto_explain.log_min_duration = 1500;' . ($settings // '') . $statement);
-	return join(' ', slurp_file($node->logfile, $from) =~ /duration: \d{4,}\.\d+ ms +(statement|plan)/g);
+	return join(' ', slurp_file($node->logfile, $from) =~ /duration: \d{4,}\.\d+ ms +(statement|plan)(?!: SET)/g);
 }
 
 $node->safe_psql('postgres', q{SELECT queen.create_queue('jobs', 'work'), queen.subscribe('events', 'g')});
@@ -29,7 +29,7 @@ is(logged($_), '', "$_ is not logged")
   q{SELECT FROM queen.dequeue('jobs', wait => '1.6s')}, "CALL queen.wait_job('other', '$job', '1.6s')";
 is(logged(q{SELECT count(*), pg_sleep(1.6) FROM queen.dequeue('jobs', wait => '0.1s')}), 'plan statement', 'a statement that is slow besides its wait is');
 is(logged(q{CALL queen.wait('jobs', timeout => '1s'); SELECT pg_sleep(1.6)}), 'plan statement', '... as is the next one');
-is(logged(q{CALL queen.wait('jobs', timeout => '1s')}, 'SET log_min_duration_statement = 0;'), 'statement', '... and each, if all are to be');
+is(logged(q{CALL queen.wait('jobs', timeout => '1.6s')}, 'SET log_min_duration_statement = 0;'), 'statement', '... and each, if all are to be');
 is(logged(q{CALL queen.wait('jobs', timeout => '1.6s')}, 'SET log_min_duration_sample = 0; SET log_statement_sample_rate = 0;'), '', 'a sample of none has no wait');
 
 my $from = -s $node->logfile;
