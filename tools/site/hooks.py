@@ -10,6 +10,11 @@ from mkdocs.structure.files import File
 TOP = Path(__file__).resolve().parents[2]
 DOCS = TOP / "docs"
 BORROWED = [TOP / "CHANGELOG.md", TOP / "cli/assets/favicon.svg", TOP / "tools/site/site.css"]
+EXAMPLES = TOP / "examples"
+# Each is shown as a page: a browser would only download the file, and a web server might run it.
+PROGRAMS = {file: language for pattern, language in {
+    "*.sql": "sql", "*/*.go": "go", "*/*.java": "java", "*/*.js": "javascript", "*/*.php": "php", "*/*.py": "python",
+    "*/*.rb": "ruby", "*/*.sh": "sh"}.items() for file in sorted(EXAMPLES.glob(pattern))}
 LINK = re.compile(r"\[([^\[\]]*)\]\((?![a-z]+:)([^)#\s]+)(#[^)\s]*)?\)")
 FENCED = re.compile(r"^```(\w*)[^\n]*\n(.*?)^```$", re.M | re.S)
 LEXERS = {"sql": "postgresql", "console": "psql", "php": "php-inline"}
@@ -21,6 +26,10 @@ log = logging.getLogger("mkdocs.plugins.queen")  # a warning fails a build, but 
 def path_in_site(file: Path) -> str | None:
     if file.is_relative_to(DOCS):
         return str(file.relative_to(DOCS))
+    if file in PROGRAMS:
+        return f"{file.relative_to(TOP)}.md"
+    if file in (EXAMPLES, EXAMPLES / "README.md"):
+        return "examples/README.md"
     return file.name if file in BORROWED else None
 
 
@@ -40,6 +49,8 @@ def on_config(config: Any) -> None:
             sections.append({title: [{text: path_in_site(page)} for text, page in pages.items()]})
             listed.update(pages.values())
         config["nav"].append({part.partition("\n")[0]: sections})
+    programs = [{str(file.relative_to(EXAMPLES)): path_in_site(file)} for file in PROGRAMS]
+    config["nav"].append({"Examples": [{"Overview": "examples/README.md"}, {"Programs": programs}]})
     if unlisted := set(DOCS.rglob("*.md")) - listed:
         log.warning("docs/README.md does not list %s", ", ".join(map(str, sorted(unlisted))))
 
@@ -47,6 +58,10 @@ def on_config(config: Any) -> None:
 def on_files(files: Any, config: Any) -> None:
     for file in BORROWED:
         files.append(File(file.name, str(file.parent), config["site_dir"], config["use_directory_urls"]))
+    for file in (EXAMPLES / "README.md", *PROGRAMS):
+        page = File(path_in_site(file), str(TOP), config["site_dir"], config["use_directory_urls"])
+        page.abs_src_path = str(file)
+        files.append(page)
 
 
 def prose(text: str, file: Any) -> str:
@@ -66,6 +81,9 @@ def prose(text: str, file: Any) -> str:
 
 
 def on_page_markdown(markdown: str, page: Any, **_: object) -> str:
+    if language := PROGRAMS.get(Path(page.file.abs_src_path)):
+        page.meta["search"] = {"exclude": True}
+        return f"# {page.title}\n\n````{language}\n{markdown}````\n"
     if page.file.src_path.startswith("guide"):
         # The search ranks tags highest, so that it finds the guide before the reference.
         titles = [page.title, *re.findall(r"(?m)^# (.*)", markdown)[:1]]

@@ -5,7 +5,7 @@ docs_dir: ../../docs
 site_dir: ../../build/site
 use_directory_urls: false
 hooks: [hooks.py]
-watch: [../../CHANGELOG.md, site.css]
+watch: [../../CHANGELOG.md, ../../examples, site.css]
 extra_css: [site.css]
 extra:
   generator: false
