@@ -9,12 +9,12 @@ Runs inside tools/with_server.sh (make reference). The pages are written by hand
     functions NAME...   a section for each: signature, where it may run, who may call it, and its comment
     summary NAME...     the same as one table
     internals           the names of the functions that no page describes
-    options KIND        options of a queue of a kind, with the defaults that a new queue has, from queue_options.inc
+    options KIND        the options that only "work" or "log" queues have, or "both", from queue_options.inc
     settings            from pg_settings
     objects             types, tables and views that have a comment
 
 In a comment, a paragraph that begins with the line "Arguments:" becomes a list. It must have a line "  NAME: MEANING"
-for each argument, in order. Types and defaults come from the catalog.
+for each argument, in order. Types and defaults come from the catalog, in the notation that README.md there explains.
 
 To find out where a function may run, the script calls it with nulls: functions in C check the transaction before their
 arguments. (One in PL/pgSQL may not, and then counts as one that writes.) The check also requires errors.md to list
@@ -38,6 +38,23 @@ UNTOLD = {"ERRCODE_INTERNAL_ERROR"}
 UNBOUNDED = {str(2**31 - 1), str(2**31 // 1000)}
 # described without their columns
 DIAGNOSTIC_VIEWS = {f"pg_stat_queen_{name}" for name in ("aborted", "events", "hotlist", "hotlist_pool", "rollup")}
+# Signatures leave out these types, and otherwise text. README.md has the same list.
+IMPLIED_TYPES = {"message|headers|options|result|containing|vars": "jsonb", "matching": "jsonpath", "payload": "bytea",
+                 "message_id|receipt|lease|tenant": "uuid", r"\w+_offset": "bigint", "attempts?": "integer",
+                 "delay|ttl|timeout": "interval", r"\w+_at|(\w+_)?(since|until)|before": "timestamptz"}
+# Arguments with these meanings are described once, in README.md. One whose comment says something else is listed.
+COMMON_ARGUMENTS = {
+    "containing": r"(a value that the JSON message contains, as with"
+                  r"|selects (JSON )?messages that contain this value, like the operator) @>",
+    "headers": r"an object that the headers contain|selects messages whose headers contain this object",
+    "matching": r"(a predicate on the JSON message, as with"
+                r"|selects (JSON )?messages for which this predicate is true, like the operator) @@",
+    "vars": r"the predicate's variables|the variables of \"?matching\"?"
+            r"|an object with the values of the variables in the predicate",
+    "after": r"the (last )?resume_after of the previous page|the previous page's last resume_after",
+    "max_rows": r"the page size",
+    "max_examined": r"the most (jobs|dead letters) to examine",
+}
 
 
 def rows(query: str) -> list[list[str]]:
@@ -85,14 +102,21 @@ class Function:
     comment: str
     language: str
     right: str
+    view: str  # whose columns it returns, or empty
 
     def arguments(self) -> list[str]:
         return [shortened(re.sub("^IN(OUT)? ", "", a)) for a in split_arguments(self.signature)
                 if not a.startswith("OUT ")]
 
-    def head(self, arguments: list[str], result: str) -> str:
-        call = f"queen.{self.name}({', '.join(arguments)})"
-        return f"`CALL {call}`" if self.kind == "p" else f"`{call} → {shortened(result)}`"
+    def head(self) -> str:
+        call = f"queen.{self.name}({', '.join(map(notation, self.arguments()))})"
+        if self.kind == "p":
+            return f"`CALL {call}`"
+        columns = [shortened(a[4:]) for a in split_arguments(self.signature) if a.startswith("OUT ")]
+        if self.view:
+            return f"`{call}` → [the view's rows](views.md#{self.view})"
+        result = shortened(self.result).replace("record", f"({', '.join(map(notation, columns))})")
+        return f"`{call}`" if result == "void" else f"`{call} → {result}`"
 
     def use(self) -> str:
         call = f"{'CALL' if self.kind == 'p' else 'SELECT * FROM'} queen.{self.name}({self.nulls})"
@@ -102,30 +126,19 @@ class Function:
         meanings = dict(re.findall(r"(?m)^  (\w+): (.*)", paragraph))
         if list(meanings) != [a.split()[0] for a in self.arguments()]:
             sys.exit(f"the comment on queen.{self.name}() must list all its arguments, in order")
-        lines = []
-        for argument in self.arguments():
-            declaration, _, default = argument.partition(" DEFAULT ")
-            name, _, type_name = declaration.partition(" ")
-            optional = {"": "", "NULL": ", optional"}.get(default, f", default `{default}`")
-            lines.append(f"- **`{name}`** ({type_name}{optional}): {marked(meanings[name])}")
+        common = [name for name in meanings if re.fullmatch(COMMON_ARGUMENTS.get(name, ""), meanings[name])]
+        lines = [f"- **`{name}`**: {marked(meaning)}" for name, meaning in meanings.items() if name not in common]
+        if common:
+            lines.append("- The others are [common arguments](README.md#common-arguments).")
         return "\n".join(lines)
 
     def section(self) -> str:
-        arguments, paragraphs = self.arguments(), []
-        for paragraph in self.comment.split("\n\n"):
-            if paragraph.startswith("Arguments:\n"):
-                paragraphs.append(self.argument_list(paragraph))
-                arguments = [a.split()[0] for a in arguments]
-            else:
-                paragraphs.append(marked(paragraph))
-        if self.name == "configure":
-            paragraphs[0] += " The options are listed [above](#options-of-a-queue)."
-        columns = ", ".join(a[4:] for a in split_arguments(self.signature) if a.startswith("OUT "))
-        head = self.head(arguments, self.result.replace("record", f"({columns})"))
-        return "\n\n".join([f"### {self.name}\n{head} · *{self.use()}*", *paragraphs]) + "\n"
+        paragraphs = [self.argument_list(paragraph) if paragraph.startswith("Arguments:\n") else marked(paragraph)
+                      for paragraph in self.comment.split("\n\n")]
+        return "\n\n".join([f"### {self.name}\n{self.head()}", f"*{self.use()}*", *paragraphs]) + "\n"
 
     def row(self) -> list[str]:
-        return [self.head(self.arguments(), self.result), marked(self.comment), self.use()]
+        return [self.head(), marked(self.comment), self.use()]
 
 
 class Functions:
@@ -135,8 +148,8 @@ class Functions:
         right_of = {name: right for name, right in rows("""
                 SELECT routine, coalesce(nullif(concat_ws(' or ',
                     CASE WHEN is_read THEN 'reader' END,
-                    CASE WHEN right_of = 'public' THEN 'any' WHEN right_of <> 'owner' THEN right_of
-                         WHEN is_read THEN 'admin' END,
+                    CASE WHEN right_of = 'public' THEN 'any' WHEN is_read AND right_of = 'admin' THEN NULL
+                         WHEN right_of <> 'owner' THEN right_of END,
                     CASE routine WHEN 'drop_handler' THEN 'admin' WHEN 'stat_handlers' THEN 'handlers'
                          WHEN 'list_blocked' THEN 'consumer' END,
                     CASE WHEN right_of <> 'public' AND has_function_privilege('pg_monitor', p.oid, 'EXECUTE')
@@ -144,16 +157,19 @@ class Functions:
                   'owner')
                 FROM queen.list_rights() JOIN pg_proc p ON proname = routine AND pronamespace = 'queen'::regnamespace,
                   LATERAL (SELECT routine IN (SELECT queen.list_reader_rights())) r (is_read)""")}
-        for name, signature, nulls, kind, result, comment, language in rows("""
+        for name, signature, nulls, kind, result, comment, language, view in rows("""
                 SELECT proname, pg_get_function_arguments(p.oid),
                   (SELECT string_agg('NULL::' || format_type(t, NULL), ', ' ORDER BY i)
                    FROM unnest(proargtypes) WITH ORDINALITY a (t, i)),
-                  prokind, pg_get_function_result(p.oid), obj_description(p.oid, 'pg_proc'), lanname
+                  prokind, pg_get_function_result(p.oid), obj_description(p.oid, 'pg_proc'), lanname,
+                  (SELECT min(relname) FROM pg_class c WHERE relnamespace = pronamespace AND relkind = 'v'
+                     AND ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = c.oid ORDER BY attnum)
+                       = proargnames[pronargs + 1:])
                 FROM pg_proc p JOIN pg_language l ON l.oid = prolang
                 WHERE pronamespace = 'queen'::regnamespace
                   AND prorettype NOT IN ('trigger'::regtype, 'event_trigger'::regtype)
                 ORDER BY p.oid"""):
-            self.all[name] = Function(name, signature, nulls, kind, result, comment, language, right_of[name])
+            self.all[name] = Function(name, signature, nulls, kind, result, comment, language, right_of[name], view)
         self.left = [name for name in self.all if name not in named]
 
     def select(self, names: list[str]) -> list[Function]:
@@ -169,8 +185,20 @@ def split_arguments(signature: str) -> list[str]:
 
 
 def shortened(text: str) -> str:
-    """A declaration without the cast of its default, and with the short name of timestamptz."""
-    return re.sub(r"::[a-z \[\]]+$", "", text).replace("timestamp with time zone", "timestamptz")
+    """A declaration without the cast of its default, and with the short names of types."""
+    text = re.sub(r"::[a-z \[\]]+$", "", text)
+    return text.replace("timestamp with time zone", "timestamptz").replace("double precision", "float8")
+
+
+def notation(declaration: str) -> str:
+    """An argument or column, without a type that its name or default implies, and in brackets if that is null."""
+    declaration, _, default = declaration.partition(" DEFAULT ")
+    name, _, type_name = declaration.partition(" ")
+    implied = next((implied for pattern, implied in IMPLIED_TYPES.items() if re.fullmatch(pattern, name)), "text")
+    if default in ("true", "false") or default.isdigit():
+        implied = "integer" if default.isdigit() else "boolean"
+    text = name if type_name == implied else declaration
+    return {"": text, "NULL": f"[{text}]"}.get(default, f"{text} => {default}")
 
 
 def marked(comment: str) -> str:
@@ -203,13 +231,16 @@ def values_of(option_type: str, low: int, high: int) -> str:
 
 
 def options_text(kind: str) -> str:
-    rows(f"SELECT queen.create_queue('{kind}', '{kind}')")
-    return table(["Option", "Default", "Values", "Meaning"], [
-        [f"`{name}`", f"`{default}`", values_of(option_type, int(low), int(high)), meaning]
-        for name, default, option_type, low, high, meaning in rows(f"""
-            SELECT name, options ->> name, type, minimum, maximum, meaning
-            FROM queen_test_option_rows() WITH ORDINALITY, queen.list_queues()
-            WHERE queue = '{kind}' AND options ? name ORDER BY ordinality""")])
+    rows("SELECT queen.create_queue(kind, kind) FROM unnest('{work,log}'::text[]) kind")
+    lines = []
+    for name, work, log, option_type, low, high, meaning in rows("""
+            SELECT name, w.options ->> name, l.options ->> name, type, minimum, maximum, meaning
+            FROM queen_test_option_rows() WITH ORDINALITY, queen.list_queues() w, queen.list_queues() l
+            WHERE w.queue = 'work' AND l.queue = 'log' AND w.options || l.options ? name ORDER BY ordinality"""):
+        if kind in (["both"] if work == log else [has for has, default in (("work", work), ("log", log)) if default]):
+            default = log if kind == "log" else work
+            lines.append([f"`{name}`", f"`{default}`", values_of(option_type, int(low), int(high)), meaning])
+    return table(["Option", "Default", "Values", "Meaning"], lines)
 
 
 def amount(value: str, unit: str) -> str:
@@ -236,7 +267,7 @@ def settings_text() -> str:
             if high and high not in UNBOUNDED:
                 bounds = [f"{amount(low, unit) if bounds else 'up'} to {amount(high, unit)}"]
             values = "; ".join([f"`{amount(value, unit)}`", *bounds, *([f"unit: {unit}"] if unit else [])])
-            out.append(f"- **`{name}`** ({values}): {marked(meaning)}")
+            out.append(f"- **`{name}`** ({values}): {marked(re.sub(r'^Sets the ', 'The ', meaning))}")
         out.append("")
     return "\n".join(out)
 
@@ -255,7 +286,8 @@ def objects_text() -> str:
             if name in DIAGNOSTIC_VIEWS:
                 diagnostic.append(f"- `{name}`: {marked(comment)}")
             elif comment and columns:  # the others are internal
-                out.append(f"### {name}\n`{shortened(columns)}`\n\n{marked(comment)}\n")
+                columns = ", ".join(notation(shortened(c)) if " " in c else c for c in columns.split(", "))
+                out.append(f"### {name}\n`{columns}`\n\n{marked(comment)}\n")
     return "\n".join([*out, "## Diagnostic views\n", *diagnostic, ""])
 
 
