@@ -57,7 +57,7 @@ check-cross:
 	@tools/cross.sh
 
 check-release:
-	@tools/release.sh
+	@tools/check_release.sh
 
 deb:
 	@tools/deb.sh

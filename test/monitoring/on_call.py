@@ -2,7 +2,7 @@
 """Incidents and healthy queues side by side, with real workers, a real Prometheus, and default settings throughout.
 
 Each incident must be named, fire its one alert once, and end after its repair. Inside tools/with_server.sh; takes
-twelve minutes, so only tools/release.sh runs it. Prints "ok …" and "not ok …", with the seconds of each step.
+twelve minutes, so only tools/check_release.sh runs it. Prints "ok …" and "not ok …", with the seconds of each step.
 """
 import contextlib
 import itertools

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# release.sh: what must pass before a release, beyond CI. It takes hours, and needs root for the fresh systems.
+# check_release.sh: what must pass before a release, beyond CI. It takes hours, and needs root for the fresh systems.
 # PARTS="17 packages" selects from:
 #
 #   15 16 17 18 19   the suites that depend on the server; newer versions restore the dumps of older ones (tools/versions.sh)
