@@ -201,6 +201,21 @@ queen_problem:
     - severity: { usage: "LABEL", description: "critical, warning or notice" }
     - open: { usage: "GAUGE", description: "Problems of queen.stat_problems(); 0 once they are dismissed, absent when they have ended. The series without a code is always 0" }
 
+# Needs version 1.4.
+queen_demand:
+  query: |
+    SELECT pg_catalog.current_database() AS datname, CASE WHEN d.tenant <> '00000000-0000-0000-0000-000000000000' THEN d.tenant::text END AS tenant,
+      CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(d.queue, 'SQL_ASCII'), 'escape') ELSE d.queue END AS queue,
+      CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN pg_catalog.encode(pg_catalog.convert_to(d.consumer_group, 'SQL_ASCII'), 'escape') ELSE d.consumer_group END AS consumer_group,
+      d.demand AS deliveries
+    FROM queen.stat_demand() d
+  metrics:
+    - datname: { usage: "LABEL", description: "Database" }
+    - tenant: { usage: "LABEL", description: "Tenant, if it is not the one of sessions that have none" }
+    - queue: { usage: "LABEL", description: "Queue" }
+    - consumer_group: { usage: "LABEL", description: "Consumer group; none of a work queue" }
+    - deliveries: { usage: "GAUGE", description: "Jobs, or partitions of a log, that run or could run within the limits; at least 1 after a delivery in the last minute" }
+
 queen_consumer:
   query: |
     SELECT pg_catalog.current_database() AS datname, CASE WHEN q.tenant <> '00000000-0000-0000-0000-000000000000' THEN q.tenant::text END AS tenant,

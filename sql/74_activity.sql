@@ -91,3 +91,14 @@ CREATE FUNCTION queen.list_limit_stats(queue text, max_rows integer DEFAULT 100,
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_limit_stats';
 COMMENT ON FUNCTION queen.list_limit_stats(text, integer) IS
 'Returns the rows of pg_stat_queen_limits for one queue: first the queue or its groups, then its keys.';
+
+CREATE FUNCTION queen.demand(queue text, consumer_group text DEFAULT NULL, options jsonb DEFAULT NULL)
+RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_demand';
+COMMENT ON FUNCTION queen.demand(text, text, jsonb) IS
+'Returns how many deliveries run or could run within the limits, as of the last collection: jobs, or for a log the partitions of a group, or of all groups. It is at least 1 after a delivery in the last minute, and for a queue that is not collected yet or a new group that has messages. An unknown queue has 0. Under limits per key, it counts up to 10,000 ready jobs, and estimates beyond 1,000 keys. Error: 55000 on a standby.';
+
+CREATE FUNCTION queen.stat_demand(options jsonb DEFAULT NULL,
+	OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT demand bigint)
+RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_stat_demand';
+COMMENT ON FUNCTION queen.stat_demand(jsonb) IS
+'Returns queen.demand for each collected queue or group. A standby has no rows.';

@@ -183,6 +183,8 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('sum_queue_stats', 'owner'),
 		('list_blocked', 'owner'),
 		('list_limit_stats', 'owner'),
+		('demand', 'owner'),
+		('stat_demand', 'owner'),
 		('stat_collector', 'owner'),
 		('reset_collector_stats', 'owner'),
 		('change_rights', 'owner'),

@@ -8,7 +8,8 @@ DECLARE
 		queen.stat_queue_states(), queen.stat_group_states(text), queen.stat_consumers(text), "queen.throughput(text, text, interval, interval, timestamptz, uuid)",
 		"queen.list_problems(text, integer, uuid)", "queen.list_queue_stats(text, text, text, boolean, text, integer)", queen.sum_queue_stats(),
 		"queen.list_limit_stats(text, integer)", queen.stat_app_workers(), "queen.stat_job_types(text, jsonb)",
-		"queen.stat_history(text, text, text, interval, timestamptz, uuid, jsonb)", "queen.stat_problems(text, integer, uuid, jsonb)"}';
+		"queen.stat_history(text, text, text, interval, timestamptz, uuid, jsonb)", "queen.stat_problems(text, integer, uuid, jsonb)",
+		"queen.demand(text, text, jsonb)", queen.stat_demand(jsonb)}';
 	views text := 'queen.pg_stat_queen_queues, queen.pg_stat_queen_groups, queen.pg_stat_queen_blocked, queen.pg_stat_queen_limits,
 		queen.pg_stat_queen_consumers, queen.pg_stat_queen_app_workers, queen.pg_stat_queen_job_types';
 	is_marked boolean := EXISTS (

@@ -106,6 +106,8 @@ GRANT EXECUTE ON FUNCTION queen.stat_job_types(text, jsonb) TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.stat_history(text, text, text, interval, timestamptz, uuid, jsonb) TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.stat_problems(text, integer, uuid, jsonb) TO pg_monitor;
 GRANT EXECUTE ON FUNCTION queen.stat_handlers(jsonb) TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen.demand(text, text, jsonb) TO pg_monitor;
+GRANT EXECUTE ON FUNCTION queen.stat_demand(jsonb) TO pg_monitor;
 GRANT SELECT ON queen.pg_stat_queen_aborted TO pg_monitor;
 GRANT SELECT ON queen.pg_stat_queen_app_workers TO pg_monitor;
 GRANT SELECT ON queen.pg_stat_queen_blocked TO pg_monitor;

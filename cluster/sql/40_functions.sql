@@ -118,6 +118,7 @@ BEGIN
 			('{cancel, unschedule_cron}', 'change', verdict),
 			-- a repeated seek counts the same partitions again
 			('{seek, seek_to_time, seek_to_end, count_timers}', 'read', total),
+			('{demand}', 'read', total),
 			('{lag, stat_job_types}', 'read', all_rows),
 			('{find, peek_timer, list_steps}', 'read', $$
 				WITH found AS (SELECT %s FROM %s)

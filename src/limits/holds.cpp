@@ -23,29 +23,43 @@ is_loaded(const Admission *admission)
 }
 
 /* The tables lack only the deliveries of transactions that have not committed. */
-ledger::Verdict
-verdict_of_tables(const Admission *admission, int64 key, const ledger::Limit &limit, ledger::Now now)
+ledger::Standing
+standing_in_tables(const Admission *admission, int64 key, const ledger::Limit &limit, ledger::Now now)
 {
 	const ledger::Question question = {ledger::Question::leases, key, now.wall};
 	Deliveries rows = {};
 	TimestampTz oldest = now.wall;
-	int64 delivered = 0;
+	ledger::Standing found = {};
 
-	if (limit.in_flight > 0 &&
-		leases_read(admission->read_leases, admission->log_id, 0, question, false).count >= limit.in_flight)
-		return {key == ledger::no_key ? Refusal::in_flight : Refusal::key_in_flight};
-	if (limit.rate == 0)
-		return {};
+	if (limit.in_flight > 0)
+		found.in_flight =
+			leases_read(admission->read_leases, admission->log_id, admission->scope.group_id, question, false).count;
+	if (limit.in_flight > 0 && found.in_flight >= limit.in_flight)
+		found.verdict = {key == ledger::no_key ? Refusal::in_flight : Refusal::key_in_flight};
+	if (limit.rate == 0 || found.verdict.why != Refusal::none)
+		return found;
 	(void) rate_rows_read(admission->scope, key, now.wall - limit.interval, &rows);
 	for (const ledger::StoredDelivery &row : rows)
 		if (key != ledger::no_key || (row.serial & ledger::serial_keys_only) == 0)
 		{
-			delivered += row.messages;
+			found.delivered += row.messages;
 			oldest = Min(oldest, row.at);
 		}
-	if (delivered < limit.rate)
-		return {};
-	return {key == ledger::no_key ? Refusal::rate : Refusal::key_rate, now.steady + oldest + limit.interval - now.wall};
+	if (found.delivered >= limit.rate)
+		found.verdict = {key == ledger::no_key ? Refusal::rate : Refusal::key_rate,
+						 now.steady + oldest + limit.interval - now.wall};
+	return found;
+}
+
+ledger::Standing
+standing_of(Admission *admission, int64 key, const ledger::Limit &limit, ledger::Now now)
+{
+	ledger::Standing standing = {};
+
+	if ((limit.in_flight == 0 && limit.rate == 0) ||
+		(is_loaded(admission) && admission_standing(admission, key, limit, &standing)))
+		return standing;
+	return standing_in_tables(admission, key, limit, now);
 }
 
 LimitHold
@@ -54,16 +68,11 @@ hold_of(Admission *admission, int64 key)
 	const ledger::Override own = admission_override(admission, key);
 	const ledger::Limit limit = ledger::with_override(admission->limits.of(key), own);
 	const ledger::Now now = ledger_now();
-	ledger::Standing standing = {};
 
 	if (limit.held)
 		return {limit_name(Refusal::key_held), 0, 0, DT_NOEND, true, true};
-	if (limit.in_flight == 0 && limit.rate == 0)
-		return {};
-	if (!is_loaded(admission) || !admission_standing(admission, key, limit, &standing))
-		standing.verdict = verdict_of_tables(admission, key, limit, now);
 
-	const ledger::Verdict &verdict = standing.verdict;
+	const ledger::Verdict verdict = standing_of(admission, key, limit, now).verdict;
 	const bool of_key = key != ledger::no_key;
 	const auto is_own = [](int64 value) { return value != ledger::Override::inherited; };
 
@@ -101,6 +110,18 @@ limit_holding(LimitLook *look, int64 key)
 		look->of_queue = hold_of(&look->admission, ledger::no_key);
 	look->queue_known = true;
 	return look->of_queue;
+}
+
+int64
+limit_room(Admission *admission, int64 key, const ledger::Limit &limit)
+{
+	if (limit.held)
+		return 0;
+
+	const ledger::Standing used = standing_of(admission, key, limit, ledger_now());
+	const auto room = [](int64 most, int64 taken) { return most == 0 ? PG_INT64_MAX : Max(most - taken, 0); };
+
+	return Min(room(limit.in_flight, used.in_flight), room(limit.rate, used.delivered));
 }
 
 const char *

@@ -1,5 +1,5 @@
 /*
- * holds.h: which limit holds back the messages of a work queue at the moment.
+ * holds.h: which limit holds back messages at the moment, and how much room a limit has left.
  *
  * This only looks: it takes no permit, parks no key, loads no scope and waits for no transaction. It works on a standby
  * and without preloading, from the tables. All functions raise.
@@ -38,6 +38,9 @@ void limit_look_open(LimitLook *look, const QueueRow *queue, ReadLeases read_lea
  * queue's, which are read only once. Costs nothing if the queue has no limits.
  */
 LimitHold limit_holding(LimitLook *look, int64 key);
+
+/* How many more deliveries this limit allows a key, or with no_key the queue or group. After admission_open_to_look. */
+int64 limit_room(Admission *admission, int64 key, const ledger::Limit &limit);
 
 /* The option or setting that a refusal comes from, or null. */
 const char *limit_name(Refusal why);

@@ -142,6 +142,13 @@ struct Blocks
 	BlockedPartition largest[10] = {}; /* of all blocked partitions, by falling lag */
 };
 
+/* In deliveries that one handler works on: the jobs of a work queue, or the partitions of a group. Pauses are ignored. */
+struct Demand
+{
+	int64 running = 0;
+	int64 startable = 0;
+};
+
 struct QueueState
 {
 	int64 queue_id;
@@ -166,6 +173,8 @@ struct QueueState
 	char name[max_name_bytes + 1];
 	QueueGauges gauges[priority_count]; /* lowest priority first; a log queue uses only the first */
 	double bytes;						/* of a log queue */
+	Demand demand;						/* of a work queue */
+	int64 min_age;						/* the part of `delay` that a full window does not end */
 	int64 consumers;					/* not collected: see attendance.h */
 };
 
@@ -182,6 +191,7 @@ struct GroupState
 	Gauges gauges;
 	Trend trend;
 	Blocks blocks;
+	Demand demand;
 	char name[max_name_bytes + 1];
 	int64 consumers;
 };

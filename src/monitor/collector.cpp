@@ -10,6 +10,7 @@
 
 #include "handlers/handler_rows.h"
 #include "limits/admission.h"
+#include "monitor/demand.h"
 #include "monitor/limit_view.h"
 #include "monitor/log_states.h"
 #include "monitor/published.h"
@@ -56,7 +57,10 @@ add_queue(const QueueRow *row, void *collection)
 	queue->paused = row->paused;
 	queue->limited = limits.count_permits() || limits.count_rates() || limits.overrides.any;
 	if (row->kind == QueueKind::log)
-		queue->delay = row->options.delayed_processing + row->options.window_buffer;
+	{
+		queue->min_age = row->options.delayed_processing;
+		queue->delay = queue->min_age + row->options.window_buffer;
+	}
 	strlcpy(queue->name, row->name, sizeof(queue->name));
 }
 
@@ -156,6 +160,7 @@ run(bool in_session, const CollectionStart &start)
 		add_up_priorities(&queue);
 	trends_collect(&collection);
 	limit_states_collect(&collection);
+	demand_collect(&collection);
 	foresee_changes(collection);
 	publish_collection({own_install_id(), start.at, in_session ? 0 : rest_after(start)}, &collection, collected);
 }

@@ -73,6 +73,7 @@ struct Result
 	int64 partitions;
 	bool unused;
 	Blocks blocks;
+	Demand demand;
 };
 
 /* Kept from one collection to the next. */
@@ -101,6 +102,7 @@ struct Group
 	GroupState *state;
 	uint64 bit;		   /* in WatchedPartition.groups; 0 after a queue's first 64 groups, which then cost a seek each */
 	const Group *next; /* of the same queue */
+	int64 min_age;	   /* of its queue */
 };
 
 struct Log
@@ -210,6 +212,7 @@ add_lag(LogStatePass *pass, const Group *group, WatchedPartition *ends, const Cu
 	if (leased)
 	{
 		pass->valid_until = Min(pass->valid_until, cursor->lease_until);
+		group->state->demand.running++;
 		gauges->in_flight += cursor->batch_count;
 		gauges->oldest_in_flight = Min(gauges->oldest_in_flight, oldest);
 		oldest = time_after(pass, group, ends, Max(cursor->batch_end, committed));
@@ -218,8 +221,13 @@ add_lag(LogStatePass *pass, const Group *group, WatchedPartition *ends, const Cu
 		return;
 	gauges->ready += leased ? Max(lag - cursor->batch_count, 0) : lag;
 	gauges->oldest_ready = Min(gauges->oldest_ready, oldest);
-	if (!leased)
-		gauges->lapsed += cursor->leased ? Min((int64) cursor->batch_count, lag) : (int64) cursor->blocked;
+	if (leased)
+		return;
+	gauges->lapsed += cursor->leased ? Min((int64) cursor->batch_count, lag) : (int64) cursor->blocked;
+	if (group->min_age > 0 && oldest + group->min_age > pass->now)
+		pass->valid_until = Min(pass->valid_until, oldest + group->min_age);
+	else
+		group->state->demand.startable++;
 }
 
 /* The offset after which a group without a cursor begins. The partition is not empty. */
@@ -414,7 +422,7 @@ list_groups(LogStatePass *pass, Collection *collection)
 			continue;
 		log = pass->logs.enter(queue->log_id);
 		log->state = queue;
-		hash = add_to_hash(hash, {queue->queue_id, queue->log_id});
+		hash = add_to_hash(hash, {queue->queue_id, queue->log_id, queue->min_age});
 		while (g < rows.count && rows.items[g].queue_id < queue->queue_id)
 			g++;
 		for (uint64 bit = 1; g < rows.count && rows.items[g].queue_id == queue->queue_id; g++, bit <<= 1)
@@ -424,7 +432,7 @@ list_groups(LogStatePass *pass, Collection *collection)
 			Group *group = pass->groups.enter(row->group_id);
 
 			strlcpy(state->name, row->name, sizeof(state->name));
-			*group = {row->group_id, queue->log_id, row, state, bit, log->groups};
+			*group = {row->group_id, queue->log_id, row, state, bit, log->groups, queue->min_age};
 			log->groups = group;
 			queue->group_count++;
 			hash = add_to_hash(hash, {row->group_id, row->queue_id, row->start_at});
@@ -441,7 +449,7 @@ save_results(const LogStatePass *pass, const Collection *collection, Inputs inpu
 		cache.logs.append({log->log_id, log->state->gauges[0], log->state->bytes, log->state->partitions});
 	});
 	for (const GroupState &group : collection->groups)
-		cache.groups.append({group.group_id, {group.gauges}, 0, 0, group.unused, group.blocks});
+		cache.groups.append({group.group_id, {group.gauges}, 0, 0, group.unused, group.blocks, group.demand});
 	cache.inputs = inputs;
 	cache.valid_until = pass->valid_until;
 }
@@ -462,6 +470,7 @@ restore_results(LogStatePass *pass)
 			group->state->gauges = static_cast<const Gauges &>(saved.gauges);
 			group->state->unused = saved.unused;
 			group->state->blocks = saved.blocks;
+			group->state->demand = saved.demand;
 		}
 }
 

@@ -36,6 +36,16 @@ add_events(const TrendPass &pass, EventScope scope, int64 queue_id, int64 id, Tr
 			trend->counts[i] += found.amounts.of[(int) trend_events[i]];
 }
 
+void
+add_queue_events(const TrendPass &pass, const QueueState &queue, Trend *trend)
+{
+	if (queue.kind == QueueKind::log)
+		add_events(pass, EventScope::log, queue.queue_id, 0, trend);
+	else
+		for (int16 priority = priority_low; priority <= priority_high; priority++)
+			add_events(pass, EventScope::work, queue.queue_id, priority, trend);
+}
+
 /* trend->counts are up to date. */
 void
 continue_events(const TrendPass &pass, Trend old, Trend *trend)
@@ -87,11 +97,7 @@ continue_trend(const TrendPass &pass, const Trend *old, const Gauges *old_gauges
 void
 continue_queue(const TrendPass &pass, const QueueState *old, QueueState *queue)
 {
-	if (queue->kind == QueueKind::log)
-		add_events(pass, EventScope::log, queue->queue_id, 0, &queue->trend);
-	else
-		for (int16 priority = priority_low; priority <= priority_high; priority++)
-			add_events(pass, EventScope::work, queue->queue_id, priority, &queue->trend);
+	add_queue_events(pass, *queue, &queue->trend);
 	continue_trend(pass, old != nullptr ? &old->trend : nullptr, old != nullptr ? &old->total : nullptr, queue->total,
 				   &queue->trend);
 }
@@ -125,6 +131,21 @@ trends_collect(Collection *collection)
 		}
 	}
 	published_close(&rows);
+}
+
+bool
+trend_has_delivery(const QueueState &queue, const GroupState *group, TimestampTz since)
+{
+	const TrendPass pass = {own_install_id()};
+	const Trend &collected = group != nullptr ? group->trend : queue.trend;
+	Trend current = {};
+
+	if (group != nullptr)
+		add_events(pass, EventScope::group, queue.queue_id, group->group_id, &current);
+	else
+		add_queue_events(pass, queue, &current);
+	return collected.last[trend_delivered] > since ||
+		   current.counts[trend_delivered] > collected.counts[trend_delivered];
 }
 
 } // namespace queen

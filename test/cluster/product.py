@@ -190,6 +190,11 @@ def statistics(proxy: Server, nodes: list[Session]) -> None:
     check("list_limit_stats and list_blocked",
           (len(admin.rows("SELECT list_limit_stats('stat:b')")),
            admin.column("SELECT partition FROM list_blocked('stuck')")), (3, ["Default"]))
+    admin.rows("SELECT push('wanted', '1', 'p' || n) FROM generate_series(1, 40) n")
+    admin.rows("SELECT subscribe('wanted', 'g')")
+    for node in nodes:
+        node.rows("SELECT queen.collect()")
+    check("demand is the sum of the nodes", admin.column("SELECT demand('wanted', 'g')"), [40])
 
 
 def direct_calls(proxy: Server, p: Session, servers: list[Server], keys: list[str]) -> None:

@@ -168,6 +168,8 @@ INSERT INTO calls VALUES
 	(339, 'dismiss_problem', ARRAY['''bad''', '''paused''', '''default''', '''s''', '''{}'''], '{queue,code,consumer_group,subject,options}'),
 	(340, 'stat_problems', ARRAY['''bad''', '1', '''00000000-0000-0000-0000-000000000000''', '''{}'''], '{queue,max_rows,tenant,options}'),
 	(341, 'stat_history', ARRAY['''bad work''', 'NULL', '''t''', '''1 h''', 'now()', 'NULL', '''{}'''], '{queue,consumer_group,type,period,until,tenant,options}'),
+	(342, 'demand', ARRAY['''bad''', '''default''', '''{}'''], '{queue,consumer_group,options}'),
+	(343, 'stat_demand', ARRAY['''{}'''], '{options}'),
 	(220, 'list_dead_causes', ARRAY['''bad work''', '''e''', '''e''', 'NULL', 'NULL', '''k''', '''{"a": 1}''', '''{"h": 1}''', '''$.a == 1''', '''{}''', '''2020-01-01''', 'now()', 'NULL', '1', '1'],
 		'{queue,cause,error,consumer_group,partition,key,containing,headers,matching,vars,since,before,after,max_rows,max_examined}'),
 	(221, 'search_dead', ARRAY['''bad work''', '''e''', '''e''', 'NULL', 'NULL', '''k''', '''{"a": 1}''', '''{"h": 1}''', '''$.a == 1''', '''{}''', '''2020-01-01''', 'now()', 'NULL', '1', '1'],

@@ -64,5 +64,7 @@ SELECT pg_catalog.pg_extension_config_dump('queen.dismissals', format(
 -- as installed: resume_cron
 -- as installed: stat_history
 -- as installed: stat_problems
+-- as installed: demand
+-- as installed: stat_demand
 -- as installed: dismiss_problem
 

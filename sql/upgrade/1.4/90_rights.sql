@@ -23,7 +23,7 @@ BEGIN
 		object (classid, objid, kind, name, acl, is_statistics) AS (
 			SELECT tableoid, oid, 'SCHEMA', oid::regnamespace::text, nspacl, false FROM pg_namespace
 			UNION ALL
-			SELECT tableoid, oid, 'ROUTINE', oid::regprocedure::text, coalesce(proacl, acldefault('f', proowner)), starts_with(proname, 'stat_')
+			SELECT tableoid, oid, 'ROUTINE', oid::regprocedure::text, coalesce(proacl, acldefault('f', proowner)), starts_with(proname, 'stat_') OR proname = 'demand'
 			FROM pg_proc WHERE pronamespace = 'queen'::regnamespace
 			UNION ALL
 			SELECT tableoid, oid, CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, oid::regclass::text, relacl, starts_with(relname, 'pg_stat_')

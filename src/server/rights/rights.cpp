@@ -43,9 +43,10 @@ constexpr const char *functions_of_readers[] = {
 	"list_job_causes", "list_jobs", "list_key_limits", "list_messages", "list_options", "list_partitions",
 	"list_queues", "list_steps", "list_timers", "next_timer", "peek", "peek_timer", "search_dead", "wait_job",
 	/* those of queen.change_statistics_right() */
-	"list_blocked", "list_limit_stats", "list_problems", "list_queue_stats", "stat_app_workers", "stat_blocked",
-	"stat_consumers", "stat_group_states", "stat_groups", "stat_handlers", "stat_history", "stat_job_types",
-	"stat_limits", "stat_problems", "stat_queue_states", "stat_queues", "sum_queue_stats", "throughput"};
+	"demand", "list_blocked", "list_limit_stats", "list_problems", "list_queue_stats", "stat_app_workers",
+	"stat_blocked", "stat_consumers", "stat_demand", "stat_group_states", "stat_groups", "stat_handlers",
+	"stat_history", "stat_job_types", "stat_limits", "stat_problems", "stat_queue_states", "stat_queues",
+	"sum_queue_stats", "throughput"};
 
 /* They are not about single queues, and an admin of some queues lacks them. */
 constexpr const char *functions_of_no_queue[] = {"list_rights", "maintain", "status"};

@@ -1,0 +1,127 @@
+# queen.demand: how many deliveries run or could run, under each kind of limit, and who may ask where.
+# tier: more
+use strict;
+use warnings;
+
+use FindBin;
+use lib $FindBin::RealBin;
+use Clock;
+use Queen;
+use Sleep;
+use Test::More;
+
+my ($node, $session) = start_sleepy_node('demand', "wal_level = replica\nmax_wal_senders = 5\n");
+
+sub demand { ask('SELECT queen.collect()'); return ask("SELECT queen.demand($_[0])") }
+
+# A work queue with these options, and jobs whose key is an expression of n.
+sub fill
+{
+	my ($queue, $options, $key, $count) = @_;
+
+	ask("SELECT queen.create_queue('$queue', 'work', '$options');
+		SELECT count(queen.enqueue('$queue', '1', key => " . ($key // 'NULL') . ')) FROM generate_series(1, ' . ($count // 1000) . ') n');
+}
+
+sub take { return ask("SELECT count(*) FROM queen.dequeue('$_[0]', $_[1], '5 h')") }
+
+is(ask(q{SELECT queen.demand('unknown')}), 0, 'an unknown queue has none');
+is(ask(q{BEGIN; SELECT FROM queen.enqueue('new', '1'); SELECT queen.demand('new'); COMMIT}), 1, 'a queue that is not collected yet has some');
+
+# ---- work queues ----
+
+foreach (
+	[ 'plain', '{}', undef, 1000, 1000 ],
+	[ 'in_flight', '{"max_in_flight": 2}', undef, 2, 2 ],
+	[ 'rate', '{"rate_limit": 2, "rate_interval": "1 h"}', undef, 2, 2 ],
+	[ 'half_rate', '{"rate_limit": 5, "rate_interval": "1 h"}', undef, 5, 5 ],
+	[ 'one_key', '{"max_in_flight_per_key": 1}', q{'k'}, 1, 1 ],
+	[ 'ten_keys', '{"max_in_flight_per_key": 3}', q{'k' || n % 10}, 30, 30 ],
+	[ 'key_rate', '{"rate_limit_per_key": 4, "rate_interval_per_key": "1 h"}', q{'k' || n % 10}, 40, 40 ],
+	[ 'both', '{"max_in_flight_per_key": 3, "max_in_flight": 7}', q{'k' || n % 10}, 7, 7 ],
+	[ 'keyless', '{"max_in_flight_per_key": 1}', q{CASE WHEN n > 5 THEN 'k' END}, 6, 6 ])
+{
+	my ($queue, $options, $key, $idle, $busy) = @$_;
+
+	fill($queue, $options, $key);
+	is(demand("'$queue'"), $idle, "$queue: before any delivery");
+
+	my $taken = take($queue, 2);
+
+	is(demand("'$queue'"), $busy, "$queue: with some running");
+	$taken += take($queue, 1000);
+	is($taken, $busy, "$queue: and that is what consumers can take");
+}
+
+fill('paused', '{}');
+take('paused', 2);
+is(demand(q{'paused'}), 1000, 'before a pause');
+is(ask(q{SELECT FROM queen.pause('paused'); SELECT queen.demand('paused')}), 2, 'a pause leaves the running jobs, at once');
+
+fill('held', '{}', q{'k' || n % 10});
+ask(q{SELECT queen.configure_key('held', 'k0', '{"max_in_flight_per_key": 0}'), queen.configure_key('held', 'k1', '{"max_in_flight_per_key": 5}')});
+is(demand(q{'held'}), 805, 'keys have limits of their own');
+
+fill('retries', '{"max_in_flight_per_key": 2}', q{'k' || n % 3}, 30);
+ask(q{SELECT count(queen.retry(message_id, receipt, delay => '5 min')) FROM queen.dequeue('retries', 6)}) for 1 .. 5;
+is(demand(q{'retries'}), 1, 'jobs that wait for a retry do not count, but their deliveries do');
+
+fill('many_keys', '{"max_in_flight_per_key": 1}', q{'k' || n % 4000}, 12000);
+cmp_ok(abs(demand(q{'many_keys'}) - 4000), '<', 400, 'many keys are estimated');
+
+fill('kept_up', '{}', undef, 0);
+is(demand(q{'kept_up'}), 0, 'an empty queue has none');
+ask(q{SELECT queen.enqueue('kept_up', '1'); SELECT queen.complete(message_id, receipt) FROM queen.dequeue('kept_up')});
+is(ask(q{SELECT queen.demand('kept_up')}), 1, 'a worker that keeps up is needed');
+is(demand(q{'kept_up'}), 1, 'also after the next collection');
+
+fill('quota', '{"rate_limit": 3, "rate_interval": "10 min"}');
+ask(q{SELECT count(queen.complete(message_id, receipt)) FROM queen.dequeue('quota', 3)});
+pass_time(30) for 1 .. 4;
+is(ask(q{SELECT queen.demand('kept_up'), queen.demand('quota')}), '0|0', 'but not after a minute, even with jobs that a rate holds back');
+pass_time(60) for 1 .. 9;
+is(ask(q{SELECT queen.demand('quota')}), 3, 'the keeper notices when the rate allows more');
+is(ask(q{SELECT queen.demand('retries')}), 6, 'and retries that are due count within the limits of their keys');
+
+# ---- logs ----
+
+ask(q{SELECT count(queen.push('one', '1')), count(queen.push('log', '1', 'p' || n % 8)) FROM generate_series(1, 1000) n});
+is(demand(q{'one', 'g'}), 1, 'a group that does not exist needs a first consumer');
+ask(q{SELECT queen.subscribe('one', 'g'), queen.subscribe('log', 'g'), queen.subscribe('log', 'h'), queen.subscribe('log', 'late', 'latest')});
+is(demand(q{'one', 'g'}), 1, 'a partition is one delivery');
+is(demand(q{'log', 'late'}), 0, 'a group without lag has none');
+ask(q{SELECT count(*) FROM queen.pop('log', 'g', 5, 'p0');
+	SELECT queen.nack(lease, error => 'no', delay => '1 h') FROM queen.pop('log', 'g', 1, 'p1')});
+is(demand(q{'log', 'g'}), 7, 'a leased partition counts, and a blocked one does not');
+is(demand(q{'log'}), 15, 'a log has the sum of its groups');
+ask(q{SELECT queen.configure('log', '{"max_in_flight": 3}')});
+is(demand(q{'log'}), 6, 'each within the limit');
+is(ask(q{SELECT FROM queen.pause('log', 'g'); SELECT queen.demand('log', 'g')}), 1, 'a paused group keeps its lease');
+
+ask(q{SELECT queen.create_queue('delayed', 'log', '{"delayed_processing": "5 min"}'), queen.subscribe('delayed', 'g'), queen.push('delayed', '1')});
+is(demand(q{'delayed'}), 0, 'a message that is too young does not count');
+pass_time(60) for 1 .. 6;
+is(ask(q{SELECT queen.demand('delayed')}), 1, 'until it is old enough');
+
+# ---- callers ----
+
+ask('SELECT queen.collect()');
+is(ask(q{SELECT count(*) > 15, bool_and(demand = queen.demand(queue, consumer_group)) FROM queen.stat_demand()}), 't|t', 'stat_demand agrees');
+ask(q{CREATE ROLE scaler; SELECT queen.grant_reader('scaler', 'plain'); CREATE ROLE monitor IN ROLE pg_monitor});
+is(ask(q{SET ROLE scaler; SELECT queen.demand('plain'), string_agg(queue, ',') FROM queen.stat_demand(); RESET ROLE}), '1000|plain', 'a reader sees its queue');
+like(($node->psql('postgres', q{SET ROLE scaler; SELECT queen.demand('rate')}))[2], qr/permission denied/, 'and no other');
+is(ask(q{SET ROLE monitor; SELECT queen.demand('plain'); RESET ROLE}), 1000, 'pg_monitor may ask');
+like(($node->psql('postgres', q{SELECT queen.demand('plain', 'g')}))[2], qr/Omit consumer_group/, 'a work queue has no groups');
+
+$node->backup('backup');
+
+my $standby = PostgreSQL::Test::Cluster->new('standby');
+
+$standby->init_from_backup($node, 'backup', has_streaming => 1);
+with_clock(sub { $standby->start });
+like(($standby->psql('postgres', q{SELECT queen.demand('plain')}))[2], qr/recovery is in progress/, 'a standby refuses, rather than say 0');
+is($standby->safe_psql('postgres', 'SELECT FROM queen.collect(); SELECT count(*) FROM queen.stat_demand()'), 0, 'and has no metric');
+
+$session->quit;
+check_log($node);
+done_testing();
