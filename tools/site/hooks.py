@@ -59,7 +59,7 @@ def on_files(files: Any, config: Any) -> None:
     for file in BORROWED:
         files.append(File(file.name, str(file.parent), config["site_dir"], config["use_directory_urls"]))
     for file in (EXAMPLES / "README.md", *PROGRAMS):
-        page = File(path_in_site(file), str(TOP), config["site_dir"], config["use_directory_urls"])
+        page = File(str(path_in_site(file)), str(TOP), config["site_dir"], config["use_directory_urls"])
         page.abs_src_path = str(file)
         files.append(page)
 
