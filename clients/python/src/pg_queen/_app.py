@@ -15,7 +15,7 @@ import psycopg
 
 from . import _calls
 from ._codec import DEFAULT, Codec, CodecOption, check_option, default_codec
-from ._defaults import StepOptions, defaults_of, step_options
+from ._defaults import StepOptions, choose_app_defaults, step_options
 from ._deliveries import Delivery, Job, Message
 from ._encoding import Duration, seconds, timestamp, to_name
 from ._exactly_once import in_django_transaction, in_transaction
@@ -122,7 +122,7 @@ class App:
         **steps: Unpack[StepOptions],
     ) -> None:
         self.conninfo = conninfo
-        self._step_options = step_options(defaults_of(defaults), steps)
+        self._step_options = step_options(choose_app_defaults(defaults), steps)
         self._codec = check_option(codec)
         self._parse_float = parse_float
         self._handlers: list[Handler] = []

@@ -39,6 +39,9 @@ _BY_VERSION: Mapping[str, Mapping[str, object]] = {
     },
 }
 
+# What the process's last App has named. Functions such as enqueue_flow belong to no App, and follow this.
+_version_of_app: str | None = None
+
 _traps_met: set[tuple[str, str]] = set()
 
 
@@ -50,6 +53,17 @@ def defaults_of(version: object) -> Mapping[str, object]:
     if str(version) not in _BY_VERSION:
         raise ValueError(f"{source} must be {' or '.join(map(repr, _BY_VERSION))}, not {version!r}")
     return _BY_VERSION[str(version)]
+
+
+def choose_app_defaults(version: str | None) -> Mapping[str, object]:
+    global _version_of_app
+    chosen = defaults_of(version)
+    _version_of_app = version or _version_of_app
+    return chosen
+
+
+def app_defaults() -> Mapping[str, object]:
+    return defaults_of(_version_of_app)
 
 
 def step_options(inherited: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:

@@ -12,7 +12,7 @@ from uuid import UUID
 from . import _calls
 from ._calls import Call, JobInfo, NewJob, Rows
 from ._codec import DEFAULT, Codec, CodecOption, peek, resolve_codec, seal
-from ._defaults import defaults_of, warn_of_trap
+from ._defaults import app_defaults, warn_of_trap
 from ._drivers import Connection, awaitable, blocking, execute, execute_async
 from ._encoding import Duration, interval, seconds, to_choice, to_content, to_json, to_name
 from ._tracing import with_trace
@@ -70,13 +70,13 @@ def enqueue_flow(
     """Adds jobs that need each other in the connection's transaction, and returns their ids in the same order.
 
     queue is for those that name none. With duplicates="flow", a duplicate also drops the jobs that are connected with
-    it, whose ids are then None. Without the argument, QUEEN_DEFAULTS decides.
+    it, whose ids are then None. Without the argument, the defaults of the App decide, or QUEEN_DEFAULTS.
     """
     elements = _calls.listed(jobs)
     if not all(isinstance(job, NewJob) for job in elements):
         raise TypeError("each job of a flow must be a NewJob: write NewJob(message, name=..., needs=[...])")
     queues = {getattr(job, "queue", None) or queue for job in elements}
-    chosen = defaults_of(None).get("duplicates") if duplicates is None else to_choice(duplicates, "job", "flow")
+    chosen = app_defaults().get("duplicates") if duplicates is None else to_choice(duplicates, "job", "flow")
     keyed = [job for job in elements if isinstance(job, NewJob) and job.dedup_key is not None]
 
     def parse(rows: Rows) -> list[UUID | Any]:

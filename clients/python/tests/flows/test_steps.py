@@ -363,12 +363,17 @@ def test_a_retried_child_lets_its_parent_finish(db, q, other, jobs, drain):
 
 
 def test_a_duplicate_flow_adds_nothing(db, q, monkeypatch):
+    monkeypatch.setattr("pg_queen._defaults._version_of_app", None)
     flow = [NewJob("charge", name="charge"), NewJob("receipt", needs=["charge"], dedup_key="order-17")]
     _, receipt = enqueue_flow(db, flow, queue=q.name)
     assert enqueue_flow(db, flow, queue=q.name, duplicates="flow") == [None, receipt]
     with pytest.warns(RuntimeWarning, match="duplicates='flow'"):
         assert None not in enqueue_flow(db, flow, queue=q.name)
     monkeypatch.setenv("QUEEN_DEFAULTS", "1.4")
+    assert enqueue_flow(db, flow, queue=q.name) == [None, receipt]
+    monkeypatch.delenv("QUEEN_DEFAULTS")
+    pg_queen.App(defaults="1.4")
+    pg_queen.App()
     assert enqueue_flow(db, flow, queue=q.name) == [None, receipt]
 
 
