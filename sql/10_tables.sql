@@ -342,7 +342,7 @@ CREATE INDEX messages_keyed_idx ON queen.messages (log_id, priority, key_hash, e
 CREATE INDEX messages_key_in_flight_idx ON queen.messages (log_id, key_hash, visible_at) WHERE state = 'IN_FLIGHT' AND key_hash IS NOT NULL;
 -- the primary key finds the others when they expire
 CREATE INDEX messages_expires_at_idx ON queen.messages (expires_at) WHERE expires_by_id IS NULL;
--- No update is HOT, at fillfactor 70 either. A vacuum takes 34 ms, with a cost delay 348; the threshold is 0.4 MB.
+-- No change of state is HOT, at fillfactor 70 either. A vacuum takes 34 ms, with a cost delay 348; the threshold is 0.4 MB.
 ALTER TABLE queen.messages SET (
 	vacuum_truncate = off, toast.vacuum_truncate = off,
 	autovacuum_vacuum_scale_factor = 0.1, autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_cost_delay = 0,
