@@ -4,6 +4,7 @@
 #   REPS                   rounds; 5, or 3 where they are long
 #   SCALE=1                multiplies the numbers of messages and partitions. The bars are for 1
 #   ONLY=regex, ROWS=regex only the sides, or the workloads, whose name matches
+#   RATE=20                working_jobs: jobs a second
 #   AGE=5, SECONDS_EACH=5  retention: for how many seconds events are kept, and a round lasts
 #   PARTS=regex            handlers: only these of cost, latency, idle and memory; flows: of children, steps, size, snapshot and latency;
 #                          steps: of cost and calls; results: of backlog, chord and get
@@ -45,6 +46,7 @@ use_node() {
 	done
 }
 
+celery_version() { "$python" -Ic 'import celery; print("Celery", celery.__version__)'; }
 redis_version() { redis-cli --version | sed 's/redis-cli/Redis/'; }
 
 # use_old_queen VERSION
@@ -71,12 +73,13 @@ case ${1:-} in
 esac
 case ${1:-} in
 	flows) use_node bullmq pg-boss @dbos-inc/dbos-sdk ;;
-	single_jobs | backlog)
+	working_jobs | single_jobs | backlog)
 		use_node bullmq pg-boss graphile-worker
 		versions+=", $(redis_version)"
 		;;&
 	single_jobs) compile_old_package ;;
-	celery | results) versions+=", Celery $("$python" -Ic 'import celery; print(celery.__version__)'), $(redis_version)" ;;
+	working_jobs) versions+=", $("$python" --version), $(celery_version)" ;;
+	celery | results) versions+=", $(celery_version), $(redis_version)" ;;
 	libraries) versions+=", $("$python" --version), Rails $("$RUBY" -r rails/version -e 'puts Rails.version')" ;;
 	handlers | steps) versions+=", $("$python" --version), psycopg $("$python" -Ic 'import psycopg as p; print(p.__version__, f"({p.pq.__impl__})")')" ;;
 	payloads) use_packages ;;&

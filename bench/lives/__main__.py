@@ -2,10 +2,11 @@
 import signal
 import sys
 
-from . import events, flows, handlers, held_snapshot, keeper, libraries, payloads, results, steps
+from . import events, flows, handlers, held_snapshot, keeper, libraries, payloads, results, steps, working_jobs
 from .servers import Failure
 
 BENCHMARKS = {
+    "working_jobs": working_jobs.run,
     "single_jobs": libraries.single_jobs,
     "backlog": libraries.backlog,
     "celery": libraries.celery,

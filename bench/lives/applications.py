@@ -8,12 +8,15 @@ A program reads commands, one a line, and answers each with a line of JSON:
     wait COUNT                until so many jobs have run since the last wait; answers with their numbers
     elapsed                   answers with the seconds since the worker's first job; only Node
     delete                    the finished jobs; only node_flows.js, which besides has fill and wait
+
+Handlers do nothing, unless Node's option `milliseconds`, or Python's variable MILLISECONDS, makes them sleep.
 """
 import json
 import os
 import select
 import subprocess
 import sys
+from collections.abc import Mapping
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
@@ -61,11 +64,11 @@ class Application:
         """For libraries that keep completed jobs."""
 
 
-def _node(library: str, options: dict[str, int]) -> list[str]:
+def _node(library: str, options: Mapping[str, object]) -> list[str]:
     return [os.environ["NODE"], str(PROGRAMS / "node_app.js"), library, json.dumps(options)]
 
 
-def node(stack: ExitStack, version: Version = CURRENT, **options: int) -> Application:
+def node(stack: ExitStack, version: Version = CURRENT, **options: int | str) -> Application:
     return Application(stack, Postgres(stack, version), "queen.messages", _node("queen", options),
                        QUEEN_PACKAGE=version.node_package)
 
@@ -91,15 +94,22 @@ class PgBoss(Application):
         self.postgres.execute("DELETE FROM pgboss.job WHERE state = 'completed'")
 
 
-def python(stack: ExitStack, library: str, version: Version = CURRENT) -> Application:
+def python(stack: ExitStack, library: str, version: Version = CURRENT, **environment: str) -> Application:
     return Application(stack, Postgres(stack, version), "queen.messages",
                        [sys.executable, str(PROGRAMS / "python_app.py"), library],
-                       PYTHONPATH=f"{version.tree}/clients/python/src")
+                       PYTHONPATH=f"{version.tree}/clients/python/src", **environment)
 
 
-def celery_on_redis(stack: ExitStack, durable: bool) -> Application:
+def celery_on_redis(stack: ExitStack, durable: bool, **environment: str) -> Application:
     return Application(stack, Redis(stack, durable), "celery unacked",
-                       [sys.executable, str(PROGRAMS / "python_app.py"), "celery"])
+                       [sys.executable, str(PROGRAMS / "python_app.py"), "celery"], **environment)
+
+
+def bare_commits(stack: ExitStack, **environment: str) -> Application:
+    server = Postgres(stack, None)
+    server.execute("CREATE TABLE commits (note text)")
+    return Application(stack, server, "commits WHERE false",
+                       [sys.executable, str(PROGRAMS / "python_app.py"), "bare"], **environment)
 
 
 def rails(stack: ExitStack, version: Version = CURRENT) -> Application:

@@ -35,11 +35,11 @@ def tune_plans(app: Application) -> None:
         drain(app, 500)
 
 
-def paced_turns(sides: Mapping[str, Application], rate: int) -> Results:
+def paced_turns(sides: Mapping[str, Application], rate: float, turn: Callable[[Application], Figures]) -> Results:
     """The keeper's periodic work falls into too few turns to reach a median, so each is charged its mean load."""
     servers = {name: app.server for name, app in sides.items() if isinstance(app.server, Postgres)}
     before, start = {name: server.keeper_time() for name, server in servers.items()}, time.monotonic()
-    results = take_turns(sides, lambda app: stream(app, scaled(2 * rate), 1 / rate))
+    results = take_turns(sides, turn)
     seconds = time.monotonic() - start
     for name, server in servers.items():
         share = (server.keeper_time() - before[name]) / seconds / rate
@@ -55,7 +55,7 @@ def compare_streams(title: str, rate: int, makers: Makers) -> dict[str, Sample]:
             app.tell("start")
             stream(app, scaled(100), 0)  # connects
             stream(app, scaled(20), 1 / rate)  # prepares what an idle worker calls
-        paced = paced_turns(sides, rate)
+        paced = paced_turns(sides, rate, lambda app: stream(app, scaled(2 * rate), 1 / rate))
         fastest = take_turns(sides, lambda app: stream(app, scaled(10 * rate), 0), rounds=3)
     cost = paced["all"]
     print_table([title, f"µs a job at {rate} a second", "queen's speed against it", "WAL, bytes",

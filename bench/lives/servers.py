@@ -134,6 +134,12 @@ class Postgres:
                             " txid_snapshot_xmax(txid_current_snapshot())").fetchall()[0]
         return Usage(family_time(self.pid), *written)
 
+    def flushes(self) -> int:
+        """Of the WAL, as far as the processes have handed in their statistics."""
+        if self.db.info.server_version >= 180000:
+            return int(self.value("SELECT sum(fsyncs) FROM pg_stat_io WHERE object = 'wal'"))
+        return int(self.value("SELECT wal_sync FROM pg_stat_wal"))
+
     def keeper_time(self) -> float:
         """Microseconds of queen's keeper in this database; 0 without queen."""
         return sum(process_time(pid) for pid, in self.call(

@@ -4,7 +4,7 @@ const { setTimeout: sleep } = require('node:timers/promises');
 const { Pool } = require('pg');
 
 const FILL_BATCH = 500;
-const { concurrency = 10, prefetch, batchSize, ownPool } = JSON.parse(process.argv[3]);
+const { concurrency = 10, prefetch, batchSize, ownPool, defaults, milliseconds } = JSON.parse(process.argv[3]);
 const payload = (order) => ({ order, state: 'paid', note: 'as an application would enqueue it, with all that belongs to it' });
 
 function die(error) {
@@ -16,17 +16,21 @@ function die(error) {
 const keepOpen = { idleTimeoutMillis: 0 };
 const makePool = (max) => new Pool({ max, ...keepOpen }).on('error', die).on('connect', (client) => client.on('error', die));
 
+// The jobs of a batch run at once.
+const handleAll = (jobs, handle) => (milliseconds ? Promise.all(jobs.map(handle)).then(() => {}) : jobs.forEach(handle));
+
 // work() calls handle with each payload, and returns a function that stops the worker.
 const libraries = {
   async queen() {
     const { Queen, Worker } = require(process.env.QUEEN_PACKAGE);
-    const queen = new Queen(ownPool ? makePool(1) : keepOpen);
+    const chosen = defaults && { defaults }; // older releases lack the option
+    const queen = new Queen(ownPool ? makePool(1) : { ...keepOpen, ...chosen });
     return {
       add: (data) => queen.enqueue('q', data),
       addMany: (many) => queen.enqueueMany('q', many),
       async work(handle) {
-        const worker = new Worker({ concurrency, ...(prefetch && { prefetch }), logger: { info() {}, warn: console.error } });
-        if (batchSize) worker.workBatch('q', async (jobs) => jobs.forEach((job) => handle(job.message)), { batchSize });
+        const worker = new Worker({ concurrency, ...chosen, ...(prefetch && { prefetch }), logger: { info() {}, warn: console.error } });
+        if (batchSize) worker.workBatch('q', async (jobs) => handleAll(jobs, (job) => handle(job.message)), { batchSize });
         else worker.work('q', async (job) => handle(job.message));
         await worker.start();
         return () => worker.stop();
@@ -63,7 +67,7 @@ const libraries = {
       addMany: (many) => boss.insert('q', many.map((data) => ({ data }))),
       async work(handle) {
         const options = { localConcurrency: concurrency, batchSize, burstWhenBatchFull: true, notifyPollingIntervalSeconds: 2 };
-        await boss.work('q', options, async (jobs) => jobs.forEach((job) => handle(job.data)));
+        await boss.work('q', options, async (jobs) => handleAll(jobs, (job) => handle(job.data)));
         return () => boss.offWork('q', { wait: true });
       },
     };
@@ -97,6 +101,7 @@ async function main() {
       firstJobAt = undefined;
       stopWorker = await library.work(({ order }) => {
         firstJobAt ??= performance.now();
+        if (milliseconds) return sleep(milliseconds).then(() => void handled.push(order));
         handled.push(order);
       });
     },
