@@ -15,6 +15,7 @@
 #   make check-versions        check on PostgreSQL 15 to 19, each on a fresh system; root only (see tools/versions.sh)
 #   make check-cross           build for ARM and macOS, and run some regression tests on an emulated ARM (see tools/cross.sh)
 #   make deb dist              Debian packages for each PostgreSQL that is here, and for the program; an archive for PGXN
+#   make release               all that a release publishes, in build/release; PG_MAJOR=18 for one version (see tools/release.sh)
 #   make bench-core            what the calls of src/core/hotlist cost, in pairs of taking and releasing a lock; no server
 #   make lint tidy format unit the parts
 #   make docs                  the manual as a site, in build/site; SERVE=1 serves it on this machine instead
@@ -29,7 +30,7 @@
 # for soak: MINUTES=5 or SECONDS=300, SEED=1, KILL_EVERY=60 (see tools/soak.sh),
 # and for bench: BENCHES="lives push hotlist wake idle timers workqueue state keys rights peers", PGMQ=dir with pgmq's sources, REPS, SECONDS_EACH, SYNC, … (see bench/*.sh).
 
-script_goals := cli install-cli demo psql check check-all check-assert check-changed check-cross check-newest check-release check-versions deb dist bench bench-core soak lint tidy format unit docs reference help
+script_goals := cli install-cli demo psql check check-all check-assert check-changed check-cross check-newest check-release check-versions deb dist release bench bench-core soak lint tidy format unit docs reference help
 
 ifneq ($(filter $(script_goals),$(MAKECMDGOALS)),)
 
@@ -64,6 +65,9 @@ deb:
 
 dist:
 	@tools/dist.sh
+
+release:
+	@tools/release.sh
 
 check-versions:
 	@tools/need.sh versions

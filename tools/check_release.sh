@@ -7,7 +7,7 @@
 #   repeats          the suites that CI leaves out, because they repeat others in another setting, and the program with sanitizers
 #   assert           make check-assert, with a new session for each statement of the TAP tests
 #   states           half-equipped machines (tools/states.sh)
-#   packages         the packages, upgrades, the archive, git and the Dockerfile (test/package/run.sh)
+#   packages         the packages, upgrades, the archive, git, the Dockerfile, and the files of "make release" (test/package/run.sh)
 #   cross            ARM and macOS (tools/cross.sh)
 #   readme           README.md typed on a fresh system (test/docs/typed.sh)
 #   on_call          incidents and their alerts, in real minutes (test/monitoring/on_call.py)
@@ -29,7 +29,7 @@ unset PARTS SUITES TESTS WITHOUT MAKEFLAGS MFLAGS MAKELEVEL PG_CONFIG PG_MAJOR
 dumps=build/versions/dumps
 rm -rf "$dumps"
 mkdir -p build
-[ "$(id -u)" != 0 ] || tools/need.sh versions all python lintian cross || true # now, so that the parts do not compete for apt
+[ "$(id -u)" != 0 ] || tools/need.sh versions all python lintian cross release || true # now, so that the parts do not compete for apt
 
 # These take long and hardly depend on the server. They run on Debian 12, in CI or as repeats, and on Debian 13, which has PostgreSQL 17.
 once="unit pages clients_more clients_package conformance_more conformance_pooled conformance_all bad_day troubles celery_day mixed_hour short_day orders orders_pooled slips monitoring failing_type"
@@ -55,7 +55,7 @@ run_chosen() {
 			repeats) part "what CI leaves out" env CI=true WERROR=1 SUITES="build cli_more pages $repeated_suites" tools/check.sh ;;
 			assert) part "a server with assertions" env QUEEN_FRESH_SESSIONS=1 make --no-print-directory check-assert ;;
 			states) part "half-equipped machines" tools/states.sh ;;
-			packages) part "packages, upgrades, source, image" test/package/run.sh all ;;
+			packages) part "packages, upgrades, image, release" test/package/run.sh all ;;
 			cross) part "ARM and macOS" tools/cross.sh ;;
 			readme) part "the README, typed" test/docs/typed.sh ;;
 			on_call) part "incidents and their alerts" tools/with_program.sh tools/with_server.sh test/monitoring/on_call.py ;;

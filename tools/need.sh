@@ -19,6 +19,7 @@
 #   server-sources   what it takes to build PostgreSQL itself, and valgrind
 #   versions     debootstrap
 #   cross        build + a compiler and an emulator for ARM, and a linker for macOS
+#   release      build + the tools that make .deb, .rpm, gems and npm archives
 #   lintian      Debian's checker of packages
 #   promtool     Prometheus, and its checker of metrics and rules
 #   network      ip and nft, to split a cluster, and openssl for its certificates
@@ -31,7 +32,7 @@
 # cluster is made for a server that is installed, and none that is there is touched.
 . "$(dirname "$0")/env.sh"
 
-usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|bench|soak|docs|site|examples|python|celery|gem|bench-core|server-sources|versions|cross|lintian|promtool|network …"
+usage="usage: tools/need.sh build|cli|npm|browser|test|sanitizers|lint|all|demo|bench|soak|docs|site|examples|python|celery|gem|bench-core|server-sources|versions|cross|release|lintian|promtool|network …"
 [ $# -gt 0 ] || die "$usage"
 
 build=(make compiler server client headers zstd xxhash libpq)
@@ -62,6 +63,7 @@ for set in "$@"; do
 		server-sources) parts+=(make compiler bison flex pkgconf bzip2 zlib lz4 libpq tap valgrind) ;; # libpq brings the headers of OpenSSL
 		versions) parts+=(debootstrap) ;;
 		cross) parts+=("${build[@]}" g++-aarch64-linux-gnu qemu-user lld) ;;
+		release) parts+=("${build[@]}" binutils dpkg-dev rpm ruby npm) ;;
 		lintian | network | promtool) parts+=("$set") ;;
 		*) die "no such set: $set; $usage" ;;
 	esac
@@ -114,6 +116,8 @@ works() {
 		g++-aarch64-linux-gnu) runs aarch64-linux-gnu-g++ ;;
 		qemu-user) runs qemu-aarch64 ;;
 		lld) runs ld.lld ;;
+		dpkg-dev) runs dpkg-source ;;
+		rpm) runs rpmbuild ;;
 		npm) runs node npm ;;
 		compiler) includes ranges && links ;;
 		server) runs "$(pg --bindir)"/{postgres,initdb,pg_ctl,pgbench} ;;

@@ -1,0 +1,44 @@
+# program.sh: the program queen, for any Linux that has the system's libraries of toolchain.sh; to be sourced by tools/release.sh.
+# shellcheck shell=bash disable=SC2154 # the files of this folder share their variables
+
+# The first with closefrom(). No Linux that has OpenSSL 3 has an older one.
+program_glibc=2.34
+
+# make_program ARGUMENT…: for cli/Makefile. The program runs here to write its manual page and completion.
+make_program() {
+	local libraries=("${system_libraries[@]/#lib/-l}") sysroot
+	sysroot=$("$TOP/tools/need_conda.sh" release-program)
+	sysroot=${sysroot%/bin}/x86_64-conda-linux-gnu/sysroot
+	CXX=$cxx mk -s -C "$TOP/cli" BUILD="$work/cli" CXXFLAGS="${flags[*]} --sysroot=$sysroot -ffile-prefix-map=$TOP/=" \
+		CPPFLAGS= LDFLAGS="$link_flags -Wl,--sysroot=$sysroot -s" \
+		library_flags="-isystem$kit/include -DFMT_HEADER_ONLY -DSIMDJSON_THREADS_ENABLED=1" \
+		libraries="$kit/lib/simdjson.o -lbz2 -lcsv -luchardet -lzstd ${libraries[*]%.so.*}" "$@"
+}
+
+build_program() {
+	rm -f "$work/cli/queen" # make does not notice other options of the linker
+	make_program
+	glibc=$program_glibc portable "$work/cli/queen" "${system_libraries[@]}"
+}
+
+# program_tree ROOT PREFIX ARGUMENT…
+program_tree() {
+	rm -rf "$1"
+	make_program install DESTDIR="$1" PREFIX="$2" "${@:3}"
+	install -D -m 644 -t "$1$2/share/doc/queen-cli/licenses" "$kit"/licenses/*
+	install -m 644 "$TOP/LICENSE" "$1$2/share/doc/queen-cli/licenses/queen"
+}
+
+pack_program() {
+	local root=$work/root
+	program_tree "$root" ''
+	make_archive "$root" "$out/queen-cli-$version-linux-amd64.tar.gz"
+
+	# Debian 13 has renamed some of these packages, which still provide the old names.
+	program_tree "$root" /usr ZSH_DIR=share/zsh/vendor-completions
+	gzip -9n "$root/usr/share/man/man1/queen.1"
+	make_deb "$root" queen-cli "libc6 (>= $program_glibc), libpq5 (>= 12), libcurl4 (>= 7.84), libssl3, libarchive13, libexpat1, liblzma5, zlib1g"
+
+	program_tree "$root" /usr
+	make_rpm "$root" queen-cli "command line, web pages and worker for queues in PostgreSQL" "libcurl >= 7.84"
+}
