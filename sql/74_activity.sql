@@ -95,7 +95,7 @@ COMMENT ON FUNCTION queen.list_limit_stats(text, integer) IS
 CREATE FUNCTION queen.demand(queue text, consumer_group text DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_demand';
 COMMENT ON FUNCTION queen.demand(text, text, jsonb) IS
-'Returns how many deliveries run or could run within the limits, as of the last collection: jobs, or for a log the partitions of a group, or of all groups. It is at least 1 after a delivery in the last minute, and for a queue that is not collected yet or a new group that has messages. An unknown queue has 0. Under limits per key, it counts up to 10,000 ready jobs, and estimates beyond 1,000 keys. Error: 55000 on a standby.';
+'Returns how many deliveries run or could run within the limits, as of the last collection: jobs, or for a log the partitions of a group, or of all groups. It is at least 1 after a delivery in the last minute, and whenever the collection may have missed work. A queue that your tenant lacks has 0. Under limits per key, it counts up to 10,000 ready jobs, and estimates if there are many keys. Error: 55000 on a standby.';
 
 CREATE FUNCTION queen.stat_demand(options jsonb DEFAULT NULL,
 	OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT demand bigint)

@@ -1,11 +1,13 @@
 /*
  * demand.cpp: applying the limits to what is ready. See demand.h.
  *
- * Tables are read only for a limited queue that has ready messages, and then a bounded number of rows.
+ * Tables are read only for a limited queue that has ready messages, and then a bounded number of index entries.
  *
  * Raises. Locks: AccessShareLock on tables; a ledger's, briefly. Runs in the keeper and in backends, also on a standby.
  */
 #include "monitor/demand.h"
+
+#include <algorithm>
 
 #include "limits/holds.h"
 #include "log/pop/leases.h"
@@ -22,9 +24,14 @@ namespace queen
 namespace
 {
 
-/* Where keys have limits, jobs are counted one by one up to this many, and so many keys of each priority are examined. */
+/* Where keys have limits, jobs are counted one by one, up to this many. */
 constexpr int64 max_counted_jobs = 10000;
-constexpr int max_examined_keys = 1000;
+
+/* Work is measured in index entries. The queues whose keys have limits share what a collection may spend. */
+constexpr int64 work_of_collection = 100000;
+constexpr int64 max_work_of_scan = 25000;
+constexpr int64 min_work_of_scan = 100;
+constexpr int64 work_of_key = 15;
 
 struct KeyRoom
 {
@@ -36,10 +43,13 @@ struct KeyRoom
 struct KeyCensus
 {
 	Admission *admission;
-	TimestampTz now;
 	int64 wanted;
+	int64 work_of_scan;
+	int64 work_left;
 	int64 allowed;
+	bool is_sample;
 	MessageTable messages;
+	IndexScan scan;
 	LocalHash<KeyRoom> rooms;
 };
 
@@ -57,6 +67,7 @@ count_job(KeyCensus *census, int64 key)
 			const ledger::Limit limit =
 				ledger::with_override(admission->limits.per_key, admission_override(admission, key));
 
+			census->work_left -= work_of_key;
 			room = census->rooms.enter(key);
 			room->left = limit_room(admission, key, limit);
 		}
@@ -68,68 +79,76 @@ count_job(KeyCensus *census, int64 key)
 	return true;
 }
 
-/* Retries are not indexed by key. Dequeues move refused ones to the keys' index, so the first ones suffice. */
 void
-count_retries(KeyCensus *census, int16 priority)
+begin_scan(KeyCensus *census, MarkedIndex index)
 {
-	const MarkKey mark = {census->messages.install_id, census->admission->log_id, priority, MarkedIndex::in_flight};
-	IndexScan scan;
+	message_scan_open(&census->scan, &census->messages, index, nullptr);
+	census->work_left = census->work_of_scan;
+}
 
-	message_scan_open(&scan, &census->messages, mark.index, nullptr);
-	message_scan_start_until(&scan, mark.index, mark.log_id, priority, scan_mark(&mark), census->now);
-	for (int i = 0; i < max_examined_keys && census->allowed < census->wanted && index_scan_next(&scan); i++)
-		(void) count_job(census, slot_attisnull(scan.slot, message_col_key_hash + 1)
-									 ? ledger::no_key
-									 : slot_int8(scan.slot, message_col_key_hash));
-	index_scan_close(&scan);
+bool
+next_job(KeyCensus *census, ScanDirection direction = ForwardScanDirection)
+{
+	return census->allowed < census->wanted && index_scan_next_within(&census->scan, direction, &census->work_left);
 }
 
 void
-count_keyless(KeyCensus *census, int16 priority)
+end_scan(KeyCensus *census)
 {
-	const MarkKey mark = {census->messages.install_id, census->admission->log_id, priority, MarkedIndex::ready};
-	IndexScan scan;
-
-	message_scan_open(&scan, &census->messages, mark.index, nullptr);
-	message_scan_start_until(&scan, mark.index, mark.log_id, priority, scan_mark(&mark), keyed_orders - 1);
-	while (census->allowed < census->wanted && index_scan_next(&scan))
-		census->allowed++;
-	index_scan_close(&scan);
+	census->is_sample |= census->work_left < 0;
+	index_scan_close(&census->scan);
 }
 
+int64
+key_of_job(const KeyCensus *census)
+{
+	TupleTableSlot *slot = census->scan.slot;
+
+	return slot_attisnull(slot, message_col_key_hash + 1) ? ledger::no_key : slot_int8(slot, message_col_key_hash);
+}
+
+/* The retries that are due, or the new jobs without a key. */
+void
+count_from_mark(KeyCensus *census, int16 priority, MarkedIndex index, int64 until)
+{
+	const MarkKey mark = {census->messages.install_id, census->admission->log_id, priority, index};
+
+	begin_scan(census, index);
+	message_scan_start_until(&census->scan, index, mark.log_id, priority, scan_mark(&mark), until);
+	while (next_job(census))
+		(void) count_job(census, key_of_job(census));
+	end_scan(census);
+}
+
+/* Scans backward, because a held snapshot keeps the entries of a key's finished jobs in front of the others. */
 void
 count_keyed(KeyCensus *census, int16 priority)
 {
 	const int64 before = census->allowed;
 	int64 key = ledger::no_key;
-	int examined = 0;
-	IndexScan scan;
 
-	message_scan_open(&scan, &census->messages, MarkedIndex::keyed, nullptr);
-	index_scan_start(&scan, {census->admission->log_id, priority});
-	while (census->allowed < census->wanted && index_scan_next(&scan))
+	begin_scan(census, MarkedIndex::keyed);
+	index_scan_start(&census->scan, {census->admission->log_id, priority});
+	while (next_job(census, BackwardScanDirection))
 	{
-		const int64 next = slot_int8(scan.slot, message_col_key_hash);
-
-		if (next != key && examined++ == max_examined_keys)
-		{
-			/* hashes are evenly spread, so the keys so far are a fair sample of all */
-			const double estimate = (double) (census->allowed - before) * (double) last_key_hash / (double) next;
-
-			census->allowed = before + (int64) Min(estimate, (double) census->wanted);
-			break;
-		}
-		key = next;
+		key = key_of_job(census);
 		if (!count_job(census, key))
-			index_scan_start(&scan, {census->admission->log_id, priority, {key_above, key}});
+			index_scan_start(&census->scan, {census->admission->log_id, priority, {key_below, key}});
 	}
-	index_scan_close(&scan);
+	if (census->work_left < 0)
+	{
+		/* hashes are evenly spread, so the keys so far are a fair sample of all */
+		const double share = (double) (last_key_hash - key + 1) / (double) last_key_hash;
+
+		census->allowed = before + (int64) Min((double) (census->allowed - before) / share, (double) census->wanted);
+	}
+	end_scan(census);
 }
 
 int64
-allowed_by_keys(Admission *admission, const QueueState *queue, TimestampTz now)
+allowed_by_keys(Admission *admission, const QueueState *queue, TimestampTz now, int64 work)
 {
-	KeyCensus census = {admission, now, Min(queue->demand.startable, max_counted_jobs)};
+	KeyCensus census = {admission, Min(queue->demand.startable, max_counted_jobs), work};
 
 	census.rooms.create("queen room of keys");
 	message_table_open(&census.messages, AccessShareLock);
@@ -137,16 +156,17 @@ allowed_by_keys(Admission *admission, const QueueState *queue, TimestampTz now)
 		if (const Gauges &gauges = queue->gauges[priority - priority_low]; gauges.ready > 0)
 		{
 			if (gauges.lapsed > 0)
-				count_retries(&census, priority);
-			count_keyless(&census, priority);
+				count_from_mark(&census, priority, MarkedIndex::in_flight, now);
+			count_from_mark(&census, priority, MarkedIndex::ready, keyed_orders - 1);
 			count_keyed(&census, priority);
 		}
 	message_table_close(&census.messages);
-	return Min(census.allowed, census.wanted);
+	/* a sample may miss the only jobs that can run, and 0 would strand them */
+	return std::clamp(census.allowed, (int64) census.is_sample, census.wanted);
 }
 
 void
-apply_limits(const QueueState *queue, int64 group_id, Demand *demand, TimestampTz now)
+apply_limits(const QueueState *queue, int64 group_id, Demand *demand, TimestampTz now, int64 work)
 {
 	const int64 ready = demand->startable;
 	QueueRow row;
@@ -166,7 +186,7 @@ apply_limits(const QueueState *queue, int64 group_id, Demand *demand, TimestampT
 		demand->startable = Min(demand->startable, Max(limits.total.in_flight - demand->running, 0));
 	if (group_id == 0 && demand->startable > 0 &&
 		(limits.per_key.in_flight > 0 || limits.per_key.rate > 0 || limits.overrides.any))
-		demand->startable = allowed_by_keys(&admission, queue, now);
+		demand->startable = allowed_by_keys(&admission, queue, now, work);
 	/* time alone ends a rate's refusal, and without workers nothing else would wake the database */
 	if (demand->startable == 0 && ready > 0 && limits.count_rates())
 		agenda_foresee(Chore::statistics);
@@ -178,10 +198,15 @@ void
 demand_collect(Collection *collection)
 {
 	MemoryContext per_scope = AllocSetContextCreate(CurrentMemoryContext, "queen demand", ALLOCSET_DEFAULT_SIZES);
+	const int64 limited = std::ranges::count_if(collection->queues, [](const QueueState &queue) {
+		return queue.kind == QueueKind::work && queue.limited && queue.total.ready > 0;
+	});
+	const int64 work = std::clamp(work_of_collection / Max(limited, 1), min_work_of_scan, max_work_of_scan);
 	const auto limit = [&](const QueueState *queue, int64 group_id, Demand *demand) {
 		if (queue->limited && demand->startable > 0)
-			(void) unless_damaged(
-				[&] { with_row_context(per_scope, [&] { apply_limits(queue, group_id, demand, collection->now); }); });
+			(void) unless_damaged([&] {
+				with_row_context(per_scope, [&] { apply_limits(queue, group_id, demand, collection->now, work); });
+			});
 	};
 
 	for (QueueState &queue : collection->queues)

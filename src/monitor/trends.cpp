@@ -134,7 +134,7 @@ trends_collect(Collection *collection)
 }
 
 bool
-trend_has_delivery(const QueueState &queue, const GroupState *group, TimestampTz since)
+trend_has_moved(const QueueState &queue, const GroupState *group, TrendEvent event)
 {
 	const TrendPass pass = {own_install_id()};
 	const Trend &collected = group != nullptr ? group->trend : queue.trend;
@@ -144,8 +144,7 @@ trend_has_delivery(const QueueState &queue, const GroupState *group, TimestampTz
 		add_events(pass, EventScope::group, queue.queue_id, group->group_id, &current);
 	else
 		add_queue_events(pass, queue, &current);
-	return collected.last[trend_delivered] > since ||
-		   current.counts[trend_delivered] > collected.counts[trend_delivered];
+	return current.counts[event] > collected.counts[event];
 }
 
 } // namespace queen

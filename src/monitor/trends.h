@@ -14,8 +14,8 @@ namespace queen
 /* Fill in each Trend, except at_limit. Needs the totals of the queues. Raises for memory only. */
 void trends_collect(Collection *collection);
 
-/* Has a published work queue, or group, had a delivery after that time, even after its collection? */
-bool trend_has_delivery(const QueueState &queue, const GroupState *group, TimestampTz since);
+/* Has a published queue, or with a group that group, had such an event since its collection? */
+bool trend_has_moved(const QueueState &queue, const GroupState *group, TrendEvent event);
 
 } // namespace queen
 

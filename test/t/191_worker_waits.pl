@@ -22,6 +22,8 @@ foreach my $case ([ 'jobs', q{SELECT queen.enqueue('jobs', '1')} ], [ 'log/g', q
 	is(finish_wait($wait)->{ready}[0]{queue}, $source =~ s{/.*}{}r, "$source: a wait without slots names the queue that is ready");
 	$wait = start_wait($worker, $source, 5, [ on('complete', take($worker, $source, 1)) ]);
 	is(seen($worker, 'state, held'), 'idle|0', "$source: a wait commits its reports before it sleeps");
+	is(sql(q{SELECT count(*), count(backend_xmin), count(backend_xid) FROM pg_stat_activity WHERE state = 'active' AND query ~ '^CALL queen.worker_wait'}),
+		'1|0|0', "$source: and holds back no vacuum");
 	sql($send);
 
 	my $result = finish_wait($wait);

@@ -69,16 +69,49 @@ is(demand(q{'retries'}), 1, 'jobs that wait for a retry do not count, but their 
 fill('many_keys', '{"max_in_flight_per_key": 1}', q{'k' || n % 4000}, 12000);
 cmp_ok(abs(demand(q{'many_keys'}) - 4000), '<', 400, 'many keys are estimated');
 
+# The only key that has room is the one that a sample reaches last.
+fill('spent_keys', '{"rate_limit_per_key": 1, "rate_interval_per_key": "1 day"}', q{'k' || n % 3000}, 6000);
+ask(q{SELECT count(queen.complete(message_id, receipt)) FROM queen.dequeue('spent_keys', 1000)}) for 1 .. 3;
+ask(q{SELECT queen.configure_key('spent_keys', headers ->> 'queen_key', '{"rate_limit_per_key": 2}')
+	FROM queen.messages JOIN queen.queues USING (log_id) WHERE name = 'spent_keys' ORDER BY key_hash LIMIT 1});
+
+fill('open', '{"max_in_flight_per_key": 1}', q{'k'}, 10);
+
+my $other = background($node);
+
+$other->query_safe(q{BEGIN; SELECT FROM queen.dequeue('open')});
+is(demand(q{'open'}), 1, 'a job that runs in an open transaction counts');
+
+# With a snapshot held, finished jobs stay in the index of keys.
+sub buffers_of_collection
+{
+	my @counts = ask('EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) SELECT queen.collect()') =~ /"Shared (?:Hit|Read) Blocks": (\d+)/g;
+
+	return $counts[0] + $counts[1];
+}
+
+$other->query_safe(q{ROLLBACK; BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1});
+fill('snapshot', '{"max_in_flight_per_key": 1000}', q{'k' || n % 2}, 23000);
+
+my $buffers = buffers_of_collection();
+
+ask(q{SELECT count(queen.complete(message_id, receipt)) FROM queen.dequeue('snapshot', 1000)}) for 1 .. 20;
+is(demand(q{'snapshot'}), 2000, 'under a held snapshot');
+cmp_ok(buffers_of_collection(), '<', $buffers + 2000, 'the finished jobs of a key are not read');
+$other->quit;
+
 fill('kept_up', '{}', undef, 0);
 is(demand(q{'kept_up'}), 0, 'an empty queue has none');
-ask(q{SELECT queen.enqueue('kept_up', '1'); SELECT queen.complete(message_id, receipt) FROM queen.dequeue('kept_up')});
-is(ask(q{SELECT queen.demand('kept_up')}), 1, 'a worker that keeps up is needed');
-is(demand(q{'kept_up'}), 1, 'also after the next collection');
+ask(q{SELECT queen.enqueue('kept_up', '1')});
+is(ask(q{SELECT queen.demand('kept_up')}), 1, 'its first job counts before the next collection');
+ask(q{SELECT queen.complete(message_id, receipt) FROM queen.dequeue('kept_up')});
+is(demand(q{'kept_up'}), 1, 'a worker that keeps up is needed');
 
 fill('quota', '{"rate_limit": 3, "rate_interval": "10 min"}');
 ask(q{SELECT count(queen.complete(message_id, receipt)) FROM queen.dequeue('quota', 3)});
 pass_time(30) for 1 .. 4;
 is(ask(q{SELECT queen.demand('kept_up'), queen.demand('quota')}), '0|0', 'but not after a minute, even with jobs that a rate holds back');
+is(ask(q{SELECT queen.demand('spent_keys')}), 1, 'a sample that finds no room strands no job');
 pass_time(60) for 1 .. 9;
 is(ask(q{SELECT queen.demand('quota')}), 3, 'the keeper notices when the rate allows more');
 is(ask(q{SELECT queen.demand('retries')}), 6, 'and retries that are due count within the limits of their keys');
@@ -112,6 +145,14 @@ is(ask(q{SET ROLE scaler; SELECT queen.demand('plain'), string_agg(queue, ',') F
 like(($node->psql('postgres', q{SET ROLE scaler; SELECT queen.demand('rate')}))[2], qr/permission denied/, 'and no other');
 is(ask(q{SET ROLE monitor; SELECT queen.demand('plain'); RESET ROLE}), 1000, 'pg_monitor may ask');
 like(($node->psql('postgres', q{SELECT queen.demand('plain', 'g')}))[2], qr/Omit consumer_group/, 'a work queue has no groups');
+
+ask(q{ALTER SYSTEM SET queen.collect_interval = 0});
+$node->reload;
+eventually(q{SELECT current_setting('queen.collect_interval') = '0'});
+is(demand(q{'kept_up'}), 0, 'a collection by hand is trusted');
+ask(q{SELECT queen.enqueue('plain', '1')});
+advance_clock(120);
+is(ask(q{SELECT queen.demand('kept_up')}), 1, 'until it is stale');
 
 $node->backup('backup');
 

@@ -291,6 +291,23 @@ index_scan_next(IndexScan *scan, ScanDirection direction)
 }
 
 bool
+index_scan_next_within(IndexScan *scan, ScanDirection direction, int64 *entries)
+{
+	MemoryContext caller = MemoryContextSwitchTo(scan->context);
+	bool found = false;
+
+	while (!found && --*entries >= 0 && (scan->desc->xs_heap_continue || next_entry(scan, direction)))
+	{
+		CHECK_FOR_INTERRUPTS();
+		found = index_fetch_heap(scan->desc, scan->slot) &&
+				(scan->desc->xs_snapshot == scan->snapshot ||
+				 table_tuple_satisfies_snapshot(scan->table, scan->slot, scan->snapshot));
+	}
+	MemoryContextSwitchTo(caller);
+	return found;
+}
+
+bool
 index_scan_next_entry(IndexScan *scan, ScanDirection direction)
 {
 	MemoryContext caller = MemoryContextSwitchTo(scan->context);

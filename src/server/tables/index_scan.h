@@ -117,6 +117,9 @@ void index_scan_set_snapshot(IndexScan *scan, Snapshot snapshot);
 /* Fetch the next row into scan->slot. Returns false at the end. */
 bool index_scan_next(IndexScan *scan, ScanDirection direction = ForwardScanDirection);
 
+/* The same, but visit at most so many entries, live or dead. *entries is counted down, and negative if that ended it. */
+bool index_scan_next_within(IndexScan *scan, ScanDirection direction, int64 *entries);
+
 /*
  * Fetch the next index entry, live or dead, without reading the table. Set scan->entries before index_scan_start.
  * index_scan_entry returns a non-null column of it (from 1), valid until the next call.
