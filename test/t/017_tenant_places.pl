@@ -275,7 +275,7 @@ SELECT DISTINCT p.proname::text AS routine,
 				WHEN p.proname = 'cancel_jobs' THEN '''ready''' WHEN p.proname IN ('retry_dead', 'delete_dead') THEN 'before => ''infinity'''
 				WHEN p.proname = 'follow' THEN format('after => %L', t.position) END)) AS call
 FROM tenants t, pg_proc p LEFT JOIN LATERAL unnest(p.proargnames) WITH ORDINALITY a (name, i) ON a.i <= p.pronargs - p.pronargdefaults
-WHERE p.pronamespace = 'queen'::regnamespace AND has_function_privilege('ta', p.oid, 'EXECUTE') AND p.proname !~ '^(stat_|throughput|list_problems|list_blocked|(list|sum)_.*_stats|.*capture|backfill|deleted_until)' -- see 102_own_statistics, 166_problems and 336_capture_rights
+WHERE p.pronamespace = 'queen'::regnamespace AND has_function_privilege('ta', p.oid, 'EXECUTE') AND p.proname !~ '^(stat_|demand|throughput|list_problems|list_blocked|(list|sum)_.*_stats|.*capture|backfill|deleted_until)' -- see 102_own_statistics, 166_problems and 336_capture_rights
 GROUP BY t.name, t.position, p.oid;
 
 -- Results that carry no mark are recognized by what each tenant gets itself.

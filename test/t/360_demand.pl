@@ -143,6 +143,8 @@ is(ask(q{SELECT count(*) > 15, bool_and(demand = queen.demand(queue, consumer_gr
 ask(q{CREATE ROLE scaler; SELECT queen.grant_reader('scaler', 'plain'); CREATE ROLE monitor IN ROLE pg_monitor});
 is(ask(q{SET ROLE scaler; SELECT queen.demand('plain'), string_agg(queue, ',') FROM queen.stat_demand(); RESET ROLE}), '1000|plain', 'a reader sees its queue');
 like(($node->psql('postgres', q{SET ROLE scaler; SELECT queen.demand('rate')}))[2], qr/permission denied/, 'and no other');
+ask(q{CREATE ROLE acme LOGIN; ALTER ROLE acme SET queen.tenant = '6f1c9a52-31c8-4f4e-9c1d-2b7a0e4f8d10'; SELECT queen.grant_reader('acme')});
+is($node->safe_psql('postgres', q{SELECT queen.demand('plain'), count(*) FROM queen.stat_demand()}, extra_params => [ '-U', 'acme' ]), '0|0', 'another tenant sees none');
 is(ask(q{SET ROLE monitor; SELECT queen.demand('plain'); RESET ROLE}), 1000, 'pg_monitor may ask');
 like(($node->psql('postgres', q{SELECT queen.demand('plain', 'g')}))[2], qr/Omit consumer_group/, 'a work queue has no groups');
 
