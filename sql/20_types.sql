@@ -15,7 +15,7 @@ CREATE TYPE queen.message AS (
 	lease_until     timestamptz
 );
 COMMENT ON TYPE queen.message IS
-'A message of a log queue. JSON is returned in "message" and bytes in "payload"; the other column is null. msg_offset orders the messages of a partition. attempt counts the deliveries to the group, this one included. lease is for queen.ack, queen.nack, queen.extend and queen.release; it is null with auto_ack and in queen.peek.';
+'A message of a log queue. JSON is in "message", and bytes in "payload". "attempt" counts the group''s deliveries from 1. "lease" is null with auto_ack and in queen.peek.';
 
 CREATE TYPE queen.delivery AS (
 	queue           text,
@@ -31,4 +31,4 @@ CREATE TYPE queen.delivery AS (
 	visible_until   timestamptz
 );
 COMMENT ON TYPE queen.delivery IS
-'A message of a work queue. Pass message_id and receipt to queen.complete, queen.retry or queen.change_visibility before visible_until. JSON is returned in "message" and bytes in "payload"; the other column is null. attempt counts the deliveries, this one included.';
+'A delivered job, whose receipt is valid until visible_until. JSON is in "message", and bytes in "payload". "attempt" counts from 1.';

@@ -10,7 +10,7 @@ RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_de
 COMMENT ON FUNCTION queen.declare_queue(text, text, jsonb) IS
 'Like queen.create_queue, for an application to call at every start: a call that changes nothing neither writes nor waits. Options are merged into earlier declarations, and null withdraws one. Passing options also requires the consumer privilege on the whole queue. A missing queue raises 42704 if queen.auto_create is off.
 
-An option that an admin has set keeps its value, with a notice, until queen.configure sets it to null. Only admins and the role whose declaration created the queue can change options that delete data: message_ttl, on_expiry, "retention", completed_retention, group_expiry, dead_retention, and, once they are on, keep_finished and record_producer. For other roles they stay unchanged, with a warning (01007).';
+An option that an admin has set keeps its value, with a notice, until queen.configure sets it to null. Only admins and the role whose declaration created the queue can change options that delete data: message_ttl, on_expiry, "retention", completed_retention, group_expiry, dead_retention, and, once they are on, keep_finished and record_producer. Others only get a warning (01007).';
 
 CREATE FUNCTION queen.configure(queue text, options jsonb)
 RETURNS jsonb LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_configure';
@@ -23,7 +23,7 @@ CREATE FUNCTION queen.list_options(queue text, consumer_group text DEFAULT NULL,
 	OUT name text, OUT value jsonb, OUT source text, OUT application_value jsonb, OUT library_value jsonb, OUT server_value jsonb)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 25 AS 'MODULE_PATHNAME', 'queen_list_options';
 COMMENT ON FUNCTION queen.list_options(text, text, jsonb) IS
-'Returns each option''s value and its "source", the first of these that sets it: "admin" (queen.configure, queen.create_queue), "application" (queen.declare_queue, or a worker''s code), "library" (its retry defaults) and "server". The last three columns show the values of the lower layers. In a log queue, name a consumer group to see its library''s defaults. "options" is reserved.';
+'Returns each option''s value and its "source", the first of these that sets it: "admin" (queen.configure, queen.create_queue), "application" (queen.declare_queue, or a worker''s code), "library" (its retry defaults) and "server". The last three columns show the values of the lower layers. In a log queue, name a consumer group to see its library''s defaults.';
 
 CREATE FUNCTION queen.list_queues(
 	OUT queue text, OUT kind text, OUT partitions bigint, OUT options jsonb, OUT created_at timestamptz)

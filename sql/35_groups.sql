@@ -3,7 +3,7 @@
 CREATE FUNCTION queen.subscribe(queue text, consumer_group text, start text DEFAULT 'earliest', expires interval DEFAULT NULL)
 RETURNS void LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_subscribe';
 COMMENT ON FUNCTION queen.subscribe(text, text, text, interval) IS
-'Creates a consumer group, and its log queue as a first push would. "start" is "earliest", "latest", or a timestamp in the past, with a WARNING if retention has deleted messages since then. An existing group keeps its position and expiry; to move it, use queen.seek. Waits up to queen.flush_timeout for a transaction that is creating the same group (QN002).
+'Creates a consumer group, and its log queue as a first push would. "start" is "earliest", "latest", or a timestamp in the past, with a WARNING if retention has deleted messages since then. An existing group keeps its position and expiry. Waits up to queen.flush_timeout for a transaction that is creating the same group (QN002).
 
 With "expires" (1 minute to 10 years), the group is unsubscribed after being idle for that long. A later pop recreates it at the earliest message, so let each worker subscribe when it starts.';
 
@@ -15,9 +15,9 @@ COMMENT ON FUNCTION queen.unsubscribe(text, text) IS
 CREATE FUNCTION queen.seek(queue text, consumer_group text, msg_offset bigint, partition text DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_seek';
 COMMENT ON FUNCTION queen.seek(text, text, bigint, text) IS
-'Makes msg_offset the next message that a group gets, and returns the number of partitions. An offset that is no longer retained means the oldest message, and one past the end means the end. Without "partition", it moves the group in every partition, and warns if that skips messages. A negative offset raises 22023. Attempts are reset, and retry delays and leases end.
+'Makes msg_offset a group''s next message, and returns the number of partitions. An offset outside the retained messages means the nearer end. Without "partition", it moves the group in every partition, and warns if that skips messages. A negative offset raises 22023. Attempts are reset, and retry delays and leases end.
 
-A replay gives each event once, even if its dead letter was retried. It raises a WARNING if retention has deleted a part. Waits for a transaction that retries dead letters of the queue.';
+It warns if retention has deleted part of the replay. Waits for a transaction that retries dead letters of the queue.';
 
 CREATE FUNCTION queen.seek_to_time(queue text, consumer_group text, at timestamptz, partition text DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_seek_to_time';
@@ -32,7 +32,7 @@ COMMENT ON FUNCTION queen.seek_to_end(text, text, text) IS
 CREATE FUNCTION queen.deleted_until(queue text, partition text DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_deleted_until';
 COMMENT ON FUNCTION queen.deleted_until(text, text, jsonb) IS
-'Returns when the newest message that retention has deleted from a log queue, or from one partition, was pushed. A replay from any later time is complete. Null means that retention has deleted nothing.';
+'Returns when the newest message that retention has deleted from a log or partition was pushed, or null. A replay from any later time is complete.';
 
 CREATE FUNCTION queen.pause(queue text, consumer_group text DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_pause';

@@ -7,8 +7,8 @@ COMMENT ON FUNCTION queen.declare_capture(regclass, text, jsonb) IS
 
 - "operations": some of "insert", "update", "delete" and "truncate"; by default all.
 - "columns": the columns to send besides the key; by default all, including those added later.
-- "old": if true, "before" holds all these columns, and not only the key.
-- truncate_event: if true, TRUNCATE sends one event "t" to each partition instead of a "d" for each row.
+- "old": "before" holds all these columns, and not only the key.
+- truncate_event: TRUNCATE sends one event "t" to each partition instead of a "d" for each row.
 - partition_by: the columns whose values choose an event''s partition; by default the primary key.
 - "partitions": how many there are; by default 64, at most 10,000.
 
@@ -25,7 +25,7 @@ COMMENT ON PROCEDURE queen.backfill(regclass, text, jsonb) IS
 'Sends each row of a captured table as an event with "op" "r", in order with its changes. It commits after each batch, so it cannot run in a transaction block (2D000). You must own the table. The options are:
 
 - consumer_group: only this group gets the events. It must exist (42704).
-- "resume": if true, continues an interrupted backfill for the same group, or for all groups. If there is none, it starts at the first row.';
+- "resume": continues an interrupted backfill for the same group, or for all groups. If there is none, it starts at the first row.';
 
 CREATE FUNCTION queen.list_captures(options jsonb DEFAULT NULL, OUT source regclass, OUT queue text, OUT options jsonb, OUT problem text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 20 AS 'MODULE_PATHNAME', 'queen_list_captures';

@@ -7,18 +7,9 @@ RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_
 COMMENT ON FUNCTION queen.schedule(text, text, jsonb, timestamptz, interval, text, text, interval, jsonb, text, text) IS
 'Creates a timer, and returns the id that its message will have. The verdict is "scheduled" for a new timer_key, and "rescheduled" or "kept" for an existing one, or too_late if that one is firing.
 
-Arguments:
-  queue: a queue of either kind. An argument for the other kind raises 42809
-  timer_key: a name by which you can replace or cancel the timer
-  message: any JSON value
-  deliver_at: when the message is due
-  delay: the time until then; pass either this or deliver_at (22023)
-  partition: for a log queue; cannot be combined with "priority", "ttl" or "key" (22023)
-  priority: for a work queue: high, medium or low
-  ttl: for a work queue: the time to live after the timer fires, 1 s to 3650 days
-  headers: a JSON object that is delivered with the message
-  mode: "replace" gives an existing timer a new message, time, partition and id; "keep" leaves it alone and returns its id. Other values raise 22023
-  key: for a work queue: as in queen.enqueue';
+Pass either deliver_at or "delay" (22023). As "mode", "replace" gives an existing timer a new message, time, partition and id; "keep" leaves it alone and returns its id; others raise 22023.
+
+"partition" is for a log queue. "priority", "ttl" (counted from the firing) and "key" are for a work queue, as in queen.enqueue. Mixing the two raises 22023, and the wrong kind of queue 42809.';
 
 CREATE FUNCTION queen.schedule_bytes(queue text, timer_key text, payload bytea, deliver_at timestamptz DEFAULT NULL,
 	delay interval DEFAULT NULL, partition text DEFAULT 'Default', priority text DEFAULT NULL, ttl interval DEFAULT NULL,
@@ -76,20 +67,9 @@ RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_
 COMMENT ON FUNCTION queen.declare_cron(text, text, text, jsonb, text, text, text, jsonb, text, jsonb, bytea) IS
 'Creates or replaces a cron rule, and returns when it is next due. The verdict is "scheduled" for a new rule and "rescheduled" for an existing one, or too_late if that one is firing, in which case try again. If "cron" and "timezone" are unchanged, the rule keeps its next time, and remembers its previous job.
 
-Arguments:
-  queue: a queue of either kind. A missing one becomes a log, with a WARNING, unless you pass "key" or some option
-  timer_key: the name of the rule
-  cron: the schedule, which must be valid and match some time (22023)
-  message: any JSON value
-  timezone: the time zone of the schedule; an unknown one raises 22023
-  misfire: what to do after an outage: "once" or "skip" (22023)
-  partition: for a log queue
-  headers: a JSON object that is delivered with each message
-  key: for a work queue (42809): as in queen.enqueue
-  options: for a work queue (42809). Options that you omit are removed from an existing rule
-  payload: bytes to send instead of "message"
+A missing queue becomes a log, with a WARNING, unless you pass "key" or an option, which are for work queues (42809). "payload" sends bytes instead of "message". "misfire" says what follows an outage: "once" or "skip". An invalid value there or in "timezone", or a schedule that is invalid or never matches, raises 22023.
 
-The options are:
+The options replace those of an existing rule:
 
 - "type", "priority", "ttl" and max_attempts, as in queen.enqueue_many.
 - skip_while, which skips a run while the previous job is "waiting" (ready, retrying, postponed, or waiting in a flow) or "unfinished" (also running). A dead, cancelled, expired or purged job blocks nothing. Skipped runs are not made up.
@@ -115,12 +95,12 @@ CREATE FUNCTION queen.list_cron_rules(queue text, after_key text DEFAULT NULL, m
 	OUT last_skipped_at timestamptz)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_crons';
 COMMENT ON FUNCTION queen.list_cron_rules(text, text, integer) IS
-'Lists cron rules as queen.list_timers lists timers. last_at (when it was due) and last_message_id describe the last message sent; message_id, retry_at, "attempts" and last_error describe the next. A paused rule has no next_at. "skipped" counts the runs that skip_while or dedup_key prevented, and last_skipped_at is the latest of them. "options" shows "ttl" in seconds.';
+'Lists cron rules as queen.list_timers lists timers. last_at (when it was due) and last_message_id describe the last message sent; message_id, retry_at, "attempts" and last_error describe the next. "skipped" counts the runs that skip_while or dedup_key prevented. "options" shows "ttl" in seconds.';
 
 CREATE FUNCTION queen.fire_timers(max_rows integer DEFAULT 1000)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_fire_timers';
 COMMENT ON FUNCTION queen.fire_timers(integer) IS
-'Fires up to max_rows due timers of all tenants, and returns their number. Call it regularly if queen is not preloaded or its background workers do not run. Use a transaction of its own: the timers count as firing until it ends, and an earlier push in it raises 25000.';
+'Fires up to max_rows due timers of all tenants, and returns their number. Call it regularly if queen''s background workers do not run, as without preloading. Use a transaction of its own: the timers count as firing until it ends, and an earlier push in it raises 25000.';
 
 CREATE FUNCTION queen.stat_timers(OUT tenant uuid, OUT queue text, OUT fired bigint, OUT failed bigint, OUT dead bigint, OUT dropped bigint,
 	OUT late_p50 double precision, OUT late_p99 double precision, OUT late_max double precision, OUT since timestamptz, OUT evicted bigint)
@@ -141,7 +121,7 @@ CREATE VIEW queen.pg_stat_queen_timers AS
 		FROM queen.log_timers l GROUP BY l.tenant, l.queue) t
 	FULL JOIN queen.stat_timers() s ON s.tenant OPERATOR(pg_catalog.=) t.tenant AND s.queue OPERATOR(pg_catalog.=) t.queue;
 COMMENT ON VIEW queen.pg_stat_queen_timers IS
-'One row for each queue, of all tenants, that has timers or has had some since the server started. The numbers of waiting timers are read from the table and are exact. The other counters are kept in shared memory for the queues whose timers fired most recently: up to 2,048 on a small server, and 8,192 on a large one. They are null for other queues, or if queen is not preloaded.';
+'One row for each queue, of all tenants, that has had timers since the server started. The numbers of waiting timers are exact. The other counters need preloading, and are null except for the 2,048 queues (8,192 on a large server) whose timers fired last.';
 COMMENT ON COLUMN queen.pg_stat_queen_timers.pending IS 'Timers that wait, those that are due included.';
 COMMENT ON COLUMN queen.pg_stat_queen_timers.due IS 'Pending timers that are due.';
 COMMENT ON COLUMN queen.pg_stat_queen_timers.backing_off IS 'Pending timers that failed and will be tried again (see last_error of queen.list_timers).';

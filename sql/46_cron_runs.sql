@@ -23,7 +23,7 @@ CREATE FUNCTION queen.list_cron_runs(queue text, timer_key text, max_rows intege
 	OUT duration interval, OUT attempts integer, OUT skipped bigint, OUT error text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 50 AS 'MODULE_PATHNAME', 'queen_list_cron_runs';
 COMMENT ON FUNCTION queen.list_cron_runs(text, text, integer, jsonb) IS
-'Returns the last 50 runs of a cron rule, the newest first. "outcome" is one of these:
+'Returns a cron rule''s last 50 runs, newest first. The outcomes are:
 
 - waiting, running or retrying: the job has not ended. "error" is its last one.
 - completed, dead, expired, discarded (by its framework, after an error), cancelled or replaced: how it has ended. started_at and "duration" are those of its last attempt, and "error" is that of its dead letter.
@@ -40,4 +40,4 @@ COMMENT ON FUNCTION queen.pause_cron(text, text, jsonb) IS
 CREATE FUNCTION queen.resume_cron(queue text, timer_key text, options jsonb DEFAULT NULL)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_resume_cron';
 COMMENT ON FUNCTION queen.resume_cron(text, text, jsonb) IS
-'Lets a paused cron rule go on with its next time. The runs in between are not made up. Returns "resumed", "kept" if it was not paused, or "absent".';
+'Resumes a cron rule, without making up missed runs. Returns "resumed", "kept" if it was not paused, or "absent".';

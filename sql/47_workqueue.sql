@@ -5,19 +5,15 @@ CREATE FUNCTION queen.enqueue(queue text, message jsonb, priority text DEFAULT '
 	key text DEFAULT NULL, dedup_key text DEFAULT NULL, on_duplicate text DEFAULT 'drop')
 RETURNS uuid LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_enqueue';
 COMMENT ON FUNCTION queen.enqueue(text, jsonb, text, interval, jsonb, interval, timestamptz, text, text, text) IS
-'Adds a job to a work queue, and returns its id (UUIDv7). Other sessions see it after the commit.
+'Adds a job to a work queue, which the first call creates, and returns its id (UUIDv7). Other sessions see it after the commit.
 
-Arguments:
-  queue: the work queue, which the first call creates
-  message: any JSON value, up to 256 MB with its headers. All but small ones are compressed
-  priority: high, medium or low
-  ttl: the time to live, 1 s to 3650 days, instead of the queue''s message_ttl
-  headers: a JSON object that is delivered with the job. A positive integer under queen_max_attempts overrides max_delivery_attempts
-  delay: if positive, keeps the job for this long as a timer whose key is the job''s id
-  deliver_at: the same, until this time
-  key: whose job it is, for fairness and limits. It is stored as the header queen_key, which dead letters keep
-  dedup_key: makes the job unique in its queue
-  on_duplicate: "drop", "replace" or "error"
+- "message" is any JSON value, up to 256 MB with its headers. All but small ones are compressed.
+- "priority" is high, medium or low.
+- "ttl" (1 s to 3650 days) overrides the queue''s message_ttl.
+- "headers" is a JSON object. A positive integer under queen_max_attempts overrides max_delivery_attempts.
+- A positive "delay", or deliver_at, keeps the job as a timer whose key is its id.
+- "key" says whose job it is, for fairness and limits. It becomes the header queen_key, which dead letters keep.
+- dedup_key makes the job unique in its queue; on_duplicate is "drop", "replace" or "error".
 
 Waits up to queen.flush_timeout for a transaction that creates, drops or purges the queue, or has used the same dedup_key (QN002). Errors: 42809 for a log queue; 42704 for a missing queue if queen.auto_create is off, unless the job is delayed and has no dedup_key.';
 
@@ -37,7 +33,7 @@ COMMENT ON FUNCTION queen.enqueue_bytes(text, bytea, text, interval, jsonb, inte
 CREATE FUNCTION queen.enqueue_many(queue text, jobs jsonb, OUT message_id uuid, OUT duplicate boolean)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_enqueue_many';
 COMMENT ON FUNCTION queen.enqueue_many(text, jsonb) IS
-'Enqueues jobs with individual options, and returns a row for each, in order. "duplicate" is true if the job has replaced another, or was dropped, in which case message_id is that of the earlier job. "jobs" is a JSON array of objects with these fields:
+'Enqueues jobs with individual options, and returns their rows in order. "duplicate" is true if the job has replaced another, or was dropped, in which case message_id is that of the earlier job. "jobs" is a JSON array of objects with these fields:
 
 - Either "message", any JSON value, or "payload", a string in base64 or the hex format of bytea.
 - "type": what the job does, such as its class. The first 200 bytes become the header queen_type.
@@ -52,20 +48,14 @@ CREATE FUNCTION queen.enqueue_array(queue text, messages text[] DEFAULT NULL, ke
 	delay interval DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, on_duplicate text DEFAULT 'drop', max_attempts integer DEFAULT NULL)
 RETURNS uuid[] LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_enqueue_array';
 COMMENT ON FUNCTION queen.enqueue_array(text, text[], text[], text[], text[], bytea[], text, text, interval, interval, timestamptz, text, integer) IS
-'Enqueues a job for each array element, and returns the ids in order. This is the fastest way to enqueue: JSON must be valid as jsonb, but is stored as text, without the white space between tokens.
+'Enqueues a job for each element, and returns the ids in order. This is the fastest way to enqueue: JSON must be valid as jsonb, but is stored as text, without the white space between tokens.
 
-Each job needs an element in either "messages" or "payloads". "keys", dedup_keys and "headers" (JSON objects as text) have a value or null for each job, and "key" is the default for "keys". The remaining arguments apply to all jobs, as in queen.enqueue_bytes. The arrays must have the same length (22023). If an element is invalid, nothing is added, and the error names it, counting from 1.';
+Each job needs an element in either "messages" or "payloads". "keys", dedup_keys and "headers" (JSON objects as text) have a value or null for each job, and "key" is the default for "keys". Other arguments apply to all jobs, as in queen.enqueue_bytes. The arrays must have the same length (22023). If an element is invalid, nothing is added, and the error names it, counting from 1.';
 
 CREATE FUNCTION queen.dequeue(queue text, max_messages integer DEFAULT 1, visibility interval DEFAULT NULL, wait interval DEFAULT '0')
 RETURNS SETOF queen.delivery LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_dequeue';
 COMMENT ON FUNCTION queen.dequeue(text, integer, interval, interval) IS
-'Takes jobs from a work queue, highest priority first, and skips locked ones. Raises 42809 for a log queue.
-
-Arguments:
-  queue: an unknown queue returns no rows
-  max_messages: 1 to 10000
-  visibility: how long you have to complete a job, 1 s to 6 h, instead of the queue''s visibility_timeout
-  wait: how long to sleep if there is no job, up to 1 day; the call keeps its snapshot meanwhile';
+'Takes up to max_messages jobs (1 to 10000) from a work queue, highest priority first, and skips locked ones. "visibility" (1 s to 6 h) overrides the queue''s visibility_timeout. If there is no job, the call sleeps for up to "wait" (at most 1 day), and keeps its snapshot meanwhile. An unknown queue returns no rows, and a log queue raises 42809.';
 
 CREATE FUNCTION queen.acknowledge(message_id uuid, receipt uuid)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_acknowledge';

@@ -36,23 +36,23 @@ CREATE TYPE queen.job AS (
 	resume_after    text
 );
 COMMENT ON TYPE queen.job IS
-'A job of a work queue, in any state: scheduled, ready, running, retrying, waiting, dead, completed, cancelled, expired or replaced. Jobs in the last four states are kept only if the queue has keep_finished. Without it, they are seen only until their cleanup, which makes an expired job dead unless on_expiry allows deleting it. A job whose last attempt has timed out or rolled back is dead at once, but becomes a dead letter only at the next dequeue, cleanup, queen.retry_dead or queen.delete_dead. Columns that do not apply are null.
+'A job, in one of the states scheduled, ready, running, retrying, waiting, dead, completed, cancelled, expired and replaced. Without keep_finished, the last four are seen only until cleanup, which makes an expired job dead unless on_expiry deletes it. A job whose last attempt timed out or rolled back is dead at once, but becomes a dead letter at the next dequeue, cleanup, queen.retry_dead or queen.delete_dead.
 
-- attempts counts the deliveries, a running one and those that rolled back included.
-- created_at is when the job was first enqueued or scheduled, to the millisecond; it is the same in all states and after a redrive. enqueued_at is when the job was scheduled, and once it has entered the queue, when it did so or last stopped waiting. run_at is from when the job can be delivered.
-- started_at is when its last attempt began, and visible_until when the lease of a running one ends. A job that an open transaction has dequeued is running, without visible_until. "duration" is that of the running attempt so far, or with keep_finished, of the last one.
-- last_error is the last one that a worker reported. After a delivery has timed out it begins with "timed out", until the job is delivered, run again or made a dead letter.
-- attempt_history and "result" need keep_finished. The first is an array with an object for each attempt that has ended: attempt, outcome, error, started_at, ended_at, pid, application_name and role_name. The outcome is completed, failed, timed_out, rolled_back or cancelled.
-- pid and application_name name the session that runs the job, or whose open transaction holds it. They are null on a standby, and the name is null for a role that cannot read pg_stat_activity.
-- "producer" is the header queen_producer, which senders cannot forge while the queue has record_producer. timer_key is that of the timer or cron rule, until the job enters the queue.
+- attempts includes running and rolled-back deliveries.
+- created_at is when the job was first sent, to the millisecond, even after a redrive. enqueued_at is when it was scheduled, entered the queue or last stopped waiting. run_at is when it becomes deliverable.
+- started_at and "duration" describe the running or last attempt. visible_until ends the lease, and is null until the dequeue commits.
+- last_error is the last one reported. After a timeout it begins with "timed out", until the job is delivered, run again or made a dead letter.
+- "result", attempt_history and an ended attempt''s "duration" need keep_finished. The history is an array of ended attempts, with attempt, outcome (completed, failed, timed_out, rolled_back or cancelled), error, started_at, ended_at, pid, application_name and role_name.
+- pid and application_name name the session that runs or holds the job. They are null on a standby, as is the name if you cannot read pg_stat_activity.
+- "producer" is the header queen_producer, which only record_producer protects from forgery. timer_key names the timer or cron rule, until the job enters the queue.
 
-wait_reason says why a job waits, wait_detail says so in a sentence whose wording may change, and wait_until when that ends, if it is known. Later versions may add reasons.
+wait_reason says why a job waits, wait_detail explains it, and wait_until is when that ends, if known. Later versions may add reasons and reword details.
 
-- A scheduled job: "scheduled" or "postponed" before its time; then "due", no_timer_worker, timer_failed or open_transaction.
-- A retrying job: retry_delay.
-- A waiting job: needs_jobs, needs_dead_job, "signal" or "sleep"; then "due" or open_transaction.
-- A ready job, whichever applies first: open_transaction, "paused", rolled_back, the name of the option whose limit is reached, no_consumer, handler_blocked, handlers_off, handler_waiting, "next", higher_priority, or in_line.
-- A running job has none, except for "cancelling" and "replacing" if it will not be delivered again, and session_ended if the session that took it is gone.';
+- Scheduled: "scheduled" or "postponed"; then "due", no_timer_worker, timer_failed or open_transaction.
+- Retrying: retry_delay.
+- Waiting: needs_jobs, needs_dead_job, "signal" or "sleep"; then "due" or open_transaction.
+- Ready, whichever applies first: open_transaction, "paused", rolled_back, the option whose limit is reached, no_consumer, handler_blocked, handlers_off, handler_waiting, "next", higher_priority or in_line.
+- Running: "cancelling" or "replacing" if it will not be delivered again, session_ended if its session is gone, or else none.';
 
 CREATE FUNCTION queen.get_job(queue text, message_id uuid)
 RETURNS SETOF queen.job LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1 AS 'MODULE_PATHNAME', 'queen_get_job';
@@ -89,7 +89,7 @@ CREATE FUNCTION queen.count_jobs(queue text, state text DEFAULT NULL, key text D
 	OUT state text, OUT count bigint)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 9 AS 'MODULE_PATHNAME', 'queen_count_jobs';
 COMMENT ON FUNCTION queen.count_jobs(text, text, text, jsonb, jsonb, jsonpath, jsonb, text, text) IS
-'Counts the jobs that match the filters of queen.list_jobs, exactly, by reading them all in one snapshot. pg_stat_queen_queues has recent totals at no cost. Every requested state gets a row, but "waiting" only if it has jobs or is named. Without keep_finished, the finished states show null instead of 0.';
+'Counts the jobs that match the filters of queen.list_jobs, by reading them all in one snapshot. pg_stat_queen_queues has recent totals at no cost. Every requested state gets a row, but "waiting" only if it has jobs or is named. Without keep_finished, the finished states show null instead of 0.';
 
 CREATE FUNCTION queen.list_job_causes(queue text, state text DEFAULT 'retrying', type text DEFAULT NULL, max_rows integer DEFAULT 100,
 	options jsonb DEFAULT NULL,
@@ -97,7 +97,7 @@ CREATE FUNCTION queen.list_job_causes(queue text, state text DEFAULT 'retrying',
 	OUT example_message_id uuid, OUT example_error text, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_job_causes';
 COMMENT ON FUNCTION queen.list_job_causes(text, text, text, integer, jsonb) IS
-'Groups failed jobs by type and by the cause of their last error, most frequent first. A job whose retry is due is ready, so add "ready" and "running" to "state" to include it. In states other than retrying and dead, only jobs with a last_error count.
+'Groups failed jobs by type and by the cause of their last error, most frequent first. To include retries that are due, add "ready" and "running" to "state". In states other than retrying and dead, only jobs with a last_error count.
 
 The failure times are when the jobs died, or else began their last attempt, and the example is the latest job. next_run_at is the earliest run_at. Groups beyond max_rows, or beyond the first 10000 found, share a row with a null type and cause. The options max_examined and "after" work as in queen.list_jobs.';
 

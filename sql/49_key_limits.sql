@@ -21,7 +21,7 @@ ALTER TABLE queen.key_limits ENABLE ALWAYS TRIGGER loaded;
 CREATE FUNCTION queen.configure_key(queue text, key text, options jsonb)
 RETURNS jsonb LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_configure_key';
 COMMENT ON FUNCTION queen.configure_key(text, text, jsonb) IS
-'Overrides max_in_flight_per_key, rate_limit_per_key or rate_interval_per_key for one key, and returns all three as they now apply to it. The change takes effect at commit, and leaves the key''s other overrides alone. A limit may be "off", but the queue''s max_in_flight and rate_limit still apply. A max_in_flight_per_key of 0 holds the key''s waiting jobs, which can still expire; its running jobs continue.
+'Overrides max_in_flight_per_key, rate_limit_per_key or rate_interval_per_key for one key, and returns all three as they now apply to it. Its other overrides stay. A limit may be "off", but the queue''s max_in_flight and rate_limit still apply. A max_in_flight_per_key of 0 holds the key''s waiting jobs, which can still expire; its running jobs continue.
 
 A null value restores the queue''s option, and the JSON value ''null'' restores all three. Overrides survive a purge; queen.drop_queue removes them, as does queen.erase with the key as its only criterion.
 

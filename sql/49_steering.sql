@@ -3,7 +3,7 @@
 CREATE FUNCTION queen.cancel_job(queue text, message_id uuid, force boolean DEFAULT false)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_cancel_job';
 COMMENT ON FUNCTION queen.cancel_job(text, uuid, boolean) IS
-'Cancels a job in any state, as part of your transaction, frees its dedup_key, and deletes its dead letter. Returns one of these:
+'Cancels a job in any state, frees its dedup_key, and deletes its dead letter. It returns:
 
 - "cancelled": the job is gone once you commit.
 - "cancelling": a worker or another open transaction holds it. It will not be delivered again.
@@ -25,13 +25,6 @@ RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_ru
 COMMENT ON FUNCTION queen.run_job(text, uuid, interval, jsonb, bytea, jsonb, text) IS
 'Makes a scheduled, retrying or dead job ready, with the same id and key, and returns "ready". It can also postpone or correct such a job, or one that is ready already. Nothing changes if it returns "running" (a worker or another transaction holds the job), or "finished" or "absent" as queen.cancel_job does.
 
-Arguments:
-  queue: a work queue (42809) that exists (42704)
-  message_id: the job
-  delay: makes the job ready after this time instead, and returns "scheduled". It is at most a year, and must end within a time to live that the job already has (22023)
-  message: new JSON content. If the job''s type was the class or task in the old content, it becomes that of the new
-  payload: new content as bytes
-  headers: new headers. Those that begin with queen_ stay, but you can set queen_type
-  priority: high, medium or low
+"delay" makes the job ready later, and returns "scheduled". It is at most a year, and must end within the job''s time to live (22023). "message" or "payload", "headers" and "priority" replace the job''s own. Headers that begin with queen_ stay, but you can set queen_type; a type that was the content''s class or task follows the new content. The queue must be a work queue (42809) that exists (42704).
 
 Waits up to queen.flush_timeout (QN002) for a transaction that is changing the job''s timer, rule or dead letter, for a drop or purge, and, with a dead job, for queen.erase.';

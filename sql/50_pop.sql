@@ -5,18 +5,12 @@ CREATE FUNCTION queen.pop(queue text, consumer_group text DEFAULT 'default', max
 	auto_ack boolean DEFAULT false, wait interval DEFAULT '0', ack uuid[] DEFAULT NULL)
 RETURNS SETOF queen.message LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_pop';
 COMMENT ON FUNCTION queen.pop(text, text, integer, text, integer, interval, boolean, interval, uuid[]) IS
-'Leases messages of a log queue to a consumer. By default they all come from one partition, however large max_messages is. The call skips locked partitions, and returns fewer messages if the queue''s limits require it. An unknown queue or partition returns no rows.
+'Leases up to max_messages (at most 100000) messages of a log queue, or fewer under its limits. Do not use LIMIT instead: queen.ack also completes the rows that it hides. The messages come from "partition", or from up to max_partitions (at most 1000) unlocked ones, so by default from only one. An unknown queue or partition returns no rows. A new consumer_group is created at the earliest message, even if you roll back.
 
-Arguments:
-  queue: the log queue
-  consumer_group: a new name creates a group at the earliest message, even if you roll back
-  max_messages: the maximum in all, up to 100000. Do not use LIMIT instead: queen.ack also completes the rows that it hides
-  partition: reads only this partition
-  max_partitions: how many partitions to read, up to 1000; each gets its own lease
-  lease_time: overrides the queue''s option, 1 s to 12 h
-  auto_ack: completes the messages at commit, without a lease; cannot be combined with lease_time
-  wait: how long to sleep for a message, up to 1 day. This holds back vacuum, so prefer queen.wait
-  ack: leases to complete first, which saves a commit. If any are completed, "wait" is ignored';
+- lease_time (1 s to 12 h) overrides the queue''s option.
+- auto_ack completes the messages at commit, without a lease, and excludes lease_time.
+- "wait" (up to 1 day) sleeps for a message. This holds back vacuum, so prefer queen.wait.
+- "ack" first completes these leases, which saves a commit. If any are completed, "wait" is ignored.';
 
 CREATE TYPE queen.message_batch AS (
 	queue             text,
@@ -35,7 +29,7 @@ CREATE TYPE queen.message_batch AS (
 	lease_until       timestamptz
 );
 COMMENT ON TYPE queen.message_batch IS
-'The messages of one lease, in the order of their offsets, which have no gaps: element i of each array belongs to the offset first_offset + i - 1. A message is JSON in "messages" or bytes in "payloads", and null in the other. An array that would hold only nulls is null. first_enqueued_at and last_enqueued_at are the times of the first and the last message. The other columns are those of queen.message.';
+'The messages of one lease, as arrays of the columns of queen.message. Element i has the offset first_offset + i - 1. An array that would hold only nulls is null.';
 
 CREATE FUNCTION queen.pop_many(queue text, consumer_group text DEFAULT 'default', max_messages integer DEFAULT 1000,
 	partition text DEFAULT NULL, max_partitions integer DEFAULT 1, lease_time interval DEFAULT NULL,

@@ -8,22 +8,9 @@ CREATE FUNCTION queen.list_messages(queue text, max_rows integer DEFAULT 100, pa
 	OUT enqueued_at timestamptz, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_messages';
 COMMENT ON FUNCTION queen.list_messages(text, integer, text, timestamptz, timestamptz, uuid[], jsonb, jsonb, jsonpath, jsonb, text, text, integer) IS
-'Returns the retained messages that meet all given criteria, including completed and not yet deliverable ones.
+'Returns a log''s retained messages that meet all given criteria, including completed and not yet deliverable ones.
 
-Arguments:
-  queue: the log queue
-  max_rows: the page size
-  partition: selects this partition
-  since: selects pushes at or after this time
-  until: selects pushes before this time
-  message_ids: selects these messages and their redriven copies
-  containing: selects messages that contain this value, like the operator @>
-  headers: selects messages whose headers contain this object
-  matching: selects messages for which this predicate is true, like the operator @@
-  vars: the variables of "matching"
-  order_by: "newest", "oldest", or "partition" (one after another, each oldest first), which is fastest for many partitions
-  after: the previous page''s last resume_after
-  max_examined: stops after this many messages or partitions, with a NOTICE and a row that has only resume_after. Ordering by time may first scan every partition
+"since" (inclusive) and "until" apply to the time of the push. message_ids also selects redriven copies. order_by is "newest", "oldest", or "partition" (one after another, each oldest first), which is fastest for many partitions. Content filters and paging are as in queen.list_jobs, but max_examined also counts partitions, and ordering by time may first scan them all.
 
 Paging can miss concurrent pushes; to see every new message, use queen.follow. A damaged message is skipped with a WARNING (XX001).';
 
@@ -46,6 +33,6 @@ CREATE FUNCTION queen.list_partitions(queue text, max_rows integer DEFAULT 100, 
 	OUT committed bigint, OUT lag bigint, OUT oldest_at timestamptz, OUT state text, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_partitions';
 COMMENT ON FUNCTION queen.list_partitions(text, integer, text, text, text) IS
-'Returns a page of partitions in the byte order of their names, at a cost independent of their total number. prefix selects the names that begin with it. after takes the previous page''s last resume_after. consumer_group fills in the columns of queen.lag.
+'Returns a page of partitions in the byte order of their names, at a cost independent of their total number. "prefix" selects names, and consumer_group fills in the columns of queen.lag.
 
 "messages" counts the retained offsets, first_offset to end_offset, including gaps. newest_at is the time of the last push. In an empty partition it is null, and end_offset is first_offset - 1.';

@@ -29,14 +29,14 @@ COMMENT ON FUNCTION queen.declare_handler(text, regprocedure, text, jsonb) IS
 'Makes the server call a function for a queue''s messages, and returns whether the handler changed. It replaces the previous handler of the queue or group, with all its options, and creates a missing queue or group. Without consumer_group, a new queue is a work queue, and an existing log uses the group "default". An unsuitable function raises 42P13. The options are:
 
 - "defaults": "1.4" chooses the safer defaults of that version for the other options.
-- "retries": "standard" stores the libraries'' retry defaults with the queue or group, which must exist or be created by this call (42704). With "unlimited", a log''s partition waits at a failing message until it succeeds or is skipped. "queue", the default, changes nothing.
+- "retries": "standard" stores the libraries'' retry defaults with the queue or group, which must exist or be created by this call (42704). With "unlimited", a log''s partition waits at a failing message. "queue", the default, changes nothing.
 - "workers": the most concurrent calls, by default 1. Partitions stay in order, but jobs may overtake each other.
 - max_messages: the largest array, by default 100 and at most 10,000.
 - "timeout": the time limit of a call, at most queen.max_handler_timeout. It defaults to the queue''s time_limit, then the role''s statement_timeout or transaction_timeout, then 5 minutes.
-- "role": the role to run as, instead of the current one. You must be able to SET ROLE to it.
+- "role": runs as another role, to which you must be able to SET ROLE.
 - "start": where a new group begins, as in queen.subscribe; by default "earliest".
 - write_after_wait: what happens if a function for one job writes after its job has begun to wait: "warn" (the default), "allow", or "refuse", which rolls the call back and makes a dead letter.
-- save_failures: an error that an EXCEPTION block has caught for a step is saved once the function goes on to another step or wait. Each later call of that step raises it again.
+- save_failures: saves a step''s caught error once the function goes on to another step or wait. Later calls of that step raise it again.
 - reset_attempts, wake_on, on_child_failure, "duplicates": the defaults of its calls of queen.save_step, queen.await_step, queen.enqueue_children (on_failure) and queen.enqueue_flow.';
 
 CREATE FUNCTION queen.drop_handler(queue text, consumer_group text DEFAULT NULL, options jsonb DEFAULT NULL)

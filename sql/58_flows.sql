@@ -63,14 +63,14 @@ RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATH
 COMMENT ON FUNCTION queen.enqueue_flow(jsonb, jsonb) IS
 'Enqueues jobs that depend on each other, and returns a row for each, in order. "jobs" is an array of objects with the fields of queen.enqueue_many, and these:
 
-- "queue", on which you need the producer privilege.
+- "queue", where you must be a producer.
 - "name", by which other jobs of this call refer to it.
 - "needs", the names of the jobs to wait for. Their results are in the step "needs".
 - on_failure, which is "wait" (the default) or "run".
 
 A cycle, an unknown or repeated name, or a dedup_key on a needed job raises 22023. The limits are 1,000,000 jobs and 2,000,000 needs (54000).
 
-If a job is dropped as a duplicate, the option "duplicates" decides what else is. With "flow", so are all jobs that needs connect it with, and their message_id is null. With "job", the default, they are enqueued.';
+If a job is dropped as a duplicate, the option "duplicates" decides about the jobs connected to it: "job" (the default) enqueues them, and "flow" drops them, with a null message_id.';
 
 CREATE FUNCTION queen.enqueue_children(message_id uuid, receipt uuid, step text, jobs jsonb, options jsonb DEFAULT NULL,
 	OUT name text, OUT message_id uuid, OUT queue text, OUT duplicate boolean)
@@ -81,7 +81,7 @@ COMMENT ON FUNCTION queen.enqueue_children(uuid, uuid, text, jsonb, jsonb) IS
 CREATE FUNCTION queen.save_step(message_id uuid, receipt uuid, step text, result jsonb DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_save_step';
 COMMENT ON FUNCTION queen.save_step(uuid, uuid, text, jsonb, jsonb) IS
-'Saves a step of a running job, as part of your transaction. Returns false if the step is already saved, the receipt is invalid, or the job was cancelled: skip the step''s work then, or roll it back. The options are:
+'Saves a step of a running job in your transaction. Returns false if the step is already saved, the receipt is invalid, or the job was cancelled: skip the step''s work then, or roll it back. The options are:
 
 - reset_attempts: if the step is new, attempts and backoff count anew, with this attempt as the first.
 - "failure": a number from 1. Saves "result" as that failure of the step, which can still be saved itself.
@@ -92,13 +92,12 @@ CREATE FUNCTION queen.await_step(message_id uuid, receipt uuid, step text, timeo
 	OUT outcome text, OUT result jsonb)
 RETURNS record LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_await_step';
 COMMENT ON FUNCTION queen.await_step(uuid, uuid, text, interval, jsonb) IS
-'Returns a step of a running job, with the outcome "saved", "signalled", "ended" (children and needs) or timed_out. With two other outcomes, your code must return:
+'Returns a step of a running job, with the outcome "saved", "signalled", "ended" (children and needs) or timed_out. Your code must return after "waiting" (the job runs again once the step is written) and "lost" (the receipt is invalid, or the job was cancelled).
 
-- "waiting": the delivery has ended, and the job runs again once the step is written.
-- "lost": the receipt is invalid, or the job was cancelled.
+"timeout" (at most ten years; null is forever) counts from the step''s first call. The options are:
 
-"timeout" counts from the first call for this step, and is at most ten years; null waits forever. The option "sleep" says that no signal is expected. With the option "wait" set to false, the job keeps running, and the outcome is "pending" for an unwritten step, or "absent" for an unknown one. The other options are:
-
+- "sleep": no signal is expected.
+- "wait": if false, the job keeps running. An unwritten step is then "pending", and an unknown one "absent".
 - "round": 2 for the second wait for this name, and so on.
 - "also": further waits that begin now, as objects with "step", "timeout", "sleep" and "round". The job runs again when any of them ends, so leave out those that have ended.
 - wake_on: with "any", so does a signal of any other name. The default is "step".
@@ -109,7 +108,7 @@ For children and needs, the result has the counts "total", "ended" and "complete
 CREATE FUNCTION queen.load_steps(message_id uuid, receipt uuid, options jsonb DEFAULT NULL)
 RETURNS json LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_load_steps';
 COMMENT ON FUNCTION queen.load_steps(uuid, uuid, jsonb) IS
-'Returns all steps of a running job for a replay, or "lost" as queen.await_step does. The array "steps" has each one''s "step", "round", "kind", "outcome" and "result", in the order in which they ended. One that is marked "large" has a result that you must read with queen.await_step. woken_by names the wait that has ended last, unless the job has saved or begun a step since.';
+'Returns all steps of a running job for a replay, or "lost" as queen.await_step does. The array "steps" has each one''s "step", "round", "kind", "outcome" and "result", in the order in which they ended. Read the result of one marked "large" with queen.await_step. woken_by names the wait that has ended last, unless the job has saved or begun a step since.';
 
 CREATE FUNCTION queen.step_key(idempotency_key uuid, step text, options jsonb DEFAULT NULL)
 RETURNS uuid LANGUAGE C STABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_step_key';
@@ -119,9 +118,9 @@ COMMENT ON FUNCTION queen.step_key(uuid, text, jsonb) IS
 CREATE FUNCTION queen.signal_job(queue text, message_id uuid, step text, result jsonb DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_signal_job';
 COMMENT ON FUNCTION queen.signal_job(text, uuid, text, jsonb, jsonb) IS
-'Writes a job''s step, as part of your transaction, and wakes the job if it waits for that step. The signal is kept if the job is not waiting yet, or is dead. Returns "signalled", too_late (already signalled or timed out), "finished" or "absent". Waits up to queen.flush_timeout (QN002) for a transaction that is adding the job or writing the step. Limits and errors are those of queen.save_step.
+'Writes a job''s step in your transaction, and wakes the job if it waits for it. The signal is kept if the job is not waiting yet, or is dead. Returns "signalled", too_late (already signalled or timed out), "finished" or "absent". Waits up to queen.flush_timeout (QN002) for a transaction that is adding the job or writing the step. Limits and errors are those of queen.save_step.
 
-If the job waits for the name again, that wait gets the signal. With the option "keep", a signal that would be too late is stored in case such a wait follows, and the result is "kept".';
+If the job waits for the name again, that wait gets the signal. The option "keep" stores a late signal for such a wait, and returns "kept".';
 
 CREATE FUNCTION queen.signal_by_key(queue text, dedup_key text, step text, result jsonb DEFAULT NULL, options jsonb DEFAULT NULL)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_signal_by_key';

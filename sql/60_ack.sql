@@ -15,16 +15,9 @@ CREATE FUNCTION queen.nack(lease uuid, msg_offset bigint DEFAULT NULL, delay int
 	dead boolean DEFAULT false)
 RETURNS text LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_nack';
 COMMENT ON FUNCTION queen.nack(uuid, bigint, interval, text, boolean) IS
-'Completes the messages of a lease that precede msg_offset, and reports that the message at msg_offset failed. Call it in the transaction that did the work for the earlier messages. Later messages are released, and the lease ends.
+'Reports that the message at msg_offset (by default the first) failed, completes those before it, and releases the rest of the lease. Call it in the transaction that did the earlier messages'' work. "delay" (0 to 365 days) overrides the queue''s retry_delay, and "dead" makes a dead letter at once.
 
-Arguments:
-  lease: the lease; if it is lost or completed, the call raises QN001
-  msg_offset: the failed message, which must belong to the lease (22023); null means its first message
-  delay: the time until the retry, 0 to 365 days; null means the queue''s retry_delay
-  error: a description of the failure
-  dead: makes the message a dead letter now, instead of after max_deliveries
-
-Returns "retry" if the message will be redelivered; until then the group gets nothing from this partition. Returns "dead" if it became a dead letter, so that the partition continues, and "gone" if it was erased, or deleted by retention.';
+Returns "retry" if the partition now waits for the redelivery, "dead" for a dead letter, or "gone" if the message was erased or deleted by retention. Errors: QN001 for a lost or completed lease, 22023 for an offset outside it.';
 
 CREATE FUNCTION queen.extend(lease uuid, lease_time interval DEFAULT NULL)
 RETURNS timestamptz LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_extend';

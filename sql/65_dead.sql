@@ -7,15 +7,15 @@ CREATE FUNCTION queen.list_dead(queue text, consumer_group text DEFAULT NULL, af
 	OUT enqueued_at timestamptz, OUT dead_at timestamptz, OUT timer_key text, OUT priority text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_dead';
 COMMENT ON FUNCTION queen.list_dead(text, text, bigint, integer) IS
-'Returns up to max_rows (1 to 100000) dead letters of a queue, or of one group, in the order of dead_id, starting after after_id. Columns and errors are as in queen.search_dead. An unknown group causes a NOTICE, and so does a result that the default of max_rows has cut off.';
+'Returns up to max_rows (1 to 100000) dead letters of a queue or group, in id order after after_id. Columns and errors are as in queen.search_dead. An unknown group causes a NOTICE, as does a result cut off by the default max_rows.';
 
 CREATE FUNCTION queen.purge_dead(queue text, consumer_group text DEFAULT NULL, dead_ids bigint[] DEFAULT NULL,
 	before timestamptz DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_purge_dead';
 COMMENT ON FUNCTION queen.purge_dead(text, text, bigint[], timestamptz) IS
-'Deletes the dead letters of a queue and returns their number. The optional arguments select those of one group, those with certain ids, or those that became dead letters before a time. The call deletes them all in one transaction, whereas the option dead_retention deletes in short steps. A filter that a query left null is an error (22004).
+'Deletes a queue''s dead letters in one transaction, and returns their number: all of them, unless you select a group, ids, or those that died before a time. A filter that a query left null is an error (22004).
 
-Waits for a transaction that redrives or purges the same dead letters. An unknown queue is an error (42704), unless it has dead letters of timers.';
+Waits for a transaction that changes the same dead letters. An unknown queue raises 42704, unless it has dead letters of timers.';
 
 CREATE FUNCTION queen.redrive(queue text, consumer_group text DEFAULT NULL, dead_ids bigint[] DEFAULT NULL,
 	max_rows integer DEFAULT 1000, to_group_only boolean DEFAULT false)
@@ -23,16 +23,11 @@ RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_
 COMMENT ON FUNCTION queen.redrive(text, text, bigint[], integer, boolean) IS
 'Pushes dead letters again, deletes them in the same transaction, and returns their number. By default every group gets the messages, even groups that had completed them.
 
-Arguments:
-  queue: an unknown queue is an error (42704), unless failed timers left dead letters under its name and queen.auto_create is on
-  consumer_group: selects only the dead letters of this group
-  dead_ids: selects only these dead letters
-  max_rows: the maximum number of dead letters, 1 to 100000; the oldest are selected first
-  to_group_only: delivers each message only to the groups in which it failed, which must still exist (42704)
+It selects the oldest max_rows (1 to 100000) of those that match consumer_group and dead_ids. With to_group_only, a message goes only to the groups in which it failed, which must still exist (42704). An unknown queue raises 42704, unless timers left dead letters for it and queen.auto_create is on.
 
-The messages are added at the end of their partitions or of the work queue, in their original order, with new ids and no dedup_key. Only a job with steps or dependencies keeps its id and dedup_key, as with queen.retry_dead. Both functions leave a job dead, with a WARNING, if it has died because one that it needs is gone. The header queen_redriven has message_id, msg_offset and consumer_groups of the dead letter, first_message_id, which queen.idempotency_key reads, and new_message_id. A message that failed in several groups is pushed once. One that would exceed the size limit with that header stays a dead letter, with a WARNING. A filter that a query left null is an error (22004).
+The messages are appended in their original order, with new ids and no dedup_key; a job with steps or dependencies keeps both. As with queen.retry_dead, a job that died because one that it needs is gone stays dead, with a WARNING. The header queen_redriven has the dead letter''s message_id, msg_offset and consumer_groups, and first_message_id and new_message_id. A message that failed in several groups is pushed once. One that would exceed the size limit with that header stays a dead letter, with a WARNING. A filter that a query left null is an error (22004).
 
-Messages of work queues keep their priority and live for the queue''s message_ttl. Waits for a transaction that redrives or purges the same dead letters.';
+Jobs keep their priority and live for the queue''s message_ttl. Waits for a transaction that changes the same dead letters.';
 
 CREATE FUNCTION queen.list_dead_causes(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
 	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
@@ -42,7 +37,7 @@ CREATE FUNCTION queen.list_dead_causes(queue text, cause text DEFAULT NULL, erro
 	OUT example_dead_id bigint, OUT example_message_id uuid, OUT example_error text, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_dead_causes';
 COMMENT ON FUNCTION queen.list_dead_causes(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, text, integer, integer) IS
-'Groups the dead letters that match the filters of queen.search_dead by cause, most frequent first, with the latest as an example. Causes beyond max_rows share a row whose "cause" is null.';
+'Groups the dead letters that match the filters of queen.search_dead by cause, most frequent first, with the latest as an example. Causes beyond max_rows share a row with a null "cause".';
 
 CREATE FUNCTION queen.search_dead(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
 	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
@@ -53,26 +48,11 @@ CREATE FUNCTION queen.search_dead(queue text, cause text DEFAULT NULL, error tex
 	OUT enqueued_at timestamptz, OUT dead_at timestamptz, OUT timer_key text, OUT priority text, OUT cause text, OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_search_dead';
 COMMENT ON FUNCTION queen.search_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, text, integer, integer) IS
-'Returns the dead letters that match all given filters, oldest first. A consumer sees those of the groups that its grants cover. A filter for the other kind of queue raises 42809.
+'Returns the dead letters that match all given filters, oldest first. A consumer sees those of the groups that its grants cover. An unknown queue raises 42704, unless timers have left dead letters for it.
 
-Arguments:
-  queue: an unknown one raises 42704, unless timers have left dead letters for it
-  cause: the cause, exactly as queen.list_dead_causes shows it
-  error: a substring of the error
-  consumer_group: for a log queue: the group in which the message failed
-  partition: for a log queue: the message''s partition
-  key: for a work queue: the job''s key
-  containing: a value that the JSON message contains, as with @>
-  headers: an object that the headers contain
-  matching: a predicate on the JSON message, as with @@
-  vars: the predicate''s variables
-  since: those that died at this time or later
-  before: those that died before this time
-  after: the resume_after of the previous page
-  max_rows: the page size
-  max_examined: the most dead letters to examine
+"cause" is exactly as queen.list_dead_causes shows it, and "error" a substring of the last error. "since" (inclusive) and "before" apply to dead_at. consumer_group and "partition" need a log queue, and "key" a work queue (42809). Content filters and paging are as in queen.list_jobs.
 
-In the result, "attempts" counts the deliveries, "error" is the last one reported, and enqueued_at is when the message was sent. A timer''s dead letter has a timer_key, and no group or offset. A dead_id is assigned before the commit, so a lower one can appear later.';
+enqueued_at is when the message was sent. A timer''s dead letter has a timer_key, and no group or offset. A dead_id is assigned before the commit, so a lower one can appear later.';
 
 CREATE FUNCTION queen.retry_dead(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
 	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
@@ -80,7 +60,7 @@ CREATE FUNCTION queen.retry_dead(queue text, cause text DEFAULT NULL, error text
 	max_rows integer DEFAULT NULL, to_group_only boolean DEFAULT true, delay interval DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_retry_dead';
 COMMENT ON FUNCTION queen.retry_dead(text, text, text, text, text, text, jsonb, jsonb, jsonpath, jsonb, timestamptz, timestamptz, integer, boolean, interval) IS
-'Sends the dead letters that match the filters of queen.search_dead again, deletes them in the same transaction, and returns their number. Jobs keep their ids, priorities and keys, and become ready as with queen.run_job, at once or after "delay" (up to a year). Events get new ids, cannot have a "delay" (42809), and go to the end of their partitions, by default only for the groups in which they failed. If that puts one behind newer events, a WARNING names the replay that restores the order.';
+'Sends the dead letters that match the filters of queen.search_dead again, deletes them in the same transaction, and returns their number. Jobs keep their ids, priorities and keys, and become ready as with queen.run_job, at once or after "delay" (up to a year). Events get new ids, cannot have a "delay" (42809), and go to the end of their partitions, by default only for the groups in which they failed. If that breaks their order, a WARNING names the replay that restores it.';
 
 CREATE FUNCTION queen.delete_dead(queue text, cause text DEFAULT NULL, error text DEFAULT NULL, consumer_group text DEFAULT NULL,
 	partition text DEFAULT NULL, key text DEFAULT NULL, containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
@@ -93,14 +73,14 @@ COMMENT ON FUNCTION queen.delete_dead(text, text, text, text, text, text, jsonb,
 CREATE FUNCTION queen.idempotency_key(message_id uuid, headers jsonb)
 RETURNS uuid LANGUAGE C IMMUTABLE PARALLEL SAFE AS 'MODULE_PATHNAME', 'queen_idempotency_key';
 COMMENT ON FUNCTION queen.idempotency_key(uuid, jsonb) IS
-'Returns the id that a message had when it was first sent, which stays the same even when a dead letter is sent again under a new id. Pass the columns of queen.pop, queen.dequeue or queen.search_dead. A new message with copied headers has its own key.';
+'Returns the id under which a message was first sent, even after its dead letter was retried. Pass the columns of queen.pop, queen.dequeue or queen.search_dead. A new message with copied headers has its own key.';
 
 CREATE FUNCTION queen.skip(queue text, consumer_group text, partition text, msg_offset bigint DEFAULT NULL)
 RETURNS bigint LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_skip';
 COMMENT ON FUNCTION queen.skip(text, text, text, bigint) IS
-'Makes the next message of a group in a partition a dead letter, so that the partition continues at once, and returns its offset. Returns null if there is none, or if msg_offset is given and the next message has another offset. Pass msg_offset to make the call safe to repeat.
+'Makes the next message of a group in a partition a dead letter, so that the partition continues at once, and returns its offset. Returns null if there is none, or if it is not at msg_offset, which makes the call safe to repeat.
 
-The dead letter keeps the last error of the message. A lease on the partition is lost (QN001), and its other messages are redelivered. Waits for a transaction that is using the position, and returns null if that completes the message. Errors: 42704 for an unknown queue, group or partition, 42809 for a work queue.';
+The dead letter keeps the last error. A lease on the partition is lost (QN001), and its other messages are redelivered. Waits for a transaction that is using the position, and returns null if that completes the message. A work queue raises 42809.';
 
 CREATE FUNCTION queen.find(queue text, message_id uuid, partition text DEFAULT NULL,
 	OUT place text, OUT partition text, OUT msg_offset bigint, OUT consumer_group text, OUT dead_id bigint,

@@ -10,7 +10,7 @@ An unknown queue raises 42704. If a table was rewritten after the snapshot, as b
 CREATE FUNCTION queen.import_queue(queue text, lines text, append boolean DEFAULT false, new_ids boolean DEFAULT false)
 RETURNS jsonb LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_import_queue';
 COMMENT ON FUNCTION queen.import_queue(text, text, boolean, boolean) IS
-'Loads the lines of queen.export_queue into a queue, creating it if necessary. Pass whole lines in any number of calls, in one transaction with no savepoint between them. The call with the last line returns the number of lines of each type; the others return null. Without the last line, the commit fails (22023).
+'Loads the lines of queen.export_queue into a new or existing queue. Pass whole lines in any number of calls, in one transaction with no savepoint between them. The call with the last line returns the number of lines of each type; the others return null. Without the last line, the commit fails (22023).
 
 A queue with content requires "append" (55000). Jobs and timers get new ids with new_ids, or if they come from another queue of this database. A WARNING names each existing setting that differs from the export.
 

@@ -40,12 +40,7 @@ CREATE FUNCTION queen.list_problems(queue text DEFAULT NULL, max_rows integer DE
 	OUT message text, OUT detail text, OUT hint text, OUT total bigint)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_problems';
 COMMENT ON FUNCTION queen.list_problems(text, integer, uuid) IS
-'Returns what needs attention as of the last collection, worst first.
-
-Arguments:
-  queue: selects the problems of this queue (42704 if unknown) and of the whole database
-  max_rows: limits the rows; "total" counts them all
-  tenant: as in queen.throughput
+'Returns what needs attention as of the last collection, worst first. "queue" (42704 if unknown) selects its problems and those of the database. "total" counts the rows regardless of max_rows, and "tenant" is as in queen.throughput.
 
 "severity" is critical, warning or notice. "message" says what is wrong, "detail" why, and "hint" what to do. "since" is null if unknown. Programs should rely on "code": later versions may add codes, and change texts and thresholds. Problems of the database have a null queue. A role that is limited to some queues sees only those database problems that make its list incomplete.';
 
@@ -58,15 +53,7 @@ CREATE FUNCTION queen.list_queue_stats(queue text DEFAULT NULL, search text DEFA
 	OUT resume_after text)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_list_queue_stats';
 COMMENT ON FUNCTION queen.list_queue_stats(text, text, text, boolean, text, integer) IS
-'Returns a page of the tenant''s queues, without reading messages.
-
-Arguments:
-  queue: selects this queue, if it exists
-  search: selects names that contain this text, ignoring ASCII case
-  order_by: "name" or, descending, "backlog" (ready and blocked), "age", "rate" (added or completed) or "dead". Only "name" includes queues not yet collected
-  unattended: selects queues with ready messages and no consumer
-  after: the last resume_after of the previous page
-  max_rows: the page size
+'Returns a page of the tenant''s queues, without reading messages. "search" selects names that contain it, ignoring ASCII case, and "unattended" queues with ready messages and no consumer. order_by is "name" or, descending, "backlog" (ready and blocked), "age", "rate" (added or completed) or "dead". Only "name" includes queues not yet collected. For the next page, pass the last resume_after as "after".
 
 The counts are those of pg_stat_queen_queues, summed over priorities; "scheduled" includes a log queue''s timers. Rates are per second over about the last minute, and null on a standby or without preloading. A new or purged queue has nulls until the next collection, but "paused" and "consumers" are always current.';
 
@@ -83,7 +70,7 @@ CREATE FUNCTION queen.list_blocked(queue text, max_rows integer DEFAULT 100,
 	OUT attempts integer, OUT blocked_until timestamptz, OUT error text, OUT blocking_xid xid)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10 AS 'MODULE_PATHNAME', 'queen_list_blocked';
 COMMENT ON FUNCTION queen.list_blocked(text, integer) IS
-'Returns the rows of pg_stat_queen_blocked for one log queue; a work queue has none. A consumer sees the groups that its grants cover. It omits a group''s uncommitted first pop from a partition. Its cost is bounded: if partitions times groups exceed 1,000, it checks only the ten partitions of each group that had the most messages behind a retry at the last collection.';
+'Returns the rows of pg_stat_queen_blocked for one log queue; a work queue has none. A consumer sees the groups that its grants cover. It omits a group''s uncommitted first pop from a partition. If partitions times groups exceed 1,000, it checks only the ten partitions of each group that had the most messages behind a retry at the last collection.';
 
 CREATE FUNCTION queen.list_limit_stats(queue text, max_rows integer DEFAULT 100,
 	OUT tenant uuid, OUT queue text, OUT consumer_group text, OUT key text, OUT at_limit text, OUT in_flight bigint,

@@ -25,7 +25,7 @@ CREATE FUNCTION queen.hotlist_candidates(queue text, consumer_group text, k inte
 	OUT partition_id bigint, OUT partition text, OUT ready_age double precision)
 RETURNS SETOF record LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100 AS 'MODULE_PATHNAME', 'queen_hotlist_candidates';
 COMMENT ON FUNCTION queen.hotlist_candidates(text, text, integer) IS
-'Returns up to k (1 to 10000) partitions in the order in which the group''s next pop would try them, and how many seconds each has been ready. A pop may reorder those beyond the 64th. Returns no rows until the group has popped without naming a partition. Errors: 42704 for an unknown queue or group, 55000 without a hot-list.';
+'Returns up to k (1 to 10000) partitions in the order in which the group''s next pop would try them, and how many seconds each has been ready. A pop may reorder those beyond the 64th. It is empty until the group pops without naming a partition. Errors: 42704 for an unknown queue or group, 55000 without a hot-list.';
 
 CREATE FUNCTION queen.hotlist_reseed(queue text, consumer_group text)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_hotlist_reseed';

@@ -3,16 +3,16 @@
 CREATE FUNCTION queen.drop_queue(queue text)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_drop_queue';
 COMMENT ON FUNCTION queen.drop_queue(text) IS
-'Deletes a queue with its messages, consumer groups, timers, cron rules, dead letters and finished jobs. Returns false if there was nothing of that name. The space is freed in steps by a background worker or queen.maintain().
+'Deletes a queue with its messages, consumer groups, timers, cron rules, dead letters and finished jobs. Returns false if there was nothing of that name. Cleanup frees the space later.
 
 Waits for transactions that are committing pushes to it or have prepared some, and up to queen.flush_timeout for those that have enqueued into it (QN002). Pushes that commit later create a new queue; until this transaction ends, they wait.';
 
 CREATE FUNCTION queen.purge_queue(queue text)
 RETURNS boolean LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_purge_queue';
 COMMENT ON FUNCTION queen.purge_queue(text) IS
-'Deletes all messages of a queue. Leases and receipts are lost. Options, consumer groups, timers, dead letters and finished jobs stay, and offsets continue. Returns false if the queue does not exist. Waits as queen.drop_queue does.
+'Deletes all messages of a queue. Leases and receipts are lost. Options, consumer groups, timers, cron rules, dead letters and finished jobs stay, and offsets continue. Returns false if the queue does not exist. Waits as queen.drop_queue does.
 
-In a work queue, the jobs that were enqueued with a delay or deliver_at are deleted, too, and all dedup keys are freed. That takes time for each delayed job, and enqueues wait meanwhile. The timers of queen.schedule and cron rules stay, as do the delayed messages of a log queue.';
+A work queue also loses its dedup keys and the jobs enqueued with a delay or deliver_at, which takes time for each while enqueues wait. A log''s delayed messages stay.';
 
 CREATE PROCEDURE queen.erase(queue text, message_ids uuid[] DEFAULT NULL, partition text DEFAULT NULL, key text DEFAULT NULL,
 	containing jsonb DEFAULT NULL, headers jsonb DEFAULT NULL, matching jsonpath DEFAULT NULL, vars jsonb DEFAULT NULL,
@@ -21,18 +21,9 @@ LANGUAGE C AS 'MODULE_PATHNAME', 'queen_erase';
 COMMENT ON PROCEDURE queen.erase(text, uuid[], text, text, jsonb, jsonb, jsonpath, jsonb, bigint) IS
 'Erases the messages that meet all given criteria from a queue and from its timers, cron rules, dead letters and finished jobs, with their results and the errors of their attempts. Returns their number, counting each copy. Other messages keep their order and offsets. At least one criterion is required (22023).
 
-Arguments:
-  queue: an unknown queue is an error (42704), unless timers, dead letters or dropped messages have its name
-  message_ids: selects these messages, and those whose header queen_redriven names one of them
-  partition: selects the messages of this partition of a log queue
-  key: selects the messages with this key in a work queue
-  containing: selects JSON messages that contain this value, like the operator @>
-  headers: selects messages whose headers contain this object
-  matching: selects JSON messages for which this predicate is true, like the operator @@
-  vars: an object with the values of the variables in the predicate
-  erased: the result; omit it, or in PL/pgSQL pass a variable
+message_ids also selects redriven copies. "partition" is for a log queue, "key" for a work queue, and the content filters are as in queen.list_jobs. Omit "erased", or in PL/pgSQL pass a variable. An unknown queue raises 42704, unless timers, dead letters or dropped messages have its name.
 
-It also makes dead letters of jobs that have no attempt left. Works in short steps with a commit after each, while the queue stays in use. If it fails or is cancelled, call it again. Waits for open transactions that hold a selected message, have consumed from its partition, or have created a dead letter in the queue; queen.redrive waits for it. Must not be called in a transaction block (2D000).';
+It also makes dead letters of jobs that have no attempt left. It commits in short steps while the queue stays in use, so call it again if it is interrupted. Waits for open transactions that hold a selected message, have consumed from its partition, or have created a dead letter in the queue; queen.redrive waits for it. It fails in a transaction block (2D000).';
 
 CREATE PROCEDURE queen.maintain()
 LANGUAGE C AS 'MODULE_PATHNAME', 'queen_maintain';
