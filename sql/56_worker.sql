@@ -30,6 +30,11 @@ LANGUAGE C AS 'MODULE_PATHNAME', 'queen_worker_wait';
 COMMENT ON PROCEDURE queen.worker_wait(uuid, text[], text[], integer, json, interval, jsonb, json) IS
 'Like queen.worker_take, but if nothing is ready, commits the reports and sleeps for up to "timeout". If the connection breaks, the worker''s leases are cut short until its next heartbeat. Has the restrictions and errors of queen.wait.';
 
+CREATE FUNCTION queen.check_lease(message_id uuid, lease uuid, committed jsonb, options jsonb DEFAULT NULL)
+RETURNS uuid LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'queen_check_lease';
+COMMENT ON FUNCTION queen.check_lease(uuid, uuid, jsonb, jsonb) IS
+'Returns "lease", or an invalid one if the server has lost a step or acknowledgement in "committed". In a log, message_id is null.';
+
 CREATE FUNCTION queen.stat_app_workers(OUT tenant uuid, OUT worker uuid, OUT name text, OUT host text, OUT pid integer,
 	OUT library text, OUT version text, OUT role_name text, OUT state text, OUT queues text[], OUT queue_count integer,
 	OUT slots integer, OUT held integer, OUT holds jsonb, OUT held_since timestamptz, OUT pooled boolean,

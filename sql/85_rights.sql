@@ -8,6 +8,7 @@ RETURNS SETOF record LANGUAGE sql VOLATILE PARALLEL UNSAFE ROWS 50 SET search_pa
 		('job_arguments', 'public'),
 		('error_cause', 'public'),
 		('has_right', 'public'),
+		('check_lease', 'public'),
 		('push', 'producer'),
 		('push_batch', 'producer'),
 		('push_bytes', 'producer'),

@@ -133,6 +133,9 @@ GRANT EXECUTE ON FUNCTION queen.stat_queue_states(), queen.stat_group_states(tex
 -- These read only their arguments, or the caller's own rights.
 GRANT EXECUTE ON FUNCTION queen.job_type, queen.job_arguments, queen.error_cause, queen.has_right TO PUBLIC;
 
+-- A handler's connection may have been granted queen.complete or queen.ack by hand. Without a valid lease, this tells nothing.
+GRANT EXECUTE ON FUNCTION queen.check_lease TO PUBLIC;
+
 -- pg_dump reads an extension's sequences even with --schema-only. The tables stay closed, so a dump with their data fails rather than
 -- omits it. These are ordinary grants, as after an update, where one of the extension's own would hide earlier grants from pg_dump.
 CREATE FUNCTION queen.run_outside_extension(statement text) RETURNS void LANGUAGE C STRICT AS 'MODULE_PATHNAME', 'queen_run_outside_extension';

@@ -130,7 +130,9 @@ foreach my $file (@ARGV)
 		my $checks_itself = $s =~ /^\s*GRANT EXECUTE ON FUNCTION queen\.stat_queue_states\(\), queen\.stat_group_states\(text\) TO PUBLIC\s*;?\s*$/;
 		# these show nothing that the caller does not know, and "queen ls" needs them for roles that were granted list_jobs by hand
 		my $reads_no_data = $s =~ /^\s*GRANT EXECUTE ON FUNCTION queen\.job_type, queen\.job_arguments, queen\.error_cause, queen\.has_right TO PUBLIC\s*;?\s*$/;
-		found(1, "$file:$at") if !$checks_itself && !$reads_no_data && $s =~ /^\s*GRANT\b.*\bTO\b[^;]*\bPUBLIC\b/is;
+		# this one changes nothing, and answers only the holder of a lease
+		my $needs_lease = $s =~ /^\s*GRANT EXECUTE ON FUNCTION queen\.check_lease TO PUBLIC\s*;?\s*$/;
+		found(1, "$file:$at") if !$checks_itself && !$reads_no_data && !$needs_lease && $s =~ /^\s*GRANT\b.*\bTO\b[^;]*\bPUBLIC\b/is;
 		found(1, "$file:$at") if $s =~ /^\s*ALTER\s+DEFAULT\s+PRIVILEGES\b.*\bGRANT\b.*\bPUBLIC\b/is;
 	}
 }

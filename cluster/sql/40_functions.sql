@@ -210,7 +210,7 @@ BEGIN
 			('{idempotency_key, step_key, job_type, job_arguments, error_cause}', 'local', NULL),
 			('{export_queue}', 'refuse', 'Call queen.export_queue() on each node, while no buckets are moving.'),
 			('{import_queue}', 'refuse', 'Import into the first node before it joins the cluster.'),
-			('{worker_take, worker_wait, worker_report}', 'refuse', 'A worker connects to each node, so that the node notices when it dies.'),
+			('{worker_take, worker_wait, worker_report, check_lease}', 'refuse', 'A worker connects to each node, so that the node notices when it dies.'),
 			('{maintain}', 'refuse', 'Call queen.maintain() on each node.'),
 			('{run_handlers}', 'refuse', 'Call queen.run_handlers() on each node.'),
 			('{notify_channel}', 'refuse', 'Use queen_cluster.wait(), or call queen.notify_channel() and LISTEN on each node.'),

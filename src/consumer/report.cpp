@@ -8,6 +8,7 @@
 
 #include <algorithm>
 
+#include "consumer/own_commits.h"
 #include "log/pop/lease_reports.h"
 #include "log/pop/leases.h"
 #include "queue/node.h"
@@ -36,6 +37,7 @@ enum ReportField : int
 	field_lease,
 	field_outcome,
 	field_offset,
+	field_committed,
 	field_once, /* the last of those that a refused report keeps */
 	field_error,
 	field_delay,
@@ -57,11 +59,12 @@ enum ReportField : int
 
 /* JSON comes as text, so that a value that cannot be parsed fails only its own report. */
 constexpr JsonField report_fields[field_count] = {
-	{"id", UUIDOID},	   {"lease", UUIDOID},	 {"outcome", TEXTOID},		 {"offset", INT8OID},
-	{"once", BOOLOID},	   {"error", TEXTOID},	 {"delay", INTERVALOID},	 {"started", BOOLOID},
-	{"ran_us", INT8OID},   {"send", TEXTOID},	 {"result", TEXTOID},		 {"results", TEXTOID},
-	{"progress", TEXTOID}, {"message", TEXTOID}, {"payload", BYTEAOID},		 {"headers", TEXTOID},
-	{"priority", TEXTOID}, {"ttl", INTERVALOID}, {"extra_attempt", BOOLOID}, {"dedup_key", TEXTOID}};
+	{"id", UUIDOID},		{"lease", UUIDOID},	   {"outcome", TEXTOID}, {"offset", INT8OID},
+	{"committed", TEXTOID}, {"once", BOOLOID},	   {"error", TEXTOID},	 {"delay", INTERVALOID},
+	{"started", BOOLOID},	{"ran_us", INT8OID},   {"send", TEXTOID},	 {"result", TEXTOID},
+	{"results", TEXTOID},	{"progress", TEXTOID}, {"message", TEXTOID}, {"payload", BYTEAOID},
+	{"headers", TEXTOID},	{"priority", TEXTOID}, {"ttl", INTERVALOID}, {"extra_attempt", BOOLOID},
+	{"dedup_key", TEXTOID}};
 
 /* In the order of their enums. */
 constexpr std::string_view outcome_words[] = {"complete", "retry",	   "fail",	  "requeue",
@@ -77,6 +80,8 @@ struct Report
 	Datum results; /* text */
 	const ErrorData *refusal;
 	const ErrorData *result_refusal;
+	Jsonb *committed;
+	bool has_lost_commit;
 	bool is_undrained; /* a lease has ended, and more messages may follow it */
 };
 
@@ -239,6 +244,7 @@ parse(Report *report)
 	report->offset = fields[field_offset].isnull ? -1 : DatumGetInt64(fields[field_offset].value);
 	report->sends = json_array_read(json_in_text(fields, field_send), "send");
 	report->results = fields[field_results].value;
+	report->committed = json_in_text(fields, field_committed);
 	if (!fields[field_offset].isnull && (report->offset < 0 || verdict->message_id != nullptr))
 		raise_bad_report("offset must be that of a log's message");
 	if (verdict->message_id == nullptr &&
@@ -309,6 +315,31 @@ parse_as_failure(Report *report)
 		verdict->end = DeliveryEnd::retry;
 }
 
+/*
+ * The outcome rests on work that this server lacks, so the delivery is undone instead. A handler that is still running keeps
+ * its lease, but its heartbeat completes nothing.
+ */
+void
+discard_if_commit_lost(Report *report)
+{
+	JobVerdict *verdict = &report->verdict;
+	const bool is_final = verdict->end != DeliveryEnd::extend;
+
+	report->has_lost_commit = false;
+	if (!own_commits_are_lost(verdict->message_id, verdict->receipt, report->committed, is_final))
+		return;
+	report->offset = -1;
+	if (!is_final)
+		return;
+	*verdict = {.message_id = verdict->message_id,
+				.receipt = verdict->receipt,
+				.end = DeliveryEnd::requeue,
+				.keeps_place = true};
+	report->sends = {};
+	report->results = 0;
+	report->has_lost_commit = true;
+}
+
 /* Only jobs can be sent: a push is written at the commit, when it is too late to refuse one report. */
 void
 send(Jsonb *message)
@@ -338,6 +369,7 @@ apply(FunctionCallInfo fcinfo, std::span<Report> reports, const Lessee *worker)
 	{
 		CHECK_FOR_INTERRUPTS();
 		(report.refusal == nullptr ? parse : parse_as_failure)(&report);
+		discard_if_commit_lost(&report);
 		report.verdict.answer = {};
 		if (report.verdict.message_id != nullptr)
 			jobs.append(report.verdict);
@@ -412,12 +444,21 @@ void
 write_answer(JsonWriter *out, const Report *report)
 {
 	const ReportAnswer *answer = &report->verdict.answer;
+	const bool is_undone = report->has_lost_commit && answer->status == ReportStatus::done;
 
 	out->open(nullptr, '{');
-	out->string("status", status_words[(int) answer->status]);
+	out->string("status", status_words[(int) (is_undone ? ReportStatus::lost : answer->status)]);
 	if (answer->status == ReportStatus::held || answer->status == ReportStatus::retrying)
 		out->integer(answer->status == ReportStatus::held ? "lease_ms" : "delay_ms", answer->time / 1000);
-	if (const ErrorData *error = report->refusal != nullptr ? report->refusal : report->result_refusal)
+	if (is_undone)
+	{
+		ErrorData error = {};
+
+		error.sqlerrcode = errcode_lease_lost;
+		error.message = pstrdup("a commit of its handler was lost in a crash or failover, so it is delivered again");
+		out->error(&error);
+	}
+	else if (const ErrorData *error = report->refusal != nullptr ? report->refusal : report->result_refusal)
 		out->error(error);
 	out->close('}');
 }
@@ -446,7 +487,8 @@ reports_apply(FunctionCallInfo fcinfo, int argno, const Lessee *worker, JsonWrit
 		const ReportAnswer *answer = &report.verdict.answer;
 
 		write_answer(out, &report);
-		reported.has_news |= answer->status != ReportStatus::done && answer->status != ReportStatus::held;
+		reported.has_news |=
+			report.has_lost_commit || (answer->status != ReportStatus::done && answer->status != ReportStatus::held);
 		if (answer->queue_id != 0)
 			reported.queues.append(answer->queue_id);
 		if (answer->queue_id != 0 && report.is_undrained)

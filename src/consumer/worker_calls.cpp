@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "consumer/list_wait.h"
+#include "consumer/own_commits.h"
 #include "consumer/queue_list.h"
 #include "consumer/roster.h"
 #include "consumer/take.h"
@@ -162,6 +163,9 @@ begin_take(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno)
 	/* a sweep would take these deliveries back */
 	if (std::ranges::count(call->worker.unanswered, call->lessee.take) > 0)
 		call->lessee.take = 0;
+	/* a test helper's deliveries do not outlast their transaction */
+	if (take->most > 0 && !PG_ARGISNULL(0))
+		call->lessee.server_run = own_commits_server_run();
 	take->batch_size = count_option(call, option_batch_size, max_pop_messages, 1);
 	take->max_messages = count_option(call, option_max_messages, max_pop_messages, max_pop_messages);
 	take->in_order = DatumGetBool(call->options[option_in_order].value);

@@ -46,6 +46,8 @@ worker_delivery_begin(WorkerDeliveries *deliveries, const QueueRow *queue, const
 	out->integer("lease_ms", lessee_lease_time(deliveries->lessee, queue) / 1000);
 	/* the next heartbeat must be in time to restore a lease that was cut by mistake */
 	out->integer("heartbeat_ms", Min(short_lease_time(queue) / 3, max_heartbeat_interval) / 1000);
+	if (deliveries->lessee->server_run != nullptr)
+		out->string("server_run", deliveries->lessee->server_run);
 	out->integer("attempt", attempt);
 	out->flag("is_last", attempt >= max_attempts);
 	out->flag("after_crash", crashes > 0);

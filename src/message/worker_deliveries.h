@@ -16,10 +16,11 @@ namespace queen
 /* The worker for which a call takes or extends leases. */
 struct Lessee
 {
-	uint64 key;		  /* in the roster; 0: anonymous */
-	uint32 take;	  /* its number for this call */
-	bool is_watched;  /* a keeper would cut its leases if it died */
-	int64 lease_time; /* 0: as the queue says */
+	uint64 key;				/* in the roster; 0: anonymous */
+	uint32 take;			/* its number for this call */
+	bool is_watched;		/* a keeper would cut its leases if it died */
+	int64 lease_time;		/* 0: as the queue says */
+	const char *server_run; /* for its deliveries, unless it is null */
 };
 
 /* How long a lease outlasts a worker that is known to be gone. */

@@ -170,6 +170,7 @@ INSERT INTO calls VALUES
 	(341, 'stat_history', ARRAY['''bad work''', 'NULL', '''t''', '''1 h''', 'now()', 'NULL', '''{}'''], '{queue,consumer_group,type,period,until,tenant,options}'),
 	(342, 'demand', ARRAY['''bad''', '''default''', '''{}'''], '{queue,consumer_group,options}'),
 	(343, 'stat_demand', ARRAY['''{}'''], '{options}'),
+	(350, 'check_lease', ARRAY['job()', 'receipt()', '''{"server_run": "0"}''', '''{}'''], '{message_id,lease,committed,options}'),
 	(220, 'list_dead_causes', ARRAY['''bad work''', '''e''', '''e''', 'NULL', 'NULL', '''k''', '''{"a": 1}''', '''{"h": 1}''', '''$.a == 1''', '''{}''', '''2020-01-01''', 'now()', 'NULL', '1', '1'],
 		'{queue,cause,error,consumer_group,partition,key,containing,headers,matching,vars,since,before,after,max_rows,max_examined}'),
 	(221, 'search_dead', ARRAY['''bad work''', '''e''', '''e''', 'NULL', 'NULL', '''k''', '''{"a": 1}''', '''{"h": 1}''', '''$.a == 1''', '''{}''', '''2020-01-01''', 'now()', 'NULL', '1', '1'],

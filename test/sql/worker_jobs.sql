@@ -10,7 +10,7 @@
 SELECT new_queue('wj fields', 0, '{"time_limit": 90}'), count(queen.enqueue('wj fields', '{"a": "é\n"}', headers => '{"h": 1}')),
 	count(queen.enqueue_bytes('wj fields', '\x00ff', priority => 'high'));
 SELECT work('wj fields');
-SELECT delivery - '{id, lease, enqueued_at}'::text[] FROM held ORDER BY name;
+SELECT delivery - '{id, lease, enqueued_at, server_run}'::text[] FROM held ORDER BY name;
 SELECT grow_old('wj fields');
 SELECT work('wj fields', options => '{"inline": true}');
 SELECT delivery -> 'message', delivery -> 'headers' FROM held WHERE delivery ? 'message';

@@ -18,7 +18,7 @@ $$;
 -- An outcome is about one message: those before it are complete, and those after it are given back.
 SELECT new_log('wl mixed', '{a, b, c, d, e, f, g, h}');
 SELECT work('wl mixed', 'g', '{"batch_size": 10}');
-SELECT delivery - '{ids, lease, enqueued_at}'::text[] FROM held WHERE name = 'a';
+SELECT delivery - '{ids, lease, enqueued_at, server_run}'::text[] FROM held WHERE name = 'a';
 SELECT report('{"on": "a", "outcome": "complete"}', '{"on": "b", "outcome": "complete", "offset": 0}',
 	'{"on": "c", "outcome": "retry", "offset": 1, "delay": 3600, "error": "busy"}', '{"on": "d", "outcome": "fail", "offset": 1, "error": "never"}',
 	'{"on": "e", "outcome": "postpone", "offset": 1, "delay": 3600, "error": "too many requests"}', '{"on": "f", "outcome": "extend", "offset": 2}',

@@ -38,7 +38,7 @@ sub reached
 # Procedures cannot run in any of the places, and the results of the others are the same for all tenants.
 # A new routine fails here until argument() gives it values with which it reads or changes something.
 my @all = split ' ', $sql->(q{SELECT DISTINCT routine FROM calls WHERE routine NOT IN ('erase', 'maintain', 'wait', 'wait_any', 'wait_job', 'wait_results', 'worker_wait', 'run_handlers', 'list_rights', 'hotlist_reseed', 'idempotency_key',
-	'step_key', 'job_type', 'job_arguments', 'error_cause', 'has_right')});
+	'step_key', 'job_type', 'job_arguments', 'error_cause', 'has_right', 'check_lease')});
 my @readers = grep { /^(count_|list_|get_job|search_dead|describe_queues|export_queue|follow|peek|find|lag|next_timer|notify_channel|status|hotlist_candidates)/ } @all;
 
 sub expected

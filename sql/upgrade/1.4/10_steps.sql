@@ -6,6 +6,7 @@ ALTER TABLE queen.handlers ADD step_options jsonb;
 -- as installed: step_key
 -- as installed: signal_by_key
 -- as installed: forget_failure
+-- as installed: check_lease
 -- as installed: verify_pages
 -- as installed: verify
 

@@ -46,6 +46,8 @@ BEGIN
 END
 $$;
 
+GRANT EXECUTE ON FUNCTION queen.check_lease TO PUBLIC;
+
 -- Roles get the functions that queen.list_rights() has added to their rights. pg_dump would leave out grants that an update makes.
 CREATE FUNCTION pg_temp.run_outside_extension(statement text) RETURNS void LANGUAGE C STRICT AS 'MODULE_PATHNAME', 'queen_run_outside_extension';
 SELECT pg_temp.run_outside_extension('SELECT queen.update_grants()');

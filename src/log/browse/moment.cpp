@@ -10,6 +10,7 @@
 
 #include "log/segments/segment_rows.h"
 #include "log/segments/segment_times.h"
+#include "server/server_run.h"
 
 namespace queen
 {
@@ -120,8 +121,7 @@ moment_take(Moment *moment)
 	snapshot = register_latest_snapshot();
 	moment->at = GetCurrentTimestamp();
 	moment->wal = wal_point_take();
-	/* the postmaster outlives a crash, but each recovery ends at another place */
-	moment->server_run = PgStartTime + (RecoveryInProgress() ? 0 : (int64) GetXLogReplayRecPtr(nullptr));
+	moment->server_run = server_run();
 	moment->newest_push = moment->at;
 	/* segments have the primary's time, whose clock may be ahead */
 	if (snapshot->takenDuringRecovery)

@@ -310,6 +310,12 @@ lease_try(HeldLease *held, const pg_uuid_t *lease, TimestampTz until, const pg_u
 }
 
 bool
+lease_look(HeldLease *held, const pg_uuid_t *lease)
+{
+	return find_lease(held, lease, nullptr, false, [] { return EraLock::ok; }) == LeaseState::held;
+}
+
+bool
 lease_await(const pg_uuid_t *lease, TimestampTz until, TimestampTz *at_risk)
 {
 	bool is_locked = false;

@@ -59,6 +59,9 @@ LeaseState lease_open(HeldLease *held, const pg_uuid_t *lease);
 /* The same, but does not raise for a lost lease. It waits until `until` at most. A null tenant is the session's. */
 LeaseState lease_try(HeldLease *held, const pg_uuid_t *lease, TimestampTz until, const pg_uuid_t *tenant = nullptr);
 
+/* Is the lease held? If so, sets held->cursor, but locks nothing. Call lease_close whatever it returns. */
+bool lease_look(HeldLease *held, const pg_uuid_t *lease);
+
 /*
  * Has another transaction locked this lease, which has not expired? If so, wait for it as lease_try does, but lock
  * nothing. If the lease is free, lower *at_risk to its end.

@@ -1,0 +1,26 @@
+/*
+ * own_commits.h: whether this server has what a handler has committed by itself. All functions raise.
+ *
+ * A failover or a crash can lose such a commit and keep the lease. Whatever then went on with the lease would complete
+ * messages whose work is undone.
+ */
+#ifndef QUEEN_CONSUMER_OWN_COMMITS_H
+#define QUEEN_CONSUMER_OWN_COMMITS_H
+
+#include "server/pg.h"
+
+namespace queen
+{
+
+/* The field server_run of deliveries, or null if the extension is too old for queen.check_lease. */
+const char *own_commits_server_run();
+
+/*
+ * committed is the worker's account, which may be null; message_id is null in a log. With is_final, the handler has ended, so
+ * a job that it has completed must be gone. The result means nothing if the lease is no longer valid.
+ */
+bool own_commits_are_lost(const pg_uuid_t *message_id, const pg_uuid_t *lease, Jsonb *committed, bool is_final);
+
+} // namespace queen
+
+#endif
