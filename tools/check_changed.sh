@@ -27,6 +27,7 @@ while read -r file; do
 		test/conformance/*.py) chosen[suites]+=" conformance conformance_more" ;;
 		test/bad_day/*.py) chosen[suites]+=" short_day" ;;
 		test/steps/*) chosen[suites]+=" slips" ;;
+		test/failover/*) chosen[suites]+=" failover" ;;
 		test/orders/*) chosen[suites]+=" orders" ;;
 		test/soak/*.py) chosen[suites]+=" soak" ;;
 		test/cli/*_test.*) chosen[program]+=" ${name%_test}" ;;

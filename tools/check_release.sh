@@ -32,7 +32,7 @@ mkdir -p build
 [ "$(id -u)" != 0 ] || tools/need.sh versions all python lintian cross release || true # now, so that the parts do not compete for apt
 
 # These take long and hardly depend on the server. They run on Debian 12, in CI or as repeats, and on Debian 13, which has PostgreSQL 17.
-once="unit pages clients_more clients_package conformance_more conformance_pooled conformance_all bad_day troubles celery_day mixed_hour short_day orders orders_pooled slips monitoring failing_type"
+once="unit pages clients_more clients_package conformance_more conformance_pooled conformance_all bad_day troubles celery_day mixed_hour short_day orders orders_pooled slips failover monitoring failing_type"
 # These take the last release from git's history, which fresh systems lack. They run on Debian 12 only.
 with_history="upgrade_day compatibility_more compatibility_all released_tests"
 

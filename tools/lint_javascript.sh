@@ -5,5 +5,5 @@ cd "$TOP"
 
 tools/need_pages.sh
 export NODE_PATH=$TOP/build/npm-pages/node_modules
-verdict eslint "$("$NODE_PATH/.bin/eslint" --max-warnings 0 cli test/cli test/compatibility test/docs test/orders test/steps 2>&1 || say "eslint has failed")"
+verdict eslint "$("$NODE_PATH/.bin/eslint" --max-warnings 0 cli test/cli test/compatibility test/docs test/failover test/orders test/steps 2>&1 || say "eslint has failed")"
 exit "$failed"

@@ -105,7 +105,7 @@ case $action in
 	test) run_tests ;;
 	lint)
 		check RuboCop rubocop --cache false --format emacs "$gem"
-		check "RuboCop on test/" rubocop --cache false --format emacs --config "$gem/.rubocop.yml" test/compatibility test/orders test/steps
+		check "RuboCop on test/" rubocop --cache false --format emacs --config "$gem/.rubocop.yml" test/compatibility test/failover test/orders test/steps
 		check "the signatures are valid" /usr/bin/ruby -e 'load Gem.bin_path("rbs", "rbs")' -- -I "$gem/sig" validate --silent
 		;;
 	package)

@@ -42,6 +42,7 @@ define released_tests     more  lines   $libraries,promtool "the tests of the la
 define short_day          more  lines   $libraries "a short bad day"
 define orders             more  lines   $libraries "the guide's order in each language, through kills, deployments and a crash"
 define slips              more  lines   $libraries "each slip with steps, in each language"
+define failover           more  lines   $libraries "each library through a failover that loses its handlers' commits"
 define tap_more           more  prove   test       "standbys, dumps, and what tap tests, in more detail"
 define cli_more           more  lines   test,sanitizers,promtool "all commands of the program"
 define pages              more  lines   test,sanitizers,browser "the pages of queen ui, in Chromium"
@@ -131,6 +132,7 @@ suite_mixed_hour() { tools/with_server.sh test/mixed_hour/run.py; }
 suite_short_day() { served test/bad_day/run.py --short --jobs 500 --keep "$out/short_day"; }
 suite_upgrade_day() { served test/bad_day/run.py --upgrade --jobs 4000 --keep "$out/upgrade_day"; }
 suite_slips() { served test/steps/run.py; }
+suite_failover() { tools/with_server.sh test/failover/run.py && tools/with_server.sh test/failover/run.py --pooled; }
 suite_orders() { tools/with_server.sh test/orders/run.py; }
 suite_orders_pooled() { tools/with_server.sh test/orders/run.py --pooled; }
 

@@ -6,8 +6,16 @@ import { sql, type Sql } from './statement';
 type Text = string | null;
 
 export interface Receipt {
-  id: string;
+  /** Undefined in a log. */
+  id?: string;
   lease: string;
+  /** What the handler has committed so far, for queen.check_lease. */
+  committed?: string;
+}
+
+export function leaseOf({ id, lease, committed }: Receipt): Sql {
+  if (committed === undefined) return sql`${lease}::uuid`;
+  return sql`queen.check_lease(${id}::uuid, ${lease}::uuid, ${committed}::jsonb)`;
 }
 
 /** The arguments of queen.await_step. */
@@ -55,14 +63,15 @@ export class ConsumerCalls extends Calls {
   }
 
   /** Returns whether the delivery was still valid. */
-  async complete(id: string, lease: string, result: string | undefined): Promise<boolean> {
+  async complete(receipt: Receipt, result: string | undefined): Promise<boolean> {
     return await this.value(sql`
-      SELECT queen.complete(${id}::uuid, ${lease}::uuid, ${result}::jsonb)::text AS value${this.guard}`) === 'true';
+      SELECT queen.complete(${receipt.id}::uuid, ${leaseOf(receipt)}, ${result}::jsonb)::text
+        AS value${this.guard}`) === 'true';
   }
 
-  async saveStep({ id, lease }: Receipt, name: string, result: string | undefined, options: object): Promise<boolean> {
-    return await this.value(sql`SELECT queen.save_step(${id}::uuid, ${lease}::uuid, ${name}, ${result}::jsonb,
-      ${JSON.stringify(options)}::jsonb)::text AS value${this.guard}`) === 'true';
+  async saveStep(receipt: Receipt, name: string, result: string | undefined, options: object): Promise<boolean> {
+    return await this.value(sql`SELECT queen.save_step(${receipt.id}::uuid, ${leaseOf(receipt)}, ${name},
+      ${result}::jsonb, ${JSON.stringify(options)}::jsonb)::text AS value${this.guard}`) === 'true';
   }
 
   async canLoadSteps(): Promise<boolean> {
@@ -75,16 +84,16 @@ export class ConsumerCalls extends Calls {
       await this.value(sql`SELECT queen.load_steps(${id}::uuid, ${lease}::uuid)::text AS value`)) as LoadedSteps;
   }
 
-  async awaitStep({ id, lease }: Receipt, { name, timeout, options = {} }: Wait): Promise<Step> {
+  async awaitStep(receipt: Receipt, { name, timeout, options = {} }: Wait): Promise<Step> {
     // A result that was undefined must not come back as null.
     return JSON.parse(await this.value(sql`
       SELECT concat('{"outcome":"', outcome, '"', ',"result":' || result::text, '}') AS value
-      FROM queen.await_step(${id}::uuid, ${lease}::uuid, ${name}, ${timeout}::interval,
+      FROM queen.await_step(${receipt.id}::uuid, ${leaseOf(receipt)}, ${name}, ${timeout}::interval,
         ${JSON.stringify(options)}::jsonb)${this.guard}`)) as Step;
   }
 
-  async ack(lease: string, upTo: number): Promise<void> {
-    await this.rows(sql`SELECT queen.ack(${lease}::uuid, ${upTo}::bigint)::text${this.guard}`);
+  async ack(receipt: Receipt, upTo: number): Promise<void> {
+    await this.rows(sql`SELECT queen.ack(${leaseOf(receipt)}, ${upTo}::bigint)::text${this.guard}`);
   }
 
   /** Fails a handler's statement on any other server (QN005), which would only say that it lacks the delivery. */

@@ -12,7 +12,7 @@ import type {
 } from '../types';
 import { Calls } from './calls';
 import { IS_PROXY } from './cluster';
-import type { Receipt } from './consumer';
+import { leaseOf, type Receipt } from './consumer';
 import { firstColumn, type Execute } from './database';
 import { JOB, STEP, toJobInfo, toStepInfo } from './job';
 import { array, cast, ifAny, jsonTexts, named, repeated, sql, type Sql } from './statement';
@@ -190,7 +190,7 @@ export class ProducerCalls extends Calls {
 
   async enqueueChildren(parent: Receipt, step: string, messages: Encoded[], jobs: ChildJob[], onFailure?: OnFailure) {
     await this.rows(sql`
-      SELECT count(*)::text FROM ${this.schema}.enqueue_children(${parent.id}::uuid, ${parent.lease}::uuid, ${step},
+      SELECT count(*)::text FROM ${this.schema}.enqueue_children(${parent.id}::uuid, ${leaseOf(parent)}, ${step},
         ${jobsJson(messages, jobs)}::jsonb, ${JSON.stringify({ on_failure: onFailure })}::jsonb)`);
   }
 

@@ -194,14 +194,15 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
    */
   async complete(transaction: Database, result?: unknown): Promise<void> {
     const hold = this.#hold;
-    const { source, taken: { id, lease } } = hold;
+    const { source, commits } = hold;
     this.#steps?.checkCompletion();
     this.isFinished = true;
     const begin = callsIn(transaction, 'complete()', source);
     if (result !== undefined) this.setResult(result);
     const results = this.result === undefined ? [] : [{ json: this.result }];
+    commits.completed = true;
     const isCompleted = await sendSealed(source.codec, results, begin,
-      (calls, [sealed]) => hold.completing(() => calls.complete(id, lease, sealed?.json)));
+      (calls, [sealed]) => hold.completing(() => calls.complete(commits.receipt, sealed?.json)));
     if (isCompleted) return;
     hold.lose(new Interruption('lost'));
     throw new QueenError(`job ${this.id} was cancelled, is completed already, or its delivery has ended`, 'QN001');
@@ -242,11 +243,12 @@ export class Message<T = unknown> extends Delivery<T> {
    */
   async ack(transaction: Database): Promise<void> {
     const hold = this.#hold;
-    const { lease, offset, ids } = hold.taken;
+    const { commits, commits: { receipt }, taken: { offset, ids } } = hold;
     const calls = callsIn(transaction, 'ack()', hold.source)();
     this.isFinished = true;
     hold.acknowledged = Math.max(hold.acknowledged, this.offset - offset + 1);
-    const ack = () => calls.ack(lease, this.offset);
+    commits.acked = offset + hold.acknowledged - 1;
+    const ack = () => calls.ack(receipt, this.offset);
     await (this.offset === offset + ids.length - 1 ? hold.completing(ack) : ack());
   }
 

@@ -4,6 +4,7 @@ import { progressJson, type Progress } from '../progress';
 import type { Execute } from '../sql/database';
 import type { MessageHeaders } from '../types';
 import { Abort } from './abort';
+import { OwnCommits } from './own-commits';
 import { encodeReport, type TakenJob, type TakenLease } from './protocol';
 import type { Source } from './source';
 import { COMPLETE, REQUEUE } from './verdicts';
@@ -18,7 +19,7 @@ export interface Pace {
 }
 
 /** A job or the lease of a partition, from when it is taken until its outcome is recorded. */
-abstract class AnyHold<Taken> {
+abstract class AnyHold<Taken extends TakenJob | TakenLease> {
   verdict = REQUEUE;
   /** What the handler has thrown. */
   thrown?: { error: unknown };
@@ -42,8 +43,17 @@ abstract class AnyHold<Taken> {
   maybeReported = false;
   /** How often its outcome has met a lock. */
   refusals = 0;
+  private ownCommits?: OwnCommits;
 
   constructor(readonly source: Source, readonly taken: Taken) {}
+
+  get commits(): OwnCommits {
+    return this.ownCommits ??= new OwnCommits(this.taken);
+  }
+
+  protected get committed(): string | undefined {
+    return this.ownCommits?.json;
+  }
 
   /** The reports, in JSON. */
   abstract heartbeat(started?: false): string;
@@ -135,8 +145,10 @@ export class JobHold extends AnyHold<TakenJob> {
 
   outcome(): string {
     const { id, lease } = this.taken;
-    const ran = this.runTime;
-    if (this.verdict !== COMPLETE) return encodeReport({ id, lease, ...this.verdict, cause: undefined, ran_us: ran });
+    const { committed, runTime: ran } = this;
+    if (this.verdict !== COMPLETE || committed !== undefined) {
+      return encodeReport({ id, lease, ...this.verdict, cause: undefined, ran_us: ran, committed });
+    }
     // The usual report has nothing to escape, and this is several times faster.
     return `{"id":"${id}","lease":"${lease}","outcome":"complete"${ran === undefined ? '' : `,"ran_us":${ran}`}}`;
   }
@@ -181,11 +193,13 @@ export class LeaseHold extends AnyHold<TakenLease> {
 
   /** Also completes the messages that are done, so that they do not wait for a slow one. */
   heartbeat(started?: false): string {
-    return encodeReport({ lease: this.taken.lease, outcome: 'extend', offset: this.offset, started });
+    const { committed, offset } = this;
+    return encodeReport({ lease: this.taken.lease, outcome: 'extend', offset, started, committed });
   }
 
   outcome(): string {
-    return encodeReport({ lease: this.taken.lease, offset: this.offset, ...this.verdict, cause: undefined });
+    const { committed, offset } = this;
+    return encodeReport({ lease: this.taken.lease, offset, ...this.verdict, cause: undefined, committed });
   }
 }
 

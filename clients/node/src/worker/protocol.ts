@@ -22,6 +22,7 @@ export function keyOf({ queue, group }: SourceName): string {
 
 interface Taken extends SourceName {
   lease: string;
+  server_run?: string;
   lease_ms: number;
   heartbeat_ms: number;
   attempt: number;
@@ -70,6 +71,7 @@ export interface Report extends Omit<Verdict, 'outcome'> {
   lease: string;
   id?: string;
   offset?: number;
+  committed?: string;
   started?: false;
   progress?: string;
   ran_us?: number;

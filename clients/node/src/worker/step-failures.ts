@@ -52,7 +52,7 @@ export class StepFailures {
    * that has `joined` it saves them there. Since that can be undone, they are saved again later.
    */
   save(next?: string, joined?: ConsumerCalls): Promise<void> {
-    const { source: { codec, rules }, taken } = this.hold;
+    const { source: { codec, rules }, commits } = this.hold;
     if (!this.isPending(next)) return this.saving;
     const failures = joined ? [...this.unsaved] : this.unsaved.splice(0);
     if (rules.saveFailures === undefined) {
@@ -63,7 +63,8 @@ export class StepFailures {
       for (const { name, failure, error, json } of failures) {
         const stored = codec ? (await seal(codec, { json })).json : json;
         // If the job is lost, the next step finds that out.
-        await (joined ?? this.journal.calls).saveStep(taken, name, stored, { failure });
+        await commits.saving({ step: name, failure },
+          (receipt) => (joined ?? this.journal.calls).saveStep(receipt, name, stored, { failure }));
         if (!joined) this.saved.set(error, name);
       }
     });

@@ -186,7 +186,7 @@ export class Steps {
 
   children(name: string, jobs: readonly ChildJob[], options: ChildrenOptions): Promise<JobEnd[]> {
     return this.named(name, 'wait', async (call) => {
-      const { journal, hold: { source: { codec, node }, taken } } = this;
+      const { journal, hold: { source: { codec, node }, commits } } = this;
       const { onFailure = this.rules.onChildFailure, timeout } = checked(options, ['onFailure', 'timeout']);
       const wait = { name, timeout: interval(timeout) };
       const own = checkedFlow(jobs);
@@ -200,13 +200,17 @@ export class Steps {
         return ends;
       }
       this.checkWait(name);
+      // A proxy cannot check the lease.
+      if (node && commits.receipt.committed) await journal.look(name, JOBS);
+      const parent = node ? this.hold.taken : commits.receipt;
       await sendSealed(codec, own.map(({ message }) => encode(message)),
         () => node?.callsOnProxy?.() ?? new ProducerCalls(journal.execute),
-        (calls, encoded) => journal.repeating(() => calls.enqueueChildren(taken, name, encoded, own, onFailure)),
+        (calls, encoded) => journal.repeating(() => calls.enqueueChildren(parent, name, encoded, own, onFailure)),
       ).catch((error: unknown) => {
         if (codeOf(error) === 'QN001') this.lose();
         throw error;
       });
+      commits.note({ step: name });
       return own.length === 0 && step.outcome === 'absent' ? [] : this.wait(call, wait);
     });
   }
@@ -264,7 +268,8 @@ export class Steps {
       const also = others.length && await journal.isCurrent()
         ? others.map(({ name, timeout, options }) => ({ step: name, timeout, ...options })) : undefined;
       const options = { ...first.options, also, wake_on: this.rules.wakeOn === 'any' ? 'any' as const : undefined };
-      const { outcome } = await hold.completing(() => journal.calls.awaitStep(hold.taken, { ...first, options }));
+      const { receipt } = hold.commits;
+      const { outcome } = await hold.completing(() => journal.calls.awaitStep(receipt, { ...first, options }));
       if (outcome === 'waiting') hold.isLost = true;
     } catch (error) {
       hold.isWaiting = false;
@@ -277,7 +282,7 @@ export class Steps {
   private async once(
     call: Call, name: string, joined: ConsumerCalls | undefined, perform: (save: Save) => Promise<void>,
   ): Promise<unknown> {
-    const { journal, hold: { source: { codec }, taken } } = this;
+    const { journal, hold: { source: { codec }, commits } } = this;
     await this.goOn(name, joined);
     await this.failures.replay(call, name);
     const saved = await journal.recall(call, name, ['saved'], {}, joined);
@@ -295,7 +300,8 @@ export class Steps {
         if (this.hold.abort.reason) throw this.hold.abort.reason;
         const json = state.json = value === undefined ? undefined : resultJson(name, value);
         const stored = codec && json !== undefined ? (await seal(codec, { json })).json : json;
-        const isSaved = await calls.saveStep(taken, name, stored, options);
+        const isSaved = await commits.saving({ step: name },
+          (receipt) => calls.saveStep(receipt, name, stored, options));
         state.mayBeSaved = !joined;
         if (!isSaved) throw NOT_SAVED;
         state.isSaving = false;

@@ -32,6 +32,7 @@ from ._encoding import (
     type_in,
     with_type,
 )
+from ._own_commits import Fragment
 from ._progress import Progress, progress_in
 from ._tracing import with_trace
 from .errors import EncodeError, warn
@@ -609,19 +610,19 @@ def unschedule_cron(queue: str, name: str) -> Call[Literal["cancelled", "too_lat
     return Call("SELECT queen.unschedule_cron(%s::text, %s::text)", [to_name(queue), to_name(name)], first_value)
 
 
-def complete(job_id: UUID, receipt: str, result: object, codec: Codec | None) -> Call[bool]:
+def complete(job_id: str, receipt: Fragment, result: object, codec: Codec | None) -> Call[bool]:
     return Call(
-        "SELECT queen.complete(%s::text::uuid, %s::text::uuid, %s::text::jsonb)",
-        [str(job_id), receipt, None if result is None else seal(codec, to_json(result))[0]],
+        f"SELECT queen.complete(%s::text::uuid, {receipt[0]}, %s::text::jsonb)",
+        [job_id, *receipt[1], None if result is None else seal(codec, to_json(result))[0]],
         first_value,
     )
 
 
-def ack(lease: str, offset: int) -> Call[bool]:
+def ack(lease: Fragment, offset: int) -> Call[bool]:
     """Returns false if the lease is lost or the message was completed before, like queen.complete."""
     return Call(
-        "SELECT queen.ack(lease, %s::text::bigint) > 0 FROM unnest(queen.extend_all(ARRAY[%s::text::uuid])) lease",
-        [str(offset), lease],
+        f"SELECT queen.ack(lease, %s::text::bigint) > 0 FROM unnest(queen.extend_all(ARRAY[{lease[0]}])) lease",
+        [str(offset), *lease[1]],
         lambda rows: bool(rows and rows[0][0]),
     )
 

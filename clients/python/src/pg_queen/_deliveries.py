@@ -15,6 +15,7 @@ from ._calls import OnFailure
 from ._codec import Codec
 from ._drivers import Connection, commits_at_once, execute, execute_async
 from ._encoding import Duration, to_name, type_in
+from ._own_commits import OwnCommits
 from ._progress import Reading, to_reading
 from ._steps import JobResult, Steps
 from ._threads import run_now
@@ -50,6 +51,7 @@ class Delivery(Generic[T]):
     _token: str = field(repr=False)
     _completing: Callable[[], AbstractContextManager[None]] = field(repr=False)
     _codec: Codec | None = field(default=None, repr=False)
+    _commits: OwnCommits = field(default_factory=OwnCommits, repr=False)
     _is_settled: bool = field(default=False, init=False, repr=False)
 
     @property
@@ -118,6 +120,7 @@ class Job(Delivery[T]):
 
     @property
     def receipt(self) -> UUID:
+        self._commits.is_completed = True  # perhaps, by SQL of the handler's own
         return UUID(self._token)
 
     def progress(self, done: float | None, total: float | None = None, text: str | None = None) -> None:
@@ -131,13 +134,18 @@ class Job(Delivery[T]):
 
         Raises Lost if it is too late; let that roll the transaction back.
         """
-        with self._settling(conn, _calls.complete(self.id, self._token, result, self._codec)) as call:
+        with self._settling(conn, self._completion(result)) as call:
             self._check(not self._token or execute(conn, call))
 
     async def complete_async(self, conn: Connection, result: object = None) -> None:
         """Like complete, on an asynchronous connection."""
-        with self._settling(conn, _calls.complete(self.id, self._token, result, self._codec)) as call:
+        with self._settling(conn, self._completion(result)) as call:
             self._check(not self._token or await execute_async(conn, call))
+
+    def _completion(self, result: object) -> _calls.Call[bool]:
+        call = _calls.complete(self._id, self._commits.checked(self._id, self._token), result, self._codec)
+        self._commits.is_completed = True
+        return call
 
     def step(
         self,
@@ -233,10 +241,15 @@ class Message(Delivery[T]):
 
         Raises Lost if it is too late; let that roll the transaction back.
         """
-        with self._settling(conn, _calls.ack(self._token, self.offset)) as call:
+        with self._settling(conn, self._acknowledgement()) as call:
             self._check(not self._token or execute(conn, call))
 
     async def ack_async(self, conn: Connection) -> None:
         """Like ack, on an asynchronous connection."""
-        with self._settling(conn, _calls.ack(self._token, self.offset)) as call:
+        with self._settling(conn, self._acknowledgement()) as call:
             self._check(not self._token or await execute_async(conn, call))
+
+    def _acknowledgement(self) -> _calls.Call[bool]:
+        call = _calls.ack(self._commits.checked(None, self._token), self.offset)
+        self._commits.acked = max(self._commits.acked or 0, self.offset)
+        return call

@@ -113,8 +113,8 @@ module Queen
     end
 
     # The server reads a completion fastest with its keys in this order.
-    def report(lease)
-      { **@fields.slice(:id), lease:, outcome: kind, **@fields }
+    def report(lease, committed = nil)
+      { **@fields.slice(:id), lease:, outcome: kind, **@fields, committed: }.compact
     end
   end
 end

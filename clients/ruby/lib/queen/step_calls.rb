@@ -14,7 +14,7 @@ module Queen
     OUTAGE = /\A(08|57P|25006)/
 
     # Whether a step was refused for the size of its result, or for the number of the job's steps.
-    def self.too_large?(error) = error.sql == SAVE && Database.sqlstate(error.cause) == "54000"
+    def self.too_large?(error) = error.sql&.include?("queen.save_step(") && Database.sqlstate(error.cause) == "54000"
 
     def initialize(delivery, lease)
       @delivery = delivery
@@ -64,7 +64,7 @@ module Queen
       lost if @lease.signalled? && !@lease.completing?
       # If an error follows, only the server knows whether the step has committed.
       steps&.store([name, 1, false], { "large" => true })
-      row = repeating(pool) { query(SAVE, name, json, Codec.generate(options.compact), pool:).first }
+      row = insert(name, json, pool, **options.compact)
       return Codec.parse(row["result"] || "null") if row["saved"] || (@lease.completing? && !completed_before)
 
       # A call that was repeated after its answer got lost finds its own step.
@@ -73,8 +73,7 @@ module Queen
     end
 
     def save_failure(name, failure, json, pool)
-      saved = repeating(pool) { query(SAVE, name, json, Codec.generate({ failure: }), pool:).first["saved"] }
-      saved || look(name, pool:, failure:).first == "failed" || lost
+      insert(name, json, pool, failure:)["saved"] || look(name, pool:, failure:).first == "failed" || lost
     end
 
     # Raises what would keep a step from being saved, before its work is done.
@@ -86,7 +85,10 @@ module Queen
     end
 
     def add_children(name, flow, **options)
-      flow.inserted(repeating { query(CHILDREN, name, flow.dump, Codec.generate(options.compact)) })
+      rows = @lease.commits.saving(name) do
+        repeating { query(CHILDREN, name, flow.dump, Codec.generate(options.compact)) }
+      end
+      flow.inserted(rows)
     rescue ActiveRecord::StatementInvalid => e
       Database.sqlstate(e.cause) == "QN001" ? lost : raise
     end
@@ -99,6 +101,12 @@ module Queen
     end
 
     private
+
+    def insert(name, json, pool, **options)
+      @lease.commits.saving(name, options[:failure]) do
+        repeating(pool) { query(SAVE, name, json, Codec.generate(options), pool:).first }
+      end
+    end
 
     def load_steps
       return { "steps" => [] } unless @delivery.steps?
@@ -144,7 +152,9 @@ module Queen
     end
 
     def query(sql, *values, pool: Pools.home)
-      Database.query(sql, @delivery.message_id, @lease.token, *values, pool:)
+      committed = @lease.commits.earlier
+      sql = sql.sub("$2::uuid", "queen.check_lease($1::uuid, $2::uuid, $#{values.size + 3}::jsonb)") if committed
+      Database.query(sql, @delivery.message_id, @lease.token, *values, *committed, pool:)
     end
 
     def answer(row)

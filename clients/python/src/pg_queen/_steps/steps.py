@@ -25,14 +25,14 @@ from .._values import pack, pack_error, unpack, unpack_error
 from .._verdicts import Fail
 from ..errors import EncodeError, OutcomeUnknown, Outdated, WrongNode, describe, sqlstate
 from .branches import PATIENCE, PAUSE, Branch, Branches, cancel_later, current, let_results_arrive
-from .store import STEP, Options, Store, Suspended, json_call
+from .store import Options, Store, Suspended, json_call
 from .writes import connections_near, has_writes, is_harmless_to_ask
 
 P = ParamSpec("P")
 T = TypeVar("T")
 Work: TypeAlias = Callable[..., Any]
 
-_ADD_CHILDREN = f"SELECT count(*)::text FROM queen.enqueue_children({STEP}, %s::text::jsonb, %s::text::jsonb)"
+_ADD_CHILDREN = "SELECT count(*)::text FROM queen.enqueue_children({}, %s::text::jsonb, %s::text::jsonb)"
 # A test helper makes this call in that very transaction.
 _IS_OPEN = "SELECT (txid_status(%s::text::bigint) = 'in progress' AND txid_current_if_assigned() IS NULL)::text"
 _TRANSACTION_ID = json_call("SELECT txid_current()::text")
@@ -213,8 +213,12 @@ class Steps(Store):
             await self._go_on(name, is_async)
             self.framework.check_children(elements := listed(jobs))
             text, options = flow_json(elements, self.queue, self.codec), to_json({"on_failure": chosen or "run"})
-            call = json_call(_ADD_CHILDREN, self.job_id, self.receipt, name, text, options)
+            if self.node is not None and self.commits.steps:  # a proxy cannot check the lease
+                await self._look(name, is_async)
+            step, params = self._step(name, is_checked=self.node is None)
+            call = json_call(_ADD_CHILDREN.format(step), *params, text, options)
             await self._run(replace(call, route=("flow", ())), is_async)
+            self.commits.steps.add((name, None))
         if page is None:
             _, page = await self._wait(name, timeout, is_async, "ended")
         results = await self._results(name, page, is_async)
@@ -327,7 +331,9 @@ class Steps(Store):
             raise Outdated("save_failures needs queen 1.4: install it and run ALTER EXTENSION queen UPDATE")
         for failure in () if await self._is_locked(is_async) else passed():
             text = str(seal(self.codec, pack_error(failure.error, failure.seconds))[0])
-            if not await self._run(self._saving(failure.step, text, failure=failure.number), is_async):
+            with self.commits.saving(failure.step, failure.number):
+                saved = await self._run(self._saving(failure.step, text, failure=failure.number), is_async)
+            if not saved:
                 await self._look(failure.step, is_async, "failed", failure=failure.number)
             self._unsaved = tuple(it for it in self._unsaved if it is not failure)
 
@@ -360,7 +366,8 @@ class Steps(Store):
             return own.saved[0]
         text = value if own else self._text(name, value)
         try:
-            saved = await self._run(self._saving(name, text, newer), is_async) if self.run else text
+            with self.commits.saving(name):
+                saved = await self._run(self._saving(name, text, newer), is_async) if self.run else text
         except Exception as error:
             if sqlstate(error) == "54000":
                 self.refuse(f"step {name!r} has run, but its result cannot be saved: {error}", error)
@@ -427,7 +434,8 @@ class Steps(Store):
                 await self._check_unlocked(name, is_async)
             text = self._text(name, await self._work(name, work, own, is_async), own)
             if self.run and not (self.test and own.is_borrowed):  # only the test's connection may see the job
-                answer = await run(self._saving(name, text, newer, "json_build_array(result, txid_current())"))
+                with self.commits.saving(name):
+                    answer = await run(self._saving(name, text, newer, "json_build_array(result, txid_current())"))
                 own.saved = json.loads(answer) if answer else self._unwind("lost")
                 if own.has_joined:
                     self._uncommitted = name, own.saved[1]

@@ -9,7 +9,7 @@ import asyncio
 import json
 import threading
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cache
 from time import monotonic
 from typing import Any, Literal, NoReturn, TypeAlias
@@ -17,6 +17,7 @@ from typing import Any, Literal, NoReturn, TypeAlias
 from .._calls import Call, Rows
 from .._codec import Codec
 from .._encoding import Duration, interval, to_json
+from .._own_commits import Fragment, OwnCommits
 from ..errors import Error, Lost, NotAllowed, Outdated, sqlstate
 from .branches import PAUSE
 
@@ -27,7 +28,6 @@ End: TypeAlias = Literal["waiting", "lost", "stopped"]
 Key: TypeAlias = tuple[str, int, bool]
 Options: TypeAlias = Mapping[str, object] | None
 
-STEP = "%s::text::uuid, %s::text::uuid, %s::text"
 LOAD = "SELECT queen.load_steps(%s::text::uuid, %s::text::uuid)::text"
 
 _WHY = {"waiting": "is waiting", "lost": "is no longer this worker's", "stopped": "goes on in another worker"}
@@ -50,9 +50,9 @@ def _first_value(rows: Rows) -> str:
 
 
 @cache
-def _save_sql(options: str, answer: str) -> str:
+def _save_sql(step: str, options: str, answer: str) -> str:
     return (
-        f"SELECT CASE WHEN queen.save_step({STEP}, result, {options}) THEN {answer}::text END"
+        f"SELECT CASE WHEN queen.save_step({step}, result, {options}) THEN {answer}::text END"
         " FROM (SELECT %s::text::jsonb) given (result)"
     )
 
@@ -76,6 +76,7 @@ class Store:
     node: int | None = None
     codec: Codec | None = None
     cancelled: threading.Event | None = None
+    commits: OwnCommits = field(default_factory=OwnCommits)
     has_steps: bool = False
     is_needed: bool = False
     is_in_batch: bool = False
@@ -86,15 +87,22 @@ class Store:
     _loaded: dict[Key, dict[str, Any]] | None = None
     _is_loading: bool = False
 
+    def _step(self, name: str, is_checked: bool = True) -> Fragment:
+        """The first three arguments of a call."""
+        sql, params = (self.commits if is_checked else OwnCommits()).checked(self.job_id, self.receipt)
+        return f"%s::text::uuid, {sql}, %s::text", [self.job_id, *params, name]
+
     def awaiting(self, name: str, timeout: Duration | None = None, newer: Options = None, **options: Any) -> Call[Any]:
         given, texts = _options(options, newer)
-        sql = f"SELECT to_json(it)::text FROM queen.await_step({STEP}, %s::text::interval, {given}) it"
-        return json_call(sql, self.job_id, self.receipt, name, interval(timeout), *texts)
+        step, params = self._step(name)
+        sql = f"SELECT to_json(it)::text FROM queen.await_step({step}, %s::text::interval, {given}) it"
+        return json_call(sql, *params, interval(timeout), *texts)
 
     def _saving(self, name: str, text: str, newer: Options = None, answer: str = "result", **options: Any) -> Call[str]:
         """Returns the result as later runs will get it, since jsonb reorders keys. It is empty if nothing was saved."""
         given, texts = _options(options, newer) if options or newer else ("NULL", [])
-        return Call(_save_sql(given, answer), (self.job_id, self.receipt, name, *texts, text), _first_value)
+        step, params = self._step(name)
+        return Call(_save_sql(step, given, answer), (*params, *texts, text), _first_value)
 
     async def _load(self, is_async: bool) -> Mapping[Key, dict[str, Any]] | None:
         """Returns the steps of earlier runs in the order of their writing, or None if each has to be looked up."""

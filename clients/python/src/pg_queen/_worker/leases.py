@@ -13,6 +13,7 @@ from time import monotonic
 from typing import Any, NamedTuple
 
 from .._app import Handler
+from .._own_commits import OwnCommits
 from .._steps import RunStep, Steps, Test
 from .._verdicts import Retry
 from ..errors import Lost
@@ -76,6 +77,7 @@ class Lease:
     contents: list[Content] = field(init=False)
     subject: object = field(init=False)
     """Equal for leases that must not run beside each other."""
+    commits: OwnCommits = field(init=False)
 
     run_step: RunStep | None = None
     test: Test | None = None
@@ -109,6 +111,7 @@ class Lease:
     def __post_init__(self) -> None:
         self.contents = _contents(self.taken)
         self.subject = self.taken.get("id") or (self.handler, self.taken["partition"])
+        self.commits = OwnCommits(self.taken.get("server_run"))
 
     @property
     def heartbeat_interval(self) -> float:
@@ -156,6 +159,8 @@ class Lease:
         report.update(lease=self.taken["lease"], outcome=outcome.kind)
         if self.handler.group is not None and outcome.kind != "complete":
             report["offset"] = self.offset
+        if committed := self.commits.to_json():  # after the offset, which a running handler may advance
+            report["committed"] = committed
         if outcome.text is not None:
             report["result" if outcome.kind == "complete" else "error"] = outcome.text
         if outcome.delay is not None:
@@ -393,7 +398,7 @@ class Leases:
                 self._unlock_at = monotonic() + _LOCKED_INTERVAL
             self._locked[lease] = report
             return
-        if answer["status"] == "lost" and not (lease.is_lost or lease.is_ended):
+        if answer["status"] == "lost" and not (lease.is_lost or lease.is_ended or "error" in answer):
             # If the lease has time left, it was the first report that ended it.
             if lease not in self._repeated or monotonic() > lease.held_until:
                 self._log.warning("%s was no longer this worker's when it ended, and may run again", lease)

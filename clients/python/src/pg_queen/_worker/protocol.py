@@ -46,6 +46,7 @@ class Taken(TypedDict, total=False):
 
     queue: str
     lease: str
+    server_run: str
     attempt: int
     enqueued_at: int
     lease_ms: int

@@ -41,7 +41,8 @@ module Queen
       # An earlier call may have failed after it had committed these messages, and its work must not count twice.
       def complete(_delivery, pool)
         Lease.completing(ends) do
-          fewest = Completion.of_partitions(leases.map(&:token), ends.values.map(&:offset), pool)
+          earlier = ends.map { |lease, last| lease.commits.ending(last.offset) }
+          fewest = Completion.of_partitions(leases.map(&:token), ends.values.map(&:offset), earlier, pool)
           @refused = fewest.nil? || (fewest.zero? && !@completed)
           @completed = !@refused
         end

@@ -7,15 +7,20 @@ module Queen
       # A report waits for no lock, and a heartbeat holds one until it has committed.
       PAUSE = 0.02
       TRIES = 1500
+      COMPLETE_CHECKED = "SELECT queen.acknowledge($1::uuid, queen.check_lease($1::uuid, $2::uuid, $3::jsonb))"
       ACK_ALL = "SELECT min(queen.ack(lease, up_to)) FROM unnest($1::uuid[], $2::bigint[]) ends (lease, up_to)"
+      ACK_ALL_CHECKED = "SELECT min(queen.ack(queen.check_lease(NULL, lease, committed), up_to)) " \
+                        "FROM unnest($1::uuid[], $2::bigint[], $3::jsonb[]) ends (lease, up_to, committed)"
 
       class << self
-        # Returns whether the delivery was still this worker's.
-        def call(delivery, token, pool)
+        # Returns whether the delivery was still this worker's, and the server has what was committed earlier.
+        def call(delivery, token, committed, pool)
           if delivery.offset
-            Database.value("SELECT queen.ack($1::uuid, $2::bigint) >= 0", token, delivery.offset, pool:)
+            !of_partitions([token], [delivery.offset], [committed], pool).nil?
           elsif delivery.successors.any? || delivery.result
-            %w[retrying done].include?(report(Outcome.of_return(delivery), token, pool)["status"])
+            %w[retrying done].include?(report(Outcome.of_return(delivery), token, pool, committed)["status"])
+          elsif committed
+            Database.value(COMPLETE_CHECKED, delivery.message_id, token, committed, pool:)
           else
             Database.value("SELECT queen.acknowledge($1::uuid, $2::uuid)", delivery.message_id, token, pool:)
           end
@@ -24,18 +29,20 @@ module Queen
         end
 
         # Returns the fewest messages that it has completed in a partition, or nil if one is no longer this worker's.
-        def of_partitions(tokens, offsets, pool)
-          Database.value(ACK_ALL, Codec.array(tokens), Codec.array(offsets), pool:)
+        def of_partitions(tokens, offsets, committed, pool)
+          arrays = [tokens, offsets, *([committed] if committed.any?)].map { Codec.array(_1) }
+          Database.value(committed.any? ? ACK_ALL_CHECKED : ACK_ALL, *arrays, pool:)
         rescue ActiveRecord::StatementInvalid => e
           raise unless Database.sqlstate(e.cause) == "QN001"
         end
 
         # Returns the server's answer.
-        def report(outcome, token, pool)
+        def report(outcome, token, pool, committed = nil)
+          protocol = Protocol.new(Database::Borrowed.new(pool))
           TRIES.times do
-            answer = Protocol.new(Database::Borrowed.new(pool)).report([outcome.report(token)]).dig("answers", 0)
+            answer = protocol.report([outcome.report(token, committed)]).dig("answers", 0)
             next sleep(PAUSE) if answer["status"] == "locked"
-            return answer unless answer["error"]
+            return answer if answer["status"] == "lost" || !answer["error"]
 
             raise Database.advise(answer["sqlstate"], answer["error"]) || Error.new(answer["error"])
           end

@@ -20,7 +20,7 @@ module Queen
       class_attribute :longest_heartbeat, default: 5
 
       attr_reader :token, :subject, :deliveries, :state, :outcome, :deadline, :renew_at, :report_at,
-                  :taken_at, :started_at, :heartbeat_interval
+                  :taken_at, :started_at, :heartbeat_interval, :commits
       # The delivery in progress, and the mailbox of its slot.
       attr_accessor :current, :news
       # Leases that share a slot, as the partitions of a batch do, have the first of them here.
@@ -39,6 +39,7 @@ module Queen
       def initialize(taken, asked_at)
         @taken = taken
         @token = taken.fetch("lease")
+        @commits = OwnCommits.new(taken["server_run"])
         @subject = taken.values_at("queue", "group", "partition", "id")
         @deliveries = Delivery.all_of(taken, self)
         @current = deliveries.first
@@ -96,7 +97,7 @@ module Queen
       end
 
       def report(outcome = self.outcome)
-        report = outcome.report(token)
+        report = outcome.report(token, commits.all)
         return report unless @meter && started_at && started_at - taken_at >= NOTABLE_WAIT
 
         report.merge(ran_us: (((@finished_at || now) - started_at) * 1e6).round)
@@ -168,7 +169,7 @@ module Queen
 
       # Completes the delivery in the application's transaction, and returns whether it could.
       def complete(delivery, pool)
-        Lease.completing(self => delivery) { Completion.call(delivery, token, pool) }
+        Lease.completing(self => delivery) { Completion.call(delivery, token, commits.ending(delivery.offset), pool) }
       end
 
       # The block may end the job's delivery in another way, and returns whether it has.
