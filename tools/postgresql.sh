@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# postgresql.sh MAJOR [DIR]: the oldest PostgreSQL of a major version that can be had. Needs micromamba, but not root.
+# postgresql.sh MAJOR [DIR]: the oldest PostgreSQL of a major version that a release supports. Needs micromamba, but not root.
 #
 # With DIR, conda-forge's server is installed there; the status is 77 if it has none.
 # Without, prints a folder in QUEEN_CACHE that has the headers in include/ and include/server/, and bin/postgres, which is only
@@ -7,8 +7,8 @@
 . "$(dirname "$0")/env.sh"
 
 # Raising one of these raises what the release's packages require: see docs/reference/installation.md.
-# 15.1 lacks XACT_FLAGS_PIPELINING.
-declare -A oldest=([15]=15.2 [16]=16.0 [17]=17.0 [18]=18.0 [19]=experimental)
+# 15.1 lacks XACT_FLAGS_PIPELINING, and 15.2 crashes on the test json_text's malformed JSON, even without queen.
+declare -A oldest=([15]=15.3 [16]=16.0 [17]=17.0 [18]=18.0 [19]=experimental)
 major=${1:-none}
 version=${oldest[$major]:-}
 [ -n "$version" ] || die "no such version of PostgreSQL: $major"

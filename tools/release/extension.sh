@@ -16,8 +16,9 @@ build_extension() {
 
 	for library in "$dir"/files/lib/*.so; do
 		portable "$library" libpq.so.5
-		# The linker leaves a module's unknown symbols to the server, even those that only a newer glibc has.
-		missing=$(comm -23 <(nm -D -u "$library" | awk '$1 == "U" && $2 !~ /@GLIBC/ { print $2 }' | sort) \
+		# The linker leaves a module's unknown symbols to the server, even those that only a newer glibc has. strlcpy is in the
+		# server wherever it is not in glibc.
+		missing=$(comm -23 <(nm -D -u "$library" | awk '$1 == "U" && $2 !~ /@GLIBC|^strlcpy$/ { print $2 }' | sort) \
 			<(nm -D -j --defined-only --without-symbol-versions "$server/bin/postgres" "$kit/lib/libpq.so" | sort -u))
 		[ -z "$missing" ] || die "${library##*/} needs what the oldest PostgreSQL $1 lacks: $missing"
 	done
@@ -47,10 +48,10 @@ pack_extension() {
 	extension_tree "$1" "$root" "/usr/lib/postgresql/$1/lib" "/usr/share/postgresql/$1" "/usr/share/doc/$name"
 	mkdir "$root/DEBIAN"
 	for script in prerm postinst; do
-		sed -e "/^#PRELOADING#\$/{r $TOP/debian/preloading.in" -e 'd}' "$TOP/debian/$script.in" | sed "s/PGVERSION/$1/g" |
+		sed -e "/^#PRELOADING#\$/{r $TOP/debian/preloading.in" -e 'd}' "$TOP/debian/$script.in" | sed "s/PGVERSION/$1/g; /^#DEBHELPER#/d" |
 			install /dev/stdin "$root/DEBIAN/$script"
 	done
-	make_deb "$root" "$name" "postgresql-$1 (>= $oldest), libc6 (>= $glibc), libpq5"
+	make_deb "$root" "$name" "postgresql-$1 (>= $oldest), libc6 (>= $glibc), libpq5" unstripped-binary-or-object # for backtraces
 
 	# The names and folders of postgresql.org's RPMs, which give a release candidate the bare major version.
 	extension_tree "$1" "$root" "/usr/pgsql-$1/lib" "/usr/pgsql-$1/share" "/usr/share/doc/queen_$1"

@@ -7,12 +7,14 @@ make_tar() { (cd "$1" && tar -c --sort=name --owner=0 --group=0 --numeric-owner 
 # make_archive FOLDER FILE
 make_archive() { make_tar "$1" | gzip -9n >"$2"; }
 
-# make_deb ROOT NAME DEPENDS: it has the name, version and description of the package of "make deb", so either replaces the other
+# make_deb ROOT NAME DEPENDS INTENDED: it has the name, version and description of the package of "make deb", so either replaces
+# the other. INTENDED is what lintian would object to.
 make_deb() {
 	local major=${2//[!0-9]/}
 	install -m 644 "$TOP/debian/copyright" "$1/usr/share/doc/$2/"
 	gzip -9n <"$TOP/CHANGELOG.md" >"$1/usr/share/doc/$2/changelog.gz"
 	gzip -9n <"$TOP/debian/changelog" >"$1/usr/share/doc/$2/changelog.Debian.gz"
+	say "$2: $4" | install -D -m 644 /dev/stdin "$1/usr/share/lintian/overrides/$2"
 	mkdir -p "$1/DEBIAN"
 	(cd "$1" && find usr -type f | sort | xargs md5sum) >"$1/DEBIAN/md5sums"
 	{
