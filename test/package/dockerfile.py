@@ -1,7 +1,8 @@
 """dockerfile.py CONTEXT SUITE MAJOR: runs the steps of the Dockerfile without Docker, then "image.sh test".
 
 Each stage is a fresh system (tools/fresh.sh), in which "image.sh base" stands in for PostgreSQL's image. An unknown
-instruction is an error. DEB_BUILD_OPTIONS is passed as a build argument.
+instruction is an error. DEB_BUILD_OPTIONS and BASE_USER are passed as build arguments. An image whose user is not root
+is an operator's, and gets "image.sh operator" instead.
 """
 import contextlib
 import json
@@ -17,7 +18,8 @@ from string import Template
 
 HERE = Path(__file__).resolve().parent
 context, suite, major = Path(sys.argv[1]), sys.argv[2], sys.argv[3]
-arguments = {"PG_MAJOR": major, "SUITE": suite, "DEB_BUILD_OPTIONS": os.environ.get("DEB_BUILD_OPTIONS", "")}
+arguments = {"PG_MAJOR": major, "SUITE": suite, "DEB_BUILD_OPTIONS": os.environ.get("DEB_BUILD_OPTIONS", ""),
+             "BASE": f"postgres:{major}-{suite}", "BASE_USER": os.environ.get("BASE_USER", "root")}
 cleanup = contextlib.ExitStack()
 
 
@@ -52,7 +54,8 @@ def copy(words: list[str], stages: dict[str, Path], files: Path) -> str:
 
 
 def main() -> None:
-    for pattern in (context / ".dockerignore").read_text().split():
+    ignored = context / ".dockerignore"
+    for pattern in ignored.read_text().split() if ignored.exists() else []:
         subprocess.run(["rm", "-rf", *context.glob(pattern)], check=True)
     text = re.sub(r"^#.*\n|\\\n", "", (context / "Dockerfile").read_text(), flags=re.M)
     head, *sections = re.split(r"^FROM ", text, flags=re.M)
@@ -65,14 +68,18 @@ def main() -> None:
         image, _, name = Template(first).substitute(declared).partition(" AS ")
         assert image == f"postgres:{major}-{suite}", f"there is no stand-in for {image}"
         files = Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
-        steps, command = [], ["postgres"]
+        steps, command, user = [], ["postgres"], arguments["BASE_USER"]
         for line in lines:
             match line.split(" ", 1):
-                case "ARG", variable:
+                case "ARG", declaration:
+                    variable = declaration.partition("=")[0]
                     steps.append(f"export {variable}={shlex.quote(arguments[variable])}")
                 case "COPY", words:
                     steps.append(copy(words.split(), stages, files))
+                case "USER", word:
+                    user = Template(word).substitute(arguments)
                 case "RUN", script:
+                    assert user == "root", f"{user} cannot install packages"
                     steps.append(f"/bin/sh -c {shlex.quote(script)}")
                 case "CMD", array:
                     command = json.loads(array)
@@ -80,7 +87,9 @@ def main() -> None:
                     sys.exit(f"unknown instruction: {line}")
         stages[name] = run(steps, files, f"--base={base}")
         print(f"ok the steps of stage {len(stages)} run", flush=True)
-    run([shlex.join(["/srv/image.sh", "test", *command])], HERE, f"--base={stages[name]}", "--online=true")
+    assert user == arguments["BASE_USER"], f"the image runs as {user}"
+    test = "test" if user == "root" else "operator"
+    run([shlex.join(["/srv/image.sh", test, *command])], HERE, f"--base={stages[name]}", "--online=true")
 
 
 with cleanup:

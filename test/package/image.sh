@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# image.sh base | test COMMAND…: what comes before and after the steps of the Dockerfile. See dockerfile.py.
+# image.sh base | operator | test COMMAND…: what comes before and after the steps of the Dockerfile. See dockerfile.py.
 . "$(dirname "$0")/check.sh"
 
 # What the Dockerfile may expect of PostgreSQL's image: a server without a cluster, and neither make, git nor apt's lists.
@@ -16,6 +16,13 @@ if [ "$1" = base ]; then
 	rm -rf /var/lib/apt/lists/*
 	exit
 fi >/dev/null
+
+# An operator starts the server and chooses its settings.
+if [ "$1" = operator ]; then
+	check "the server and the entrypoint are the base's" eval "[ ! -e /usr/local/bin/postgres ] && cmp $here/entrypoint.sh /usr/local/bin/docker-entrypoint.sh"
+	check_dev
+	exit
+fi
 
 export PGDATA=/var/lib/postgresql/data
 scripts=/docker-entrypoint-initdb.d

@@ -7,7 +7,14 @@
 #   git       git clone, make, sudo make install
 #   program   the program queen without a server: as a Debian package, and from a git URL
 #   image     the steps of the Dockerfile, without Docker
-#   all       these six
+#   release   the files of "make release", or of the folder RELEASE, in these parts:
+#     release_files        checksums, contents and symbols
+#     release_regress      each archive passes the regression tests on Debian's and on conda-forge's server
+#     release_image        PostgreSQL 18 runs queen from the extension image
+#     release_program      the program runs on Debian 12, 13 and unstable
+#     release_start        the guide's first three commands, on Debian 12 and 13
+#     release_dockerfile   the steps of the release's Dockerfile
+#   all       all of these
 #
 # SUITE=trixie and the like: another Debian than this machine's, for archive, git and image. The output is that of tools/parts.sh.
 . "$(dirname "$0")/../../tools/env.sh"
@@ -18,8 +25,10 @@ unset PG_MAJOR PG_CONFIG # this machine's
 declare -A commit_of
 while read -r version commit; do commit_of[$version]=$commit; done <sql/released/COMMITS
 
-case ${1:-} in '') set -- package ;; all) set -- package upgrade archive git program image ;; esac
-for name; do [[ $name =~ ^(package|upgrade|archive|git|program|image)$ ]] || die "no such part: $name"; done
+release_parts=(release_{files,regress,image,program,start,dockerfile})
+all=(package upgrade archive git program image "${release_parts[@]}")
+case ${1:-} in '') set -- package ;; all) set -- "${all[@]}" ;; release) set -- "${release_parts[@]}" ;; esac
+for name; do [[ " ${all[*]} " == *" $name "* ]] || die "no such part: $name"; done
 suite=${SUITE:-$(. /etc/os-release && echo "${VERSION_CODENAME:-bookworm}")}
 tools/fresh.sh --possible --suite="$suite"
 
@@ -95,6 +104,8 @@ test_image() {
 test_git() {
 	publish && on_fresh_system "$compiler" "/srv/test/source.sh git file:///srv/queen.git"
 }
+
+. test/package/release.sh
 
 for name; do
 	if [ "$name" = upgrade ]; then
