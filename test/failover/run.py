@@ -35,10 +35,13 @@ CASES = {
     "last_step": ("a job's last step", ["charge"]),
     "next_step": ("a step before another", ["charge", "ship"]),
     "completion": ("a step before the job's own completion", ["charge", "ship"]),
+    "completion_result": ("a step before a completion with a result", ["charge", "ship"]),
     "plain_sql": ("a completion in plain SQL", ["charge"]),
     "last_event": ("a lease's last event", ["charge"]),
     "next_event": ("an event before another", ["charge", "ship"]),
 }
+# Only Python gives a handler its receipt, and only Rails stores a result by another call.
+ONLY_IN = {"plain_sql": "python", "completion_result": "activejob"}
 
 
 class Language(Subject):
@@ -46,9 +49,8 @@ class Language(Subject):
         return SUBJECTS[self.name].missing()
 
     def cases(self) -> list[str]:
-        """Only Python gives a handler its receipt."""
         return [case for case in CASES
-                if ("event" not in case or self.has("logs")) and (case != "plain_sql" or self.name == "python")]
+                if ("event" not in case or self.has("logs")) and ONLY_IN.get(case, self.name) == self.name]
 
     def worker(self, settings: Settings, environment: Mapping[str, str]) -> Start:
         if self.name == "python":

@@ -77,6 +77,16 @@ sub save
 	return $is_saved;
 }
 
+sub add_children
+{
+	my ($job) = @_;
+
+	sql(qq{SELECT queen.enqueue_children('$job->{id}', '$job->{lease}', 'parts', '[{"queue": "parts", "message": 1}]')});
+	$job->{committed} = account($job, steps => [ { step => 'parts' } ]);
+}
+
+sub await_children { return sql("SELECT outcome FROM queen.await_step('$_[0]{id}', ${\checked($_[0])}, 'parts')"); }
+
 sub ack
 {
 	my ($lease, $offset) = @_;
@@ -97,6 +107,7 @@ sub next_delivery
 my %first_commits = (
 	whole => \&complete,
 	(map { $_ => sub { save($_[0], 'charge') } } qw(last_step next_step completion failed refused)),
+	children => \&add_children,
 	failure => sub { save($_[0], 'charge', failure => 1) },
 	(map { $_ => sub { ack($_[0], 0) } } qw(log_outcome log_heartbeat log_ack)));
 
@@ -139,6 +150,7 @@ is(report($plain, 'complete') . ' ' . next_delivery($plain), 'done none', 'a job
 is(report($kept{whole}, 'complete') . ' ' . next_delivery($kept{whole}), 'lost none', 'a completion that has survived is not repeated');
 is(report($kept{$_}, 'complete') . ' ' . next_delivery($kept{$_}), 'done none', "nor is a job with its $_") foreach qw(last_step failure);
 is(save($kept{next_step}, 'ship'), 't', 'a step follows one that has survived');
+is(await_children($kept{children}), 'waiting', 'so does the wait for children');
 is(complete($kept{completion}), 't', 'so does a completion');
 is(report($kept{failed}, 'retry'), 'dead', 'a failure counts');
 is(ack($kept{log_ack}, 1), 1, 'an ack follows one that has survived');
@@ -151,8 +163,9 @@ is(sql(q{SELECT count(*) FROM queen.describe_queues('sent')}), 0, 'its outcome s
 is(report($lost{last_step}, 'extend'), 'held', 'a job with a lost step stays with its running handler');
 is(report($lost{$_}, 'complete'), 'lost QN001', "a job cannot end without its $_") foreach qw(last_step failure);
 is(save($lost{next_step}, 'ship'), 'f', 'no step follows one that was lost');
+is(await_children($lost{children}), 'lost', 'nor does the wait for children, which would never end');
 is(complete($lost{completion}), 'f', 'nor does a completion');
-is(report($lost{$_}, 'retry'), 'lost QN001', "the error that follows does not count: $_") foreach qw(next_step completion failed);
+is(report($lost{$_}, 'retry'), 'lost QN001', "the error that follows does not count: $_") foreach qw(next_step children completion failed);
 is(report($lost{refused}, 'complete', headers => '{}'), 'lost QN001', 'nor does a report that is refused');
 is(next_delivery($lost{$_}), 1, "the job runs again in its only attempt: $_") foreach sort grep { !/^log/ } keys %lost;
 

@@ -29,7 +29,7 @@ module Ledger
   def book_and_complete(order, what)
     ActiveRecord::Base.transaction do
       book(order, what)
-      queen.complete!
+      queen.complete!(("shipped" if order.include?("result")))
     end
   end
 
