@@ -170,13 +170,13 @@ class Job(Delivery[T]):
         """
         return run_now(self._steps.step(name, False, function, Transaction(using, self), None))
 
-    def step_key(self, name: str | None = None) -> UUID:
+    def step_key(self, name: str | None = None) -> str:
         """An idempotency key for a step's calls to the outside. Without a name, it is that of the step under way."""
         if (step := self._steps.current_step if name is None else to_name(name)) is None:
             raise ValueError("outside a step, step_key needs the name of one")
         key = bytearray(hashlib.sha256(self.idempotency_key.bytes + step.encode()).digest()[:16])
         key[6], key[8] = key[6] & 0x0F | 0x80, key[8] & 0x3F | 0x80  # as queen.step_key: a UUID of version 8
-        return UUID(bytes=bytes(key))
+        return str(UUID(bytes=bytes(key)))
 
     def sleep(self, name: str, seconds: Duration) -> None:
         """Frees the worker for so long. As after each wait, the handler then runs again from its start."""

@@ -379,7 +379,7 @@ def test_a_duplicate_flow_adds_nothing(db, q, monkeypatch):
 
 def test_each_step_has_its_own_key(db):
     job = make_job(1)
-    (expected,) = db.execute("SELECT queen.step_key(%s, 'Zoë')", [job.idempotency_key]).fetchone()
+    (expected,) = db.execute("SELECT queen.step_key(%s, 'Zoë')::text", [job.idempotency_key]).fetchone()
     assert job.step("Zoë", job.step_key) == job.step_key("Zoë") == expected != job.step_key("refund")
     with pytest.raises(ValueError, match="outside a step"):
         job.step_key()
