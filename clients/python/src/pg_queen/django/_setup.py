@@ -2,19 +2,22 @@
 
 import contextlib
 import json
+import logging
 from collections.abc import Iterator, Sequence
 from typing import Any
 
 from django.core import checks
 from django.core.management import CommandError
-from django.db import DatabaseError, DataError, connections
+from django.db import DEFAULT_DB_ALIAS, DatabaseError, DataError, connections
 from django.tasks import task_backends
 
 from pg_queen._calls import declare_as_worker, declare_queue
 from pg_queen._drivers import execute
-from pg_queen.errors import NotAllowed, Outdated, sqlstate
+from pg_queen.errors import Error, NotAllowed, Outdated, sqlstate
 
 from ._backend import QueenBackend
+
+logger = logging.getLogger("pg_queen.django")
 
 MINIMUM_VERSION = (1, 2)
 INSUFFICIENT_PRIVILEGE = "42501"
@@ -81,6 +84,23 @@ def _leftover_options(backend: QueenBackend) -> Iterator[checks.CheckMessage]:
 
 
 def prepare_database(using: str, **kwargs: Any) -> None:
+    _prepare(using)
+    # Nobody migrates an alias that only queen uses. While tests set up, it may still name the real database.
+    if using == DEFAULT_DB_ALIAS and not _is_for_tests(connections[using].settings_dict):
+        for database in sorted({backend.database for backend in queen_backends()} - {using}):
+            try:
+                _prepare(database)
+            except (CommandError, DatabaseError, Error) as error:  # which must not hold up the migrations
+                logger.warning("The queues of database '%s' are not declared: %s", database, error)
+
+
+def _is_for_tests(settings: dict[str, Any]) -> bool:
+    """By the marks that Django leaves on a test database. The last two are those of SQLite and Oracle."""
+    name, chosen = str(settings["NAME"]), str(settings["TEST"]["NAME"])
+    return name == chosen or name.startswith(("test_", "file:memory")) or "SAVED_USER" in settings
+
+
+def _prepare(using: str) -> None:
     if not _is_used(using):
         return
     installed, available = _versions(using)
@@ -89,7 +109,9 @@ def prepare_database(using: str, **kwargs: Any) -> None:
     if installed is None:
         _create_extension(using)
     for backend in queen_backends(using):
-        declare_queues(backend, sorted(backend.queues))
+        if refused := declare_queues(backend, sorted(backend.queues)):
+            text = "The role of database '%s' may not declare the queues %s, so a worker will do that when it starts."
+            logger.warning(text, using, refused)
 
 
 def _create_extension(database: str) -> None:
@@ -106,12 +128,17 @@ def _create_extension(database: str) -> None:
         ) from error
 
 
-def declare_queues(backend: QueenBackend, queues: Sequence[str]) -> None:
+def declare_queues(backend: QueenBackend, queues: Sequence[str]) -> list[str]:
+    """Returns those that the role may not declare. Workers declare the same, so that is no error."""
+    refused = []
     for queue in queues:
-        # Workers declare the same, so the role that migrates needs no right to the queues.
-        with contextlib.suppress(NotAllowed), backend.savepoint():
-            execute(backend.connection, declare_queue(queue))
-            _declare_options(backend, queue)
+        try:
+            with backend.savepoint():
+                execute(backend.connection, declare_queue(queue))
+                _declare_options(backend, queue)
+        except NotAllowed:
+            refused.append(queue)
+    return refused
 
 
 def _declare_options(backend: QueenBackend, queue: str) -> None:

@@ -4,7 +4,7 @@ from unittest import mock
 
 from django.core.checks import run_checks
 from django.core.management import CommandError, call_command
-from django.db import connection
+from django.db import OperationalError, connection, connections
 from django.test import SimpleTestCase, TestCase, modify_settings, override_settings
 
 from .support import manage, role, sql, tasks_with
@@ -62,6 +62,8 @@ class CheckTests(TestCase):
 
 
 class MigrateTests(TestCase):
+    databases = {"default", "other"}
+
     @override_settings(
         TASKS=tasks_with(["a", "b"], keep_finished=timedelta(hours=1), queue_options={"b": {"max_in_flight": 3}})
     )
@@ -74,8 +76,26 @@ class MigrateTests(TestCase):
     def test_migrate_needs_no_right_to_the_queues(self):
         with role("migrator"):
             sql("GRANT ALL ON ALL TABLES IN SCHEMA public TO migrator; SET ROLE migrator")
-            call_command("migrate", verbosity=0)
+            with self.assertLogs("pg_queen.django") as logs:
+                call_command("migrate", verbosity=0)
+        self.assertIn("may not declare the queues ['a']", logs.output[0])
         self.assertEqual(sql("SELECT queue FROM queen.list_queues() WHERE queue = 'a'"), [])
+
+    @override_settings(TASKS=tasks_with(["a"], database="other"))
+    def test_migrate_declares_the_queues_of_another_alias_but_not_from_a_test_database(self):
+        for name, expected in (connection.settings_dict["NAME"], []), ("shop", [("a",)]):
+            with mock.patch.dict(connection.settings_dict, NAME=name):
+                call_command("migrate", verbosity=0)
+            with connections["other"].cursor() as cursor:
+                cursor.execute("SELECT queue FROM queen.list_queues() WHERE queue = 'a'")
+                self.assertEqual(cursor.fetchall(), expected)
+
+    @override_settings(TASKS=tasks_with(database="other"))
+    def test_migrate_goes_on_if_the_server_of_another_alias_is_down(self):
+        with mock.patch.dict(connection.settings_dict, NAME="shop"), self.assertLogs("pg_queen.django") as logs:
+            with mock.patch.object(connections["other"], "cursor", side_effect=OperationalError("down")):
+                call_command("migrate", verbosity=0)
+        self.assertIn("'other' are not declared: down", logs.output[0])
 
     def test_migrate_says_what_to_do_if_the_server_lacks_queen(self):
         with mock.patch("pg_queen.django._setup._versions", return_value=(None, None)):
