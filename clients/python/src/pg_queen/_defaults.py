@@ -32,7 +32,7 @@ STEP_CHOICES: Mapping[str, tuple[object, object]] = {
 _BY_VERSION: Mapping[str, Mapping[str, object]] = {
     "1.3": {},
     "1.4": {
-        "dedup_scope": "task",
+        "dedup_scope": "name",
         "duplicates": "flow",
         "reset_retries": True,
         **{option: safer for option, (_, safer) in STEP_CHOICES.items()},

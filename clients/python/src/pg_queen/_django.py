@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import re
 import sys
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
 
 from psycopg.pq import TransactionStatus
 
 from ._calls import Call, Rows
 from ._transactions import Candidate, choose, examine, mark_joined, warn_of_split
+
+_QUOTED = re.compile(r"""'[^']*'|"[^"]*"|--[^\n]*|/\*.*?\*/""", re.DOTALL)
+# At the start of a statement, or in or after a WITH. Before a parenthesis, these words are functions.
+_WRITE = re.compile(r"(?:^|[();])\s*(?:INSERT|UPDATE|DELETE|MERGE|REPLACE|TRUNCATE)\b(?!\s*\()", re.IGNORECASE)
 
 
 def run(conn: Any, call: Call[Any]) -> Rows:
@@ -47,6 +53,34 @@ def connection_for(alias: str, *, only_looks: bool = False) -> Any:
     if chosen is not home:
         mark_joined(chosen, run)
     return chosen.conn
+
+
+@contextmanager
+def watch_writes(alias: str, notice: Callable[[Any], None]) -> Iterator[None]:
+    """Calls notice with the connection before this thread writes on any other alias. Sees no writes of functions."""
+    from django.core.exceptions import ImproperlyConfigured
+    from django.db import connections
+
+    def wrapper(execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: dict[str, Any]) -> Any:
+        text = sql.as_string(context["cursor"].cursor) if hasattr(sql, "as_string") else sql
+        if isinstance(text, str) and _WRITE.search(_QUOTED.sub(lambda it: " _" if it[0][0] in "'\"" else " ", text)):
+            notice(context["connection"])
+        return execute(sql, params, many, context)
+
+    with ExitStack() as stack:
+        for other in set(connections) - {alias}:
+            with suppress(ImproperlyConfigured):  # it lacks its driver
+                # execute_wrapper() would remove the last one, which a receiver of connection_created may have added.
+                wrappers = connections[other].execute_wrappers
+                wrappers.insert(0, wrapper)
+                stack.callback(wrappers.remove, wrapper)
+        yield
+
+
+def is_same_database(conn: Any, own: Any) -> bool:
+    if conn.vendor != "postgresql" or conn.connection.info.server_version != own.connection.info.server_version:
+        return False
+    return examine(conn, run).database == examine(own, run).database
 
 
 def commits_at_once(conn: Any) -> bool:

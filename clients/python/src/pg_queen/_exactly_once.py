@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable
-from functools import partial, wraps
+from functools import cache, partial, wraps
 from typing import Any
 
 from . import _django
@@ -14,7 +14,7 @@ from ._encoding import to_json
 from ._threads import is_async_function, run_now
 from ._using import Transaction, Using, called
 from ._verdicts import Fail
-from .errors import EncodeError, Lost
+from .errors import EncodeError, Lost, TransactionWarning, warn
 
 
 def in_transaction(function: Callable[..., Any], using: Using) -> Callable[[Any], object]:
@@ -39,7 +39,28 @@ def in_django_transaction(function: Callable[[Any], Any]) -> Callable[[Any], obj
     """For a function with @exactly_once, which takes no connection."""
     from django.db import connection
 
-    return in_transaction(wraps(function)(lambda given, _: function(given)), connection)
+    return in_transaction(wraps(function)(lambda given, conn: confined(partial(function, given), conn)), connection)
+
+
+def confined(function: Callable[[], Any], own: Any) -> Any:
+    """Calls a function with @exactly_once, whose promise holds only for writes on Django's connection own."""
+    refusals: list[Fail] = []
+
+    @cache
+    def notice(other: Any) -> None:
+        text = f"@exactly_once commits on the alias {own.alias!r}, so a write to {other.alias!r} could repeat"
+        if not _django.is_same_database(other, own):
+            advice = "remove the decorator, and make the writes safe to repeat"
+            refusals.append(Fail(f"{text}. That is another database, so the write is refused: {advice}"))
+            raise refusals[0]
+        warn(f"{text}. They are the same database, so use one alias for both", TransactionWarning)
+
+    try:
+        with _django.watch_writes(own.alias, notice):
+            return function()
+    finally:
+        if refusals:  # even if the function has caught it
+            raise refusals[0]
 
 
 async def settle_with(work: Callable[[Connection], Any], given: Any, using: Using, is_async: bool) -> Any:

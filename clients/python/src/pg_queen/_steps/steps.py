@@ -410,10 +410,11 @@ class Steps(Store):
             if not is_of_sibling and await has_writes(conn, is_async, self.test and self.test.transaction_id):
                 self.object_to(f"{text}, and would stay saved if a wait or an error rolled them back")
 
-    def object_to(self, text: str) -> None:
+    def object_to(self, text: str, advice: str | None = None) -> None:
+        text = f"{text}: {advice or self.framework.own_transaction}"
         if self.options.get("strict_steps"):
-            self.refuse(f"{text}: {self.framework.own_transaction}")
-        self.warn("strict_steps", f"{text}: {self.framework.own_transaction}")
+            self.refuse(text)
+        self.warn("strict_steps", text)
 
     async def _work_in(self, own: Transaction, name: str, work: Work, newer: Options, is_async: bool) -> str:
         async def run(call: Call[Any]) -> Any:

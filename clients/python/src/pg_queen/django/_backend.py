@@ -26,7 +26,7 @@ from pg_queen._django import connection_for
 from pg_queen._encoding import TYPE_HEADER, to_name
 from pg_queen.errors import sqlstate
 
-from ._dedup import scoped_key, tasks_with_key, warn_of_shared_key
+from ._dedup import scope_of, stored_key, tasks_with_key, warn_of_shared_key
 from ._messages import Call, decode_call, encode_call
 from ._results import new_result, stored_result
 from ._task import QueenTask, find_task, import_tasks, undecodable
@@ -131,7 +131,7 @@ class QueenBackend(BaseTaskBackend):
     def enqueue(self, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any]) -> TaskResult:
         options, connection, began_at = self._job_of(task, args, kwargs), self._joined_connection(), time.time()
         job_id = pg_queen.enqueue(connection, codec=self.codec, **options)
-        if options.get("dedup_key") is not None and not self._dedup_scope(task):
+        if options.get("dedup_key") is not None and not scope_of(task, self.options):
             is_duplicate = job_id.int >> 80 < int(began_at * 1000)  # a UUIDv7 begins with its time
             self._check_dedup_key(connection, task, to_name(options["dedup_key"]), job_id if is_duplicate else None)
         result = new_result(task, self.result_id(task.queue_name, job_id), job_id, list(args), dict(kwargs))
@@ -140,17 +140,15 @@ class QueenBackend(BaseTaskBackend):
 
     def job_options(self, task: Task) -> dict[str, Any]:
         """Returns the task's options as pg_queen.enqueue takes them."""
-        options = {name: value for name, value in getattr(task, "job_options", {}).items() if name != "dedup_scope"}
-        if options.get("dedup_key") is not None and (scope := self._dedup_scope(task)):
-            options["dedup_key"] = scoped_key(options["dedup_key"], scope, task.module_path)
+        given = getattr(task, "job_options", {})
+        options = {name: value for name, value in given.items() if name not in ("dedup_scope", "dedup_name")}
+        if options.get("dedup_key") is not None:
+            options["dedup_key"] = stored_key(task, options["dedup_key"], self.options)
         options["headers"] = {TYPE_HEADER: task.module_path, **(options.get("headers") or {})}
         return options
 
     def _step_options(self) -> dict[str, Any]:
         return {name: value for name, value in self.options.items() if name in STEP_CHOICES}
-
-    def _dedup_scope(self, task: Task) -> str | None:
-        return task.job_options.get("dedup_scope") or self.options.get("dedup_scope")
 
     def _check_dedup_key(self, connection: Any, task: Task, key: str, earlier_id: uuid.UUID | None) -> None:
         paths = tasks_with_key(self.database, task.queue_name, key)
@@ -267,10 +265,14 @@ class QueenBackend(BaseTaskBackend):
             if value and isinstance(value, str):
                 text = f"{setting} has a string for {name}, which is read letter by letter."
                 yield checks.Warning(text, hint=f"Write [{value!r}].", id="queen.W003")
-        own = {"dedup_scope": ("task", "queue"), "duplicates": ("job", "flow"), "join_transactions": (True, False)}
+        own = {
+            "dedup_scope": ("name", "task", "queue"),
+            "duplicates": ("job", "flow"),
+            "join_transactions": (True, False),
+        }
         for name, choices in {**own, **STEP_CHOICES}.items():
             if self.options.get(name, choices[0]) not in choices:
-                text = f"The option {name!r} of {setting} must be {choices[0]!r} or {choices[1]!r}."
+                text = f"The option {name!r} of {setting} must be {' or '.join(map(repr, choices))}."
                 yield checks.Error(text, id="queen.E006")
         try:
             _ = self.codec

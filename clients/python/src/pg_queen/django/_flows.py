@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+import functools
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Literal
 
@@ -13,6 +14,7 @@ from django.tasks.signals import task_enqueued
 
 import pg_queen
 from pg_queen._calls import OnFailure
+from pg_queen._django import watch_writes
 from pg_queen._drivers import execute
 from pg_queen._encoding import Duration
 from pg_queen._flows import Signalling, await_end
@@ -20,8 +22,10 @@ from pg_queen._steps import Framework, Steps, Work
 from pg_queen._steps.branches import cancel_later, current
 from pg_queen._threads import run_now
 from pg_queen._using import Transaction, called
+from pg_queen.errors import TransactionWarning, warn
 
 from ._backend import QueenBackend, queen_backend
+from ._dedup import former_keys, stored_key
 from ._messages import decode_call, decode_result
 from ._results import new_result
 
@@ -86,9 +90,12 @@ def signal_job(
 def signal_by_key(task: Task, dedup_key: str, name: str, value: object = None, *, keep: bool = False) -> Signalling:
     """Like signal_job, for the call of the task that holds the dedup_key."""
     found = queen_backend(task.backend)
-    key = found.job_options(task.using(dedup_key=dedup_key))["dedup_key"]
     connection = found._joined_connection()
-    return pg_queen.signal_by_key(connection, task.queue_name, key, name, value, codec=found.codec, keep=keep)
+    for key in stored_key(task, dedup_key, found.options), *former_keys(task, dedup_key, found.options):
+        answer = pg_queen.signal_by_key(connection, task.queue_name, key, name, value, codec=found.codec, keep=keep)
+        if answer != "absent":
+            break
+    return answer
 
 
 def list_steps(result_id: str, *, backend: str = DEFAULT_TASK_BACKEND_ALIAS, **options: Any) -> list[pg_queen.StepInfo]:
@@ -155,6 +162,18 @@ async def _in_thread(perform: Callable[[Work], Any], function: Work) -> Any:
     return outer.result()
 
 
+def _watched(function: Work, alias: str) -> Any:
+    def notice(other: Any) -> None:
+        warn(
+            f"a step commits on the alias {alias!r}, so its writes to {other.alias!r} are not undone if it fails, and"
+            " may repeat. Make them safe to repeat, and then pass transaction=False",
+            TransactionWarning,
+        )
+
+    with watch_writes(alias, notice):
+        return function()
+
+
 class TaskSteps(Framework):
     own_transaction = "call the step outside atomic(), since it opens its own transaction with strict_steps"
 
@@ -170,13 +189,19 @@ class TaskSteps(Framework):
 
         def perform_here(function: Work) -> Any:
             connection = self._backend.connection
-            if any(_depth(it) for it in connections.all(initialized_only=True) if it.alias != connection.alias):
-                steps.object_to(f"step {name!r} is inside a transaction of another database alias, which could undo it")
+            for other in connections.all(initialized_only=True):
+                if other.alias != connection.alias and _depth(other):
+                    steps.object_to(
+                        f"step {name!r} is inside a transaction of another database alias, which could undo it",
+                        f"put atomic(using={other.alias!r}) inside the step's function",
+                    )
             # A step that was saved apart from the task's atomic block would outlive the rollback of its work.
             depth = _depth(connection)
             # In a TestCase, even the task's outermost block is a savepoint.
             self._savepoint = connection.savepoint_ids[-depth] if 0 < depth <= len(connection.savepoint_ids) else None
             chosen = own or (Transaction(connection) if depth or wants_own else None)
+            if chosen and not own:
+                function = functools.partial(_watched, function, connection.alias)
             try:
                 return run_now(steps.perform(name, function, chosen, False, branch))
             except Exception:

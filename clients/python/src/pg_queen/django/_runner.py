@@ -3,6 +3,7 @@
 import contextlib
 import contextvars
 import dataclasses
+import functools
 import inspect
 import json
 import logging
@@ -16,7 +17,7 @@ from django.tasks.signals import task_finished, task_started
 from django.utils import timezone
 
 import pg_queen
-from pg_queen._exactly_once import settle_with
+from pg_queen._exactly_once import confined, settle_with
 from pg_queen._steps import supervise
 from pg_queen._threads import run_now
 from pg_queen._worker.logbook import mark_reported
@@ -117,8 +118,8 @@ class TaskRunner:
         steps.options = {**steps.options, **getattr(result.task, "_step_options", {})}
         try:
             if getattr(result.task.func, "_queen_exactly_once", False):
-                connection = self.backend.connection
-                stored = run_now(settle_with(lambda _: _storable(self.call(result)), job, connection, False))
+                work = functools.partial(confined, lambda: _storable(self.call(result)))
+                stored = run_now(settle_with(work, job, self.backend.connection, False))
             else:
                 stored = _storable(self.call(result))
         except BaseException as raised:

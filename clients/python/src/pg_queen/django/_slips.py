@@ -13,7 +13,7 @@ from ._task import cron_rules, find_task, imported_tasks
 
 
 def slips_of_worker(backend: QueenBackend, queues: Sequence[str]) -> Iterator[str]:
-    tasks = [task for task in imported_tasks() if task.backend == backend.alias]
+    tasks = [task for task in imported_tasks().values() if task.backend == backend.alias]
     if not tasks:
         yield (
             f"no known task has the backend {backend.alias!r}. Tasks are found in the tasks.py of installed apps, "

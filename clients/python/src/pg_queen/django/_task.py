@@ -25,7 +25,8 @@ F = TypeVar("F")
 class JobOptions(TypedDict, total=False):
     key: str
     dedup_key: str
-    dedup_scope: Literal["task", "queue"]
+    dedup_scope: Literal["name", "task", "queue"]
+    dedup_name: str
     on_duplicate: Literal["drop", "replace", "error"]
     ttl: float | timedelta
     max_attempts: int
@@ -150,9 +151,15 @@ def _import_tree(name: str) -> None:
             _import_tree(f"{name}.{child.name}")
 
 
-def imported_tasks() -> list[Task]:
-    modules = [module for module in list(sys.modules.values()) if type(module) is ModuleType]  # no lazy ones
-    return [value for module in modules for value in list(vars(module).values()) if issubclass(type(value), Task)]
+def imported_tasks() -> dict[str, Task]:
+    """Each under all the paths at which find_task finds it."""
+    return {
+        f"{path}.{name}": value
+        for path, module in list(sys.modules.items())
+        if type(module) is ModuleType  # no lazy ones
+        for name, value in list(vars(module).items())
+        if issubclass(type(value), Task)
+    }
 
 
 def find_task(path: str) -> Task | None:

@@ -9,10 +9,11 @@ from django.tasks import default_task_backend
 from django.test import TestCase, TransactionTestCase, override_settings
 from shop import tasks
 from shop.models import Note
+from shop.tasks import steps
 
 import pg_queen
 from pg_queen import TransactionWarning
-from pg_queen.django.testing import assert_enqueued, assert_not_enqueued, clear_tasks
+from pg_queen.django.testing import assert_enqueued, assert_not_enqueued, clear_tasks, run_tasks
 
 from .support import role, tasks_with
 
@@ -79,6 +80,13 @@ class AliasTests(TransactionTestCase):
             transaction.set_rollback(True, "twin")
             tasks.note.enqueue("broken")
         assert_enqueued(tasks.note, count=3)
+
+    @override_settings(DATABASE_ROUTERS=[])
+    def test_exactly_once_warns_of_a_write_on_another_alias_of_its_database(self):
+        steps.query_once.enqueue("twin", "INSERT INTO shop_note (text) VALUES ('twin')")
+        with self.assertWarnsMessage(TransactionWarning, "use one alias for both"):
+            run_tasks()
+        self.assertEqual(Note.objects.count(), 2)
 
     @override_settings(TASKS=tasks_with(join_transactions=False))
     def test_joining_can_be_turned_off(self):

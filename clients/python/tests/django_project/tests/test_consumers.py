@@ -19,6 +19,8 @@ def note(event, conn=None):
 
 
 class ConsumerTests(TransactionTestCase):
+    databases = {"default", "other"}
+
     def test_writes_commit_with_their_event_and_the_worker_leaves_no_session(self):
         self.addCleanup(sql, "SELECT queen.drop_queue('sales')")
         app = pg_queen.App(f"dbname={connection.settings_dict['NAME']}", parse_float=Decimal)
@@ -34,6 +36,17 @@ class ConsumerTests(TransactionTestCase):
         expected = [f"{group} 1234567890123456.78 2" for group in ("alias", "marked", "proxy")]
         self.assertEqual(sorted(Note.objects.values_list("text", flat=True)), expected)
         self.assertEqual({conn.connection for conn in kept}, {None})
+
+    def test_exactly_once_refuses_a_handlers_write_to_another_database(self):
+        self.addCleanup(sql, "SELECT queen.drop_queue('sales')")
+        app = pg_queen.App(f"dbname={connection.settings_dict['NAME']}")
+        app.consume("sales", group="a")(exactly_once(lambda event: Note.objects.using("other").create(text="a")))
+        sql("SELECT queen.push('sales', '1')")
+        with self.assertLogs("pg_queen", "WARNING") as logs:
+            with mock.patch("pg_queen._worker.runner._THREADS_END_WITHIN", PATIENCE):
+                pg_queen.Worker(app, burst=True).run()
+        self.assertIn("the write is refused", str(logs.output))
+        self.assertFalse(Note.objects.using("other").exists())
 
     def test_what_would_not_commit_once_is_refused_at_the_declaration(self):
         app = pg_queen.App()

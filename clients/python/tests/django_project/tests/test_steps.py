@@ -1,3 +1,5 @@
+import warnings
+
 from django.tasks.signals import task_finished
 from django.test import TestCase, TransactionTestCase, override_settings
 from shop import tasks
@@ -86,7 +88,31 @@ class StepTests(TestCase):
 
     def test_a_step_inside_atomic_of_another_alias_is_refused(self):
         steps.charge_in_another_atomic.enqueue()
-        with self.assertRaisesMessage(pg_queen.Fail, "another database alias"):
+        with self.assertRaisesMessage(pg_queen.Fail, "put atomic(using='other') inside the step"):
+            run_tasks()
+
+    def test_exactly_once_refuses_a_write_to_another_database_even_if_that_is_caught(self):
+        insert = "INSERT INTO shop_note (text) VALUES ('a')"
+        for query in insert, f"/* it's */ WITH a AS ({insert}) SELECT", 'update "shop_note" set text = (1)':
+            steps.query_once.enqueue("other", query)
+            with self.assertRaisesMessage(pg_queen.Fail, "a write to 'other' could repeat"):
+                run_tasks()
+            clear_tasks()
+        self.assertEqual((notes(), Note.objects.using("other").count()), ([], 0))
+        Note.objects.using("other").create(text="afterwards")
+
+    def test_exactly_once_may_read_another_database(self):
+        steps.query_once.enqueue("other", "SELECT (replace(text, '; DELETE a', '')) FROM shop_note FOR UPDATE")
+        run_tasks()
+        self.assertEqual(notes(), ["own 0"])
+
+    def test_an_atomic_step_warns_of_a_write_that_it_does_not_cover(self):
+        steps.note_elsewhere.enqueue()
+        with self.assertWarnsMessage(pg_queen.TransactionWarning, "its writes to 'other'"):
+            run_tasks()
+        Note.objects.using("other").get().delete()
+        steps.note_elsewhere.enqueue(transaction=False)
+        with warnings.catch_warnings(action="error", category=pg_queen.TransactionWarning):
             run_tasks()
 
     def test_a_replayed_validation_error_has_its_messages(self):

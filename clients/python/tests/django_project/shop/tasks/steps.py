@@ -1,9 +1,10 @@
 import asyncio
+from contextlib import suppress
 from decimal import Decimal
 
 from asgiref.sync import sync_to_async
 from django.core.exceptions import ValidationError
-from django.db import transaction
+from django.db import connections, transaction
 from django.tasks import task
 
 import pg_queen
@@ -120,3 +121,16 @@ def validate():
         for name in "note", "mail":
             current_job().step(name, int)
         return [error.messages, error.error_dict["at"][0].code]
+
+
+@task
+@exactly_once
+def query_once(alias, query):
+    Note.objects.create(text=f"own {Note.objects.count()}")
+    with suppress(pg_queen.Fail), connections[alias].cursor() as cursor:
+        cursor.execute(query)
+
+
+@task
+def note_elsewhere(**step_options):
+    current_job().step("note", lambda: Note.objects.using("other").get_or_create(text="a")[1], **step_options)
