@@ -58,6 +58,10 @@ class StepTest < QueenTest
     queen_options strict_steps: false, step_results: :json
   end
 
+  class RoutedJob < ScriptJob
+    queue_as { :payments }
+  end
+
   test "a misplaced step or wait is a dead letter at once, whatever the job rescues or retries" do
     Foreign.establish_connection(Note.connection_db_config.configuration_hash.merge(database: "postgres"))
     seen = @seen
@@ -251,6 +255,23 @@ class StepTest < QueenTest
     assert_equal "signalled", Queen.signal_by_key("default", "ScriptJob:order-17", :end)
     perform_queen_jobs
     assert_equal [[nil, { "by" => "ada" }, true, 4]], all_seen
+  end
+
+  test "a signal by key finds its job in the queues that it is given, and does not guess what a block chooses" do
+    configure("default")
+    enqueue(RoutedJob, dedup_key: "order-17") { Note.create!(text: queen.wait_for(:paid)) }
+    replay
+    assert_match "needs queue:", assert_raises(ArgumentError) { RoutedJob.signal_by_key("order-17", :paid) }.message
+    answers = [:default, %i[default payments], %i[payments default]].map do |queue|
+      RoutedJob.signal_by_key("order-17", :paid, "card", queue:)
+    end
+    assert_equal [%w[absent signalled too_late], [], ["card"]], [answers, replay, notes]
+  end
+
+  test "a step that stores an object's instance variables is named once" do
+    client = Object.new.tap { _1.instance_variable_set(:@api_key, "secret") }
+    enqueue { [Struct.new(:x).new(1), client, client].each_with_index { |value, n| queen.step(n) { value } } }
+    assert_equal [[], [%w[1 Object]]], [replay, @log.string.scan(/step "(\d)" stores the contents of a (\w+)/)]
   end
 
   test "a signal wakes a job that waits under its former name" do
@@ -484,6 +505,21 @@ class StepErrorTest < QueenTest
     assert_match(/step "ship" .* has committed despite IOError/, @log.string)
   end
 
+  if Rails.respond_to?(:error)
+    test "the error of a step's after_commit reaches the error trackers as unhandled, with its job and step" do
+      seen = @seen
+      tracker = Object.new
+      tracker.define_singleton_method(:report) { |error, **details| seen << { error:, **details } }
+      Rails.error.subscribe(tracker)
+      ship_or_refund { CheckedNote.create!(text: "shipped") }
+      replay
+      reports = all_seen.map { [_1[:error].class, _1[:handled], _1.dig(:context, :queen)&.values_at(:id, :step)] }
+      assert_equal [[IOError, false, [@id, "ship"]]], reports
+    ensure
+      Rails.error.unsubscribe(tracker)
+    end
+  end
+
   test "after a connection is lost at the commit, the server says whether the step is done" do
     [true, false].each do |commits|
       ship_or_refund do
@@ -536,6 +572,85 @@ class StepErrorTest < QueenTest
       queen.step(:ship, &ship)
     rescue StandardError
       queen.step(:refund) { Note.create!(text: "refund") }
+    end
+  end
+end
+
+# Steps whose data is in another database than queen.
+class ForeignStepTest < QueenTest
+  include StepTesting
+
+  class Foreign < ActiveRecord::Base
+    self.abstract_class = true
+  end
+
+  setup do
+    Queen.config.other_transactions = :follow
+    Foreign.establish_connection(Note.connection_db_config.configuration_hash.merge(database: "postgres"))
+    configure("mail")
+  end
+
+  teardown { Foreign.remove_connection }
+
+  test "a job whose data has committed exists at once, so that it outlasts even a kill of its step" do
+    seen = @seen
+    others_see = -> { Thread.new { sent }.value }
+    in_step_and_whole do
+      Foreign.transaction { NoteJob.set(queue: "mail").perform_later("kept") }
+      Foreign.transaction { NoteJob.set(queue: "mail").perform_later("dropped") && raise(ActiveRecord::Rollback) }
+      seen << others_see.call
+      NoteJob.set(queue: "mail").perform_later("the step's own")
+      raise Queen::Fail
+    end
+    assert_equal [[%w[kept], %w[kept kept]], %w[kept kept]], [all_seen, sent]
+  end
+
+  test "after writes of the step, such a job waits for them, and is sent once however the step ends" do
+    seen = @seen
+    others_see = -> { Thread.new { sent }.value }
+    lose_connection = -> { Note.connection.execute("SELECT pg_terminate_backend(pg_backend_pid())") }
+    [-> {}, -> { raise Queen::Fail }, -> { raise ActiveRecord::Rollback }, lose_connection].each do |ending|
+      in_step_and_whole do
+        Note.create!
+        before = others_see.call
+        Foreign.transaction { NoteJob.set(queue: "mail").perform_later("kept") }
+        seen << (others_see.call == before)
+        ending.call
+      end
+    end
+    assert_equal [[true] * 8, ["kept"] * 8], [all_seen, sent]
+  end
+
+  test "such a send does not wait for its own step's dedup key, nor overtake its push" do
+    configure("orders", "log")
+    enqueue do
+      queen.step(:a) { Queen.push("orders", 1) && Foreign.transaction { Queen.push("orders", 2) } }
+      queen.step(:b) do
+        NoteJob.set(queue: "mail", dedup_key: "k").perform_later("first")
+        Foreign.transaction { NoteJob.set(queue: "mail", dedup_key: "k").perform_later("second") }
+      end
+    end
+    perform_queen_jobs(queue: "default")
+    assert_equal [["first"], %w[1 2]], [sent, sql("SELECT message::text FROM queen.list_messages('orders')").flatten]
+  end
+
+  test "a step that cannot cover the models' writes says so once" do
+    Foreign.establish_connection(Note.connection_db_config.configuration_hash)
+    Queen.config.connection_class = Foreign.name
+    enqueue { 2.times { queen.step(_1) { nil } } }
+    perform_queen_jobs(queue: "default")
+    assert_equal 1, @log.string.scan("covers only the pool of #{Foreign}").size
+  end
+
+  private
+
+  def sent = jobs("mail").map { _1["message"]["arguments"].first }
+
+  def in_step_and_whole(&work)
+    { ScriptJob => proc { queen.step(:ship, &work) }, WholeJob => work }.each do |job_class, script|
+      enqueue(job_class, &script)
+      work_off
+      Queen.cancel_job("default", @id)
     end
   end
 end

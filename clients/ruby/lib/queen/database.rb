@@ -16,6 +16,10 @@ module Queen
       "3F000" => INSTALL
     }.freeze
 
+    # What keeps a record from being read, without telling whether it exists.
+    FAILURES = [ActiveRecord::ActiveRecordError, PG::Error, IOError, SystemCallError, SocketError,
+                Timeout::Error].freeze
+
     # Stands in for a worker's session.
     Borrowed = Struct.new(:pool) do
       def value(*arguments) = Database.value(*arguments, pool:)
@@ -87,6 +91,24 @@ module Queen
       def sqlstate(error)
         error.try(:result)&.error_field(PG::PG_DIAG_SQLSTATE)
       end
+
+      # The failure of a database or its connection that has caused the error, or nil.
+      def failure_behind(error)
+        failure = chain(error).find { |each| FAILURES.any? { each.is_a?(_1) } }
+        failure unless failure.is_a?(ActiveRecord::RecordNotFound)
+      end
+
+      # Whether the session lacks a prepared statement, or has another of that name.
+      def statement_mixed_up?(error)
+        chain(error).grep(PG::Error).any? do |each|
+          state = sqlstate(each)
+          %w[26000 42P05].include?(state) || (state == "08P01" && each.message.include?("prepared statement"))
+        end
+      end
+
+      private
+
+      def chain(error) = Enumerator.produce(error) { _1&.cause }.take(10).compact
     end
   end
 end

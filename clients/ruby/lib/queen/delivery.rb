@@ -179,6 +179,9 @@ module Queen
       @lease&.news&.post if seconds
     end
 
+    # For error trackers.
+    def context = { queue:, id: message_id, attempt: } # :nodoc:
+
     def label # :nodoc:
       "#{offset ? 'message' : 'job'} #{message_id} of #{queue.inspect}"
     end

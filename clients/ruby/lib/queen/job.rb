@@ -14,7 +14,8 @@ module Queen
       before_perform { queen_prepare if @queen }
     end
 
-    class_methods do
+    # What a job class can declare, and its signals.
+    module ClassMethods
       # Options for every job of this class. A lambda gets the job's arguments.
       def queen_options(**options)
         Codec.time_limit(options[:time_limit]) unless options[:time_limit].is_a?(Proc)
@@ -32,15 +33,31 @@ module Queen
         end
       end
 
-      # Queen.signal_by_key, with this class's queue and dedup_scope.
-      def signal_by_key(dedup_key, step, value = nil, **options)
-        stored = Dedup.apply(self, { dedup_key:, **queen_defaults.slice(:dedup_scope) })
-        Queen.signal_by_key(queen_queue, stored[:dedup_key], step, value, **options)
+      # Queen.signal_by_key, with this class's dedup_scope. +queue+ is the job's if that is not the class's, as +set+
+      # takes it, or a list of queues to try.
+      def signal_by_key(dedup_key, step, value = nil, queue: nil, **options)
+        key = Dedup.apply(self, { dedup_key:, **queen_defaults.slice(:dedup_scope) })[:dedup_key]
+        answers = queen_signal_queues(queue).map do |name|
+          answer = Queen.signal_by_key(name, key, step, value, **options)
+          [nil, "absent", "finished"].include?(answer) ? answer : (return answer)
+        end
+        answers.include?("finished") ? "finished" : answers.first
       end
 
       # A queue that a block chooses is taken for the default one, which is itself a block.
       def queen_queue # :nodoc:
         queue_name.is_a?(String) ? queue_name : queue_name_from_part(nil)
+      end
+
+      private
+
+      # A guess would answer "absent" for a job that waits.
+      def queen_signal_queues(given)
+        return Array(given).map { queue_name_from_part(_1) } if given.present?
+        return [queen_queue] if queue_name.is_a?(String)
+        return [queen_queue] if queue_name.try(:source_location)&.first&.end_with?("/active_job/queue_name.rb")
+
+        raise ArgumentError, "#{self} chooses a queue for each job, so signal_by_key needs queue:"
       end
     end
 

@@ -47,7 +47,7 @@ module Queen
 
     # A handler of rescue_from may call retry_job without passing the error.
     def rescue_with_handler(exception)
-      @queen_rescued = exception
+      @queen_rescued = exception = queen_unwrap(exception)
       return if exception.is_a?(Verdict) || exception.is_a?(Interrupt)
       return if @queen&.steps&.to_handle(exception)&.none? { handler_for_rescue(_1) }
 
@@ -82,6 +82,11 @@ module Queen
     end
 
     private
+
+    # Active Job wraps any error in loading the arguments, so discard_on would take an outage for a deleted record.
+    def queen_unwrap(error)
+      (Database.failure_behind(error) if @queen && error.is_a?(ActiveJob::DeserializationError)) || error
+    end
 
     def queen_steps_before = @queen_data.dig("queen", "steps").to_i
 

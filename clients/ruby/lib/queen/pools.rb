@@ -22,8 +22,7 @@ module Queen
     class << self
       # The writer's pool in the default shard, whichever role or shard the caller is connected to: a replica takes no
       # jobs, and no worker would look for them in another shard.
-      def home
-        owner = Queen.config.connection_class.to_s.constantize
+      def home(owner = Queen.config.connection_class.to_s.constantize)
         role = (ActiveRecord.respond_to?(:writing_role) ? ActiveRecord : ActiveRecord::Base).writing_role
         found = owner.default_connection_handler
                      .retrieve_connection_pool(owner.connection_specification_name, role:, shard: owner.default_shard)

@@ -28,14 +28,15 @@ module Queen
 
     def commit(name, pool, &work)
       written = nil
-      kept = Database.transaction(pool) { written = [to_its_end(name) { save(name, pool, &work) }] }
+      Transactions.check_step(pool)
+      kept = OwnTransaction.run(pool) { written = [to_its_end(name) { save(name, pool, &work) }] }
       # After ActiveRecord::Rollback the code goes on with nil, so later runs must too.
       kept ? kept.first : save(name, pool) { nil }
     rescue StandardError => e
       raise unless written && committed?(name, pool, e)
 
       Notice.write(:warn, "step #{name.inspect} of #{@delivery.label} has committed despite #{Outcome.summary(e)}")
-      Notice.report(e, handled: true)
+      Notice.report(e, queen: { **@delivery.context, step: name })
       written.first
     end
 
@@ -66,7 +67,7 @@ module Queen
 
     def dump(name, value)
       Result.dump_or_fail(value, "step #{name.inspect}") do |brief|
-        next StepResult.pack(brief) { StepResult.json(_1) } if @job.queen_safe?(:step_results)
+        next StepResult.pack(brief) { substitute(name, _1) } if @job.queen_safe?(:step_results)
 
         json = StepResult.json(brief)
         @job.queen_safe?(:step_results) { "a step's value changes its type in JSON" unless json.eql?(brief) }
@@ -74,6 +75,15 @@ module Queen
       end
     rescue Fail => e
       @guard.unsavable e.message
+    end
+
+    # Many blocks return an object by accident. To refuse it would make a dead letter of work that has succeeded.
+    def substitute(name, object)
+      if object.class.instance_method(:as_json).owner == Object && object.instance_variables.any?
+        Notice.once "#{@job.class}: step #{name.inspect} stores the contents of a #{object.class}, with any secrets: " \
+                    "end the block with nil, or with the value that you need", "#{@job.class} stores #{object.class}"
+      end
+      StepResult.json(object)
     end
 
     # After return or break, Rails would commit the block's writes without the step.

@@ -54,7 +54,15 @@ module Queen
           raise Fail, "queen_exactly_once cannot commit with #{model}, which has another database or tenant, or a " \
                       "role without the right: name another model with using:, or #{REPEAT}"
         end
-        Database.transaction(model.connection_pool, &block)
+        OwnTransaction.run(model.connection_pool, &block)
+      end
+
+      # Most models use the pool of ActiveRecord::Base.
+      def check_step(pool)
+        return if mode == "ignore" || !pool.equal?(Pools.home) || pool.equal?(Pools.home(ActiveRecord::Base))
+
+        Notice.once "a step's transaction covers only the pool of #{Queen.config.connection_class}, so a failed or " \
+                    "repeated step keeps its other writes: make them safe to repeat, for instance with queen.step_key"
       end
 
       # A cancellation cannot wait, since the caller needs its answer and the job might start meanwhile.
@@ -99,7 +107,7 @@ module Queen
         AfterCommit.new(open, partly_committed:) do
           rest = open_for(function)
           pool = Pools.joining(rest, function)
-          pool ? write.call(pool) : defer(rest, function, write, partly_committed: true)
+          pool ? OwnTransaction.deliver(pool, write) : defer(rest, function, write, partly_committed: true)
         end
         nil
       end

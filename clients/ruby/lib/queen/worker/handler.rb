@@ -60,9 +60,11 @@ module Queen
         Rails.application.reloader.wrap do
           Thread.handle_interrupt(Interrupt => :immediate) { perform }
           conclude { Outcome.of_return(@delivery) }
+          advise(@delivery.rescued)
         rescue Exception => e
           conclude { Outcome.of_error(@delivery, e) }
           report(e) if failure?(e)
+          advise(e)
         end
       rescue Exception => e
         conclude { Outcome.of_error(@delivery, e) } unless @outcome&.error
@@ -77,7 +79,15 @@ module Queen
         return if @reported
 
         @reported = true
-        reporter.report(error, queen: { queue: @delivery.queue, id: @delivery.message_id, attempt: @delivery.attempt })
+        reporter.report(error, queen: @delivery.context)
+      end
+
+      # The worker cannot tell beforehand: some poolers keep prepared statements, and the data may have its own pooler.
+      def advise(error)
+        return unless error && Database.statement_mixed_up?(error)
+
+        Notice.once "a job's prepared statement is missing or another client's, as happens behind a pooler in " \
+                    "transaction mode: set prepared_statements: false in config/database.yml"
       end
 
       def perform
