@@ -63,7 +63,7 @@ for set in "$@"; do
 		server-sources) parts+=(make compiler bison flex pkgconf bzip2 zlib lz4 libpq tap valgrind) ;; # libpq brings the headers of OpenSSL
 		versions) parts+=(debootstrap) ;;
 		cross) parts+=("${build[@]}" g++-aarch64-linux-gnu qemu-user lld) ;;
-		release) parts+=("${build[@]}" binutils dpkg-dev rpm ruby npm) ;;
+		release) parts+=("${build[@]}" binutils dpkg-dev rpm ruby npm pkg-config curl archive expat1) ;; # the program runs, to write its manual page
 		lintian | network | promtool) parts+=("$set") ;;
 		*) die "no such set: $set; $usage" ;;
 	esac
