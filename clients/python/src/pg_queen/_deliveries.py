@@ -120,7 +120,8 @@ class Job(Delivery[T]):
 
     @property
     def receipt(self) -> UUID:
-        self._commits.is_completed = True  # perhaps, by SQL of the handler's own
+        # The handler may complete it by SQL of its own. That guess must not repeat a job that may run only once.
+        self._commits.is_completed |= self.attempt > 1 or not self.is_last_attempt
         return UUID(self._token)
 
     def progress(self, done: float | None, total: float | None = None, text: str | None = None) -> None:
