@@ -131,7 +131,8 @@ BEGIN
 	-- what holds for all queues cannot be limited
 	SELECT g.*, right_by_routine ->> g.right_of AS part_of, true AS is_wider INTO other FROM unnest(held) g
 	WHERE of_some AND num_nonnulls(g.queue, g.queue_prefix, g.consumer_group) = 0
-		AND (right_by_routine ->> g.right_of IN (asked.right_of, 'admin') OR asked.right_of = 'admin' AND kept = held AND g.right_of <> 'reader')
+		AND (right_by_routine ->> g.right_of IN (asked.right_of, 'admin') OR asked.right_of = 'admin' AND kept = held AND g.right_of <> 'reader'
+			AND NOT (give AND g.right_of IN ('producer', 'consumer')))
 	ORDER BY g.right_of LIMIT 1;
 	IF NOT FOUND AND NOT give AND (is_limited AND right_of <> 'handlers' OR right_of = 'reader') THEN
 		-- a grant that stays, although it concerns what is revoked

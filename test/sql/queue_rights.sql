@@ -158,6 +158,15 @@ SELECT queen.revoke_consumer('regress_queen_shop', queue => 'orders');
 SET ROLE regress_queen_shop;
 SELECT attempt($$SELECT * FROM queen.peek('orders')$$), count(queen.push('other', '1'));
 RESET ROLE;
+-- A producer and consumer of all queues can become the admin of one, and cease to be it.
+SELECT queen.grant_consumer('regress_queen_shop'), queen.grant_admin('regress_queen_shop', queue => 'orders');
+SELECT * FROM queen.list_grants() WHERE role = 'regress_queen_shop';
+SET ROLE regress_queen_shop;
+SELECT queen.has_right('admin', 'orders') AS own, queen.has_right('pause', 'other') AS other, queen.has_right('consumer', 'other') AS consumes;
+RESET ROLE;
+SELECT queen.revoke_admin('regress_queen_shop', queue => 'orders');
+SELECT * FROM queen.list_grants() WHERE role = 'regress_queen_shop';
+SELECT queen.revoke_consumer('regress_queen_shop');
 -- A role that is renamed keeps what it has, and a new one of an old name has nothing of the former.
 ALTER ROLE regress_queen_ops RENAME TO regress_queen_operators;
 CREATE ROLE regress_queen_ops;
