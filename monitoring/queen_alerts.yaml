@@ -126,7 +126,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Work{{ with $labels.consumer_group }} of group {{ . }}{{ end }} in queue {{ $labels.queue }} runs far longer than usual"
-          description: "queen status names it. Cancel it, or restart its worker."
+          description: "queen status names it. If its worker is alive, restart that, or cancel the job."
 
   - name: queen_scrapes
     rules:

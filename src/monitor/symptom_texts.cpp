@@ -170,7 +170,9 @@ put_into_words(const ProblemSearch *search, const Case &it)
 			return problem(
 				"has no consumer",
 				psprintf("%s%s%s", backlog, lost_worker_remark(symptom.lost_worker), missing_queue_remark(search, it)),
-				"Start its workers, and check that they ask for this name.");
+				symptom.lost_worker != nullptr && symptom.lost_worker->pooled && symptom.lost_worker->gone_at == 0
+					? "If its workers are running, their pooler may lack connections. Otherwise start them."
+					: "Start its workers, and check that they ask for this name.");
 		case Rule::stalled:
 			return problem(
 				psprintf("has completed nothing for %s", age),
@@ -240,8 +242,8 @@ put_into_words(const ProblemSearch *search, const Case &it)
 				problem(
 					psprintf("has %s that may hang", messages),
 					it.queue.troubles.holds_up_flow ? " A flow cannot go on meanwhile." : "",
-					"Cancel it, or restart its worker. The option time_limit ends such jobs. If it is healthy, let it "
-					"report its progress."),
+					"If its worker has died, it will run again by itself. Otherwise restart the worker, or cancel it. "
+					"The option time_limit ends such jobs. If it is healthy, let it report its progress."),
 				it, it.queue.troubles.overdue,
 				psprintf("has been running for %s, far longer than usual",
 						 duration_in_words(it.queue.troubles.overdue.worst)));

@@ -103,6 +103,9 @@ def rights(db):
     db.sql("CREATE ROLE clerk LOGIN; CREATE ROLE app LOGIN; CREATE ROLE monitor LOGIN IN ROLE pg_monitor;"
            "SELECT queen.grant_admin('clerk', 'mail'), queen.grant_consumer('app')")
     equal(codes(db, PGUSER="clerk"), ["new_dead_letters"])
+    db.sql("CREATE ROLE other LOGIN; SELECT queen.grant_admin('other', 'elsewhere')")
+    equal(db.queen("status", "--format", "table", PGUSER="other").stdout,
+          b"Nothing needs attention in the queues that this role may see.\n")
     contains(db.error("status", PGUSER="app"), "permission denied", "pg_monitor")
     text = db.queen("status", "--format", "table", status=ATTENTION, PGUSER="monitor").stdout.decode()
     contains(text, f"is paused (tenant {OTHER})\n", '"held" is paused\n')

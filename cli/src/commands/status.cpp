@@ -245,6 +245,14 @@ print_cluster(Connection &connection, std::int64_t limit)
 	}
 }
 
+/* Asks about a name that nobody would grant, nor its prefix. */
+bool
+sees_only_some_queues(Connection &connection)
+{
+	return !connection.is_before_1_3() &&
+		   !connection.run(Statement("SELECT queen.has_right('list_problems', '~?')")).value().boolean();
+}
+
 ExitStatus
 run_status(const Arguments &arguments)
 {
@@ -294,7 +302,10 @@ run_status(const Arguments &arguments)
 		else if (format != RowFormat::table)
 			RowPrinter(format).print(problems, shown);
 		else if (shown.empty())
-			write_output(coloured("Nothing needs attention.", Colour::green) + "\n");
+			write_output((arguments.operands.empty() && sees_only_some_queues(*connection)
+							  ? "Nothing needs attention in the queues that this role may see."
+							  : coloured("Nothing needs attention.", Colour::green)) +
+						 "\n");
 		else
 			for (const Row &problem : shown)
 				write_output((problem == shown.front() ? "" : "\n") + paragraph(*connection, problem));

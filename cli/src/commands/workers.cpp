@@ -43,7 +43,8 @@ list_processes(Connection &db, RowFormat format, const OptionalText &queue)
 				{"pooled", Show::by_type, Keep::if_room}});
 	if (rows.empty() && format == RowFormat::table)
 		note(
-			"No processes are known. Only a primary server that preloads queen tracks them, from version 1.3 of a library on.");
+			"No processes are known. A role sees only those of its queues, and after a restart each shows at its next call. "
+			"Only a primary server that preloads queen tracks them, from version 1.3 of a library on.");
 }
 
 void
