@@ -20,7 +20,7 @@ COMMENT ON COLUMN queen.pg_stat_queen_consumers.state_since IS 'When the wait be
 COMMENT ON COLUMN queen.pg_stat_queen_consumers.held IS 'Messages that the session has taken and whose lease still runs, plus all that its open transaction has taken. It does not matter which connection completes them.';
 COMMENT ON COLUMN queen.pg_stat_queen_consumers.taken IS 'Messages that it has taken since first_call, including those of transactions that rolled back.';
 COMMENT ON COLUMN queen.pg_stat_queen_consumers.last_take IS 'When it last got messages; null: never.';
-COMMENT ON COLUMN queen.pg_stat_queen_consumers.last_call IS 'When it last asked for messages, or stopped waiting.';
+COMMENT ON COLUMN queen.pg_stat_queen_consumers.last_call IS 'When it last asked for messages, stopped waiting, or sent a worker''s heartbeat.';
 COMMENT ON COLUMN queen.pg_stat_queen_consumers.first_call IS 'When it first asked.';
 
 CREATE FUNCTION queen.throughput(queue text DEFAULT NULL, consumer_group text DEFAULT NULL, period interval DEFAULT '1 hour',

@@ -12,6 +12,7 @@
 #include "log/pop/lease_reports.h"
 #include "log/pop/leases.h"
 #include "queue/node.h"
+#include "queue/consumers.h"
 #include "server/calls/json.h"
 #include "server/calls/json_escapes.h"
 #include "server/calls/json_fields.h"
@@ -489,6 +490,9 @@ reports_apply(FunctionCallInfo fcinfo, int argno, const Lessee *worker, JsonWrit
 		write_answer(out, &report);
 		reported.has_news |=
 			report.has_lost_commit || (answer->status != ReportStatus::done && answer->status != ReportStatus::held);
+		/* a worker whose slots are full asks for nothing, and its sessions may be newer than its leases */
+		if (answer->held_queue_id != 0)
+			consumer_note(answer->held_queue_id, answer->held_group_id);
 		if (answer->queue_id != 0)
 			reported.queues.append(answer->queue_id);
 		if (answer->queue_id != 0 && report.is_undrained)

@@ -71,6 +71,8 @@ struct ReportAnswer
 	ReportStatus status;
 	int64 time; /* held: the length of the lease; retrying: the delay */
 	int64 queue_id;
+	int64 held_queue_id; /* these two are set for a lease that goes on */
+	int64 held_group_id;
 };
 
 struct WorkerDeliveries

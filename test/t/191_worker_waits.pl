@@ -7,6 +7,7 @@ use warnings;
 use FindBin;
 use lib $FindBin::RealBin;
 use AppWorkers;
+use JSON::PP;
 use Queen;
 use Test::More;
 
@@ -102,6 +103,15 @@ is($node->safe_psql('latin', q{
 			queen.worker_report(NULL, format('[{"id": %s, "lease": %s, "outcome": "fail", "error": "\u00e9\u4e16!"}]', id, lease)::json);
 		SELECT error LIKE chr(233) || '_%!' FROM queen.list_dead('q')}),
 	't', 'an error is recorded even if the encoding lacks one of its characters');
+
+sql(q{SELECT queen.enqueue('full', '1'), queen.push('full log', '1'), queen.subscribe('full log', 'g')});
+$worker = new_worker({ sources => [ { queue => 'full' }, { queue => 'full log', group => 'g' } ] });
+
+my $heartbeats = encode_json([ on('extend', take($worker, 'full', 1), take($worker, 'full log/g', 1)) ]);
+
+is(sql(qq{SELECT FROM queen.worker_report('$worker', '$heartbeats');
+	SELECT string_agg(concat_ws('/', queue, consumer_group), ',' ORDER BY queue) FROM queen.stat_consumers() WHERE pid = pg_backend_pid()}) =~ s/^\s+//r,
+	'full,full log/g', 'a worker that only sends heartbeats from a new session is a consumer');
 
 $worker = new_worker({ sources => [ { queue => 'again' } ] });
 

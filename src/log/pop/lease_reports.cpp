@@ -92,6 +92,11 @@ lease_report(HeldLease *held, const LeaseReport *report, const Lessee *worker)
 		answer = {ReportStatus::locked};
 	if (answer.status > ReportStatus::held)
 		answer.queue_id = held->group.queue_id;
+	else if (answer.status == ReportStatus::held)
+	{
+		answer.held_queue_id = held->group.queue_id;
+		answer.held_group_id = held->group.group_id;
+	}
 	return answer;
 }
 

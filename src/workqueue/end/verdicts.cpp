@@ -378,9 +378,12 @@ deliveries_end(std::span<JobVerdict> verdicts, const Lessee *worker)
 		verdict->answer = apply(&reader, verdict, worker, &completed);
 		if (verdict->accepted())
 			verdict->job_queue_id = reader.queue.queue_id;
-		/* the batch may also have the job's end */
 		if (verdict->answer.status == ReportStatus::held)
+		{
+			verdict->answer.held_queue_id = reader.queue.queue_id;
+			/* the batch may also have the job's end */
 			receipt_reader_refresh(&reader);
+		}
 		if (!verdict->accepted() || verdict->answer.status == ReportStatus::held)
 			continue;
 		verdict->answer.queue_id = reader.queue.queue_id;
