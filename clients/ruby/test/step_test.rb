@@ -631,7 +631,8 @@ class ForeignStepTest < QueenTest
       end
     end
     perform_queen_jobs(queue: "default")
-    assert_equal [["first"], %w[1 2]], [sent, sql("SELECT message::text FROM queen.list_messages('orders')").flatten]
+    pushed = sql("SELECT message::text FROM queen.list_messages('orders') ORDER BY msg_offset").flatten
+    assert_equal [["first"], %w[1 2]], [sent, pushed]
   end
 
   test "a step that cannot cover the models' writes says so once" do

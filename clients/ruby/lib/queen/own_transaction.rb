@@ -14,10 +14,11 @@ module Queen
 
     class << self
       def run(pool, &block) = new(pool).run(&block)
+      def current = Thread.current[:queen_transaction]
 
       # Writes a send that has waited for a commit, where the pool's transaction is the only one left, if any.
       def deliver(pool, write)
-        own = Thread.current[:queen_transaction]
+        own = current
         own&.pool.equal?(pool) && pool.active_connection?&.transaction_open? ? own.deliver(write) : write.call(pool)
       end
 
@@ -34,7 +35,7 @@ module Queen
 
     def initialize(pool)
       @pool = pool
-      @outer = Thread.current[:queen_transaction]
+      @outer = self.class.current
       @joined = []
     end
 
@@ -48,6 +49,9 @@ module Queen
       Thread.current[:queen_transaction] = @outer
       @state&.committed? ? @outer&.joined&.concat(@joined) : @joined.each { send_again(_1) }
     end
+
+    # A push writes nothing before the commit, and a later one must not overtake it.
+    def note_send = @sent = true
 
     # On another connection, the send survives even a kill. But it may need this transaction's writes, or wait for
     # their locks for ever. Then it joins, and is repeated after a rollback.
@@ -65,7 +69,7 @@ module Queen
     private
 
     def untouched?
-      return false if pool.active_connection?.open_transactions > 1
+      return false if @sent || @joined.any? || pool.active_connection?.open_transactions > 1
 
       Database.query(STATE, pool:) == Database.query(STATE, pool: self.class.spare(pool))
     rescue ActiveRecord::ActiveRecordError, PG::Error

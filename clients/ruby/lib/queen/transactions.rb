@@ -13,6 +13,7 @@ module Queen
       def sending(function, &write)
         open = open_for(function) { |foreign| warn_of("a job or message", foreign, FOLLOW) }
         pool = Pools.joining(open, function)
+        OwnTransaction.current&.note_send if pool
         return yield pool if pool
 
         unless mode == "follow" || test_only?(open, function)
