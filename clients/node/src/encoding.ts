@@ -17,13 +17,19 @@ function refuseLoss(this: Record<string, unknown>, key: string, value: unknown):
   return value;
 }
 
+/** Drivers and ORMs return these for counts, for bigint columns, and for the time `infinity`. */
+function spellOut(this: Record<string, unknown>, key: string, value: unknown): unknown {
+  const isBeyondJson = typeof value === 'bigint' || value === Infinity || value === -Infinity;
+  return isBeyondJson ? String(value) : refuseLoss.call(this, key, value);
+}
+
 /** JSON that PostgreSQL accepts. Checking it here keeps a bad value from aborting the caller's transaction. */
-export function toJson(value: unknown, what: string): string {
+export function toJson(value: unknown, what: string, replacer?: typeof refuseLoss): string {
   try {
-    const text = JSON.stringify(value) as string | undefined;
+    const text = JSON.stringify(value, replacer) as string | undefined;
     if (text === undefined) throw new Error(`its type is ${typeof value}`);
     // A replacer is slow, so it runs only where something may have been lost.
-    if (text.includes('null') || text.includes('{}')) JSON.stringify(value, refuseLoss);
+    if (!replacer && (text.includes('null') || text.includes('{}'))) JSON.stringify(value, refuseLoss);
     if (text.includes('\\u') && UNSTORABLE.test(text)) {
       throw new Error('a string has a NUL or an unpaired surrogate');
     }
@@ -31,6 +37,15 @@ export function toJson(value: unknown, what: string): string {
   } catch (error) {
     const advice = what === 'the message' ? 'convert that value, or send a Buffer' : 'convert that value';
     throw new TypeError(`${what} cannot be stored as JSON: ${messageOf(error)}; ${advice}`, { cause: error });
+  }
+}
+
+/** Unlike a message, a result comes when the work is done, so what can be kept as text is not refused. */
+export function resultToJson(value: unknown, what: string): string {
+  try {
+    return toJson(value, what);
+  } catch {
+    return toJson(value, what, spellOut);
   }
 }
 

@@ -84,7 +84,10 @@ export interface TransactionOptions<Source = TransactionSource> {
 
 /** What is left of a value that has been stored as JSON. */
 export type Stored<T> =
-  T extends { toJSON(): infer Json } ? Json : T extends object ? { [Key in keyof T]: Stored<T[Key]> } : T;
+  T extends { toJSON(): infer Json } ? Json
+  : T extends bigint ? string
+  : T extends object ? { [Key in keyof T]: Stored<T[Key]> }
+  : T;
 
 /** How a child or a needed job has ended. It is `unfinished` only after a timeout. */
 export type JobEnd<Result = unknown> = { name: string | null; queue: string; id: string } & (

@@ -1,13 +1,13 @@
 import { Pool, type PoolClient, type PoolConfig } from 'pg';
-import { ignore } from './errors';
 import { firstOf, hostsOf, refuseStandby } from './hosts';
 import type { Execute } from './sql/database';
+import { guard } from './sql/guard';
 import { ownExecutor } from './sql/prepared';
 
 function poolOf(config: PoolConfig): Pool {
-  // The pool drops a broken connection by itself, but an event without a listener would end the process.
-  return new Pool({ allowExitOnIdle: true, ...config })
-    .on('error', ignore).on('connect', (client) => client.on('error', ignore));
+  const pool = new Pool({ allowExitOnIdle: true, ...config });
+  guard(pool);
+  return pool;
 }
 
 /** The connections of a client that was given none. Of several hosts, it uses the one that is the primary. */

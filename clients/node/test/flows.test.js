@@ -223,6 +223,13 @@ test('slips are refused before the work is done', () => runOne(async (job) => {
   await assert.rejects(job.waitForSignal('b', '1 day'), /must be an object/);
 }));
 
+test('a BigInt or an infinity from a step or a needed job becomes text', async () => {
+  const { result } = await runOne(async (job) => (job.message
+    ? [await job.step('a', () => [2n ** 64n, -Infinity]), (await job.children('all', [{ message: 0 }]))[0].result]
+    : 1n));
+  assert.deepEqual(result, [['18446744073709551616', '-Infinity'], '1']);
+});
+
 test('a needed job is not completed without its result', async () => {
   const { result } = await runOne((job) => (job.message ? job.children('all', [{ message: 0 }]) : new Map()));
   assert.equal(result[0].state, 'dead');

@@ -1,10 +1,11 @@
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
+const { Pool } = require('pg');
 const { Queen, Retry, Worker } = require('pg-queen');
 const { assertEnqueued, runJobs } = require('pg-queen/testing');
 const libraries = require('./libraries');
 const {
-  column, createWorker, gate, lag, logQueue, needs, pool, queen, reaches, rows, unique, warningsOf, workQueue,
+  column, createWorker, gate, lag, logQueue, needs, pool, queen, reaches, rows, unique, until, warningsOf, workQueue,
 } = require('./support');
 
 const messagesIn = (queue) => column('SELECT message FROM queen.list_jobs($1)', queue);
@@ -14,9 +15,21 @@ const rolledBack = (transaction, work) => assert.rejects(transaction(async (tx) 
 }), /roll back/);
 const codecAfter = (opened) => ({ name: 'slow', encode: () => opened.then(() => null), decode() {} });
 
-/** Prisma 6 never releases the connection of a COMMIT that has failed, and then cannot disconnect. */
+/** Ends the sessions of that name. By the next answer, their clients have heard of it. */
+async function cut(name) {
+  const sessions = 'FROM pg_stat_activity WHERE application_name = $1';
+  assert.notDeepEqual(await column(`SELECT pg_terminate_backend(pid) ${sessions}`, name), []);
+  await until(async () => (await rows(`SELECT ${sessions}`, name)).length === 0);
+  await rows('SELECT');
+}
+
+/** Prisma 6 never releases the connection of a COMMIT or ROLLBACK that has failed, and then cannot disconnect. */
 const leaksAtFailedCommit = (name) => name === 'Prisma' && !needs('@prisma/client').skip
   && require('@prisma/client/package.json').version.startsWith('6.');
+
+/** postgres.js 3 never answers a statement in a transaction whose connection has closed. */
+const hangsAtLoss = (name) => name.endsWith('postgres.js') && !needs('postgres').skip
+  && require('../node_modules/postgres/package.json').version.startsWith('3.');
 
 for (const [name, { module, open, ended = '25P01' }] of Object.entries(libraries)) {
   test(`${name}: every call commits and rolls back with the transaction`, needs(module), async (t) => {
@@ -176,6 +189,39 @@ for (const [name, { module, open, ended = '25P01' }] of Object.entries(libraries
     });
   });
 
+  // An adapter hides its pool.
+  const canOutlast = name !== 'an adapter' && !leaksAtFailedCommit(name) && !hangsAtLoss(name);
+  if (canOutlast) test(`${name}: a worker outlasts its pool's connections`, needs(module), async (t) => {
+    const { database: using, run } = await open(t);
+    const queue = await workQueue({ retry_delay: 0 });
+    await createWorker(t).work(queue, (job) => job.transaction('book', async (tx) => {
+      await run(tx, `SET application_name = ${queue}`);
+      if (job.attempt === 1) await cut(queue);
+    }, { using })).start();
+    await reaches(queue, await queen.enqueue(queue, 'in a transaction'), 'completed');
+    await cut(queue);
+    await reaches(queue, await queen.enqueue(queue, 'idle'), 'completed');
+  });
+
+  test(`${name}: a step and a handler can return the result of a statement`, needs(module), async (t) => {
+    const library = await open(t);
+    const [queue, using] = [await workQueue({ max_delivery_attempts: 1 }), sourceOf(library)];
+    await rows(`CREATE TABLE ${queue} (n bigint)`);
+    const insert = (tx) => library.run(tx, `INSERT INTO ${queue} VALUES (1) RETURNING *`);
+    const [plain, seen] = [await workQueue({ max_delivery_attempts: 1 }), []];
+    const worker = createWorker(t).work(plain, (job, tx) => insert(tx), { transaction: using });
+    await worker.work(queue, async (job) => {
+      seen.push(await job.transaction('ship', insert, { using }));
+      await job.sleep('nap', 0);
+    }).start();
+    for (const one of [queue, plain]) {
+      const { state, lastError } = await queen.waitJob(one, await queen.enqueue(one, 1), { timeout: '1 hour' });
+      assert.equal(state, 'completed', lastError);
+    }
+    assert.deepEqual(seen, [seen[0], seen[0]]);
+    assert.doesNotMatch(worker.lines.join(), /without its result/);
+  });
+
   const deferred = `${name}: a deferred constraint fails a step, and a nested transaction does not`;
   if (!leaksAtFailedCommit(name)) test(deferred, needs(module), async (t) => {
     const library = await open(t);
@@ -230,6 +276,65 @@ test('node-postgres: a client works without a transaction, and using warns of a 
   const stale = await transaction((tx) => queen.using(tx));
   await transaction(() => stale.enqueue(queue, 2));
   assert.match(warnings.join(), /was released/);
+});
+
+const wrappers = {
+  'pg': (own) => own,
+  'drizzle-orm': (own) => require('drizzle-orm/node-postgres').drizzle(own),
+  'kysely': (own, { Kysely, PostgresDialect } = require('kysely')) =>
+    new Kysely({ dialect: new PostgresDialect({ pool: own }) }),
+};
+
+for (const [module, wrap] of Object.entries(wrappers)) {
+  test(`${module}: a client guards its pool, and hides no error from the application`, needs(module), async (t) => {
+    const [queue, heard, { connect }] = [await workQueue(), [], Pool.prototype];
+    const own = new Pool({ application_name: queue });
+    t.after(() => own.end());
+    const held = await own.connect();
+    const client = new Queen(wrap(own));
+    await client.enqueue(queue, 1);
+    await cut(queue);
+    held.release();
+    own.on('error', ({ code }) => heard.push(code));
+    await client.enqueue(queue, 2);
+    await cut(queue);
+    assert.deepEqual([heard, Pool.prototype.connect], [['57P01'], connect]);
+  });
+}
+
+test('Drizzle: a failed BEGIN gives its client back, and the settings hold', needs('drizzle-orm'), async (t) => {
+  const { integer, pgTable, withReplicas } = require('drizzle-orm/pg-core');
+  const own = new Pool();
+  const [table, logged] = [unique(), []];
+  await rows(`CREATE TABLE ${table} AS SELECT 7 AS unit_price`);
+  // The option casing came with version 0.34, like $count.
+  const unitPrice = wrappers['drizzle-orm'](own).$count ? integer() : integer('unit_price');
+  const db = require('drizzle-orm/node-postgres').drizzle(own, {
+    schema: { items: pgTable(table, { unitPrice }) }, casing: 'snake_case',
+    logger: { logQuery: (text) => logged.push(text) },
+  });
+  for (const using of [db, withReplicas(db, [db])]) {
+    const queue = await workQueue({ retry_delay: 0 });
+    own.once('acquire', (client) => t.mock.method(client, 'query', () => Promise.reject(new Error('no server'))));
+    await createWorker(t).work(queue, (job, tx) => tx.query.items.findMany(), { transaction: using }).start();
+    const { attempts, result } = await reaches(queue, await queen.enqueue(queue, 1), 'completed');
+    assert.deepEqual([attempts, result, own.totalCount], [2, [{ unitPrice: 7 }], 1]);
+    await until(() => own.idleCount === 1);
+  }
+  assert.match(logged.join(), /unit_price/);
+  await own.end();
+});
+
+test("Drizzle: the application's own method opens the transaction", needs('drizzle-orm'), async (t) => {
+  const [queue, { database }] = [await workQueue(), await libraries['Drizzle on node-postgres'].open(t)];
+  const transaction = database.transaction.bind(database);
+  database.transaction = (work) => transaction(work, { deferrable: true });
+  await createWorker(t)
+    .work(queue, async (job, tx) => (await tx.session.client.query('SHOW transaction_deferrable')).rows,
+      { transaction: database })
+    .start();
+  const { result } = await reaches(queue, await queen.enqueue(queue, 1), 'completed');
+  assert.deepEqual(result, [{ transaction_deferrable: 'on' }]);
 });
 
 test('Knex: a step that rolls back does not pass for done', needs('knex'), async (t) => {

@@ -283,7 +283,7 @@ const compensating = (ship, ran) => async (job) => {
 
 test('a step whose result cannot be saved is not compensated', () => {
   const ran = [];
-  return simulate(compensating(() => 1n, ran), async ({ run }) => {
+  return simulate(compensating(() => new Map(), ran), async ({ run }) => {
     assert.deepEqual([(await run({ throwErrors: false })).outcome, ran], ['dead', []]);
   });
 });

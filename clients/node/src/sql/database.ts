@@ -6,6 +6,7 @@
 import { kindOf, warnOnce } from '../checks';
 import { ignore, transactionEnded } from '../errors';
 import { driverOf, SUPPORTED, type Database, type Driver } from './drivers';
+import { guard, guardKysely } from './guard';
 import { sql, type Sql } from './statement';
 
 /** Results are all text, on which the drivers agree. */
@@ -74,6 +75,7 @@ export function bind(database: Database, caller?: string): Begin {
     throw new TypeError(
       `${caller ?? 'this call'} needs a client or transaction of ${SUPPORTED}; it got ${kindOf(database)}`);
   }
+  guard(database);
   // Unlike an ORM, a Pool of node-postgres never joins a transaction of the caller's context.
   if (first.kind === 'pool' && 'idleCount' in database) {
     const execute = direct(first, caller);
@@ -88,6 +90,9 @@ export function bind(database: Database, caller?: string): Begin {
     if (driver.checkout !== first.checkout) {
       if (isTransaction) throw transactionEnded();
       if (caller) warnOnce(`the client of ${caller} was released, so the call may be part of another transaction`);
+    }
+    if (kind === 'pool' && 'withoutPlugins' in database) {
+      return (statement) => execute(statement).finally(() => { guardKysely(database); });
     }
     if (!isTransaction && !(isDeferred && kind === 'session')) return execute;
     const began = beginnings.get(database);

@@ -3,6 +3,7 @@ import type { ClientBase, Pool, PoolClient } from 'pg';
 import { kindOf } from '../checks';
 import { codeOf, describe, ignore, Misplaced, QueenError, translate } from '../errors';
 import { driverOf, has, type Database } from './drivers';
+import { guard, guardKysely, replace } from './guard';
 
 /** Runs `work` in a new transaction, which commits unless it throws. */
 export type Open = (work: (transaction: Database) => Promise<void>) => PromiseLike<unknown>;
@@ -35,18 +36,55 @@ export function isRefusedCommit(error: unknown, depth = 3): boolean {
     || (depth > 0 && isRefusedCommit(original, depth - 1));
 }
 
+interface Drizzle {
+  transaction: Open;
+  session?: { client?: unknown };
+  $primary?: Drizzle;
+}
+
+/**
+ * Drizzle never releases a client whose BEGIN has failed, so an outage would use up the pool. It gets a client instead,
+ * in a copy of its session, which has the schema, logger and casing. That would bypass a method that was replaced.
+ */
+function drizzleOpener(db: Drizzle): Open | undefined {
+  const { session, transaction } = db;
+  if (!session || Reflect.get(session.constructor, Symbol.for('drizzle:entityKind')) !== 'NodePgSession'
+    || driverOf(session.client)?.kind !== 'pool' || transaction !== (Object.getPrototypeOf(db) as Drizzle).transaction
+    || Object.values(session).some((field) => typeof field === 'function')) return undefined;
+  return async (work) => {
+    const client = await (session.client as Pool).connect();
+    const copy: unknown = Object.create(session, { client: { value: client } });
+    const own = Object.create(db, { session: { value: copy } }) as Drizzle;
+    let inner: Promise<void> | undefined;
+    let isBroken = false;
+    try {
+      await own.transaction((tx) => inner = work(tx));
+    } catch (error) {
+      // Drizzle passes on the error of the work only if it has rolled back.
+      isBroken = error !== await inner?.catch((thrown: unknown) => thrown);
+      throw error;
+    } finally {
+      client.release(isBroken);
+    }
+  };
+}
+
 type Orm = Record<'$transaction' | 'begin' | 'transaction', Open>;
 
 /** `option` names it in the error. */
 export function openerOf(using: unknown, option: string): Open {
   const driver = driverOf(using);
-  const orm = using as Orm;
+  const orm = using as Orm & Drizzle;
+  guard(using);
   // Within a transaction, these methods make a savepoint, which could still be undone. Knex and Prisma 8 have `raw`.
   if (driver?.kind === 'pool' || !(driver?.kind ?? driver?.isTransaction ?? (driver && 'raw' in orm))) {
     if (has(using, '$transaction') && has(using, '$connect')) return (work) => orm.$transaction(work);
     if (has(using, 'withoutPlugins')) return (work) => (using as { transaction(): { execute: Open } })
-      .transaction().execute(work);
-    if (has(using, 'transaction')) return (work) => orm.transaction(work);
+      .transaction().execute((transaction) => {
+        guardKysely(orm);
+        return work(transaction);
+      });
+    if (has(using, 'transaction')) return drizzleOpener(orm.$primary ?? orm) ?? ((work) => orm.transaction(work));
     if (has(using, 'begin') && has(using, 'unsafe')) return (work) => orm.begin(work);
     if (typeof using === 'function' && !driver) return using as Open;
     if (driver?.kind === 'pool' && has(using, 'connect')) return async (work) => {
@@ -63,19 +101,6 @@ const ENDED = 'the code must not end the transaction that pg-queen has opened fo
 /** A COMMIT runs the query of such a cursor. This one fails, so nothing can commit until it is closed. */
 const GUARD = `DECLARE pg_queen_guard CURSOR WITH HOLD FOR SELECT current_setting('${ENDED}')`;
 const CONTROL = /^\s*(?:BEGIN|START|COMMIT|END|(ROLLBACK|ABORT))(?:\s+(?:TRANSACTION|WORK))?[\s;]*$/i;
-
-/** Returns what restores the methods. */
-function replace(target: object, methods: Record<string, unknown>): () => void {
-  const names = Object.keys(methods).filter((name) => has(target, name));
-  const own = Object.getOwnPropertyDescriptors(target);
-  for (const name of names) Reflect.set(target, name, methods[name]);
-  return () => {
-    for (const name of names) {
-      if (own[name]) Reflect.defineProperty(target, name, own[name]);
-      else Reflect.deleteProperty(target, name);
-    }
-  };
-}
 
 /** Makes the usual ways to commit harmless. With node-postgres, the code's own transaction becomes a savepoint. */
 async function disarm(transaction: object): Promise<() => void> {
@@ -96,6 +121,7 @@ async function disarm(transaction: object): Promise<() => void> {
 async function guarded(transaction: Database, work: Work): Promise<unknown> {
   const driver = driverOf(transaction);
   if (!driver) throw new TypeError(`expected a transaction, not ${kindOf(transaction)}`);
+  guard(transaction);
   const run = async (text: string) => {
     try {
       await driver.executeSql(text, []);
@@ -108,6 +134,10 @@ async function guarded(transaction: Database, work: Work): Promise<unknown> {
   try {
     const value = await work(transaction);
     await run('CLOSE pg_queen_guard').catch((error: unknown) => {
+      // TypeORM releases the runner of a broken connection, which is not the fault of the code.
+      if ((transaction as { queryRunner?: { isReleased: boolean } }).queryRunner?.isReleased) {
+        throw new QueenError('the connection of the transaction was lost', '08006');
+      }
       throw ['34000', '25P01'].includes(codeOf(error)) ? new Error(ENDED) : error;
     });
     return value;

@@ -1,7 +1,7 @@
 import { warnOnce } from '../checks';
 import { sendSealed } from '../codec';
 import { milliseconds, type Duration } from '../duration';
-import { toJson } from '../encoding';
+import { resultToJson, toJson } from '../encoding';
 import { Interruption, messageOf, QueenError } from '../errors';
 import type {
   ChildJob, ChildrenOptions, JobEnd, StepOptions, Stored, TransactionOf, TransactionOptions, TransactionSource,
@@ -183,7 +183,9 @@ export class Job<T = unknown, Queues = any> extends Delivery<T> {
 
   /** Sets the result of a job in a batch. A handler of single jobs can return it instead. */
   setResult(result: unknown): void {
-    const json = result === undefined ? undefined : toJson(result, 'the result');
+    // A transaction tends to return a driver's result, and a job that others need would die without its own.
+    const convert = this.#hold.source.transaction || this.#hold.taken.is_needed ? resultToJson : toJson;
+    const json = result === undefined ? undefined : convert(result, 'the result');
     if (json && Buffer.byteLength(json) > MAX_RESULT_BYTES) throw new TypeError('the result is larger than 128 MB');
     this.result = json;
   }

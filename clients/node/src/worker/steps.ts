@@ -4,7 +4,7 @@ import { checked, checkFunction, kindOf, warnOnce } from '../checks';
 import { seal, sendSealed, unseal } from '../codec';
 import { warnOfTrap } from '../defaults';
 import { interval, milliseconds, type Duration } from '../duration';
-import { encode, toJson } from '../encoding';
+import { encode, resultToJson } from '../encoding';
 import { codeOf, ignore, Interruption, Misplaced, outdated, QueenError, SavedFailure } from '../errors';
 import type { ChildJob, ChildrenOptions, JobEnd, StepOptions, TransactionOptions, WaitOptions } from '../flow-types';
 import { Waiting } from '../signals';
@@ -51,7 +51,7 @@ const scopes = new AsyncLocalStorage<Scope>();
 
 function resultJson(name: string, value: unknown): string {
   try {
-    return toJson(value, `the result of step "${name}"`);
+    return resultToJson(value, `the result of step "${name}"`);
   } catch (error) {
     throw new Unsaved((error as Error).message, { cause: error });
   }
