@@ -310,6 +310,17 @@ test("the application's retry delay may lie outside the worker's range of delays
   assert.deepEqual(options.map((own) => own.retry_delay_max), ['00:10:00', '00:00:01', '00:00:01']);
 });
 
+test('a declaration that meets a lock says that it is tried again', async (t) => {
+  const queue = unique();
+  const worker = createWorker(t).work(queue, () => {});
+  await inTransaction(async (tx) => {
+    await queen.using(tx).declareQueue(queue, 'work');
+    await worker.start();
+    assert.match(worker.lines.join('\n'), /could not be declared: .*; trying again$/m);
+  });
+  await until(async () => (await optionsOf(queue)).max_delivery_attempts === 25);
+});
+
 test('a role that may not declare also gets retries for days, unless an admin has chosen', async (t) => {
   const [untouched, configured] = [await workQueue(), await workQueue({ retry_delay: '3 h', retry_jitter: 0 })];
   const [id, other] = [await queen.enqueue(untouched, 1), await queen.enqueue(configured, 1)];

@@ -144,7 +144,8 @@ export class Declaration {
     this.takesProgress = takesProgress;
     if (done) this.isRepeat = true;
     else this.request();
-    this.warn(problems.map((problem) => `${subjectOf(problem)} could not be declared: ${errorOf(problem).message}`));
+    const next = done ? '' : '; trying again';
+    this.warn(problems.map((one) => `${subjectOf(one)} could not be declared: ${errorOf(one).message}${next}`));
     for (const rule of removed) this.log.info(`${subjectOf(rule)} is no longer in the code, and was deleted`);
   }
 }
