@@ -7,4 +7,4 @@ cd "$TOP"
 unset PG_MAJOR PG_CONFIG # this machine's
 
 tools/fresh.sh --possible
-SUITES=build counted tools/fresh.sh --user --objects --limit=7200 '. test/docs/newcomer.sh; python3 test/docs/typed.py ~/shop'
+SUITES=build counted tools/fresh.sh --user --objects --limit=7200 '. test/docs/newcomer.sh; make deb && cp build/deb/{postgresql-15-queen,queen-cli}_*.deb . && python3 test/docs/typed.py ~/shop'
