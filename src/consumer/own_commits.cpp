@@ -71,6 +71,30 @@ lacks_ack(const pg_uuid_t *lease, int64 offset)
 	return lacks;
 }
 
+/* Anybody may call check_lease, but looking takes the locks of a writer. Its result is of use only to these functions. */
+void
+check_may_use_lease()
+{
+	const Oid schema = get_namespace_oid("queen", false);
+	bool may = false;
+
+	for (const char *name : {"complete", "ack", "save_step", "acknowledge", "await_step", "enqueue_children"})
+	{
+		CatCList *functions = SearchSysCacheList1(PROCNAMEARGSNSP, CStringGetDatum(name));
+
+		for (int i = 0; i < functions->n_members && !may; i++)
+		{
+			const auto *function = (Form_pg_proc) GETSTRUCT(&functions->members[i]->tuple);
+
+			may = function->pronamespace == schema && may_execute(function->oid);
+		}
+		ReleaseSysCacheList(functions);
+		if (may)
+			return;
+	}
+	aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_FUNCTION, "check_lease");
+}
+
 } // namespace
 
 const char *
@@ -86,7 +110,8 @@ own_commits_server_run()
 }
 
 bool
-own_commits_are_lost(const pg_uuid_t *message_id, const pg_uuid_t *lease, Jsonb *committed, bool is_final)
+own_commits_are_lost(const pg_uuid_t *message_id, const pg_uuid_t *lease, Jsonb *committed, bool claims_success,
+					 int64 last_offset)
 {
 	constexpr JsonField fields[] = {
 		{"server_run", TEXTOID}, {"steps", JSONBOID}, {"completed", BOOLOID}, {"acked", INT8OID}};
@@ -102,8 +127,8 @@ own_commits_are_lost(const pg_uuid_t *message_id, const pg_uuid_t *lease, Jsonb 
 	if (strcmp(name_to_cstring(json_field_name(run, "server_run")), server_run_text()) == 0)
 		return false;
 	if (message_id == nullptr)
-		return !acked.isnull && lacks_ack(lease, DatumGetInt64(acked.value));
-	return (is_final && json_option_flag(completed)) ||
+		return !acked.isnull && lacks_ack(lease, Min(DatumGetInt64(acked.value), last_offset));
+	return (claims_success && json_option_flag(completed)) ||
 		   lacks_step(message_id, lease, json_array_read(json_field_jsonb(steps), "steps"));
 }
 
@@ -122,6 +147,8 @@ queen_check_lease(PG_FUNCTION_ARGS)
 	const pg_uuid_t *lease = lease_argument(fcinfo, 1);
 	core::Uuid result = uuid_from_datum(UUIDPGetDatum(lease));
 
+	if (!PG_ARGISNULL(2))
+		check_may_use_lease();
 	if (own_commits_are_lost(PG_ARGISNULL(0) ? nullptr : PG_GETARG_UUID_P(0), lease, json_field_jsonb(fcinfo->args[2]),
 							 false))
 		result.bytes[random_byte] ^= 0xff;

@@ -16,10 +16,12 @@ namespace queen
 const char *own_commits_server_run();
 
 /*
- * committed is the worker's account, which may be null; message_id is null in a log. With is_final, the handler has ended, so
- * a job that it has completed must be gone. The result means nothing if the lease is no longer valid.
+ * committed is the worker's account, which may be null; message_id is null in a log. With claims_success, a job that its
+ * handler has completed must be gone. Acks count only up to last_offset. The result means nothing if the lease is no
+ * longer valid.
  */
-bool own_commits_are_lost(const pg_uuid_t *message_id, const pg_uuid_t *lease, Jsonb *committed, bool is_final);
+bool own_commits_are_lost(const pg_uuid_t *message_id, const pg_uuid_t *lease, Jsonb *committed, bool claims_success,
+						  int64 last_offset = PG_INT64_MAX);
 
 } // namespace queen
 

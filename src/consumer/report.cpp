@@ -72,6 +72,8 @@ constexpr std::string_view outcome_words[] = {"complete", "retry",	   "fail",	  
 											  "postpone", "interrupt", "replace", "extend"};
 constexpr const char *status_words[] = {"lost", "locked", "invalid", "cancelled", "held", "done", "retrying", "dead"};
 
+constexpr const char *lost_commit = "a commit of its handler was lost in a crash or failover";
+
 struct Report
 {
 	std::string_view given;
@@ -245,7 +247,9 @@ parse(Report *report)
 	report->offset = fields[field_offset].isnull ? -1 : DatumGetInt64(fields[field_offset].value);
 	report->sends = json_array_read(json_in_text(fields, field_send), "send");
 	report->results = fields[field_results].value;
-	report->committed = json_in_text(fields, field_committed);
+	/* a refused report on a job is a failure, which rests on no commit */
+	report->committed =
+		report->refusal != nullptr && verdict->message_id != nullptr ? nullptr : json_in_text(fields, field_committed);
 	if (!fields[field_offset].isnull && (report->offset < 0 || verdict->message_id != nullptr))
 		raise_bad_report("offset must be that of a log's message");
 	if (verdict->message_id == nullptr &&
@@ -317,24 +321,33 @@ parse_as_failure(Report *report)
 }
 
 /*
- * The outcome rests on work that this server lacks, so the delivery is undone instead. A handler that is still running keeps
- * its lease, but its heartbeat completes nothing.
+ * The outcome rests on work that this server lacks, so the delivery is undone instead. A handler that is still running
+ * keeps its lease, but its heartbeat completes nothing.
+ *
+ * A failure stands, since the missing commit may be what has failed. In a log, though, it cannot pass over earlier
+ * messages whose ack is lost, and is not theirs.
  */
 void
 discard_if_commit_lost(Report *report)
 {
 	JobVerdict *verdict = &report->verdict;
-	const bool is_final = verdict->end != DeliveryEnd::extend;
+	const DeliveryEnd end = verdict->end;
+	const bool is_failure = end == DeliveryEnd::retry || end == DeliveryEnd::fail || end == DeliveryEnd::replace;
 
 	report->has_lost_commit = false;
-	if (!own_commits_are_lost(verdict->message_id, verdict->receipt, report->committed, is_final))
+	if ((is_failure && verdict->message_id != nullptr) ||
+		!own_commits_are_lost(verdict->message_id, verdict->receipt, report->committed, end == DeliveryEnd::complete,
+							  is_failure ? report->offset - 1 : PG_INT64_MAX))
 		return;
 	report->offset = -1;
-	if (!is_final)
+	if (end == DeliveryEnd::extend)
 		return;
+	/* a handler that postpones has agreed to start again */
 	*verdict = {.message_id = verdict->message_id,
 				.receipt = verdict->receipt,
-				.end = DeliveryEnd::requeue,
+				.end = end == DeliveryEnd::postpone ? DeliveryEnd::requeue : DeliveryEnd::interrupt,
+				.detail = CStringGetTextDatum(lost_commit),
+				.phase = verdict->phase,
 				.keeps_place = true};
 	report->sends = {};
 	report->results = 0;
@@ -451,12 +464,12 @@ write_answer(JsonWriter *out, const Report *report)
 	out->string("status", status_words[(int) (is_undone ? ReportStatus::lost : answer->status)]);
 	if (answer->status == ReportStatus::held || answer->status == ReportStatus::retrying)
 		out->integer(answer->status == ReportStatus::held ? "lease_ms" : "delay_ms", answer->time / 1000);
-	if (is_undone)
+	if (is_undone || (report->has_lost_commit && answer->status == ReportStatus::dead))
 	{
 		ErrorData error = {};
 
 		error.sqlerrcode = errcode_lease_lost;
-		error.message = pstrdup("a commit of its handler was lost in a crash or failover, so it is delivered again");
+		error.message = psprintf("%s, so it is %s", lost_commit, is_undone ? "delivered again" : "a dead letter");
 		out->error(&error);
 	}
 	else if (const ErrorData *error = report->refusal != nullptr ? report->refusal : report->result_refusal)
@@ -467,7 +480,7 @@ write_answer(JsonWriter *out, const Report *report)
 } // namespace
 
 Reported
-reports_apply(FunctionCallInfo fcinfo, int argno, const Lessee *worker, JsonWriter *out)
+reports_apply(FunctionCallInfo fcinfo, int argno, const Lessee *worker, bool is_working, JsonWriter *out)
 {
 	LocalArray<Report> reports = {};
 	Reported reported = {};
@@ -491,7 +504,7 @@ reports_apply(FunctionCallInfo fcinfo, int argno, const Lessee *worker, JsonWrit
 		reported.has_news |=
 			report.has_lost_commit || (answer->status != ReportStatus::done && answer->status != ReportStatus::held);
 		/* a worker whose slots are full asks for nothing, and its sessions may be newer than its leases */
-		if (answer->held_queue_id != 0)
+		if (is_working && answer->held_queue_id != 0)
 			consumer_note(answer->held_queue_id, answer->held_group_id);
 		if (answer->queue_id != 0)
 			reported.queues.append(answer->queue_id);

@@ -23,7 +23,7 @@ struct Reported
  * Apply the reports in a json argument, which may be null, and write their answers. Waits for no row, and raises for no
  * single report.
  */
-Reported reports_apply(FunctionCallInfo fcinfo, int argno, const Lessee *worker, JsonWriter *out);
+Reported reports_apply(FunctionCallInfo fcinfo, int argno, const Lessee *worker, bool is_working, JsonWriter *out);
 
 } // namespace queen
 

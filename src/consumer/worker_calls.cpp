@@ -142,7 +142,8 @@ begin(WorkerCall *call, FunctionCallInfo fcinfo, int options_argno, int options)
 Reported
 apply_reports(WorkerCall *call, FunctionCallInfo fcinfo, int argno)
 {
-	const Reported reported = reports_apply(fcinfo, argno, &call->lessee, &call->out);
+	const Reported reported =
+		reports_apply(fcinfo, argno, &call->lessee, call->worker.stage == WorkerStage::working, &call->out);
 
 	if (reported.has_news && call->worker.stalled_at > GetCurrentTimestamp() - 5 * USECS_PER_MINUTE)
 		commit_as_if_written();

@@ -113,6 +113,12 @@ is(sql(qq{SELECT FROM queen.worker_report('$worker', '$heartbeats');
 	SELECT string_agg(concat_ws('/', queue, consumer_group), ',' ORDER BY queue) FROM queen.stat_consumers() WHERE pid = pg_backend_pid()}) =~ s/^\s+//r,
 	'full,full log/g', 'a worker that only sends heartbeats from a new session is a consumer');
 
+my $stopping = background($node);
+
+$stopping->query_safe(qq{SELECT queen.worker_report('$worker', '$heartbeats', '{"state": "stopping"}')});
+is($stopping->query_safe('SELECT count(*) FROM queen.stat_consumers() WHERE pid = pg_backend_pid()'), 0, 'but not once it is stopping');
+$stopping->quit;
+
 $worker = new_worker({ sources => [ { queue => 'again' } ] });
 
 my @waits = (start_wait($worker, 'again', 1), map { start_call($_) } q{CALL queen.wait('again', timeout => '1 h')}, q{CALL queen.wait_any('{again}', timeout => '1 h')});

@@ -1,5 +1,5 @@
 # A handler commits by itself, the server loses that commit but keeps the lease, and the worker goes on with the lease. The message must run
-# again, without using an attempt. If the commit has survived, it must not. test/failover does the same with the libraries.
+# again, if it may, without using an attempt. If the commit has survived, it must not. test/failover does the same with the libraries.
 # tier: quick
 use strict;
 use warnings;
@@ -33,8 +33,9 @@ sub take
 sub new_job
 {
 	my ($queue) = @_;
+	my $attempts = $queue =~ /single/ ? 1 : 2;
 
-	sql(qq{SELECT queen.create_queue('$queue', 'work', '{"max_delivery_attempts": 1, "visibility_timeout": "1 h"}'), queen.enqueue('$queue', '1')});
+	sql(qq{SELECT queen.create_queue('$queue', 'work', '{"max_delivery_attempts": $attempts, "retry_delay": 0, "visibility_timeout": "1 h"}'), queen.enqueue('$queue', '1')});
 	return take($queue);
 }
 
@@ -42,7 +43,7 @@ sub new_lease
 {
 	my ($queue) = @_;
 
-	sql(qq{SELECT queen.create_queue('$queue', 'log', '{"max_deliveries": 1, "lease_time": "1 h"}'), queen.subscribe('$queue', 'g')});
+	sql(qq{SELECT queen.create_queue('$queue', 'log', '{"max_deliveries": 2, "retry_delay": 0, "lease_time": "1 h"}'), queen.subscribe('$queue', 'g')});
 	sql("SELECT queen.push('$queue', '1') FROM generate_series(1, 3)");
 	return take($queue, 'g');
 }
@@ -64,7 +65,7 @@ sub complete
 	my ($job) = @_;
 	my $is_done = as_handler("SELECT queen.complete('$job->{id}', ${\checked($job)})");
 
-	$job->{committed} = account($job, completed => JSON::PP::true);
+	$job->{committed} = account($job, completed => JSON::PP::true) if $is_done eq 't';
 	return $is_done;
 }
 
@@ -105,11 +106,11 @@ sub next_delivery
 }
 
 my %first_commits = (
-	whole => \&complete,
+	(map { $_ => \&complete } qw(whole single once postponed broken)),
 	(map { $_ => sub { save($_[0], 'charge') } } qw(last_step next_step completion failed refused)),
 	children => \&add_children,
 	failure => sub { save($_[0], 'charge', failure => 1) },
-	(map { $_ => sub { ack($_[0], 0) } } qw(log_outcome log_heartbeat log_ack)));
+	(map { $_ => sub { ack($_[0], 0) } } qw(log_outcome log_heartbeat log_ack log_broken)));
 
 sub deliveries { my ($fate) = @_; return map { $_ => (/^log/ ? \&new_lease : \&new_job)->("${fate}_$_") } keys %first_commits; }
 sub commit { my (%deliveries) = @_; $first_commits{$_}->($deliveries{$_}) foreach keys %deliveries; }
@@ -129,7 +130,10 @@ is(report($job, 'complete') . ' ' . next_delivery($job), 'done none', 'and its o
 
 $job = new_job('malformed');
 $job->{committed} = '{"completed": true}';
-is(report($job, 'complete'), 'invalid 22004', 'an account that cannot be read completes nothing');
+is(report($job, 'complete'), 'retrying 22004', 'an account that cannot be read fails the attempt');
+
+sql('CREATE ROLE stranger; GRANT USAGE ON SCHEMA queen TO stranger');
+like(($node->psql('postgres', "SET ROLE stranger; SELECT ${\checked($job)}"))[2], qr/permission denied/, 'a role that cannot use a lease cannot check it');
 
 # ---- a failover ----
 
@@ -152,7 +156,7 @@ is(report($kept{$_}, 'complete') . ' ' . next_delivery($kept{$_}), 'done none', 
 is(save($kept{next_step}, 'ship'), 't', 'a step follows one that has survived');
 is(await_children($kept{children}), 'waiting', 'so does the wait for children');
 is(complete($kept{completion}), 't', 'so does a completion');
-is(report($kept{failed}, 'retry'), 'dead', 'a failure counts');
+is(report($kept{failed}, 'retry'), 'retrying', 'a failure counts');
 is(ack($kept{log_ack}, 1), 1, 'an ack follows one that has survived');
 is(report($kept{log_outcome}, 'complete') . ' ' . next_delivery($kept{log_outcome}), 'done none', 'so does an outcome');
 is(report($kept{log_heartbeat}, 'extend', offset => 2), 'held', 'a heartbeat holds its lease');
@@ -165,16 +169,23 @@ is(report($lost{$_}, 'complete'), 'lost QN001', "a job cannot end without its $_
 is(save($lost{next_step}, 'ship'), 'f', 'no step follows one that was lost');
 is(await_children($lost{children}), 'lost', 'nor does the wait for children, which would never end');
 is(complete($lost{completion}), 'f', 'nor does a completion');
-is(report($lost{$_}, 'retry'), 'lost QN001', "the error that follows does not count: $_") foreach qw(next_step children completion failed);
-is(report($lost{refused}, 'complete', headers => '{}'), 'lost QN001', 'nor does a report that is refused');
-is(next_delivery($lost{$_}), 1, "the job runs again in its only attempt: $_") foreach sort grep { !/^log/ } keys %lost;
+is(report($lost{$_}, 'requeue'), 'lost QN001', "its worker gives it back: $_") foreach qw(next_step children completion);
+is(next_delivery($lost{$_}), 1, "the job runs again in the same attempt: $_") foreach qw(whole last_step failure next_step children completion);
+is(report($lost{failed}, 'retry') . ' ' . next_delivery($lost{failed}), 'retrying 2', 'a failure counts all the same');
+is(report($lost{refused}, 'complete', headers => '{}'), 'retrying 22023', 'so does a report that is refused');
+is(report($lost{broken}, 'fail'), 'dead', 'a handler whose commit has failed can give up');
+is(report($lost{postponed}, 'postpone', delay => 3600) . ' ' . next_delivery($lost{postponed}), 'done none', 'or postpone its job');
+is(report($lost{single}, 'complete'), 'dead QN001', 'a job with a single attempt does not start again');
+is(report($lost{once}, 'complete', once => JSON::PP::true), 'dead QN001', 'nor does one that must start only once');
+like(sql(q{SELECT it::text FROM queen.list_dead('lost_single') it}), qr/a commit of its handler was lost/, 'its dead letter says why');
 
 like(($node->psql('postgres', "SELECT queen.ack(${\checked($lost{log_ack})}, 1)"))[2], qr/lease \S+ is lost/, 'no ack follows one that was lost');
-is(report($lost{log_ack}, 'retry', offset => 1), 'lost QN001', 'the error that follows does not count');
+is(report($lost{log_ack}, 'retry', offset => 1), 'lost QN001', 'the error that follows passes over no message');
 is(report($lost{log_outcome}, 'complete'), 'lost QN001', 'no outcome completes the message');
 is(report($lost{log_heartbeat}, 'extend', offset => 2), 'held', 'a heartbeat holds its lease');
 is(report($lost{log_heartbeat}, 'requeue', offset => 2), 'lost QN001', 'but completes nothing');
-is(next_delivery($lost{$_}), '1 0', "the first message comes again in its only attempt: $_") foreach sort grep { /^log/ } keys %lost;
+is(next_delivery($lost{$_}), '1 0', "the first message comes again in the same attempt: $_") foreach qw(log_ack log_outcome log_heartbeat);
+is(report($lost{log_broken}, 'retry', offset => 0) . ' ' . next_delivery($lost{log_broken}), 'retrying 2 0', 'a message whose own ack has failed uses an attempt');
 
 # ---- crashes, which the postmaster outlives ----
 
