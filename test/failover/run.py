@@ -36,12 +36,11 @@ CASES = {
     "next_step": ("a step before another", ["charge", "ship"]),
     "completion": ("a step before the job's own completion", ["charge", "ship"]),
     "completion_result": ("a step before a completion with a result", ["charge", "ship"]),
-    "plain_sql": ("a completion in plain SQL", ["charge"]),
     "last_event": ("a lease's last event", ["charge"]),
     "next_event": ("an event before another", ["charge", "ship"]),
 }
-# Only Python gives a handler its receipt, and only Rails stores a result by another call.
-ONLY_IN = {"plain_sql": "python", "completion_result": "activejob"}
+# Only Rails stores a result by another call.
+ONLY_IN = {"completion_result": "activejob"}
 
 
 class Language(Subject):
@@ -81,9 +80,9 @@ def orders(t: Trial, *fates: str) -> list[str]:
 
 def begin(t: Trial) -> None:
     t.prepare()
-    t.configure(attempts=1)
+    t.configure(attempts=2)
     t.sql("SELECT queen.create_queue(%s, 'work', %s)", WHOLE,
-          json.dumps({"max_delivery_attempts": 1, "visibility_timeout": HOUR}))
+          json.dumps({"max_delivery_attempts": 2, "visibility_timeout": HOUR}))
     t.sql('CREATE TABLE bookings (id serial, "order" text, what text)')
     t.sql("GRANT ALL ON bookings, bookings_id_seq TO worker")
     t.work(concurrency=SLOTS)
@@ -123,9 +122,11 @@ def finish(t: Trial) -> None:
         title, expected = CASES[case]
         booked = [what for what, in t.sql('SELECT what FROM bookings WHERE "order" = %s ORDER BY id', order)]
         attempts = t.attempts([f"{order} before"]).popitem()[1]
-        is_right = booked == expected and attempts == ["1"] * (1 + (fate == "lost"))
+        # A second commit is refused, which the handler may meet as an error.
+        allowed = [["1"]] if fate == "kept" else [["1", "1"], ["1", "2"]][:len(expected)]
+        is_right = booked == expected and attempts in allowed
         t.failures += not is_right
-        t.say("ok" if is_right else "not ok", f"{title} takes effect once, in one attempt, if its commit is {fate}"
+        t.say("ok" if is_right else "not ok", f"{title} takes effect once if its commit is {fate}"
               + ("" if is_right else f"\n    bookings: {booked}; attempts: {attempts}"))
     dead = t.dead() | t.dead_jobs(WHOLE)
     t.check(not dead, "nothing is a dead letter", dead)

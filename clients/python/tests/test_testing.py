@@ -1,6 +1,4 @@
 import asyncio
-import dataclasses
-import uuid
 
 import psycopg
 import pytest
@@ -120,10 +118,3 @@ def test_made_up_deliveries_need_no_database():
     job.complete(None)
     message.ack(None)
     assert (job.key, job.idempotency_key, message.partition) == ("k", job.id, "p")
-
-
-@pytest.mark.parametrize(("attempt", "is_last", "may_repeat"), [(1, False, True), (2, True, True), (1, True, False)])
-def test_reading_a_receipt_never_repeats_a_job_with_a_single_attempt(attempt, is_last, may_repeat):
-    job = dataclasses.replace(testing.make_job(1, attempt=attempt), is_last_attempt=is_last, _token=str(uuid.uuid4()))
-    assert job.receipt
-    assert job._commits.is_completed == may_repeat

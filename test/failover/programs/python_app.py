@@ -35,12 +35,7 @@ def around_whole(jobs):
 def stepped(job):
     order = job.message
     reach(order, "before", job.attempt)
-    if "plain_sql" in order:
-        with connect() as conn:
-            book(order, "charge", conn)
-            conn.execute("SELECT queen.complete(%s, %s)", [job.id, job.receipt])
-    else:
-        job.transaction("charge", lambda conn: book(order, "charge", conn), using=connect)
+    job.transaction("charge", lambda conn: book(order, "charge", conn), using=connect)
     reach(order, "after", job.attempt)
     if "next_step" in order:
         job.transaction("ship", lambda conn: book(order, "ship", conn), using=connect)

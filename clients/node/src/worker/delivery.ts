@@ -245,11 +245,11 @@ export class Message<T = unknown> extends Delivery<T> {
    */
   async ack(transaction: Database): Promise<void> {
     const hold = this.#hold;
-    const { commits, commits: { receipt }, taken: { offset, ids } } = hold;
+    const { offset, ids } = hold.taken;
     const calls = callsIn(transaction, 'ack()', hold.source)();
     this.isFinished = true;
     hold.acknowledged = Math.max(hold.acknowledged, this.offset - offset + 1);
-    commits.acked = offset + hold.acknowledged - 1;
+    const receipt = hold.commits.acking(this.offset);
     const ack = () => calls.ack(receipt, this.offset);
     await (this.offset === offset + ids.length - 1 ? hold.completing(ack) : ack());
   }

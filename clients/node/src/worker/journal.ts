@@ -66,7 +66,8 @@ export class Journal {
   }
 
   async look(name: string, expected: Outcomes, options?: Place & { after?: string }, calls = this.calls) {
-    const step = await calls.awaitStep(this.hold.commits.receipt, { name, options: { wait: false, ...options } });
+    const receipt = this.hold.commits.receiptFor(name);
+    const step = await calls.awaitStep(receipt, { name, options: { wait: false, ...options } });
     if (step.outcome === 'lost') this.lose();
     return this.checked(name, step, expected);
   }

@@ -11,22 +11,37 @@ interface SavedStep {
  */
 export class OwnCommits {
   completed?: true;
-  acked?: number;
+  private acks?: number[];
+  private acked?: number;
   private steps?: SavedStep[];
+  /** What each step has built on at its first try. */
+  private before?: Map<string, SavedStep[]>;
 
   /** Version 1.3 gives no `server_run`, and cannot check. */
   constructor(private readonly taken: { id?: string; lease: string; server_run?: string }) {}
 
   get json(): string | undefined {
-    const { completed, acked, steps, taken: { server_run } } = this;
-    if (server_run === undefined || (completed ?? acked ?? steps) === undefined) return undefined;
-    return JSON.stringify({ server_run, completed, acked, steps });
+    return this.dump(this.steps, this.acked, this.completed);
   }
 
   /** For a call that builds on these commits. If one is lost, the call finds the lease lost. */
   get receipt(): Receipt {
-    const { id, lease } = this.taken;
-    return { id, lease, committed: (this.acked ?? this.steps) === undefined ? undefined : this.json };
+    return this.checked(this.steps);
+  }
+
+  /** A step that is tried again builds on the same as at first. */
+  receiptFor(name: string): Receipt {
+    return this.checked(this.before?.get(name) ?? this.steps);
+  }
+
+  /** Notes an ack, and returns the receipt for it. One that is tried again does not build on its first try. */
+  acking(offset: number): Receipt {
+    const { acked = -1 } = this;
+    const acks = this.acks ??= [];
+    const earlier = acked < offset ? acked : acks.reduce((max, ack) => (ack < offset ? Math.max(max, ack) : max), -1);
+    acks.push(offset);
+    this.acked = Math.max(acked, offset);
+    return this.checked(undefined, earlier < 0 ? undefined : earlier);
   }
 
   note(step: SavedStep, vouchedFor: SavedStep[] = []): void {
@@ -34,10 +49,30 @@ export class OwnCommits {
   }
 
   /** A step that is saved with this receipt vouches for the earlier ones, which keeps the list short. */
-  async saving<T>(step: SavedStep, save: (receipt: Receipt) => Promise<T>): Promise<T> {
-    const earlier = this.steps;
-    const result = await save(this.receipt);
-    this.note(step, earlier);
-    return result;
+  async saving(step: SavedStep, save: (receipt: Receipt) => Promise<boolean>): Promise<boolean> {
+    const earlier = this.before?.get(step.step) ?? this.steps ?? [];
+    const isSaved = await save(this.checked(earlier));
+    (this.before ??= new Map()).set(step.step, earlier);
+    this.note(step, isSaved ? earlier : []);
+    return isSaved;
+  }
+
+  /** The step's commit has failed, so it is not missed, and vouches for nothing. */
+  forget(name: string): void {
+    const steps = new Set([...this.before?.get(name) ?? [], ...this.steps ?? []]);
+    this.steps = [...steps].filter(({ step, failure }) => step !== name || failure !== undefined);
+    this.before?.delete(name);
+  }
+
+  private checked(steps?: SavedStep[], acked?: number): Receipt {
+    return { id: this.taken.id, lease: this.taken.lease, committed: this.dump(steps, acked) };
+  }
+
+  private dump(saved?: SavedStep[], acked?: number, completed?: true): string | undefined {
+    const { server_run } = this.taken;
+    if (server_run === undefined || !(completed || saved?.length || acked !== undefined)) return undefined;
+    // The driver has replaced a lone surrogate in the same way, and jsonb would refuse its escape.
+    const steps = saved?.map(({ step, failure }) => ({ step: Buffer.from(step).toString(), failure }));
+    return JSON.stringify({ server_run, completed, acked, steps });
   }
 }

@@ -307,9 +307,11 @@ export class Steps {
         state.isSaving = false;
       });
     } catch (error) {
+      if (state.mayBeSaved) commits.forget(name);
       // The answer to a save or a commit may have got lost.
       const found = state.mayBeSaved ? await journal.look(name, ['saved']) : undefined;
       if (found && isWritten(found)) {
+        commits.note({ step: name });
         this.noteProgress(joined);
         return unseal(codec, found.result);
       }

@@ -120,8 +120,6 @@ class Job(Delivery[T]):
 
     @property
     def receipt(self) -> UUID:
-        # The handler may complete it by SQL of its own. That guess must not repeat a job that may run only once.
-        self._commits.is_completed |= self.attempt > 1 or not self.is_last_attempt
         return UUID(self._token)
 
     def progress(self, done: float | None, total: float | None = None, text: str | None = None) -> None:
@@ -251,6 +249,4 @@ class Message(Delivery[T]):
             self._check(not self._token or await execute_async(conn, call))
 
     def _acknowledgement(self) -> _calls.Call[bool]:
-        call = _calls.ack(self._commits.checked(None, self._token), self.offset)
-        self._commits.acked = max(self._commits.acked or 0, self.offset)
-        return call
+        return _calls.ack(self._commits.acking(self._token, self.offset), self.offset)

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
 # SQL with its parameters.
 Fragment: TypeAlias = tuple[str, list[str | None]]
+# The names of steps, each with the number of its failure if it is one.
+StepSet: TypeAlias = set[tuple[str, int | None]]
 
 
 @dataclass(eq=False, slots=True)
@@ -20,26 +20,48 @@ class OwnCommits:
     """Version 1.3 gives none, and cannot check."""
     is_completed: bool = False
     acked: int | None = None
-    steps: set[tuple[str, int | None]] = field(default_factory=set)
+    steps: StepSet = field(default_factory=set)
+    _acks: set[int] = field(default_factory=set)
+    _before: dict[str, StepSet] = field(default_factory=dict)
 
     def to_json(self) -> str | None:
         if not (self.server_run and (self.is_completed or self.steps or self.acked is not None)):
             return None
-        steps = [{"step": name, "failure": failure} for name, failure in self.steps.copy()]
-        return json.dumps(
-            {"server_run": self.server_run, "completed": self.is_completed, "acked": self.acked, "steps": steps}
-        )
+        return self._dump(self.steps.copy(), self.acked, self.is_completed)
 
-    def checked(self, job_id: str | None, lease: str) -> Fragment:
+    def checked(self, job_id: str | None, lease: str, step: str | None = None, acked: int | None = None) -> Fragment:
         """The lease for a call that builds on these commits. If one is lost, the call finds the lease lost."""
-        if (self.steps or self.acked is not None) and (text := self.to_json()):
+        if self.server_run and ((steps := self.before(step)) or acked is not None):
+            text = self._dump(steps, acked, False)
             return "queen.check_lease(%s::text::uuid, %s::text::uuid, %s::text::jsonb)", [job_id, lease, text]
         return "%s::text::uuid", [lease]
 
-    @contextmanager
-    def saving(self, step: str, failure: int | None = None) -> Iterator[None]:
+    def acking(self, lease: str, offset: int) -> Fragment:
+        """Notes an ack, and returns the lease for it. One that is tried again does not build on its first try."""
+        earlier = self.acked
+        if earlier is not None and earlier >= offset:
+            earlier = max((it for it in self._acks if it < offset), default=None)
+        self._acks.add(offset)
+        self.acked = max(self.acked or 0, offset)
+        return self.checked(None, lease, acked=earlier)
+
+    def before(self, step: str | None) -> StepSet:
+        """What a step builds on. One that is tried again builds on the same as at first."""
+        return (self._before[step] if step in self._before else self.steps).copy()
+
+    def note(self, step: str, earlier: StepSet, is_saved: bool, failure: int | None = None) -> None:
         """A step that is saved with a checked lease vouches for the earlier ones, which keeps the list short."""
-        earlier = self.steps - {(step, failure)}
-        yield
+        self._before[step] = earlier
         self.steps.add((step, failure))
-        self.steps -= earlier
+        if is_saved:
+            self.steps -= earlier - {(step, failure)}
+
+    def forget(self, step: str) -> None:
+        """The step's commit has failed, so it is not missed, and vouches for nothing."""
+        self.steps |= self._before.pop(step, set())
+        self.steps.discard((step, None))
+
+    def _dump(self, steps: StepSet, acked: int | None, is_completed: bool) -> str:
+        listed = [{"step": name, "failure": failure} for name, failure in steps]
+        account = {"server_run": self.server_run, "completed": is_completed, "acked": acked, "steps": listed}
+        return json.dumps(account, ensure_ascii=False)  # in SQL_ASCII, jsonb refuses the escapes

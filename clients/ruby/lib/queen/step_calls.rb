@@ -85,9 +85,8 @@ module Queen
     end
 
     def add_children(name, flow, **options)
-      rows = @lease.commits.saving(name) do
-        repeating { query(CHILDREN, name, flow.dump, Codec.generate(options.compact)) }
-      end
+      rows = repeating { query(CHILDREN, name, flow.dump, Codec.generate(options.compact)) }
+      @lease.commits.note(name, saved: true)
       flow.inserted(rows)
     rescue ActiveRecord::StatementInvalid => e
       Database.sqlstate(e.cause) == "QN001" ? lost : raise
@@ -103,9 +102,9 @@ module Queen
     private
 
     def insert(name, json, pool, **options)
-      @lease.commits.saving(name, options[:failure]) do
-        repeating(pool) { query(SAVE, name, json, Codec.generate(options), pool:).first }
-      end
+      row = repeating(pool) { query(SAVE, name, json, Codec.generate(options), pool:).first }
+      @lease.commits.note(name, options[:failure], saved: row["saved"])
+      row
     end
 
     def load_steps
@@ -152,7 +151,7 @@ module Queen
     end
 
     def query(sql, *values, pool: Pools.home)
-      committed = @lease.commits.earlier
+      committed = @lease.commits.earlier(values.first)
       sql = sql.sub("$2::uuid", "queen.check_lease($1::uuid, $2::uuid, $#{values.size + 3}::jsonb)") if committed
       Database.query(sql, @delivery.message_id, @lease.token, *values, *committed, pool:)
     end

@@ -33,8 +33,10 @@ module Queen
       # After ActiveRecord::Rollback the code goes on with nil, so later runs must too.
       kept ? kept.first : save(name, pool) { nil }
     rescue StandardError => e
+      @delivery.lease&.commits&.forget(name) if written
       raise unless written && committed?(name, pool, e)
 
+      @delivery.lease.commits.note(name)
       Notice.write(:warn, "step #{name.inspect} of #{@delivery.label} has committed despite #{Outcome.summary(e)}")
       Notice.report(e, queen: { **@delivery.context, step: name })
       written.first

@@ -331,8 +331,9 @@ class Steps(Store):
             raise Outdated("save_failures needs queen 1.4: install it and run ALTER EXTENSION queen UPDATE")
         for failure in () if await self._is_locked(is_async) else passed():
             text = str(seal(self.codec, pack_error(failure.error, failure.seconds))[0])
-            with self.commits.saving(failure.step, failure.number):
-                saved = await self._run(self._saving(failure.step, text, failure=failure.number), is_async)
+            earlier = self.commits.before(failure.step)
+            saved = await self._run(self._saving(failure.step, text, failure=failure.number), is_async)
+            self.commits.note(failure.step, earlier, bool(saved), failure.number)
             if not saved:
                 await self._look(failure.step, is_async, "failed", failure=failure.number)
             self._unsaved = tuple(it for it in self._unsaved if it is not failure)
@@ -352,6 +353,8 @@ class Steps(Store):
             else:
                 value = await self._work(name, function, None, is_async)
         except (Exception, asyncio.CancelledError) as error:
+            if own and own.saved and not own.has_joined:
+                self.commits.forget(name)
             if not (own and await self._has_committed(own, name, error, is_async)):
                 if isinstance(error, Exception) or self.options.get("save_failures"):
                     failure = _Failure(name, self._next_number(name), error, branch, time.monotonic() - start)
@@ -366,8 +369,9 @@ class Steps(Store):
             return own.saved[0]
         text = value if own else self._text(name, value)
         try:
-            with self.commits.saving(name):
-                saved = await self._run(self._saving(name, text, newer), is_async) if self.run else text
+            earlier = self.commits.before(name)
+            saved = await self._run(self._saving(name, text, newer), is_async) if self.run else text
+            self.commits.note(name, earlier, bool(saved))
         except Exception as error:
             if sqlstate(error) == "54000":
                 self.refuse(f"step {name!r} has run, but its result cannot be saved: {error}", error)
@@ -435,8 +439,9 @@ class Steps(Store):
                 await self._check_unlocked(name, is_async)
             text = self._text(name, await self._work(name, work, own, is_async), own)
             if self.run and not (self.test and own.is_borrowed):  # only the test's connection may see the job
-                with self.commits.saving(name):
-                    answer = await run(self._saving(name, text, newer, "json_build_array(result, txid_current())"))
+                earlier = self.commits.before(name)
+                answer = await run(self._saving(name, text, newer, "json_build_array(result, txid_current())"))
+                self.commits.note(name, earlier, bool(answer))
                 own.saved = json.loads(answer) if answer else self._unwind("lost")
                 if own.has_joined:
                     self._uncommitted = name, own.saved[1]
@@ -455,6 +460,7 @@ class Steps(Store):
             raise OutcomeUnknown(f"the commit of step {name!r} has failed, but its transaction is open") from error
         if (await self._look(name, is_async, "saved", "absent"))[0] == "absent":
             return False
+        self.commits.steps.add((name, None))
         if isinstance(error, Exception):
             log = logging.getLogger("pg_queen")
             log.error("step %r of job %s has committed despite this error", name, self.job_id, exc_info=error)

@@ -89,7 +89,7 @@ class Store:
 
     def _step(self, name: str, is_checked: bool = True) -> Fragment:
         """The first three arguments of a call."""
-        sql, params = (self.commits if is_checked else OwnCommits()).checked(self.job_id, self.receipt)
+        sql, params = (self.commits if is_checked else OwnCommits()).checked(self.job_id, self.receipt, name)
         return f"%s::text::uuid, {sql}, %s::text", [self.job_id, *params, name]
 
     def awaiting(self, name: str, timeout: Duration | None = None, newer: Options = None, **options: Any) -> Call[Any]:
