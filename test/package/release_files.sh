@@ -43,5 +43,7 @@ done
 check "the program's archive, .deb and .rpm unpack" unpack queen-cli-*.tar.gz queen-cli_*.deb queen-cli-*.rpm
 check "they have the same program" same bin usr/bin usr/bin
 check "none of its symbols is beyond glibc 2.34" runs_on_glibc 2.34 "$work/tar/bin/queen"
+starts_with_old_curl() { ! nm -D "$1" | grep -E ' U curl_(easy_(next)?header|url_strerror|multi_get_handles|easy_option|ws_)'; }
+check "it starts without the functions that libcurl has gained since 7.66" starts_with_old_curl "$work/tar/bin/queen"
 check "its .rpm asks for nothing of Debian's" requires_plain_libraries queen-cli-*.rpm
 check "lintian finds no error" lintian --fail-on error --allow-root ./*.deb

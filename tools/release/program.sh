@@ -37,9 +37,9 @@ pack_program() {
 	# Debian 13 has renamed some of these packages, which still provide the old names.
 	program_tree "$root" /usr ZSH_DIR=share/zsh/vendor-completions
 	gzip -9n "$root/usr/share/man/man1/queen.1"
-	make_deb "$root" queen-cli "libc6 (>= $program_glibc), libpq5 (>= 12), libcurl4 (>= 7.84), libssl3, libarchive13, libexpat1, liblzma5, zlib1g" \
+	make_deb "$root" queen-cli "libc6 (>= $program_glibc), libpq5 (>= 12), libcurl4 (>= 7.66), libssl3, libarchive13, libexpat1, liblzma5, zlib1g" \
 		embedded-library
 
 	program_tree "$root" /usr
-	make_rpm "$root" queen-cli "command line, web pages and worker for queues in PostgreSQL" "libcurl >= 7.84"
+	make_rpm "$root" queen-cli "command line, web pages and worker for queues in PostgreSQL" "libcurl >= 7.66"
 }

@@ -20,6 +20,10 @@
 #include "worker/results.h"
 #include "worker/signature.h"
 
+/* The rest of the program must start with an older libcurl than it was built for, such as that of RHEL 9. */
+#pragma weak curl_easy_header
+#pragma weak curl_url_strerror
+
 namespace queen::cli
 {
 
@@ -391,6 +395,10 @@ endpoint_handlers(const EndpointOptions &options)
 {
 	if (curl_global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK)
 		throw Error("could not initialize libcurl");
+	if (const curl_version_info_data *curl = curl_version_info(CURLVERSION_FIRST);
+		curl->version_num < CURL_VERSION_BITS(7, 84, 0))
+		throw Error(fmt::format("option --url needs libcurl 7.84, but this system has {}", curl->version),
+					"Run a command for each message instead, such as curl.");
 
 	Endpoint endpoint = {options, {}, check_url(options.url)};
 
