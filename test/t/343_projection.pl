@@ -208,14 +208,12 @@ my %steps = (
 		sql("ALTER TABLE orders RENAME buyer TO customer; ALTER TABLE order_copy RENAME buyer TO customer; CREATE OR REPLACE $function");
 		start_writers(%writes);
 	},
-	'a change from int to bigint' => sub {
+	'a change from int to bigint, which the copy does not need' => sub {
 		sql('ALTER TABLE orders ALTER id TYPE bigint, ALTER amount TYPE bigint');
 		start_writers(
 			large_key => q{INSERT INTO orders VALUES (3000000000 + :id, 'large', :n) ON CONFLICT DO NOTHING;},
 			large_amount => q{UPDATE orders SET amount = 3000000000 + :n WHERE id = :id;});
-		await_failures('out of range');
-		sql('ALTER TABLE order_copy ALTER id TYPE bigint, ALTER amount TYPE bigint');
-		unblock();
+		await('count(*) FILTER (WHERE id > 3e9) > 0 AND count(*) FILTER (WHERE amount > 3e9) > 0 FROM order_copy');
 	},
 	'terminated handlers' => sub { during_call(sub { sql("SELECT pg_terminate_backend($_[0], 180000)") }) foreach 1 .. 2 },
 	'kill -9 of the handler' => sub { during_call(\&crash) },
