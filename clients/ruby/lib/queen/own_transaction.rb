@@ -6,7 +6,7 @@ module Queen
   # The code may commit data through another pool meanwhile, and a retry would find that work done. So the sends that
   # have waited for such a commit must outlast this transaction.
   class OwnTransaction
-    # Another connection answers the same only if this one has written nothing, and has the usual role and tenant.
+    # The result matches a new connection's only if this transaction has no writes, and the default role and tenant.
     STATE = "SELECT pg_current_xact_id_if_assigned()::text, current_user, " \
             "nullif(current_setting('queen.tenant', true), '')"
 
