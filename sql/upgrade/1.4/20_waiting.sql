@@ -1,3 +1,0 @@
--- ---- waiting at a failing message ----
-
--- as installed: retry_blocked
