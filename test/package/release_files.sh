@@ -16,7 +16,9 @@ runs_on_glibc() {
 has_own_zstd() { nm "$1" | grep -q ' t ZSTD_decompress' && ! nm -D "$1" | grep ' [^w] ZSTD'; } # the weak ones are hooks for tracers
 has_scripts() {
 	local script
-	for script in "$top"/sql/{released,upgrade}/*.sql; do ls "$1/${script##*/}" || return; done
+	for script in "$top"/sql/{released,upgrade}/*.sql; do
+		[ ! -e "$script" ] || ls "$1/${script##*/}" || return # a release has no sql/upgrade
+	done
 }
 # unpack ARCHIVE DEB RPM: into tar, deb and rpm
 unpack() {
