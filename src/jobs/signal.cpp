@@ -15,6 +15,7 @@
 #include "workqueue/flows/running_job.h"
 #include "workqueue/put/dedup.h"
 #include "workqueue/put/key_holder.h"
+#include "workqueue/rows/job_notes.h"
 #include "workqueue/steps/step_names.h"
 
 namespace queen
