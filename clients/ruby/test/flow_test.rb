@@ -215,7 +215,10 @@ class FlowTest < QueenTest
     start_worker
     assert_equal ["secret"] * 3, result_of(job)
     assert_equal ["secret"], Queen.list_steps(*address(job), step: :a).pluck("result")
-    assert_no_match "secret", [jobs, sql("SELECT result::text FROM queen.job_steps")].to_s
+    # Other tests' steps stay in the table for a while after their queues are dropped.
+    steps = sql("SELECT result::text FROM queen.job_steps JOIN queen.queues USING (queue_id)")
+    assert_no_match "secret", [jobs, steps].to_s
+    assert_match "reversal", steps.to_s
   end
 
   private
