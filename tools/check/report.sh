@@ -53,7 +53,7 @@ broken() {
 			;;
 		gtest) sed -nE 's/^\[  FAILED  \] ([A-Za-z0-9_]+\.[A-Za-z0-9_\/]+)( \(.*)?$/\1/p' "$log" | sort -u ;;
 		*)
-			sed -n 's/^not ok //p' "$log"
+			awk '/^not ok / { print substr($0, 8); left = 12; next } /^ok / { left = 0 } left && /^(# |    )/ { print; left-- }' "$log"
 			grep -E '^[A-Za-z0-9_.]*(Error|Expired|errors\.[A-Za-z]*): ' "$log" || true
 			;;
 	esac
