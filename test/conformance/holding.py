@@ -94,7 +94,8 @@ def connections(t: Trial) -> None:
 
 
 def idle(t: Trial) -> None:
-    quiet = 0.4 if t.is_pooled else 2   # behind a pooler, waits last a second
+    # Behind a pooler, each connection and the witness begin a wait every second, and they may happen to spread evenly.
+    quiet = round(1 / (most_connections(t) * len(t.workers) + 1), 2) if t.is_pooled else 2
     t.wait_for(f"all workers wait, and have started no statement for {quiet} s", lambda: t.sql(f"""
         SELECT 1 FROM {SESSIONS} HAVING max(query_start) < now() - interval '{quiet} s'
             AND count(*) FILTER (WHERE {WAITING}) = {len(t.workers)}"""))
