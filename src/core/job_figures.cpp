@@ -139,6 +139,15 @@ worsen(FailureShare &share, std::int64_t now)
 	share.is_confirmed |= share.lead >= confirming_share && share.late == confirming_late;
 }
 
+void
+improve(FailureShare &share, const JobSample &success)
+{
+	if (share.lead == 0 || success.times > 1)
+		return;
+	share.lead--;
+	share.completed++;
+}
+
 JobMinute &
 current_minute(JobFigures &figures, std::int64_t now)
 {
@@ -266,12 +275,14 @@ JobFigures::add(const JobSample &sample, std::int64_t now) noexcept
 			if (sample.duration != unknown_duration)
 				pace.add(sample.duration, now);
 			postponements.lead = 0;
-			if (share.lead > 0 && sample.times <= 1)
-			{
-				share.lead--;
-				share.completed++;
-			}
+			improve(share, sample);
 			if (failures.lead > 0)
+				improve(failures, sample, now);
+			break;
+		case JobOutcome::waiting:
+			improve(share, sample);
+			/* only a job that has failed can recover, or new jobs would hide a step that fails after their wait */
+			if (failures.lead > 0 && sample.times > 1)
 				improve(failures, sample, now);
 			break;
 		case JobOutcome::failed:

@@ -20,6 +20,7 @@ enum class JobOutcome : std::uint8_t
 	postponed,
 	dead,
 	withdrawn, /* cancelled, replaced, erased, expired or discarded after it was tried */
+	waiting,   /* it has come to a wait for a step */
 };
 
 inline constexpr std::int64_t unknown_duration = INT64_MIN;

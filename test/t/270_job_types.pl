@@ -127,6 +127,13 @@ sql(q{SELECT queen.delete_dead('doomed', 'boom')});
 advance_clock(31);
 is(problems(), '', '... until they are discarded');
 
+sql(q{SELECT work('orders', 'Order', 10, 'payments are down')});
+advance_clock(15);
+is(problems('queue'), 'orders', 'jobs that fail before their wait are failing');
+sql(q{SELECT queen.run_job(queue, message_id) FROM queen.list_jobs('orders');
+	SELECT queen.await_step(message_id, receipt, 'approval') FROM queen.dequeue('orders', 10)});
+is(problems(), '', '... until their retries come to it');
+
 sql(q{SELECT work('wide', 'T' || n, 1, 'no database') FROM generate_series(1, 12) n});
 advance_clock(15);
 is(problems('message, detail'), 'Queue "wide" has failing jobs|In under two minutes, 12 attempts failed, and none succeeded. The last error is "no database".',

@@ -101,6 +101,28 @@ TEST_F(JobType, ABriefOutageIsOverOnceAllItsJobsHaveSucceeded)
 	EXPECT_EQ(health_after(1), JobHealth::ok);
 }
 
+TEST_F(JobType, RareFailuresAreHealthyAmongJobsThatOnlyWait)
+{
+	for (int i = 0; i < 100; i++)
+	{
+		happen(1, failed, second);
+		figures.add({waiting, 2}, now);
+		happen(19, waiting, second);
+		EXPECT_EQ(health_after(0), JobHealth::ok);
+		EXPECT_FALSE(figures.fails_often(now));
+	}
+}
+
+TEST_F(JobType, WaitsDoNotHideAFailureAfterThem)
+{
+	for (int i = 0; i < 10; i++)
+	{
+		happen(20, waiting, second);
+		happen(1, failed, second);
+	}
+	EXPECT_EQ(health_after(0), JobHealth::failing);
+}
+
 TEST_F(JobType, PastSuccessesDoNotDelayIt)
 {
 	happen(100'000, completed);

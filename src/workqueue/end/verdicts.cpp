@@ -301,7 +301,9 @@ delivery_give_back(ReceiptReader *reader, const JobVerdict *verdict)
 	const JobEnd end = end_of(queue, &row, claim, said);
 	const int64 delay = end == JobEnd::none ? delay_of(queue, &row, verdict) : 0;
 
-	if (said != DeliveryEnd::requeue && verdict->awaited_step == nullptr)
+	if (verdict->awaited_step != nullptr)
+		type_note(queue, &row, {JobOutcome::waiting, reader->row.attempts});
+	else if (said != DeliveryEnd::requeue)
 		type_note_attempt(queue, &row, was_attempt ? JobOutcome::failed : JobOutcome::postponed, verdict->detail,
 						  delay);
 	if (end == JobEnd::none)
