@@ -33,6 +33,14 @@ class DatabaseFailureTest < QueenTest
     assert_equal ["retrying"] * failures.size, jobs.pluck("state")
   end
 
+  test "a job whose model this deployment lacks is retried despite discard_on" do
+    gift = { _aj_globalid: "gid://#{GlobalID.app}/GiftNote/1" }
+    Queen.enqueue("default", { job_class: TidyJob.name, arguments: [gift] })
+    work_off
+    assert_equal ["retrying"], jobs.pluck("state")
+    assert_match "uninitialized constant GiftNote", jobs.first["last_error"]
+  end
+
   test "retry_on applies to the failure that has kept a record from being read" do
     FrailNote.on_load = -> { raise ActiveRecord::Deadlocked }
     TidyJob.perform_later(FrailNote.create!)

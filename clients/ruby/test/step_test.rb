@@ -58,6 +58,10 @@ class StepTest < QueenTest
     queen_options strict_steps: false, step_results: :json
   end
 
+  class RenamedJob < ScriptJob
+    queen_options dedup_name: "ScriptJob"
+  end
+
   class RoutedJob < ScriptJob
     queue_as { :payments }
   end
@@ -255,6 +259,13 @@ class StepTest < QueenTest
     assert_equal "signalled", Queen.signal_by_key("default", "ScriptJob:order-17", :end)
     perform_queen_jobs
     assert_equal [[nil, { "by" => "ada" }, true, 4]], all_seen
+  end
+
+  test "a renamed class keeps its jobs' keys with dedup_name" do
+    enqueue(dedup_key: "order-17") { Note.create!(text: queen.wait_for(:paid)) }
+    assert_predicate RenamedJob.set(dedup_key: "order-17").perform_later, :queen_duplicate?
+    assert_equal ["signalled", [], ["card"]], [RenamedJob.signal_by_key("order-17", :paid, "card"), replay, notes]
+    assert_raises(Queen::EncodeError) { RenamedJob.queen_options(dedup_name: "") }
   end
 
   test "a signal by key finds its job in the queues that it is given, and does not guess what a block chooses" do

@@ -106,8 +106,7 @@ module Queen
         end
       end
 
-      private
-
+      # The error and its causes.
       def chain(error) = Enumerator.produce(error) { _1&.cause }.take(10).compact
     end
   end

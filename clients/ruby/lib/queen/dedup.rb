@@ -21,7 +21,7 @@ module Queen
         stored = options.except(:dedup_scope)
         return stored unless scope(options[:dedup_scope]) == "class" && options[:dedup_key]
 
-        key = "#{job_class.name}:#{Codec.name(options[:dedup_key])}"
+        key = "#{job_class.queen_defaults[:dedup_name] || job_class.name}:#{Codec.name(options[:dedup_key])}"
         stored.merge(dedup_key: key.bytesize > 255 ? Digest::SHA256.hexdigest(key) : key)
       end
 

@@ -21,7 +21,9 @@ module Queen
         Codec.time_limit(options[:time_limit]) unless options[:time_limit].is_a?(Proc)
         Dedup.scope(options[:dedup_scope])
         Configuration::STEPS.each { |name, choices| Codec.choice(name, options[name], choices) }
-        self.queen_defaults = queen_defaults.merge(options.assert_valid_keys(OPTIONS, Configuration::STEPS.keys)).freeze
+        options.assert_valid_keys(OPTIONS, Configuration::STEPS.keys, :dedup_name)
+        options[:dedup_name] &&= Codec.name(options[:dedup_name])
+        self.queen_defaults = queen_defaults.merge(options).freeze
       end
 
       # Commits the writes of perform with the job's completion, in a transaction of the model's pool.

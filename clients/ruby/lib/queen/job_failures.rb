@@ -83,9 +83,12 @@ module Queen
 
     private
 
-    # Active Job wraps any error in loading the arguments, so discard_on would take an outage for a deleted record.
+    # Active Job wraps any error in loading the arguments, so discard_on would take an outage for a deleted record,
+    # and likewise a model that only the next deployment has.
     def queen_unwrap(error)
-      (Database.failure_behind(error) if @queen && error.is_a?(ActiveJob::DeserializationError)) || error
+      return error unless @queen && error.is_a?(ActiveJob::DeserializationError)
+
+      Database.failure_behind(error) || Database.chain(error).find { _1.instance_of?(NameError) } || error
     end
 
     def queen_steps_before = @queen_data.dig("queen", "steps").to_i
