@@ -267,6 +267,15 @@ test('a replayed error is no instance of a namesake with other ancestors', async
   assert.deepEqual([...namesakes, OutOfStock].map((one) => error instanceof one), [false, false, true]);
 });
 
+test("Node's system errors, whose classes pose as Error, are replayed without a warning", async (t) => {
+  class HostError extends Error {
+    get ['constructor']() { return Error; }
+  }
+  const warnings = warningsOf(t);
+  const [error] = await replayed(new HostError('refused'));
+  assert.deepEqual([error instanceof Error, warnings], [true, []]);
+});
+
 test('odd errors are replayed', async () => {
   const [nothing, empty, late, several, touchy] = await replayed(undefined, null,
     Object.assign(new Error('late'), { retryAt: new Date(7) }), new AggregateError([new RangeError('first')]),

@@ -44,7 +44,7 @@ function partsOf(thrown: Partial<AggregateError> & { code?: unknown }, depth: nu
   const classes = lineage(Reflect.getPrototypeOf(thrown));
   const [name = 'Object'] = classes;
   const isKnown = Object.prototype.isPrototypeOf.call(Error, thrown.constructor) && Object.isExtensible(Error);
-  if (name !== 'Object' && !isKnown && !builtIn(classes)) {
+  if (name !== 'Object' && name !== 'Error' && !isKnown && !builtIn(classes)) {
     warnOnce(`in a replay, a step's error is no instanceof ${name}; test its name or code instead`);
   }
   const parts = { classes, fields: {}, inner: {}, dates: {} };
