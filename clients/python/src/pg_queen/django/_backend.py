@@ -26,7 +26,7 @@ from pg_queen._django import connection_for
 from pg_queen._encoding import TYPE_HEADER, to_name
 from pg_queen.errors import sqlstate
 
-from ._dedup import scope_of, stored_key, tasks_with_key, warn_of_shared_key
+from ._dedup import former_keys, scope_of, stored_key, tasks_with_key, warn_of_shared_key
 from ._messages import Call, decode_call, encode_call
 from ._results import new_result, stored_result
 from ._task import QueenTask, find_task, import_tasks, undecodable
@@ -130,6 +130,10 @@ class QueenBackend(BaseTaskBackend):
 
     def enqueue(self, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any]) -> TaskResult:
         options, connection, began_at = self._job_of(task, args, kwargs), self._joined_connection(), time.time()
+        if options.get("dedup_key") is not None:
+            former = former_keys(task, task.job_options["dedup_key"], self.options)
+            held = (key for key in former if self._is_held(connection, key, options))
+            options["dedup_key"] = next(held, options["dedup_key"])
         job_id = pg_queen.enqueue(connection, codec=self.codec, **options)
         if options.get("dedup_key") is not None and not scope_of(task, self.options):
             is_duplicate = job_id.int >> 80 < int(began_at * 1000)  # a UUIDv7 begins with its time
@@ -149,6 +153,19 @@ class QueenBackend(BaseTaskBackend):
 
     def _step_options(self) -> dict[str, Any]:
         return {name: value for name, value in self.options.items() if name in STEP_CHOICES}
+
+    def _is_held(self, connection: Any, key: str, options: dict[str, Any]) -> bool:
+        """Would the job be a duplicate with this key? A producer may not look, so it tries and rolls back."""
+        options = options | {"dedup_key": key, "on_duplicate": "error"}
+        try:
+            with transaction.atomic(connection.alias):
+                pg_queen.enqueue(connection, codec=self.codec, **options)
+                transaction.set_rollback(True, connection.alias)
+        except (DatabaseError, pg_queen.Error) as error:
+            if sqlstate(error) != "23505":
+                raise
+            return True
+        return False
 
     def _check_dedup_key(self, connection: Any, task: Task, key: str, earlier_id: uuid.UUID | None) -> None:
         paths = tasks_with_key(self.database, task.queue_name, key)

@@ -5,6 +5,7 @@ from types import ModuleType
 
 from django.tasks.exceptions import InvalidTask
 from django.test import TestCase, override_settings
+from shop import tasks  # noqa: F401 - its queues are not in the settings of these tests
 
 from pg_queen.django import signal_by_key
 from pg_queen.django._dedup import _find_tasks
@@ -38,6 +39,12 @@ class MovedTaskTests(TestCase):
     def test_a_renamed_task_is_signalled_under_its_old_name(self):
         _, renamed = self.move("wrap")
         self.assertEqual([signal_by_key(renamed, key, "paid") for key in ("17", "18")], ["signalled", "absent"])
+
+    def test_a_renamed_task_is_a_duplicate_of_its_old_jobs(self):
+        first, renamed = self.move("wrap")
+        ids = [renamed.using(dedup_key=key).enqueue().id for key in ("17", "18", "18")]
+        self.assertEqual([ids.index(it) for it in (first.id, *ids)], [0, 0, 1, 1])
+        self.assertEqual(sql("SELECT count(*) FROM queen.list_jobs('default')"), [(2,)])
 
     def test_a_renamed_task_can_keep_its_keys(self):
         first, renamed = self.move("wrap")
