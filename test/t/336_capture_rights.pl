@@ -93,7 +93,7 @@ is(sql(as('app', q{SELECT queen.drop_capture('t', 't'); INSERT INTO t VALUES (6)
 
 SKIP:
 {
-	skip 'PL/Proxy is not installed', 2 unless sql(q{SELECT count(*) FROM pg_available_extensions WHERE name = 'plproxy'});
+	skip 'not available: PL/Proxy', 2 unless sql(q{SELECT count(*) FROM pg_available_extensions WHERE name = 'plproxy'});
 	fails('CREATE EXTENSION queen_cluster CASCADE', '0A000', 'table "theirs".*proxy or node.*drop_capture', 'a database with a capture joins no cluster');
 	fails(q{BEGIN; DROP TABLE theirs; CREATE EXTENSION queen_cluster CASCADE; SELECT queen.declare_capture('t', 'another')}, '0A000', 'proxy or node', 'a cluster is refused');
 }
