@@ -39,7 +39,8 @@ with_history="upgrade_day compatibility_more compatibility_all released_tests"
 on_version() {
 	local scope
 	case $1 in
-		17) scope=(CI=true "WITHOUT=$with_history") ;; # installs the languages of all examples
+		# CI installs the languages of all examples. The long suites mostly wait, one of them for an hour.
+		17) scope=(CI=true LANES=3 VERSION_TIMEOUT=14400 "WITHOUT=$with_history") ;;
 		"${versions##* }") scope=(CI= "WITHOUT=$once $with_history") ;;
 		*) scope=(CI= "WITHOUT=$once $with_history cli_more") ;;
 	esac
