@@ -119,7 +119,8 @@ failed(500, 'nack', '"retry_delay": "1 h"');
 is(shares('worker_take', 100, 1, 'ack'), '', 'retries wait for their delay');
 advance_clock(3601);
 push_to('healthy', 60);
-is(shares('worker_take', 100, 2, 'ack'), '50/50 90/10', 'afterwards, they get what new messages leave');
+# whose turn comes first depends on whether the ring has noticed before the call that they are due
+like(shares('worker_take', 100, 2, 'ack'), qr{^(50/50 90/10|40/60 100/0)$}, 'afterwards, they get what new messages leave');
 
 failed(500, 'nack');
 $node->append_conf('postgresql.conf', 'queen.hotlist_size = 1MB');

@@ -11,6 +11,8 @@ use Queen;
 use Test::More;
 use Workers;
 
+$KeptSession::enabled = 1;    # that session stands for the pool
+
 my $node = with_clock(sub { workers_node('worker_deaths', settings => "listen_addresses = '127.0.0.1'") });
 my $pooled = { backend_pid => 1 };
 my $queues = 0;
