@@ -19,6 +19,7 @@ extern "C"
 #include "postgres.h"
 
 #include <poll.h>
+#include <sched.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>

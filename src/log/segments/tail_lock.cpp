@@ -23,6 +23,10 @@ constexpr uint32 bucket_count = 256;
 /* A release wakes only the first waiter. In case that one is stopped, the others retry at this interval. */
 constexpr long retry_ms = 100;
 
+/* Limits for yielding before a sleep. Each yield returns at once on an idle processor, and late on a busy one. */
+constexpr int max_yields = 32;
+constexpr int64 max_yield_us = 10000;
+
 /* Protected by the bucket's spinlock while it is linked. */
 struct alignas(64) Request
 {
@@ -86,6 +90,38 @@ find_request(dlist_head *list, int64 partition_id)
 	return nullptr;
 }
 
+/* Link the request as the holder if the lock is free; otherwise as a waiter, if queue_up is set. */
+bool
+try_lock(LockBucket *bucket, Request *request, bool queue_up)
+{
+	bool granted;
+
+	SpinLockAcquire(&bucket->mutex);
+	granted = find_request(&bucket->holders, request->partition_id) == nullptr;
+	if (granted || queue_up)
+	{
+		dlist_push_tail(granted ? &bucket->holders : &bucket->waiters, &request->node);
+		my_bucket = bucket;
+	}
+	SpinLockRelease(&bucket->mutex);
+	return granted;
+}
+
+/*
+ * A holder needs a few microseconds, unless it has been preempted. Spinning does not help it then, and if all others
+ * sleep, each needs a signal and a context switch to go on. The list is read without the spinlock, so as not to delay
+ * the release; a stale answer only changes how long we yield.
+ */
+void
+yield_to_holder(const LockBucket *bucket)
+{
+	const volatile dlist_node *holders = &bucket->holders.head;
+	const int64 deadline = monotonic_now() + max_yield_us;
+
+	for (int i = 0; i < max_yields && holders->next != holders && monotonic_now() < deadline; i++)
+		sched_yield();
+}
+
 /* A waiter that fails keeps its place, so those who overtake it soon queue up behind it. */
 bool
 retry(Request *request, bool overdue)
@@ -145,8 +181,8 @@ tail_lock_init()
 bool
 tail_lock(int64 partition_id)
 {
+	LockBucket *bucket;
 	Request *request;
-	bool granted;
 
 	if (lock_buckets == nullptr)
 		return true;
@@ -155,12 +191,11 @@ tail_lock(int64 partition_id)
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("cannot lock two partition tails at once")));
 	request = my_request();
 	*request = {{}, partition_id, MyDatabaseId, GetTopTransactionIdIfAny(), MyLatch, false, false};
-	my_bucket = &lock_buckets[hash_combine(murmurhash32((uint32) partition_id), MyDatabaseId) % bucket_count];
-	SpinLockAcquire(&my_bucket->mutex);
-	granted = find_request(&my_bucket->holders, partition_id) == nullptr;
-	dlist_push_tail(granted ? &my_bucket->holders : &my_bucket->waiters, &request->node);
-	SpinLockRelease(&my_bucket->mutex);
-	return granted || wait_for_lock(request);
+	bucket = &lock_buckets[hash_combine(murmurhash32((uint32) partition_id), MyDatabaseId) % bucket_count];
+	if (try_lock(bucket, request, false))
+		return true;
+	yield_to_holder(bucket);
+	return try_lock(bucket, request, true) || wait_for_lock(request);
 }
 
 void
