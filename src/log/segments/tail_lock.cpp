@@ -25,7 +25,7 @@ constexpr long retry_ms = 100;
 
 /* Limits for yielding before a sleep. Each yield returns at once on an idle processor, and late on a busy one. */
 constexpr int max_yields = 32;
-constexpr int64 max_yield_us = 10000;
+constexpr long max_yield_ms = 10;
 
 /* Protected by the bucket's spinlock while it is linked. */
 struct alignas(64) Request
@@ -35,8 +35,8 @@ struct alignas(64) Request
 	Oid database;
 	TransactionId xid;
 	Latch *latch;
-	bool woken;	  /* has yet to retry, so there is no need to wake it again */
-	bool overdue; /* has waited for retry_ms */
+	bool woken;		/* has yet to retry, so there is no need to wake it again */
+	long waited_ms; /* as of its last retry */
 };
 
 struct alignas(64) LockBucket
@@ -90,15 +90,27 @@ find_request(dlist_head *list, int64 partition_id)
 	return nullptr;
 }
 
-/* Link the request as the holder if the lock is free; otherwise as a waiter, if queue_up is set. */
+/* Has the first waiter been overtaken for longer than anyone yields? The caller holds the spinlock. */
 bool
-try_lock(LockBucket *bucket, Request *request, bool queue_up)
+waiter_starves(LockBucket *bucket, int64 partition_id)
+{
+	const Request *first = find_request(&bucket->waiters, partition_id);
+
+	return first != nullptr && first->waited_ms >= max_yield_ms;
+}
+
+/*
+ * Link the request as the holder if the lock is free. Otherwise link it as a waiter, unless the caller would rather
+ * yield. That is refused while a waiter starves: processes that yield could pass the lock among themselves forever.
+ */
+bool
+try_lock(LockBucket *bucket, Request *request, bool rather_yield)
 {
 	bool granted;
 
 	SpinLockAcquire(&bucket->mutex);
 	granted = find_request(&bucket->holders, request->partition_id) == nullptr;
-	if (granted || queue_up)
+	if (granted || !rather_yield || waiter_starves(bucket, request->partition_id))
 	{
 		dlist_push_tail(granted ? &bucket->holders : &bucket->waiters, &request->node);
 		my_bucket = bucket;
@@ -113,10 +125,10 @@ try_lock(LockBucket *bucket, Request *request, bool queue_up)
  * the release; a stale answer only changes how long we yield.
  */
 void
-yield_to_holder(const LockBucket *bucket)
+yield_to_holder(const LockBucket *bucket, int64 start)
 {
 	const volatile dlist_node *holders = &bucket->holders.head;
-	const int64 deadline = monotonic_now() + max_yield_us;
+	const int64 deadline = start + max_yield_ms * 1000;
 
 	for (int i = 0; i < max_yields && holders->next != holders && monotonic_now() < deadline; i++)
 		sched_yield();
@@ -124,13 +136,13 @@ yield_to_holder(const LockBucket *bucket)
 
 /* A waiter that fails keeps its place, so those who overtake it soon queue up behind it. */
 bool
-retry(Request *request, bool overdue)
+retry(Request *request, long waited_ms)
 {
 	bool granted;
 
 	SpinLockAcquire(&my_bucket->mutex);
 	request->woken = false;
-	request->overdue = overdue;
+	request->waited_ms = waited_ms;
 	granted = find_request(&my_bucket->holders, request->partition_id) == nullptr;
 	if (granted)
 	{
@@ -142,23 +154,22 @@ retry(Request *request, bool overdue)
 }
 
 bool
-wait_for_lock(Request *request)
+wait_for_lock(Request *request, int64 start)
 {
 	static constinit uint32 known_wait_event = 0;
 	const uint32 wait_event = named_wait_event("QueenAppend", &known_wait_event);
 	const long ours = setting_flush_timeout > 0 ? setting_flush_timeout : PG_INT32_MAX;
 	/* as in within_flush_timeout */
 	const long limit = LockTimeout > 0 && !transaction_flushing() ? Min(ours, (long) LockTimeout) : ours;
-	const int64 start = monotonic_now();
 
-	for (long waited = 0; waited < limit;)
+	for (long waited = (long) ((monotonic_now() - start) / 1000); waited < limit;)
 	{
 		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, Min(retry_ms, limit - waited),
 						 wait_event);
 		ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();
 		waited = (long) ((monotonic_now() - start) / 1000);
-		if (retry(request, waited >= retry_ms))
+		if (retry(request, waited))
 			return true;
 	}
 	tail_unlock();
@@ -183,6 +194,7 @@ tail_lock(int64 partition_id)
 {
 	LockBucket *bucket;
 	Request *request;
+	int64 start;
 
 	if (lock_buckets == nullptr)
 		return true;
@@ -190,12 +202,18 @@ tail_lock(int64 partition_id)
 	if (my_bucket != nullptr)
 		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("cannot lock two partition tails at once")));
 	request = my_request();
-	*request = {{}, partition_id, MyDatabaseId, GetTopTransactionIdIfAny(), MyLatch, false, false};
+	*request = {{}, partition_id, MyDatabaseId, GetTopTransactionIdIfAny(), MyLatch, false, 0};
 	bucket = &lock_buckets[hash_combine(murmurhash32((uint32) partition_id), MyDatabaseId) % bucket_count];
-	if (try_lock(bucket, request, false))
+	if (try_lock(bucket, request, true))
 		return true;
-	yield_to_holder(bucket);
-	return try_lock(bucket, request, true) || wait_for_lock(request);
+	start = monotonic_now();
+	if (my_bucket == nullptr)
+	{
+		yield_to_holder(bucket, start);
+		if (try_lock(bucket, request, false))
+			return true;
+	}
+	return wait_for_lock(request, start);
 }
 
 void
@@ -258,7 +276,7 @@ tail_lock_each_blocking(void (*visit)(int64 partition_id, TransactionId holder, 
 			const Request *holder = (const Request *) node;
 			const Request *waiter = find_request(&bucket.waiters, holder->partition_id);
 
-			if (holder->database == MyDatabaseId && waiter != nullptr && waiter->overdue)
+			if (holder->database == MyDatabaseId && waiter != nullptr && waiter->waited_ms >= retry_ms)
 				found[count++] = {holder->partition_id, holder->xid};
 		}
 		SpinLockRelease(&bucket.mutex);
