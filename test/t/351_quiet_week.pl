@@ -65,8 +65,6 @@ start_worker('web');
 
 foreach my $step (1 .. 7 * 86400 / $tick)
 {
-	ask(q{SELECT count(queen.enqueue('web', '1', headers => jsonb_build_object('queen_type', 'Type' || n % 3))) FROM generate_series(1, 30) n});
-
 	# three deployments a day, with 40 seconds between the old worker and the new
 	if ($step % 96 == 0)
 	{
@@ -75,7 +73,6 @@ foreach my $step (1 .. 7 * 86400 / $tick)
 		look();
 		start_worker('web');
 	}
-	report('web', sub { rand() < 0.01 ? (outcome => 'retry', error => 'timeout ' . ++$count{retries}) : complete() }, take('web'));
 
 	# its workers come within a minute of its jobs, and go again
 	if ($step % 50 == 0)
@@ -94,11 +91,15 @@ foreach my $step (1 .. 7 * 86400 / $tick)
 		undef $nightly;
 	}
 
-	# a real worker comes back in time for a retry, and for a job that a timer has sent
-	pass_time($tick - 30);
-	report('web', \&complete, take('web'));
+	pass_time($tick - 20);
+	ask(q{SELECT count(queen.enqueue('web', '1', headers => jsonb_build_object('queen_type', 'Type' || n % 3))) FROM generate_series(1, 30) n});
 	ask(q{INSERT INTO held SELECT message_id, receipt FROM queen.dequeue('reports', visibility => '3 h') RETURNING 1}) and $nightly = $step;
-	pass_time(30);
+
+	# with the retries, and what a timer has sent; they run for so long that a busy machine does not make them slow
+	my @jobs = take('web');
+
+	pass_time(20);
+	report('web', sub { rand() < 0.01 ? (outcome => 'retry', error => 'timeout ' . ++$count{retries}) : complete() }, @jobs);
 	look();
 }
 

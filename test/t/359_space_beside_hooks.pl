@@ -45,7 +45,8 @@ is(sql(q{SELECT count(*) FROM pg_logical_slot_get_changes('stream', NULL, NULL) 
 	'a change stream sees no job a second time');
 sql(q{SELECT pg_drop_replication_slot('stream')});
 ok($node->poll_query_until('postgres', "SELECT $is_small"), 'without the stream, the table shrinks' . ($has_pgaudit ? ' beside pgaudit' : ''));
-unlike(slurp_file($node->logfile), qr/reclaiming the space/, 'no attempt has failed');
+# the report of a success has the same context as an error
+unlike(slurp_file($node->logfile) =~ s/ was shrunk .*\n.*//gr, qr/reclaiming the space/, 'no attempt has failed');
 
 $node->stop;
 check_log($node);
