@@ -35,6 +35,7 @@ def test_a_worker_does_not_start_on_internals_that_it_does_not_know(app, queue, 
     assert states(queue) == ["ready"]
 
 
+@since_5_7
 def test_a_later_release_with_known_internals_works_with_a_warning(app, queue, tmp_path, solo):
     with Worker(queue, env=changed_celery(tmp_path, "__init__.py", celery.__version__, "5.99.0")) as worker:
         assert app.send_task("add", [1, 2], queue=queue).get(PATIENCE) == 3
