@@ -384,6 +384,12 @@ def stop_before_the_start_is_read(**_):
     ResultHandler._recv_message = receive
 
 
+def stall_new_process(**_):
+    while is_open(token := os.environ["SHOP_STALL"]):
+        note(token)
+        time.sleep(0.05)
+
+
 @signals.worker_init.connect
 def shorten_grace(**_):
     from pg_queen.celery import _watch
@@ -407,5 +413,7 @@ if "SHOP_SETTINGS" in os.environ:
         app.conf.task_queues = routed_queues()
     if "SHOP_HASTY" in os.environ:
         signals.worker_init.connect(stop_before_the_start_is_read)
+    if "SHOP_STALL" in os.environ:
+        signals.worker_process_init.connect(stall_new_process)
     if "SHOP_TRACED" in os.environ:
         import opentelemetry.trace  # noqa: F401

@@ -109,6 +109,36 @@ def test_a_task_that_a_process_has_just_begun_is_not_given_back_at_a_shutdown(ap
     assert len(runs(token)) == 1 and not jobs(queue)
 
 
+@pytest.mark.parametrize("was_written", [False, True])
+def test_a_task_that_waits_for_a_process_is_given_back_at_a_shutdown(app, queue, was_written):
+    """The pool's only process is killed, before or after it is handed the task, and its successor is slow to start."""
+    options = {"env": {"SHOP_STALL": (stall := unique())}, "settings": {"worker_proc_alive_timeout": PATIENCE}}
+    with Worker(queue, "prefork", concurrency=1, **options).ready() as worker:
+        inspector = app.control.inspect([worker.node], timeout=PATIENCE)
+        assert app.send_task("add", [1, 2], queue=queue).get(PATIENCE) == 3
+        until(lambda: not jobs(queue))
+        [process] = inspector.stats()[worker.node]["pool"]["processes"]
+        open_gate(stall)
+
+        def replace_process():
+            os.kill(process, signal.SIGKILL)
+            until(lambda: runs(stall))
+
+        os.kill(process, signal.SIGSTOP)
+        if not was_written:
+            replace_process()
+        result = app.send_task("record", [token := unique()], queue=queue)
+        until(lambda: result.id in worker.log())
+        assert inspector.ping() and inspector.ping()  # by now, the pool has the task
+        if was_written:
+            replace_process()
+        worker.process.terminate()
+        until(lambda: "Warm shutdown" in worker.log())
+        sql("DELETE FROM gates WHERE token = %s", stall)
+        assert worker.wait() == 0
+    assert not runs(token) and (job_of(queue, result)["state"], job_of(queue, result)["attempts"]) == ("ready", 0)
+
+
 @pytest.mark.parametrize(("task", "state", "attempts"), [("hold", "dead", 1), ("hold_late", "ready", 0)])
 def test_a_cold_shutdown_ends_a_task_that_a_process_has_just_begun(app, queue, task, state, attempts):
     result = app.send_task(task, [unique()], queue=queue)

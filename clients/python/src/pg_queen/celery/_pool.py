@@ -71,18 +71,27 @@ class Pool:
         self._join()
 
     def _flush_unsent(self) -> None:
-        """When its consumer stops, Celery forgets tasks that a process already has. They would run a second time."""
+        """When its consumer stops, the pool drops the tasks that no process has, so those go back.
+
+        Its list of tasks does not tell which they are: Celery also forgets some that a process has, which would run
+        twice, and 5.5 keeps the dropped ones, which would count as interrupted.
+        """
         self._pipes.finish_reads()
         if not is_terminating():
             self._pipes.finish_writes()
-        cache = self.celery._pool._cache if self.celery._pool else {}
+        pool = self.celery._pool
+        for job in pool.outbound_buffer if pool else ():
+            # If it names a process, that one has died before it accepted the task.
+            job._write_to = None
+        cache = pool._cache if pool else {}
         before = cache.copy()
         self._flush()
         for key, job in before.items():
-            if key not in cache and not job.ready() and (skip := _method_beside(job._accept_callback, "skip_task")):
+            if not job.ready() and (skip := _method_beside(job._accept_callback, "skip_task")):
                 if was_sent(job):
                     cache[key] = job
                 else:
+                    cache.pop(key, None)
                     skip()
 
 
