@@ -158,6 +158,7 @@ def main() -> None:
                 if not holds:
                     sys.exit(1)
         except BaseException:
+            print(ask(shop.prometheus, "count_over_time(ALERTS[1h])"))
             print(shop.problems, alerts(shop.prometheus), " ".join(shop.visitor.get("/").text.split()), sep="\n")
             for log in shop.directory.glob("*.log"):
                 print(log.name, log.read_text(errors="replace")[-1000:])
