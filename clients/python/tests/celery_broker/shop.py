@@ -384,6 +384,31 @@ def stop_before_the_start_is_read(**_):
     ResultHandler._recv_message = receive
 
 
+def resume_other_amid_cleanup(sender, **_):
+    """Lets the pool's second process run until it dies, while the pool cleans up after its first one."""
+    first, second = sender.pool._pool._pool
+
+    def join(original=first.join):
+        os.kill(second.pid, signal.SIGCONT)
+        second.join()
+        original()
+
+    first.join = join
+
+
+def see_death_before_start(sender, **_):
+    """Makes a prefork worker learn of a crash before it has read that the task began."""
+    pool = sender.pool._pool
+
+    def await_crash():
+        for job in list(pool._cache.values()):
+            if job._write_to and not job._accepted:
+                job._write_to.join()
+                pool.maintain_pool()
+
+    sender.hub.on_tick.add(await_crash)
+
+
 def stall_new_process(**_):
     while is_open(token := os.environ["SHOP_STALL"]):
         note(token)
@@ -413,6 +438,10 @@ if "SHOP_SETTINGS" in os.environ:
         app.conf.task_queues = routed_queues()
     if "SHOP_HASTY" in os.environ:
         signals.worker_init.connect(stop_before_the_start_is_read)
+    if "SHOP_RESUME" in os.environ:
+        signals.worker_ready.connect(resume_other_amid_cleanup)
+    if "SHOP_LATE" in os.environ:
+        signals.worker_ready.connect(see_death_before_start)
     if "SHOP_STALL" in os.environ:
         signals.worker_process_init.connect(stall_new_process)
     if "SHOP_TRACED" in os.environ:

@@ -109,9 +109,10 @@ def test_a_task_that_a_process_has_just_begun_is_not_given_back_at_a_shutdown(ap
     assert len(runs(token)) == 1 and not jobs(queue)
 
 
-@pytest.mark.parametrize("was_written", [False, True])
-def test_a_task_that_waits_for_a_process_is_given_back_at_a_shutdown(app, queue, was_written):
-    """The pool's only process is killed, before or after it is handed the task, and its successor is slow to start."""
+@pytest.mark.parametrize(("killed", "stop"), [("before the task", "SIGTERM"), ("with the task", "SIGTERM"),
+                                              ("with the task", "SIGQUIT"), ("in the shutdown", "SIGTERM")])
+def test_a_task_that_waits_for_a_process_is_given_back_at_a_shutdown(app, queue, killed, stop):
+    """The pool's only process is killed without having read the task, and its successor is slow to start."""
     options = {"env": {"SHOP_STALL": (stall := unique())}, "settings": {"worker_proc_alive_timeout": PATIENCE}}
     with Worker(queue, "prefork", concurrency=1, **options).ready() as worker:
         inspector = app.control.inspect([worker.node], timeout=PATIENCE)
@@ -125,18 +126,49 @@ def test_a_task_that_waits_for_a_process_is_given_back_at_a_shutdown(app, queue,
             until(lambda: runs(stall))
 
         os.kill(process, signal.SIGSTOP)
-        if not was_written:
+        if killed == "before the task":
             replace_process()
         result = app.send_task("record", [token := unique()], queue=queue)
         until(lambda: result.id in worker.log())
         assert inspector.ping() and inspector.ping()  # by now, the pool has the task
-        if was_written:
+        if killed == "with the task":
             replace_process()
-        worker.process.terminate()
-        until(lambda: "Warm shutdown" in worker.log())
+        worker.process.send_signal(signal.Signals[stop])
+        until(lambda: "shutdown (MainProcess)" in worker.log() or "Ctrl+C again" in worker.log())
+        if killed == "in the shutdown":
+            os.kill(process, signal.SIGKILL)
         sql("DELETE FROM gates WHERE token = %s", stall)
-        assert worker.wait() == 0
+        assert worker.wait() == 0 or stop == "SIGQUIT"
     assert not runs(token) and (job_of(queue, result)["state"], job_of(queue, result)["attempts"]) == ("ready", 0)
+
+
+def test_a_task_that_crashes_before_its_start_is_read_runs_once_and_fails(app, queue):
+    result = app.send_task("die", [token := unique()], queue=queue)
+    with Worker(queue, "prefork", concurrency=1, env={"SHOP_LATE": "1"}):
+        dead_letter(queue, result)
+    assert len(runs(token)) == 1
+
+
+def test_a_task_that_begins_and_crashes_while_another_process_is_replaced_runs_once(app, queue):
+    with Worker(queue, "prefork", concurrency=2, env={"SHOP_RESUME": "1"}).ready() as worker:
+        inspector = app.control.inspect([worker.node], timeout=PATIENCE)
+        gates = [unique(), unique()]
+        for gate in gates:
+            app.send_task("hold", [gate], queue=queue)
+        until(lambda: all(map(runs, gates)))  # both processes are up
+        for gate in gates:
+            open_gate(gate)
+        until(lambda: not jobs(queue))
+        processes = inspector.stats()[worker.node]["pool"]["processes"]
+        for process in processes:
+            os.kill(process, signal.SIGSTOP)
+        results = {token: app.send_task("die", [token], queue=queue) for token in (unique(), unique())}
+        until(lambda: all(result.id in worker.log() for result in results.values()))
+        assert inspector.ping() and inspector.ping()  # by now, each process has been handed one
+        os.kill(processes[0], signal.SIGKILL)
+        for result in results.values():
+            dead_letter(queue, result)
+    assert [len(runs(token)) for token in results] == [1, 1]
 
 
 @pytest.mark.parametrize(("task", "state", "attempts"), [("hold", "dead", 1), ("hold_late", "ready", 0)])

@@ -23,9 +23,10 @@ _OF_ALL_POOLS = {
 _BY_POOL = {
     "celery.concurrency.prefork": {
         "celery.concurrency.prefork:TaskPool": "_pool",
-        "celery.concurrency.asynpool:AsynPool": "_cache _result_handler outbound_buffer",
+        "celery.concurrency.asynpool:AsynPool": """_cache _result_handler maintain_pool on_partial_read:job,proc
+            process_flush_queues:proc""",
         "celery.concurrency.asynpool:ResultHandler": """_recv_message:add_reader,fd,callback,... fileno_to_outq
-            register_with_event_loop""",
+            _make_methods register_with_event_loop""",
         "billiard.pool:ApplyResult": "_accept_callback _accepted _write_to",
     },
     "celery.concurrency.thread": {"celery.concurrency.thread:TaskPool": "executor"},

@@ -64,11 +64,14 @@ class Pool:
         note_pool_stop()
         self._pipes.finish_reads()
         self._pipes.finish_writes()
-        if is_terminating() and self.celery._pool:
-            for job in list(self.celery._pool._cache.values()):
-                if job._write_to and (kill := _method_beside(job._accept_callback, "kill_if_unseen")):
-                    kill(job._write_to.pid)
+        jobs = list(self.celery._pool._cache.values()) if self.celery._pool else []
+        for job in jobs if is_terminating() else ():
+            if job._write_to and (kill := _method_beside(job._accept_callback, "kill_if_unseen")):
+                kill(job._write_to.pid)
         self._join()
+        for job in jobs:
+            if skip := _method_beside(job._accept_callback, "skip_if_unsent"):
+                skip()
 
     def _flush_unsent(self) -> None:
         """When its consumer stops, the pool drops the tasks that no process has, so those go back.
@@ -79,10 +82,8 @@ class Pool:
         self._pipes.finish_reads()
         if not is_terminating():
             self._pipes.finish_writes()
-        pool = self.celery._pool
-        for job in pool.outbound_buffer if pool else ():
-            # If it names a process, that one has died before it accepted the task.
-            job._write_to = None
+        if pool := self.celery._pool:
+            pool.maintain_pool()  # the flush would look for dead processes only after it has forgotten their tasks
         cache = pool._cache if pool else {}
         before = cache.copy()
         self._flush()
@@ -104,6 +105,24 @@ class _Pipes:
         self._reads: dict[int, tuple[Any, Any]] = {}
         self._read, handler._recv_message = handler._recv_message, self._begin_read
         handler.register_with_event_loop(hub)
+        self._put_back, pool.on_partial_read = pool.on_partial_read, self._on_process_gone
+        pool.process_flush_queues = self._read_rest
+
+    def _on_process_gone(self, job: Any, process: Any) -> None:
+        """A process accepts a task before it begins it, so its last words tell whether the task may go elsewhere."""
+        self._read_rest(process)
+        self._put_back(job, process)
+        if not job._accepted:
+            job._write_to = None
+
+    def _read_rest(self, process: Any) -> None:
+        """In Celery 5.2, the pool's own process_flush_queues never finds the pipe readable."""
+        if (pipe := process.outq._reader).closed:
+            return
+        self._finish_read(pipe.fileno(), 0)
+        with suppress(OSError, EOFError):
+            while pipe.poll() and (report := pipe.recv()):
+                self._pool._result_handler.on_state_change(report)
 
     def _begin_read(self, add_reader: Any, fd: int, callback: Any) -> Generator[None, None, None]:
         read = self._read(add_reader, fd, callback)
@@ -111,12 +130,15 @@ class _Pipes:
         return read
 
     def finish_reads(self) -> None:
-        while self._reads:
-            fd, (process, read) = self._reads.popitem()
-            if self._processes.get(fd) is process and getgeneratorstate(read) == GEN_SUSPENDED:
-                with suppress(StopIteration, OSError, EOFError):
-                    while process.outq._reader.poll(_READ_TIMEOUT):
-                        next(read)
+        for fd in list(self._reads):
+            self._finish_read(fd, _READ_TIMEOUT)
+
+    def _finish_read(self, fd: int, timeout: float) -> None:
+        process, read = self._reads.pop(fd, (None, None))
+        if process and read and self._processes.get(fd) is process and getgeneratorstate(read) == GEN_SUSPENDED:
+            with suppress(StopIteration, OSError, EOFError):
+                while process.outq._reader.poll(timeout):
+                    next(read)
 
     def finish_writes(self) -> None:
         for job in list(self._pool._cache.values()):
