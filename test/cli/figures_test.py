@@ -21,6 +21,13 @@ def fill(db):
     db.sql("SELECT queen.nack(lease, error => 'no such product') FROM queen.pop('orders', 'billing', 1)")
 
 
+def fill_unrecorded(db):
+    """If a minute ended before the restart, its history would be shown afterwards."""
+    db.sql("ALTER SYSTEM SET queen.history_days = 0")
+    db.sql("SELECT pg_reload_conf()")
+    fill(db)
+
+
 def words(visitor, target):
     """The text of a page, none of whose parts may have failed."""
     answer = visitor.get(target)
@@ -59,7 +66,7 @@ def check_counting(db, reason):
 @test
 def not_preloaded(db):
     """without preloading, the pages say so and a queue's page counts by itself"""
-    fill(db)
+    fill_unrecorded(db)
     with restarted(db, "shared_preload_libraries = 'plpgsql'"):
         check_counting(db, "queen is not preloaded")
 
@@ -67,7 +74,7 @@ def not_preloaded(db):
 @test
 def on_standby(db):
     """so it is on a standby"""
-    fill(db)
+    fill_unrecorded(db)
     with restarted(db, standby=True):
         check_counting(db, "This server is a standby")
 
