@@ -185,10 +185,10 @@ could_be_kept_waiting(const Entry &entry)
 
 /*
  * Handlers without a process come first, in a circle that goes on after the last request. While all processes are in long
- * calls, short handlers come before long ones.
+ * calls, short handlers come before long ones. "next" is any that is wanted.
  */
 void
-ask_for_process()
+ask_for_process(Entry *next)
 {
 	const LocalArray<HandlerSlot> of_server = handler_slots_read(InvalidOid);
 	const auto is_long = [](const HandlerSlot &slot) { return slot.is_spare || slot.has_run_for(handler_long_call); };
@@ -199,10 +199,9 @@ ask_for_process()
 	const auto rank = [&](const Entry &entry) {
 		return std::tuple(need(entry.row.id, entry.is_long), (uint64) entry.row.id - (uint64) request.handler - 1);
 	};
-	Entry *next = nullptr;
 
 	for (Entry &entry : dispatch_entries)
-		if (entry.demand == Demand::wanted && (next == nullptr || rank(entry) < rank(*next)))
+		if (entry.demand == Demand::wanted && rank(entry) < rank(*next))
 			next = &entry;
 	if (!OidIsValid(request.role) || need(next->row.id, next->is_long) < need(request.handler, request.is_long))
 	{
@@ -216,8 +215,9 @@ ask_for_process()
 void
 after_looks()
 {
-	if (std::ranges::count(dispatch_entries, Demand::wanted, &Entry::demand) > 0)
-		ask_for_process();
+	if (Entry *wanted = std::ranges::find(dispatch_entries, Demand::wanted, &Entry::demand);
+		wanted != dispatch_entries.end())
+		ask_for_process(wanted);
 	if (const Entry *entry = std::ranges::find_if(dispatch_entries, could_be_kept_waiting);
 		entry != dispatch_entries.end())
 		look_again(entry);
