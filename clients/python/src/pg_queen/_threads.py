@@ -5,8 +5,10 @@ from __future__ import annotations
 import inspect
 import os
 import signal
+import sys
 import threading
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -17,6 +19,13 @@ def start_thread(name: str, target: Callable[[], object]) -> threading.Thread:
     thread = threading.Thread(target=target, name=f"pg-queen-{name}", daemon=True)
     thread.start()
     return thread
+
+
+def join_thread(thread: threading.Thread, seconds: float) -> None:
+    """Under eventlet, since Python 3.13, a join raises when its time is up."""
+    eventlet = sys.modules.get("eventlet.timeout")
+    with suppress(*[eventlet.Timeout] if eventlet else []):
+        thread.join(seconds)
 
 
 def exit_soon(status: int) -> None:

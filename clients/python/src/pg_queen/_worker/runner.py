@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 
 from .. import _django
 from .._app import Handler
-from .._threads import run_now, start_thread
+from .._threads import join_thread, run_now, start_thread
 from .handling import Resolve, awaited, handle
 from .logbook import log
 from .task import Task
@@ -125,10 +125,10 @@ class Runner:
             self._for_threads.put(None)
         deadline = monotonic() + _THREADS_END_WITHIN
         for thread in self._threads if _django.is_loaded() else ():  # Django's tests drop their database next
-            thread.join(max(0, deadline - monotonic()))
+            join_thread(thread, max(0, deadline - monotonic()))
         if self._end_loop and self._loop_thread:
             self._end_loop()
-            self._loop_thread.join(1)
+            join_thread(self._loop_thread, 1)
 
     def _end_ping(self) -> None:
         self.pinged_at = math.inf

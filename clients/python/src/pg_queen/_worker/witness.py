@@ -20,7 +20,7 @@ from typing import IO
 import psycopg
 
 from .._drivers import keywords_of
-from .._threads import start_thread
+from .._threads import join_thread, start_thread
 from ..errors import Error
 from .connection import Connection, close_after_fork
 
@@ -63,7 +63,7 @@ class Witness:
             self._orders = process.stdin
             close_after_fork(self)
             os.write(self.fileno(), json.dumps([self._worker, keywords]).encode() + b"\n")
-            start_thread("witness", partial(_await_first_call, process)).join(patience)
+            join_thread(start_thread("witness", partial(_await_first_call, process)), patience)
             start_thread("witness", process.wait)
 
     def close(self) -> None:
