@@ -160,6 +160,7 @@ queen_stat_demand(PG_FUNCTION_ARGS)
 	}
 	for (const GroupState &group : collected.groups)
 	{
+		/* NOLINTNEXTLINE(clang-analyzer-core.NullDereference): each group has its queue */
 		const QueueState &queue = collected.queues.items[group.queue];
 
 		CHECK_FOR_INTERRUPTS();
