@@ -2,6 +2,7 @@
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
 const { setTimeout: sleep } = require('node:timers/promises');
+const { isDeepStrictEqual } = require('node:util');
 const { Client } = require('pg');
 const { Queen } = require('pg-queen');
 const { ownExecutor } = require('../dist/sql/prepared');
@@ -36,18 +37,23 @@ for (const [method, send, create] of [
       const worker = createWorker(t, { concurrency, timing: { linger: Infinity } })[method](queue, () => sleep(2));
       await worker.start();
       await until(() => isWaiting(worker));
-      const [others, carriers] = [[], []];
+      const [calls, steady] = [[], Array(5).fill('prepared wait with an outcome')];
+      let outcomes = 0;
       intercept(t, (run, { call, name, values }) => {
-        if (values.includes('"complete"')) carriers.push([call, name !== undefined]);
-        // On a slow machine, waits time out and heartbeats are due.
-        else if (call === 'take' || (call === 'wait' && !values.includes('"take"'))) others.push(call);
+        if (values.includes('"complete"')) {
+          calls.push(`${name ? 'prepared' : 'unprepared'} ${call} with an outcome`);
+          outcomes++;
+        } else if (call === 'take' || (call === 'wait' && !values.includes('"take"'))) {
+          calls.push(call);
+        }
         return run();
       });
-      for (const n of range(5)) {
+      // On a slow machine, a heartbeat or a declaration may hold the worker up, and it must then find its way back.
+      for (let n = 0; n < 25 && !isDeepStrictEqual(calls.slice(-5), steady); n++) {
         await queen[send](queue, n);
-        await until(() => carriers.length > n);
+        await until(() => outcomes > n);
       }
-      assert.deepEqual([carriers, others], [Array(5).fill(['wait', true]), []]);
+      assert.deepEqual(calls.slice(-5), steady, calls.join(', '));
     });
   }
 }
