@@ -15,11 +15,16 @@ from processes import Process
 from servers import PATIENCE, until
 from service import Delivery
 from subjects import Settings, Subject, succeeds
-from trial import Failure, Trial
+from trial import NAME, Failure, Trial
 from versions import CURRENT, Version
 
 RESTART_DELAY = 5
 WITH_FLOWS = ("python", "django", "node", "activejob", "activejob_13")  # the others take a flow for a plain job
+HELD_JOBS = """SELECT coalesce(message::text, encode(payload, 'escape')),
+        extract(epoch FROM statement_timestamp() - job.started_at)::float8
+    FROM queen.pg_stat_queen_app_workers worker, jsonb_array_elements(holds) hold,
+        queen.get_job(hold->>'queue', (hold->>'message_id')::uuid) job
+    WHERE worker.pid = %s AND job.state = 'running'"""
 
 
 class Fleet:
@@ -70,6 +75,9 @@ class Fleet:
     def supervise(self) -> None:
         """A worker that cannot connect when it starts may exit. One that has worked must not."""
         while not self.over.wait(RESTART_DELAY):
+            for death in self.journal.deaths:
+                if death.held is None and not death.pid:
+                    death.held = self.held_by(death.worker)
             with self.orchestrating:
                 for replica, name in list(self.current.items()):
                     if (status := self.processes[name].poll()) is None or self.over.is_set():
@@ -78,6 +86,19 @@ class Fleet:
                         self.mishaps.append(f"worker {name} has ended by itself, with status {status}")
                         self.journal.deaths.append(Death(name, None))
                     self.start(replica)
+
+    def held_by(self, name: str) -> dict[str, float] | None:
+        """A killed worker's leases last another 30 seconds. None if the database is away, or may still be taking."""
+        import psycopg2     # not at the top, for the same reason as in Trial.connect
+        process = self.processes[name]
+        if not 0 < process.killed_at < time.monotonic() - 1:
+            return None
+        with contextlib.suppress(psycopg2.Error), \
+                contextlib.closing(self.t.connect(port=self.database.primary.port, connect_timeout=5)) as conn:
+            cursor, dead_for = conn.cursor(), time.monotonic() - process.killed_at
+            cursor.execute(HELD_JOBS, [process.pid])
+            return {found[0]: age - dead_for for content, age in cursor if (found := NAME.search(content))}
+        return None
 
     def has_died(self, name: str) -> bool:
         return any(death.worker == name and not death.pid for death in self.journal.deaths)

@@ -15,6 +15,7 @@ class Death:
     worker: str
     pid: int | None     # if only this process of the worker's pool has died
     at: float = dataclasses.field(default_factory=time.monotonic)
+    held: dict[str, float] | None = None    # for how long the worker had held each of its jobs, once that is known
 
     def hits(self, run: Delivery) -> bool:
         return run.worker == self.worker and self.pid in (None, run.pid)

@@ -1,6 +1,7 @@
-"""Judges a day by its journal. The database is only asked which jobs it calls dead."""
+"""Judges a day by its journal. The database is only asked which jobs it calls dead, and which a dead worker held."""
 import collections
 import itertools
+import math
 from collections.abc import Callable
 
 import jobs
@@ -10,6 +11,7 @@ from service import DONE, FAIL, Delivery
 
 STOP_TIMEOUT = 25   # the default of all workers that have one
 UNRECORDED = 100    # a worker that has started so many jobs since one ended has had time to record that
+UNSTARTED = 2       # seconds from a take to the handler's call, on a slow machine
 
 
 def was_cut_short(journal: Journal, run: Delivery, before: float = float("inf")) -> bool:
@@ -39,9 +41,15 @@ def beyond(limit: int, runs: list[Delivery], group: Callable[[str], str]) -> lis
     return found
 
 
+def was_just_taken(journal: Journal, name: str) -> bool:
+    """Whether a worker died between taking the job and its handler's call. The server may finish a take after that."""
+    return any(death.held and -0.5 < death.held.get(name, math.inf) < UNSTARTED for death in journal.deaths)
+
+
 def is_rightly_dead(journal: Journal, name: str) -> bool:
-    runs = journal.deliveries(name)
-    return bool(runs) and (runs[-1].answer == FAIL or "-once" in name and was_cut_short(journal, runs[-1]))
+    if not (runs := journal.deliveries(name)):
+        return "-once" in name and was_just_taken(journal, name)
+    return runs[-1].answer == FAIL or "-once" in name and was_cut_short(journal, runs[-1])
 
 
 def too_early(journal: Journal, flow: str) -> list[Delivery]:

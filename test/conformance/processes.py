@@ -3,6 +3,7 @@ import contextlib
 import os
 import signal
 import subprocess
+import time
 import uuid
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,6 +11,8 @@ from pathlib import Path
 
 class Process(subprocess.Popen):
     """Leads a session of its own, by which its children are found."""
+
+    killed_at = 0.0
 
     def __init__(self, command: list[str], environment: dict[str, str], log: Path, **streams: int) -> None:
         self.mark = str(uuid.uuid4())
@@ -43,6 +46,7 @@ class Process(subprocess.Popen):
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
             os.killpg(self.pid, signal.SIGKILL)
+            self.killed_at = time.monotonic()
             self.wait()
 
     def poll(self) -> int | None:
