@@ -104,7 +104,7 @@ class Fleet:
         return any(death.worker == name and not death.pid for death in self.journal.deaths)
 
     def has_worked(self, name: str) -> bool:
-        return any(run.worker == name for run in self.journal.runs())
+        return name in self.journal.workers
 
     def crash(self, run: Delivery) -> None:
         """A deadly job kills the process that it runs in, and the others their whole container."""

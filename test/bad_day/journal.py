@@ -27,6 +27,7 @@ class Journal(Service):
         self.crash = crash
         self.running: dict[socket.socket, Delivery] = {}
         self.doomed: list[Delivery] = []    # runs that are about to crash
+        self.workers: set[str] = set()      # those that have begun a run
         self.deaths: list[Death] = []
         self.stops: dict[str, float] = {}   # when each worker got SIGTERM
 
@@ -59,6 +60,7 @@ class Journal(Service):
             else:
                 run.began, self.running[client] = time.monotonic(), run
             self.by_name[run.name].append(run)
+            self.workers.add(run.worker)
             return earlier
 
     def end(self, client: socket.socket, answer: Answer | None) -> None:

@@ -21,7 +21,7 @@ def was_cut_short(journal: Journal, run: Delivery, before: float = float("inf"))
                    for other in journal.runs()) < UNRECORDED
 
     died = any(death.hits(run) and death.at < before and is_recent(death) for death in journal.deaths)
-    return died or run.ended > journal.stops.get(run.worker, float("inf")) + STOP_TIMEOUT - 1
+    return died or max(run.ended, run.answered) > journal.stops.get(run.worker, math.inf) + STOP_TIMEOUT - 1
 
 
 def repeats(journal: Journal) -> list[tuple[Delivery, Delivery]]:

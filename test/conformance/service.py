@@ -39,6 +39,7 @@ class Delivery:
     began: float = dataclasses.field(default_factory=time.monotonic)
     ended: float = math.inf
     answer: Answer | None = None    # stays None if the handler hangs up
+    answered: float = 0     # when the answer had left, which on a busy machine can be seconds after the end
 
     @property
     def open(self) -> bool:
@@ -143,3 +144,8 @@ class Request(http.server.BaseHTTPRequestHandler):
         self.send_header("Content-Length", str(len(delivery.answer.body)))
         self.end_headers()
         self.wfile.write(delivery.answer.body)
+        with contextlib.suppress(OSError):
+            self.wfile.flush()
+            if self.close_connection:   # the handler may read to the end
+                self.connection.shutdown(socket.SHUT_WR)
+        delivery.answered = time.monotonic()
