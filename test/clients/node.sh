@@ -47,15 +47,17 @@ check() {
 
 # run_files LABEL NAME…: the files mostly wait, so they run side by side, however few the processors
 run_files() {
-	local name
+	local name limit=$((3 * ${PG_TEST_TIMEOUT_DEFAULT:-180}))
 	declare -A pids
 	for name in ${TESTS:-${@:2}}; do
-		PYTHONPATH=$TOP/test/cluster timeout $((3 * ${PG_TEST_TIMEOUT_DEFAULT:-180})) node --test-reporter=tap "test/$name.test.js" >"$name.tap" 2>&1 &
+		PYTHONPATH=$TOP/test/cluster timeout "$limit" node --test-reporter=tap "test/$name.test.js" >"$name.tap" 2>&1 &
 		pids[$name]=$!
 	done
 	for name in $(printf '%s\n' "${!pids[@]}" | sort); do
 		if wait "${pids[$name]}"; then
 			sed -n "s/^ok [0-9]* - /ok $1 $name: /p" "$name.tap"
+		elif [ $? = 124 ]; then # a worker takes the signal for a request to stop, so what fails after that misleads
+			verdict "$1 $name" "$(say "it has timed out after $limit s"; grep '^ *\(not \)\?ok' "$name.tap" | tail -n 40 || true)"
 		else
 			verdict "$1 $name" "$({ grep -A 60 '^ *not ok' "$name.tap" || tail -n 300 "$name.tap"; } && say "it has failed")"
 		fi
