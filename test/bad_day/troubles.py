@@ -94,9 +94,10 @@ def kills(t: Trial) -> None:
                 time.sleep(1.5)   # deaths that coincide are taken for an outage
         until(note_returns, 65, pause=0.5)
     times = [seconds for seconds in back_after.values() if seconds <= 60]
+    holders = t.sql("SELECT to_jsonb(w) - 'queues' FROM queen.pg_stat_queen_app_workers w WHERE held > 0")
+    t.purge()   # also after a failure, or the next trouble would wait behind the backlog
     t.check(len(times) == KILLS, f"{len(times)} of {KILLS} killed pooled workers' jobs are back within a minute, "
-            f"the last after {max(times, default=0):.0f} s", sorted(killed_at.keys() - back_after.keys()))
-    t.purge()
+            f"the last after {max(times, default=0):.0f} s", (sorted(killed_at.keys() - back_after.keys()), holders))
 
 
 def pooler_away(t: Trial) -> None:

@@ -60,7 +60,8 @@ class Day(contextlib.ExitStack):
     def check(self, promise, found, wanted):
         print(f"{'ok' if found == wanted else 'not ok'} {self.name}: {promise}", flush=True)
         if found != wanted:
-            log = (self.directory / "log").read_text(errors="replace").splitlines()[-60 * (not self.failed) or -1:]
+            lines = (self.directory / "log").read_text(errors="replace").splitlines()
+            log = [line for line in lines if "[info " not in line][-60 * (not self.failed) or -1:]
             print("", f"found {str(found)[:2000]}", *(line[:300] for line in log), sep="\n    ", flush=True)
             self.failed = True
 
@@ -132,6 +133,8 @@ def airflow(day):
         "core__execution_api_server_url": f"http://127.0.0.1:{port}/execution/", "api_auth__jwt_secret": "x" * 64,
         "database__sql_alchemy_conn": f"postgresql+psycopg://{ROLE}@127.0.0.1:{day.server.port}/{day.name}",
         "celery__broker_url": "queen://", "celery__result_backend": "queen://",
+        # On a busy machine, its API server needs longer for the first request than a task's five attempts of 5 s.
+        "workers__execution_api_timeout": 120,
     }
     day.env.update({f"AIRFLOW__{name.upper()}": str(value) for name, value in settings.items()},
                    AIRFLOW_HOME=str(day.directory), PATH=f"{day.directory}/venv/bin:{os.environ['PATH']}")
