@@ -384,6 +384,18 @@ def stop_before_the_start_is_read(**_):
     ResultHandler._recv_message = receive
 
 
+def quit_amid_write(sender, **_):
+    """Lets a cold shutdown close the pool's pipes under the code that is about to write a task."""
+    [process] = sender.pool._pool._pool
+
+    def send(*args, original=process.send_job_offset):
+        process.send_job_offset = original
+        signal.raise_signal(signal.SIGQUIT)
+        return original(*args)
+
+    process.send_job_offset = send
+
+
 def resume_other_amid_cleanup(sender, **_):
     """Lets the pool's second process run until it dies, while the pool cleans up after its first one."""
     first, second = sender.pool._pool._pool
@@ -438,6 +450,8 @@ if "SHOP_SETTINGS" in os.environ:
         app.conf.task_queues = routed_queues()
     if "SHOP_HASTY" in os.environ:
         signals.worker_init.connect(stop_before_the_start_is_read)
+    if "SHOP_QUIT" in os.environ:
+        signals.worker_ready.connect(quit_amid_write)
     if "SHOP_RESUME" in os.environ:
         signals.worker_ready.connect(resume_other_amid_cleanup)
     if "SHOP_LATE" in os.environ:

@@ -179,6 +179,13 @@ def test_a_cold_shutdown_ends_a_task_that_a_process_has_just_begun(app, queue, t
     assert (job_of(queue, result)["state"], job_of(queue, result)["attempts"]) == (state, attempts)
 
 
+def test_a_cold_shutdown_amid_a_write_to_the_pool_is_no_error(app, queue):
+    result = app.send_task("hold_late", [unique()], queue=queue)
+    with Worker(queue, "prefork", concurrency=1, env={"SHOP_QUIT": "1"}) as worker:
+        assert worker.wait() == 0, worker.log()
+    assert (job_of(queue, result)["state"], job_of(queue, result)["attempts"]) == ("ready", 0)
+
+
 def test_a_result_that_is_half_read_at_a_shutdown_is_recorded(app, queue):
     app.send_task("stop amid result", [signal.SIGTERM], queue=queue)
     with Worker(queue, "prefork", concurrency=1) as worker:

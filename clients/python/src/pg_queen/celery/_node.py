@@ -7,11 +7,13 @@ import signal
 import sys
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any, Protocol
 from weakref import WeakSet
 
 from celery import signals
 from celery.concurrency import get_implementation
+from celery.exceptions import WorkerTerminate
 
 from .._threads import quiet_signals
 from .._worker import health
@@ -144,6 +146,22 @@ def _on_worker_init(sender: Any, **_: Any) -> None:
         for number in quiet_signals():
             with suppress(ValueError):  # a test runs the worker in a thread
                 signal.signal(number, lambda *_: _on_signal() if in_main_process() else None)
+
+
+@signals.celeryd_after_setup.connect
+def _on_setup(instance: Any, **_: Any) -> None:
+    if node_of(instance):
+        instance.consumer.loop = partial(_run_event_loop, instance.consumer.loop)
+
+
+def _run_event_loop(loop: Callable[..., None], *args: Any) -> None:
+    """A cold shutdown closes the pool in a signal handler, and the code that it has interrupted may then fail."""
+    try:
+        loop(*args)
+    except Exception as error:
+        if is_terminating():
+            raise WorkerTerminate from error
+        raise
 
 
 @signals.worker_shutting_down.connect
