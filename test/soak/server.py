@@ -19,14 +19,19 @@ def postmaster() -> int:
         return int(file.readline())
 
 
+def status(pid: int) -> list[str]:
+    """Its state, its parent, and so on."""
+    with open(f"/proc/{pid}/stat", encoding="utf-8") as file:
+        return file.read().rpartition(")")[2].split()
+
+
 def children(parent: int) -> list:
     found = []
     for name in os.listdir("/proc"):
         if name.isdigit():
             try:
-                with open(f"/proc/{name}/stat", encoding="utf-8") as file:
-                    if int(file.read().rpartition(")")[2].split()[1]) == parent:
-                        found.append(int(name))
+                if int(status(int(name))[1]) == parent:
+                    found.append(int(name))
             except (FileNotFoundError, ProcessLookupError):
                 pass
     return found
@@ -45,10 +50,21 @@ def wait_until_gone(pid: int) -> None:
         raise RuntimeError(f"process {pid} does not end")
 
 
+def suspend(pid: int) -> None:
+    """Waits for the signal to take effect: a child that is being forked would outlive the cut, and might wait for ever
+    for a lock of the dead. No server starts while it has the shared memory."""
+    def is_stopped() -> bool:
+        kill([pid], signal.SIGSTOP)
+        return status(pid)[0] == "T"
+
+    if not until(is_stopped):
+        raise RuntimeError(f"process {pid} does not stop")
+
+
 def power_cut():
     """kill -9 of all processes at once, as seen from the disk: nobody gets to say or to write anything."""
     pid = postmaster()
-    kill([pid], signal.SIGSTOP)  # no new children
+    suspend(pid)
     kill([pid] + children(pid), signal.SIGKILL)
     start()
 
@@ -78,7 +94,9 @@ def start():
     """Processes of the killed server may still hold its shared memory for a moment: try again."""
     command = [os.path.join(TOP, "tools/as_user.sh"), "pg_ctl", "-D", DATA, "-l", LOG, "-t", str(PATIENCE), "start"]
     if not until(lambda: subprocess.run(command, cwd=os.path.dirname(DATA), capture_output=True).returncode == 0):
-        raise RuntimeError(f"the server does not start again; see {LOG}")
+        with open(LOG, encoding="utf-8", errors="replace") as file:
+            print("not ok the server starts again", *file.read().splitlines()[-12:], sep="\n    ", flush=True)
+        raise RuntimeError("the server does not start again")
 
 
 def is_up() -> bool:

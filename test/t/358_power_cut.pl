@@ -9,6 +9,7 @@ use Handlers;
 use PostgreSQL::Test::Utils;
 use Queen;
 use Test::More;
+use Workers qw(suspend);
 
 # The WAL writer is slow, so that there is much to lose. No page is written, which could get ahead of the cut.
 my $node = handlers_node('power_cut', settings => "wal_writer_delay = 10s\nwal_writer_flush_after = 1GB\nshared_buffers = 128MB\nmax_wal_size = 1GB\nbgwriter_lru_maxpages = 0\nautovacuum = off\n");
@@ -25,7 +26,7 @@ sub cut_power
 	my ($postmaster) = split /\n/, slurp_file($node->data_dir . '/postmaster.pid');
 	my $own = $session->query_safe('SELECT pg_backend_pid()');
 
-	kill 'STOP', $postmaster;
+	suspend($postmaster);
 	my @others = grep { $_ != $own } split ' ', slurp_file("/proc/$postmaster/task/$postmaster/children");
 	my ($file, $offset, $lost) = split /\|/, $session->query_safe(q{
 		SELECT file_name, file_offset, pg_current_wal_insert_lsn() - lsn FROM pg_current_wal_flush_lsn() lsn, pg_walfile_name_offset(lsn)});
